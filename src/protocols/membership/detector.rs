@@ -12,27 +12,53 @@
 //!   JACM 43(2), 1996: §3 completeness and accuracy, figure 10 the timeout that grows with each
 //!   mistake; Hayashibara, Défago, Yared, Katayama, *The φ Accrual Failure Detector*, SRDS 2004.
 //!   The tail of the normal distribution as in Akka's `PhiAccrualFailureDetector`.
-//! - **Guarantees.** *strong completeness*: every other node suspects a crashed node permanently,
-//!   once that node's last heartbeat has arrived and the timeout has passed. *mistakes are
-//!   bounded*: a node wrongly suspects a live peer at most as many times as are needed to raise the
-//!   timeout above the longest gap between that peer's heartbeats. This states eventual strong
-//!   accuracy as a safety property. *mistakes are revoked*: once faults end, every live node trusts
-//!   every live node.
+//! - **Guarantees.** Every node comes to suspect a crashed node permanently (strong completeness).
+//!   It suspects a live node only until the timeout has grown above the longest gap between that
+//!   node's heartbeats (eventual strong accuracy). Once faults end, all live nodes trust each
+//!   other.
 //! - **Assumes.** An unknown bound on the delay of messages, and no lost messages; without these
 //!   two assumptions, mistakes are still revoked, but their number is not bounded. Clocks that run
 //!   at the same rate. Nodes crash, restart in another incarnation, and are not Byzantine. A
 //!   message is duplicated finitely often.
 //! - **Leaves out.** Sharing suspicions, and probing through other nodes first: see
-//!   [`swim`](crate::swim). Clocks that run at different rates: only the ratio of
-//!   timeout to heartbeat interval matters. Broken links: a node is suspected for as long as the
-//!   link from it is down.
+//!   [`swim`](crate::swim). Clocks that run at different rates: only the ratio of timeout to
+//!   heartbeat interval matters. Broken links: a node is suspected for as long as the link from it
+//!   is down.
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/detector.md` has all properties and the limits of the
+//! check, and says what frees each thing that a node stores.
 //!
-//! | item | what frees or bounds it |
+//! # An example
+//!
+//! n1 sends a heartbeat every 100 ms. n0 begins with a timeout of 150 ms, and adds 100 ms after
+//! each mistake. Each heartbeat that arrives restarts n0's timer `Silence` for n1.
+//!
+//! ```text
+//! ms   verdict    timeout
+//! 0    Trusted    150      A heartbeat arrives. The next one will be 80 ms late.
+//! 150  Suspected  150      `Silence` fires.
+//! 180  Trusted    250      The late heartbeat arrives. The suspicion was a mistake.
+//! 200  Trusted    250      A heartbeat arrives on time.
+//! 380  Trusted    250      Another one is 80 ms late, which is no longer enough. Then n1 crashes.
+//! 630  Suspected  250      `Silence` fires, and this time n0 is right.
+//! ```
+//!
+//! If n1 restarts, its heartbeats carry a higher *incarnation*, which is its number of earlier
+//! boots. n0 then trusts it again, but leaves the timeout at 250 ms, because the suspicion may have
+//! been right.
+//!
+//! # The paper's names
+//!
+//! | in figure 10 | here |
 //! |---|---|
-//! | a verdict, an incarnation and a number of mistakes | one of each for each other member |
-//! | the number of boots, on disk | one number |
+//! | task 1: send "p-is-alive" | [`Timer::Heartbeat`] sends [`Message::Heartbeat`] |
+//! | task 2: time out, and suspect | [`Timer::Silence`] |
+//! | task 3: repent, and raise the timeout | `on_message`, below |
+//! | the output, a set of suspects | [`Volatile::suspects`] |
+//! | the timeout Δ for a peer | [`Detector::timeout_ms`], plus [`Detector::step_ms`] for each of [`Peer::mistakes`] |
+//!
+//! Incarnations are not in the paper, whose nodes never restart. Nor is [`Message::Outdated`],
+//! which tells a node that has lost its disk which incarnations it has already used.
 
 use alloc::vec::Vec;
 use core::ops::Range;

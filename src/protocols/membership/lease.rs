@@ -16,38 +16,53 @@
 //!   System Using Consensus*, WDAG 1996, §8; Burrows, *The Chubby Lock Service for Loosely-Coupled
 //!   Distributed Systems*, OSDI 2006, §2.4 (sequencers); Kleppmann, *How to do distributed
 //!   locking*, 2016 (fencing).
-//! - **Guarantees.** *one holder at a time*: no two nodes hold the lease at once, while no holder's
-//!   clock falls behind the authority's by more than the allowed drift during a term. *each lease
-//!   has a larger token* than all before it. *accepted tokens never decrease*: the resource never
-//!   accepts a smaller token than one it has accepted. *holders do not interleave*: once a later
-//!   holder has written, no write of an earlier one is accepted. *only stale tokens are refused*:
-//!   the resource refuses a write only if it has accepted a larger token. *acknowledged writes were
-//!   accepted* by the resource. *a lease passes on*: once faults end, if only one node asks for the
-//!   lease, that node gets it, whichever node held it before, crashed or not. *calls return*: once
-//!   faults end, every call at a live node returns. *serves while a cut lasts*: under any
-//!   partition, all calls and leases end, and a node that still reaches the authority in both
-//!   directions then gets the lease.
+//! - **Guarantees.** No two nodes hold the lease at once, while clocks stay within the allowed
+//!   drift. Whatever the clocks do, once a later holder has written, no write of an earlier one is
+//!   accepted. Once faults end, every call returns, and a node that alone asks for the lease gets
+//!   it.
 //! - **Assumes.** Disks keep what they acknowledged. Nodes crash and restart, and are not
-//!   Byzantine. Only *one holder at a time* depends on clocks: while the authority's clock counts a
+//!   Byzantine. Only the first guarantee depends on clocks: while the authority's clock counts a
 //!   term `T`, a holder's counts at least `T` less the allowed drift, and a timer fires no later
 //!   than its range. A process that is paused beyond its timer's deadline violates this assumption.
 //! - **Leaves out.** Releasing a lease before its term is over; reads of the resource; a replicated
 //!   authority, which would be a replicated log with the messages of this machine as its commands.
-//! - **Limits of the check.** The worlds have two holders. *one holder at a time* is checked with a
-//!   term of three ticks and a drift of one. For the deployed term, a test checks only that the
-//!   timer of a holder ends earlier than that of the authority, by at least the drift.
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/lease.md` has all properties and the limits of the check,
+//! and says what frees each thing that a node stores.
 //!
-//! | item | what frees or bounds it |
-//! |---|---|
-//! | the grant, on the authority's disk | the end of its term: *a lease passes on* |
-//! | the last granted request of each holder | one for each of at most 64 holders |
-//! | the last token, and the last write | one each; the next one replaces it |
-//! | a holder's pending calls, one of each kind | an answer, or the term's end: *calls return* |
+//! # An example
 //!
-//! A write stays pending for as long as the resource does not answer and the caller renews the
-//! lease. The [singleton service](crate::singleton) stops renewing in that case.
+//! The term is 1,000 ms and the allowed drift 100 ms. n0 and n1 both want the lease. The columns
+//! show the node that believes that it holds the lease, the authority's grant, and the resource's
+//! last write. `e1` is the token 1.
+//!
+//! ```text
+//! holder  grant   resource
+//! -       -       -         n0 sets its timer `Stop`, and then sends `Request`.
+//! -       n0, e1  -         The authority sets its timer `Expire`, and answers `Granted`.
+//! n0      n0, e1  -         n0 sends a `Write` of A with e1. All its copies are delayed.
+//! n0      n0, e1  -         n1 sends `Request`, and is `Denied`.
+//! -       n0, e1  -         `Stop` fires after at most 900 ms. The write's outcome is `Unknown`.
+//! -       -       -         `Expire` fires after at least 1,000 ms.
+//! n1      n1, e2  -         n1 asks again, and is granted the next token.
+//! n1      n1, e2  B, e2     n1 writes B.
+//! n1      n1, e2  B, e2     n0's write arrives. Its token is below e2, so it is `Fenced`.
+//! ```
+//!
+//! The two timers kept n0 and n1 from holding the lease together, but only the token kept A from
+//! overwriting B. To keep the lease, n0 would have called [`Call::Renew`] before its timer fired. A
+//! renewal begins a new term with the same token.
+//!
+//! # The files
+//!
+//! This file has the types, and passes each input to the [`Part`] that the node plays. A token is
+//! an [`Epoch`], which Chubby calls a sequencer.
+//!
+//! | file | state | subject |
+//! |---|---|---|
+//! | `authority.rs` | [`Authority`], on disk | granting, renewing and ending a lease |
+//! | `resource.rs` | [`Resource`], on disk | fencing |
+//! | `holder.rs` | [`Holder`], lost in a crash | timing a term, the three calls, and their retries |
 
 use alloc::string::String;
 use alloc::vec::Vec;

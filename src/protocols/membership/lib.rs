@@ -2,59 +2,71 @@
 //!
 //! A service that runs on one of several nodes at a time, and fails over when that node fails. This
 //! module combines the other membership protocols into the machine that is deployed. Each *worker*
-//! runs [SWIM](swim) and, on top of it, the [singleton service](singleton). Whenever SWIM's view of
-//! the live members changes, the service gets the new view. A [resolver](split_brain) decides which
-//! side of a partition stays active, and the worker that is first in *line* on that side acquires a
-//! [`lease`], whose fencing token each write carries. Two further nodes do not take part in SWIM:
-//! the *authority*, which grants leases, and the *resource*, which the service writes to. A worker
-//! that cannot reach both of them *gives way*: it leaves the service to the next worker in line.
-//!
-//! The line has the cyclic order of the ids, and at first begins at the lowest. A worker that takes
-//! over the lease moves to the front, and a worker that loses a lease moves to the back. So a
-//! worker that is too slow to renew, or that keeps restarting, leaves the service to a healthy one.
+//! runs [SWIM](swim) and, on top of it, the [singleton service](singleton). A
+//! [resolver](split_brain) decides which side of a partition stays active, and the worker that is
+//! first in *line* on that side acquires a [`lease`], whose fencing token each write carries. Two
+//! further nodes do not take part in SWIM: the *authority*, which grants leases, and the
+//! *resource*, which the service writes to. A worker that cannot reach both of them *gives way* to
+//! the next worker in line.
 //!
 //! SWIM supports up to 1,000 workers. Those with the ids 0 to 63 are *candidates*: only they may
 //! run the service, and only they count when the resolver compares sides. The other workers only
 //! take part in failure detection.
 //!
-//! The module itself only connects the two machines. Each keeps its own messages, timers and
-//! durable state, and SWIM's view is passed to the service as an input.
-//!
 //! - **Source.** Each part names its own sources. The composition is that of Akka's cluster
 //!   singleton.
-//! - **Guarantees.** *one writer per epoch* and *accepted tokens never decrease*, whatever SWIM
-//!   believes. *the service has the view of SWIM*: the service gets each new view in the step in
-//!   which SWIM's view changes. *the service runs again*: once faults end and every node is up, one
-//!   worker runs and holds the lease, whichever nodes had crashed or were believed dead. With the
-//!   settings of [`Membership::new`], once its view has settled, a worker runs the service if and
-//!   only if it is the first in line on a side that has more than half of the candidates, or
-//!   exactly half including the first candidate. Workers that give way count towards that majority,
-//!   but are never chosen. *serves while a cut lasts*: while one link is down in one direction or
-//!   both, or one worker cannot receive, cannot send or is isolated, a worker of the majority runs
-//!   the service and keeps it. *a pending write is freed*, even if no worker reaches the resource.
-//!   *a healthy cluster is stable*: without a fault, the first lease is renewed and no worker is
-//!   suspected. *a successor keeps the service* when the worker that gave way to it returns.
-//! - **Assumes.** The assumptions of the parts. The first two guarantees assume only that disks
+//! - **Guarantees.** Whatever SWIM believes, the resource accepts writes with a given token from
+//!   only one worker, and never goes back to a smaller token. Once faults end, one worker runs the
+//!   service. While one link or one worker is cut off, a worker of the majority runs the service
+//!   and keeps it.
+//! - **Assumes.** The assumptions of the parts. The guarantee about tokens assumes only that disks
 //!   keep what they acknowledged.
 //! - **Leaves out.** Workers that join later, and workers that leave permanently: a dead worker
 //!   still counts towards the majority. Reachability between other workers: a node assumes that
 //!   every worker it believes alive sees the same workers. Where this is wrong two sides may decide
 //!   to run, and the lease then admits only one of them. Replicas of the authority and of the
 //!   resource: the service runs nowhere while no worker of the majority reaches both.
-//! - **Limits of the check.** The worlds `membership/served-*` have the settings of
-//!   [`Membership::new`] and two or three workers. At most one probe fails in them, and those with
-//!   three workers begin after fixed steps. No world has a worker that is not a candidate. Only in
-//!   `membership/served-giving-way` do workers ping the authority and the resource before faults
-//!   have ended. Only the simulator has slow workers, and workers that keep restarting.
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/membership.md` has all properties and the limits of the
+//! check, and says what frees each thing that a node stores.
 //!
-//! | item | what frees or bounds it |
+//! # An example
+//!
+//! Of five nodes, [`Membership::new`] makes n0, n1 and n2 the workers, n3 the authority and n4 the
+//! resource. The first two columns show the workers that SWIM believes alive, and `e1` is the
+//! token 1.
+//!
+//! ```text
+//! at n0     at n1     lease
+//! n0 n1 n2  n0 n1 n2  n0, e1  n0 runs the service. It is then cut off from n1 and n2, but it
+//!                             still reaches n3 and n4, and so it keeps renewing the lease.
+//! n0 n1 n2  n0 n1 n2  n0, e1  Probes fail on both sides. A suspect still counts as alive.
+//! n0        n1 n2     n0, e1  SWIM declares the suspects dead. The service gets `ViewChanged`.
+//! n0        n1 n2     n0, e1  The views settle. n0 is one of three, and stops renewing.
+//!                             n1 is first in line on the larger side. Its request is denied.
+//! n0        n1 n2     -       The lease expires, which moves n0 to the back of the line.
+//! n0        n1 n2     n1, e2  n1 asks again, gets the lease, and writes with e2.
+//! n0 n1 n2  n0 n1 n2  n1, e2  The cut heals, and each refutes its death. n1 keeps the service.
+//! ```
+//!
+//! Had SWIM or the resolver been wrong, the lease would still have kept n0 and n1 from running
+//! together. Had a clock been wrong too, the resource would have refused e1 once it had accepted
+//! e2.
+//!
+//! # The modules
+//!
+//! This file only connects the two machines. Each keeps its own messages, timers and durable state.
+//! After each step of SWIM, [`Membership::update_service`] passes a changed view to the service.
+//! Read the parts in this order:
+//!
+//! | module | question |
 //! |---|---|
-//! | the state of each worker, and SWIM's updates, suspicions and relays | see [`swim`] |
-//! | the grant, and the last request of each candidate | see [`lease`] |
-//! | the pending write | its answer, or the end of the lease: *a pending write is freed* |
-//! | the workers that are passed over | at most the 64 candidates |
+//! | [`swim`] | Which workers are alive? |
+//! | [`split_brain`] | Which side stays active? Only its resolver is used here, not its machine. |
+//! | [`lease`] | Which worker may write, and what stops a former holder? |
+//! | [`singleton`] | Which worker asks for the lease, and when does it give way? |
+//!
+//! [`detector`] is a simpler failure detector than SWIM, and is not part of this machine.
 #![no_std]
 
 extern crate alloc;

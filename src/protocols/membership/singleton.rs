@@ -1,18 +1,10 @@
 //! # A singleton service
 //!
-//! A service that runs on one node at a time and writes to one resource. A failure detector gives
-//! each node a view of the others. Once that view is stable, each node decides locally whether it
-//! should run the service ([`split_brain`](crate::split_brain)). A node that should run
-//! it acquires a [`lease`] from an *authority*, and keeps renewing the lease. The node's writes
+//! A service that runs on one of several *workers* at a time and writes to one resource. A failure
+//! detector gives each worker a view of the others. Once that view is stable, a resolver decides
+//! whether the worker's side of a partition stays active ([`split_brain`](crate::split_brain)). One
+//! worker of that side acquires a [`lease`] from an *authority*, and keeps renewing it. Its writes
 //! carry the lease's fencing token, so that the resource refuses writes of earlier holders.
-//!
-//! The workers stand in a *line*, in the cyclic order of their ids. The node that should run is the
-//! first in line, on its side of a partition, that reaches both the authority and the resource.
-//! Workers test those links by pings: see [`Singleton::ping_ms`]. At first the line begins at the
-//! lowest id. A worker that takes over the lease moves to the front, and so keeps the service while
-//! it renews. A worker that loses a lease, as a slow or restarting one does, moves to the back, and
-//! so does one that leaves the lease vacant for long. The authority keeps the line, and reports it
-//! in its answers to pings. Without pings it never moves.
 //!
 //! There are thus three defences: the resolver, the lease and the fencing token. Each makes it
 //! rarer that the next one is needed. Safety at the resource depends only on the token, so the
@@ -21,31 +13,52 @@
 //! - **Source.** Akka's cluster singleton with its lease (*Cluster Singleton*, *Split Brain
 //!   Resolver*, Akka documentation), whose composition this module follows. Each part names its own
 //!   sources.
-//! - **Guarantees.** *one writer per epoch*: the resource accepts writes with a given token from
-//!   only one node. *accepted tokens never decrease*. *no service after stepping aside*: a node
-//!   that has decided not to run accepts no writes of its application from then on. *the service
-//!   runs again*: once the detectors see every node, the first in line runs, whatever they reported
-//!   before and whichever node crashed. *a survivor takes over* from a node that stays down.
-//!   *serves while a cut lasts*: with pings, a node that does not reach the authority or the
-//!   resource in both directions gives way to a node that does, and the service then stays where it
-//!   is.
+//! - **Guarantees.** The resource accepts writes with a given token from only one node, and never
+//!   goes back to a smaller token. A node that has decided not to run accepts no more writes. Once
+//!   faults end the service runs again. With pings, it also moves away from a worker that is cut
+//!   off from the authority or the resource.
 //! - **Assumes.** Disks keep what they acknowledged. Nodes crash and restart, and are not
-//!   Byzantine. Nothing is assumed of time or of the detectors, except that for *the service runs
-//!   again* the detectors are right eventually.
+//!   Byzantine. Safety assumes nothing of time or of the detectors. Progress needs detectors that
+//!   are right eventually.
 //! - **Leaves out.** The detector. Any detector will do if it calls [`Call::ViewChanged`] whenever
-//!   its view changes: that of [`split_brain`](crate::split_brain), or SWIM, as
-//!   composed in [`membership`](crate). Releasing the lease: a node that steps aside
-//!   lets it run out. Links that work only now and then: the service may move each time that one
-//!   fails or returns.
+//!   its view changes: that of [`split_brain`](crate::split_brain), or SWIM, as composed in
+//!   [`membership`](crate). Releasing the lease: a node that steps aside lets it run out. Links
+//!   that work only now and then: the service may move each time that one fails or returns.
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/singleton.md` has all properties and the limits of the
+//! check, and says what frees each thing that a node stores.
 //!
-//! | item | what frees or bounds it |
-//! |---|---|
-//! | the detector's last view | the next view replaces it |
-//! | the state of the [links](Links) | four numbers, a flag and a set of at most 64 workers |
-//! | the grant and the requests | see [`lease`] |
-//! | the pending write | its answer, or the end of the lease after the node has given way |
+//! # An example
+//!
+//! The workers stand in a *line*, in the cyclic order of their ids, at first from the lowest. The
+//! one that should run is the first in line on its side that is not *passed over*. Workers ping the
+//! authority and the resource ([`Singleton::ping_ms`]), and one that does not reach both is passed
+//! over.
+//!
+//! Here three workers see each other throughout, so the detector reports nothing. The columns show
+//! the authority's state, and `e1` is the token 1.
+//!
+//! ```text
+//! line      passed over  lease
+//! n0 n1 n2  -            n0, e1  n0 runs the service. Then its link to the resource breaks.
+//! n0 n1 n2  -            n0, e1  Five pings go unanswered, so n0 no longer reports `is_able`.
+//!                                After `Settle`, its role is `Aside`, and it stops renewing.
+//! n0 n1 n2  n0           n0, e1  `Silence(n0)` fires at the authority, whose `Pong` tells n1.
+//! n0 n1 n2  n0           n0, e1  After `Settle`, n1's role is `Runs`. Its request is denied.
+//! n1 n2 n0  n0           -       The lease expires, which moves n0 to the back.
+//! n1 n2 n0  n0           n1, e2  `KeepLease` fires at n1, which asks again and gets the lease.
+//! n1 n2 n0  -            n1, e2  The link heals. n0 is able again, but n1 keeps the service.
+//! ```
+//!
+//! A worker that is too slow to renew, or that keeps restarting, also loses its lease and moves to
+//! the back. So does the first worker if it leaves the lease vacant for long. Without pings, nobody
+//! is passed over and the line never moves.
+//!
+//! # The files
+//!
+//! In this file, [`Singleton::on_settle`] decides a worker's [`Role`], and
+//! [`Singleton::keep_lease`] acquires and renews the lease by calls to an inner [`Lease`] machine.
+//! `links.rs` has the pings and the line, whose state is [`Links`].
 
 mod links;
 

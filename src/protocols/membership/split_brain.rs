@@ -4,75 +4,65 @@
 //! two copies of a service that must be unique. Here every node decides locally whether its side
 //! stays active, from the heartbeats that it receives and from the reachability that they report.
 //! The rule for that decision is the *resolver*, a pure function of one node's view: [`resolve`]. A
-//! node that stops serving is said to *step aside*.
-//!
-//! The machine builds the view and times the decisions. Each node sends heartbeats that list the
-//! nodes from which it receives heartbeats. A node that loses contact with some member keeps
-//! serving at first. Once its view has been stable for the *settling time*, the node decides to
-//! step aside or to stay. A node whose view does not settle within the *limit* steps aside too. A
-//! node that stays *takes over* from the unreachable nodes, but only after a *margin* that is long
-//! enough for all of them to have stepped aside. When all nodes reach each other again, those that
-//! stepped aside resume serving.
-//!
-//! Members join and leave one step at a time (see [`Stage`]), and only while all known members
-//! reach each other. Heartbeats carry each member's stage. Two nodes may differ by one step in
-//! whether a joining or leaving member counts, so a side stays active only if it would do so in
-//! both cases.
+//! node that stops serving is said to *step aside*. A node that stays *takes over* from the
+//! unreachable nodes, but only after a *margin* that is long enough for all of them to have stepped
+//! aside.
 //!
 //! - **Source.** Akka's and Pekko's split brain resolver (*Split Brain Resolver*, Pekko
 //!   documentation, and `DowningStrategy.scala`): strategies, stability window,
 //!   down-all-when-unstable, removal margin; Davčev and Burkhard, *Consistency and Recovery Control
 //!   for Replicated Files*, SOSP 1985, for a majority with a tie-break; Akka's membership
 //!   lifecycle, in which each step waits until every member has seen the previous step; corosync's
-//!   `votequorum(5)` for comparable rules in practice, [except for one option](#corosync).
-//! - **Guarantees.** The resolvers are checked for all views of up to five members: of several
-//!   sides that cannot reach each other, at most one stays active, and all of them stop only where
-//!   [`Strategy`] says so. The machine has the following properties. *one side*: once a node has
-//!   taken over, no node outside its side serves. *no service after stepping aside*: a node that
-//!   has stepped aside does not serve. *a side stays active*: if a partition lasts, the side that
-//!   the strategy selects takes over. *rejoin*: once all nodes reach each other, every member
-//!   serves, and no member is joining or leaving any more.
+//!   `votequorum(5)` for comparable rules in practice.
+//! - **Guarantees.** Once a node has taken over, no node outside its side serves. If a partition
+//!   lasts, the side that the [`Strategy`] selects takes over. Once all nodes reach each other,
+//!   every member serves again.
 //! - **Assumes.** Synchrony: a heartbeat arrives within one heartbeat interval or never, clocks
 //!   agree, and timers fire in their ranges. [`Timing::is_sound`] tests whether the margin is long
 //!   enough under these assumptions. Where time cannot be trusted, a takeover needs a
-//!   [lease](crate::lease) with a fencing token. Nodes crash and restart, and are not
-//!   Byzantine. Each node's disk keeps the list of members.
+//!   [lease](crate::lease) with a fencing token. Nodes crash and restart, and are not Byzantine.
+//!   Each node's disk keeps the list of members.
 //! - **Leaves out.** Removing members that are gone permanently: a member can leave only while it
 //!   is running. Contending for a lease: under [`Strategy::LeaseMajority`] this machine steps
-//!   aside, and [`singleton`](crate::singleton) contends. Choosing between nodes that
-//!   reach each other only indirectly: as in Akka, both ends of a broken link step aside, so one
-//!   broken link stops a whole cluster of three nodes until it heals.
-//!   [`membership`](crate) has no such limit, because SWIM probes around the link and a
-//!   lease excludes a second side.
-//! - **Limits of the check.** `cargo test split_brain` checks crashes and repeated cuts with two
-//!   nodes, and a single cut with three. A crash or a second cut among three nodes, four nodes, a
-//!   member that leaves, and strategies other than the majority are only in deep worlds, which need
-//!   `DEEP=1`.
+//!   aside, and [`singleton`](crate::singleton) contends. Choosing between nodes that reach each
+//!   other only indirectly: as in Akka, both ends of a broken link step aside, so one broken link
+//!   stops a whole cluster of three nodes until it heals. [`membership`](crate) has no such limit,
+//!   because SWIM probes around the link and a lease excludes a second side.
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/split_brain.md` has all properties and the limits of the
+//! check, and says what frees each thing that a node stores.
 //!
-//! | item | what frees or bounds it |
+//! # An example
+//!
+//! Three nodes use [`Strategy::KeepMajority`]. Each heartbeat lists the nodes that its sender
+//! hears. The columns show each node's [`Status`]. A node serves in every status but `Aside`.
+//!
+//! ```text
+//! n0, n1     n2
+//! Whole      Whole      Every heartbeat lists n0, n1 and n2. Then n2 is cut off.
+//! Undecided  Undecided  The timers `Missing` fire. Each node sets `Settle` and `Limit`.
+//! Undecided  Undecided  n0 and n1 hear that the other has lost n2 too, which restarts `Settle`.
+//! Stays      Aside      `Settle` fires. n0 and n1 are two of three, and n2 is one of three.
+//! TookOver   Aside      `TakeOver` fires at n0 and n1, one margin later.
+//! Undecided  Aside      The partition heals, and heartbeats change every view.
+//! Whole      Whole      `Settle` fires, and all three reach each other.
+//! ```
+//!
+//! n0 and n1 cannot see that n2 has stepped aside. They rely on time: even if n2's view had kept
+//! changing, so that [`Timer::Settle`] never fired, [`Timer::Limit`] would have made n2 step aside
+//! before their margin was over. [`Timing::is_sound`] has the calculation.
+//!
+//! # The files
+//!
+//! | file | subject |
 //! |---|---|
-//! | the stage of each member, on disk | at most [`MEMBERS_MAX`], removed members included |
-//! | a join or a leave in progress | it ends once all nodes reach each other: *rejoin* |
-//! | the last report of each reachable node | the timer of its missing heartbeats, or its removal |
+//! | this file | the heartbeats and timers, which build a [`View`] and time the decisions |
+//! | `view.rs` | the resolver: a node's side ([`View::side`]), and each [`Strategy`] |
+//! | `roster.rs` | joining and leaving, which you can skip on a first reading |
 //!
-//! # Corosync
-//!
-//! | here | nearest setting of `votequorum(5)` |
-//! |---|---|
-//! | [`Strategy::StaticQuorum`] | the default: more than half of a fixed `expected_votes` |
-//! | [`Strategy::KeepMajority`] | `auto_tie_breaker`, with `auto_tie_breaker_node: lowest` |
-//! | [`Strategy::KeepOldest`] | none by age; giving one node more `quorum_votes` than all others together acts as [`Alone::Stays`] |
-//! | [`Strategy::DownAll`] | none: `wait_for_all` needs every node only until the first quorum |
-//! | [`Strategy::LeaseMajority`] | a quorum device, `corosync-qdevice(8)`: an arbiter outside the cluster picks one side |
-//! | the seeded bug `majority-of-the-reachable` | `last_man_standing`: `expected_votes` shrinks to the nodes that are left |
-//! | the seeded bug `tie-undecided` | `two_node`: both halves keep the quorum, and fencing must decide |
-//!
-//! We observed a split brain with five nodes of corosync 3.1.7 that used `last_man_standing` and
-//! `wait_for_all`. The nodes were first partitioned into {1, 2, 3} and {4, 5}, and later into {1,
-//! 2} and {3, 4, 5}. Both sides then reported a quorum: one with two votes of three, the other with
-//! three of five.
+//! Members join and leave one [`Stage`] at a time, and only while all known members reach each
+//! other. Two nodes may differ by one stage in whether a member counts, so a side stays active only
+//! if it would do so in both cases.
 
 use core::ops::Range;
 use core::time::Duration;

@@ -1,28 +1,12 @@
 //! # SWIM
 //!
 //! Group membership and failure detection, in which each member keeps its own *view* of the others.
-//! Once per protocol period, a member *pings* one other member, in round-robin order. If no answer
-//! arrives, it asks a few *helpers* to ping the target on its behalf, because the fault may lie
-//! with the link and not with the target. The direct and indirect pings together are one *probe*.
-//! If the probe gets no answer, the member *suspects* the target and spreads the suspicion, which
-//! the target can refute. A member that does not refute in time is declared dead. Each further
-//! member whose probe fails *confirms* the suspicion, which halves that time. [`Swim::new`] chooses
-//! the parameters for each group size.
-//!
-//! The state of a member is an incarnation number and a status: alive, suspect, dead or left.
-//! States are ordered, by incarnation first, and a greater state overrides a smaller one, in
-//! whatever order they arrive. Only a member itself raises its incarnation, which it does at each
-//! boot and to refute a suspicion. Changed states (*updates*) are piggybacked on pings and answers,
-//! a few on each. A member periodically *announces* itself to the members that it believes dead,
-//! because otherwise the two sides of a healed partition would believe each other dead forever. It
-//! also *inquires* about those members at a live member, because the direct link may stay broken.
-//!
-//! In a large group, a member has a *partial view*: it pings only O(log N)
-//! [neighbours](Swim::neighbours), and replaces those that die. It learns about the other members
-//! from updates. In case it has missed an update, it periodically fetches all states from its first
-//! neighbour, and on the same timer announces itself to one dead member, taking the dead members in
-//! turn. Each member still stores the states of all N members, since that list is the service that
-//! SWIM provides.
+//! Once per protocol period, a member *pings* one other member. If no answer arrives, it asks a few
+//! *helpers* to ping the target on its behalf, because the fault may lie with the link. The direct
+//! and indirect pings together are one *probe*. If the probe gets no answer, the member *suspects*
+//! the target. A suspect that does not refute the suspicion in time is declared dead. Changes of a
+//! view (*updates*) travel on the pings and answers. [`Swim::new`] chooses the parameters for each
+//! group size.
 //!
 //! - **Source.** Das, Gupta, Motivala, *SWIM: Scalable Weakly-consistent Infection-style Process
 //!   Group Membership Protocol*, DSN 2002: §3.1 pings, §4.1 piggybacked updates, §4.2 suspicion,
@@ -32,24 +16,9 @@
 //!   Distributed Systems*, JACM 43(2), 1996: completeness. Suresh et al., *Stable and Consistent
 //!   Membership at Scale with Rapid*, ATC 2018, §4.1: each member monitors a few others, in an
 //!   overlay that is computed from the list of members.
-//! - **Guarantees.** *member states never go back*: the state that one member holds of another only
-//!   grows. *only its owner raises an incarnation*: no member holds an incarnation that its owner
-//!   has not begun. *no two runs share an incarnation*: each boot and each refutation begins a new
-//!   one, even with a restart in between. *a refutation overrides its suspicion*, even if the disk
-//!   lost the incarnation. *no revival by a stale alive*: a member believed dead is believed alive
-//!   again only in a later incarnation. *indirect probes precede suspicion*: no member suspects
-//!   another before it has asked a third one to ping, if it knows one. *answers match the emitted
-//!   view*: a call returns at once, with the states that the member has emitted. *strong
-//!   completeness*: once faults end, every member believes that a permanently crashed member is
-//!   dead. *views converge*: once faults end, every running member is believed alive, in its
-//!   present incarnation, by every other, whatever they believed before. *helpers relay*: a member
-//!   reaches another through a third, even after it has lost its disk, and with it the numbers of
-//!   its probes. *confirmations are independent*: unless it restarts, a member counts only once
-//!   towards a suspicion. *failures are detected in time*: within [`Swim::detection_ms_max`].
-//!   *views are right while a cut lasts*: with full views, members that reach each other in both
-//!   directions, directly or through a third, come to believe each other alive and keep doing so.
-//!   They believe that a member which cannot receive, cannot send or is isolated is dead. *updates
-//!   and suspicions are freed*.
+//! - **Guarantees.** Once faults end, every member believes that a crashed member is dead, and that
+//!   every running member is alive. [`Swim::detection_ms_max`] bounds the time to detect a crash.
+//!   Old news never overrides newer news, so a late message cannot revive a dead member.
 //! - **Assumes.** Members are numbered from 0 to 999, and are not Byzantine. A disk keeps what it
 //!   acknowledged. Safety assumes nothing of the network or of time. Live members remain marked
 //!   alive only if answers arrive before the timers fire.
@@ -58,39 +27,59 @@
 //!   incarnation refutes a death, as in memberlist. Lifeguard's negative answers from helpers.
 //!   Addresses, and forgetting dead members. Inquiries with partial views: a member that wrongly
 //!   believes another one dead, and has no link to it, may keep that belief until the link heals.
-//! - **Limits of the check.** The worlds `swim/served-*` have the parameters of [`Swim::new`], most
-//!   with shorter suspicions. Those in which probes can be answered have at most four members and
-//!   two helpers. Among six members with partial views, messages arrive only once faults have
-//!   ended, and among ten only a restart is checked. Larger groups are tested in simulations
-//!   (`cargo test --test simulator many`).
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/swim.md` has all properties and the limits of the check,
+//! and says what frees each thing that a node stores.
 //!
-//! | item | what frees or bounds it |
+//! # An example
+//!
+//! A member's state is a status and an *incarnation*, written `Alive#0`. States are ordered by
+//! incarnation, and then as alive, suspect, dead, left. A greater state overrides a smaller one, in
+//! whatever order they arrive. Only a member itself raises its incarnation, at each boot and to
+//! refute a suspicion. The columns show the state that each of three members holds of n2.
+//!
+//! ```text
+//! at n0      at n1      at n2
+//! Alive#0    Alive#0    Alive#0  n0 sends n2 a `Ping`, which is lost.
+//! Alive#0    Alive#0    Alive#0  The timer `Direct` fires, and n0 sends n1 a `PingRequest`.
+//!                                n1 pings n2, but that ping is lost too.
+//! Suspect#0  Alive#0    Alive#0  The timer `Indirect` fires, and n0 suspects n2.
+//! Suspect#0  Suspect#0  Alive#0  n0's next ping to n1 carries the update.
+//! Suspect#0  Suspect#0  Alive#1  n1 probes n2, which finds itself suspected and refutes that.
+//! Suspect#0  Alive#1    Alive#1  n2's `Ack` carries its new state.
+//! Alive#1    Alive#1    Alive#1  n1's next ping to n0 carries the update.
+//! ```
+//!
+//! Had n2 answered the helper's ping, n1 would have passed the `Ack` on to n0, and nobody would
+//! have been suspected. Had n2 crashed, [`Timer::Suspicion`] would have turned `Suspect#0` into
+//! `Dead#0`.
+//!
+//! # The paper's names
+//!
+//! | in the paper | here |
 //! |---|---|
-//! | the states of live and dead members | at most 1,000; see *no revival by a stale alive* |
-//! | updates | pings to third members: *updates and suspicions are freed* |
-//! | suspicions | a refutation or a death: *updates and suspicions are freed* |
-//! | the probe in progress | at most one; its answer or its timeout |
-//! | the last ping request of each other member | at most [`RELAYS_MAX`] |
-//! | the next incarnation, on disk | one number |
+//! | `ping`, `ping-req`, `ack` (§3.1) | [`Message::Ping`], [`Message::PingRequest`], [`Message::Ack`] |
+//! | the protocol period, and k | [`Swim::period_ms`], [`Swim::helpers`] |
+//! | the membership list | [`Volatile::view`] |
+//! | the buffer of recent updates (§4.1) | [`Volatile::updates`] |
+//! | `Alive`, `Suspect`, `Confirm` (§4.2) | a [`MemberState`] with [`Status::Alive`], [`Status::Suspect`], [`Status::Dead`] |
 //!
-//! # Compared with other implementations
+//! Three additions are not in the paper, and you can skip them on a first reading:
 //!
-//! According to their own documentation:
+//! - Each further member whose probe fails *confirms* a suspicion, which halves the time to refute
+//!   it. A member that may be slow itself waits longer for answers: [`Volatile::health`]. Both are
+//!   from Lifeguard.
+//! - A member periodically *announces* itself to those that it believes dead, or the two sides of a
+//!   healed partition would believe each other dead forever. It also *inquires* about them at a
+//!   live member, because the direct link may stay broken.
+//! - In a large group, a member has a *partial view*: it pings only O(log N)
+//!   [neighbours](Swim::neighbours). It still stores the states of all N members.
 //!
-//! | | here | foca | memberlist |
-//! |---|---|---|---|
-//! | no clock and no socket inside | yes | yes | no |
-//! | indirect pings, suspicion, incarnations | yes | yes | yes |
-//! | order of pings | round-robin, shuffled | round-robin | round-robin |
-//! | exchange of whole views | to join, to rejoin, and with a neighbour | left to the caller | periodic, over TCP |
-//! | updates apart from pings | no | if configured | yes |
-//! | dead members are contacted again | yes | if configured | by exchanges of whole views |
-//! | Lifeguard's local health | of probes and suspicions | not named | yes |
-//! | application data on messages | no | yes | yes |
-//! | addresses of members | no: they are numbered | identities of any type | yes |
-//! | model-checked | four members; three with a crash or a partition | not named | not named |
+//! # The files
+//!
+//! This file has the types and the settings, and passes each input to its handler. Read `probe.rs`
+//! next, from [`Swim::ping`] on, for the first three steps of the example. `view.rs` has the
+//! others: [`Swim::suspect`], and [`Swim::merge`], which handles the states that a message carries.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
