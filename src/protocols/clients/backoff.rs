@@ -15,27 +15,42 @@
 //! - **Source.** Metcalfe and Boggs, *Ethernet: Distributed Packet Switching for Local Computer
 //!   Networks*, CACM 19(7), 1976 (binary exponential back-off, drawn at random); Brooker,
 //!   *Exponential Backoff and Jitter*, AWS Architecture Blog, 2015 (full jitter).
-//! - **Guarantees.** *one request per slot*: an executed request was the only one in its slot.
-//!   *executed at most once*: no request is executed twice. *waits are bounded*: no client waits
-//!   longer than the largest back-off. *everyone is served*: once faults end, every client's
-//!   request is executed. *overlaps end*: this includes clients whose requests overlapped. The
-//!   stronger property *everyone is served on every fair run* holds for a single client but not for
-//!   two, because a fair schedule may fire their timers together forever
-//!   (`backoff/fair-but-not-random`). A client that reaches the server *serves while a cut lasts*
-//!   elsewhere, although clients that hear no answer repeat their requests forever.
+//! - **Guarantees.** An executed request was the only one in its slot, and no request is executed
+//!   twice. No client waits longer than the largest back-off. Once faults end, every client's
+//!   request is executed.
 //! - **Assumes.** Sooner or later, the random waits of two clients differ by more than a slot. To
 //!   model this once faults have ended, the checker gives each node a different part of the range
 //!   of delays. The server's disk keeps what it acknowledged.
-//! - **Leaves out.** Giving up, deadlines and budgets, which [`crate::service`] has; more
-//!   than one server.
+//! - **Leaves out.** Giving up, deadlines and budgets, which [`crate::service`] has; more than one
+//!   server.
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/backoff.md` has all properties and the limits of the
+//! check, and says what frees each thing that a node stores.
 //!
-//! | item | what frees or bounds it |
-//! |---|---|
-//! | the requests of a slot | the end of the slot |
-//! | the call in progress | one for each client; its answer: *everyone is served* |
-//! | ids of executed requests, on the server's disk | nothing: they stand for the effects. [`crate::service`] shows how to drop such records |
+//! # An example
+//!
+//! A slot lasts 10 ms, and begins when a request arrives at the idle server. Messages take no time
+//! here.
+//!
+//! ```text
+//! ms
+//! 0   n1's `Try` begins a slot. n2's arrives at 4.
+//! 10  The slot ends, and both get `Overlapped`. Each draws a wait below 20 ms: n1 3, and n2 9.
+//! 13  n1's second `Try` begins a slot. n2's arrives at 19.
+//! 23  Both get `Overlapped` again. Each draws a wait below 40 ms: n1 25, and n2 6.
+//! 29  n2 tries alone. Its request is executed at 39, and it gets `Done`.
+//! 48  n1 tries alone. Its request is executed at 58.
+//! ```
+//!
+//! Had both always waited for the whole bound, their requests would have met at 30, at 80, and so
+//! on. A client that gets no answer backs off in the same way, when [`Timer::Lost`] fires. If its
+//! request had been executed, the server finds it in [`Durable::done`], and only answers again.
+//!
+//! # The code
+//!
+//! The server is [`Backoff::on_try`] and [`Backoff::on_slot`]. A client alternates between
+//! [`Backoff::attempt`] and [`Backoff::back_off`], and its [`Stage`] counts the doublings. The
+//! range of each wait is in `delay`, under [`Timer::Retry`].
 
 use alloc::collections::BTreeSet;
 use alloc::vec::Vec;

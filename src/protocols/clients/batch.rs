@@ -16,36 +16,48 @@
 //!   incarnation and serial here. See also its settings `linger.ms`, `batch.size` and
 //!   `max.in.flight.requests.per.connection=1`. Nagle, *Congestion Control in IP/TCP
 //!   Internetworks*, RFC 896, 1984: data that arrives while a packet is in flight is sent together.
-//! - **Guarantees.** *executed at most once*: no item is appended twice, whatever is sent again and
-//!   whichever node crashes. *order is kept*: the items of one batcher are appended in the order of
-//!   its calls. *answered once*: no call returns twice. *each item gets its own outcome*: the index
-//!   in a reply is that of the call's own item, and only an item that is too long is refused as
-//!   such. *bounds are kept*: no batch or page exceeds its limits of items and bytes, except that a
-//!   page always has room for one item. *reads return appended items*: a read returns each item at
-//!   its index and without gaps, and an item never changes. *calls return*: once faults end, every
-//!   call at a live batcher returns. *nothing is left over*: the server keeps the outcomes of one
-//!   batch for each batcher, and no queue exceeds its limit. A batcher that reaches the server
-//!   *serves while a cut lasts* elsewhere.
+//! - **Guarantees.** No item is appended twice, whatever is sent again and whichever node crashes.
+//!   The items of one batcher are appended in the order of its calls, and each call gets the
+//!   outcome of its own item. Once faults end, every call at a live batcher returns.
 //! - **Assumes.** The server's disk keeps what it acknowledged, and a batcher's disk its
 //!   incarnation. A batcher that crashes forgets its calls, whose outcome is then unknown. An
-//!   application that repeats such a call needs request ids
-//!   ([`crate::service::Sessions`]).
+//!   application that repeats such a call needs request ids ([`crate::service::Sessions`]).
 //! - **Leaves out.** Several batches in flight, for which the server has to refuse those out of
 //!   order; giving up, after which a batcher needs a new incarnation; forgetting batchers that are
 //!   gone. Compression is a matter of the transport.
-//! - **Limits of the check.** The `served-*` worlds have the settings of [`Batch::new`], but with
-//!   batches, queues and pages of two or three items of a few bytes. No world has more than five
-//!   items.
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/batch.md` has all properties and the limits of the check,
+//! and says what frees each thing that a node stores.
 //!
-//! | item | what frees or bounds it |
-//! |---|---|
-//! | queued items at a batcher | at most [`Batch::queue_max`]; the server's answer: *calls return* |
-//! | outcomes, on the server's disk | those of one batch for each batcher: *nothing is left over* |
-//! | records of batchers, on the server's disk | one for each batcher |
+//! # An example
 //!
-//! The log itself is live data, and is never truncated.
+//! A batch holds three items ([`Batch::items_max`]), and the server has room for two at a time
+//! ([`Batch::room`]). A batcher numbers its items from 1, and these *serials* reveal a repetition.
+//!
+//! ```text
+//! queue    log
+//! A        -        The first item sets the timer `Linger`.
+//! A B C    -        The batch is full before it fires. The batcher sends `Items` from serial 1.
+//! A B C    A B      The server has room for two, and records their outcomes. Its `Taken` is lost.
+//! A B C D  A B      D waits, because a batch is in flight. `Drain` gives the server room again.
+//! A B C D  A B C    `Retry` sends the same batch again. The server finds the outcomes of serials
+//!                   1 and 2, appends only C, and answers with all three outcomes.
+//! D        A B C    Three calls return, with the indexes 0, 1 and 2. D is sent at once.
+//! D        A B C D  This batch begins at serial 4, so the server drops the earlier outcomes.
+//! ```
+//!
+//! Had the first answer arrived, the calls of A and B would have returned, and C would have begun
+//! the next batch. A batcher that restarts numbers its items from 1 again, in a higher
+//! *incarnation*.
+//!
+//! # The code
+//!
+//! | step | function | state |
+//! |---|---|---|
+//! | a batcher queues an item | `on_call` | [`Volatile::queue`] |
+//! | it sends a batch, or sends it again | [`Batch::send`] | [`Volatile::in_flight`] |
+//! | the server appends the new items | [`Batch::on_items`] | [`Durable::log`], and a [`Batcher`] for each sender |
+//! | the batcher answers the calls | [`Batch::on_taken`] | [`Volatile::first`] |
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -3,52 +3,58 @@
 //! A *cache* sits in front of a *store*, and answers from memory within declared bounds on
 //! staleness. The cache serves a value for a limited *lifetime*, which is counted in ticks of the
 //! cache's timer, starting when the cache requested the value. A put makes the store *invalidate*
-//! the key at every cache, and the put's reply says whether all caches have confirmed that. A cache
-//! discards the answer to a fetch that it sent before an invalidation. This rule is the *lease* of
-//! memcache. Without it, an old value could enter the cache after a newer one was put, and remain
-//! there.
+//! the key at every cache, and the put's reply says whether all caches have confirmed that.
 //!
 //! If the store does not answer, a get fails or, *only if the caller allows it*, returns an older
-//! value. Every answer carries its *age*, a bound on its staleness.
+//! value. Every answer carries its [`Age`], a bound on its staleness.
 //!
 //! - **Source.** Nishtala et al., *Scaling Memcache at Facebook*, NSDI 2013, §3.2.1 (leases: stale
 //!   sets, and one fetch for many readers); Gray and Cheriton, *Leases*, SOSP 1989 (the term is
 //!   counted from before the request); Nottingham, *HTTP Cache-Control Extensions for Stale
 //!   Content*, RFC 5861, 2010 (`stale-if-error`).
-//! - **Guarantees.** *reported age is an upper bound*: a value with age `a` was the store's current
-//!   value less than `a + 1` ticks ago. *bounded staleness*: no get returns a value older than the
-//!   lifetime, or than the larger bound that its caller allowed. *current reads are not stale*: an
-//!   answer marked current is at least as new as the store's value at the time of the call.
-//!   *acknowledged invalidation is complete*: once a put is reported to be everywhere, no later get
-//!   returns anything older. *a cache never goes back*: no get at a cache returns an older value
-//!   than an earlier get there. *gets return written values*: a value is the one that was put under
-//!   its version. *puts are executed at most once*. *an overtaken put is executed*, unless
-//!   [`Cache::waiting_max`] requests have overtaken it. *calls return*. *answers fit their calls*:
-//!   a call is answered at most once, a put succeeds only if it was stored, and a call is refused
-//!   exactly if its node is not a cache or has too many calls in progress. *hits do not wait*: no
-//!   get waits for the store while a value within its lifetime would serve it. *ticks are not
-//!   postponed* by calls, however many of them miss the cache. A cache that reaches the store
-//!   *serves while a cut lasts* elsewhere. A cache that does not reach the store still ends its
-//!   calls, and *cached values are freed*.
+//! - **Guarantees.** A value is never staler than its answer says, nor older than the lifetime or
+//!   the larger bound that its caller allowed. Once a put is reported to be everywhere, no later
+//!   get returns anything older. No get at a cache returns an older value than an earlier get
+//!   there. A put is executed at most once, and every call ends.
 //! - **Assumes.** The store's disk keeps what it acknowledged, and a cache's disk its incarnation.
 //!   Ticks are counted on the cache's clock alone, so clocks need not agree. But time for which a
 //!   cache is frozen together with its clock does not count towards the age of a value.
 //! - **Leaves out.** Eviction: a dropped value is fetched again, which is always correct. Retries
 //!   of puts and gets (see [`crate::service`]). A store of several nodes.
-//! - **Limits of the check.** The `served-*` worlds have the settings of [`Cache::new`], with a
-//!   lifetime of one tick, values kept for two, and at most two calls in progress. Only one key is
-//!   ever put, and no call has the id of one in progress. No property counts fetches, so a needless
-//!   fetch goes unnoticed.
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/cache.md` has all properties and the limits of the check,
+//! and says what frees each thing that a node stores.
 //!
-//! | item | what frees or bounds it |
+//! # An example
+//!
+//! n0 is the store, and n1 and n2 are caches. `A@1` is the value A in version 1 of the key.
+//!
+//! ```text
+//! n0   n1
+//! A@1  -    A get at n1 misses, so n1 sends `Fetch` 1. The answer, A@1, is delayed.
+//! B@2  -    n2 puts B. The store sends `Invalidate` for version 2 to both caches.
+//! B@2  -    n1 has nothing to drop. It replaces its fetch by `Fetch` 2, and confirms.
+//! B@2  -    n2 confirms too, so the put returns with the reach `Everywhere`.
+//! B@2  -    The answer to fetch 1 arrives. n1 no longer waits for it, and discards it.
+//! B@2  B@2  The answer to fetch 2 arrives. n1 keeps it, and the get returns B.
+//! ```
+//!
+//! Had n1 kept the first answer, it would have served A for a whole lifetime after the put had
+//! returned. The memcache paper calls this a *stale set*, and prevents it by a *lease*, which here
+//! is the number of the current [`Fetch`]. Had the invalidation to n1 been lost, the put would have
+//! returned after a timeout with [`Reach::Store`], and n1 could have served A until its lifetime
+//! was over.
+//!
+//! # The files
+//!
+//! This file has the types and the settings, and passes each input to its handler. A get says by
+//! its [`Need`] whether a cached value will do, and by its [`Fallback`] what it accepts if the
+//! store is silent.
+//!
+//! | file | subject |
 //! |---|---|
-//! | cached values, also of absent keys | an invalidation, or the age of [`KEPT_TICKS`]: *cached values are freed* |
-//! | calls in progress | at most [`Cache::waiting_max`]; the answer or a timeout: *calls return* |
-//! | fetches | end with the last call that waits for them: *cached values are freed* |
-//! | invalidations at the store | all confirmations or a timeout: *cached values are freed* |
-//! | the ids of recent puts, on the store's disk | at most [`Cache::waiting_max`] for each cache |
+//! | `reader.rs` | a cache: hits, fetches that several gets share, invalidations, ticks and timeouts |
+//! | `origin.rs` | the store: executing each put once, and collecting the confirmations |
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -15,56 +15,56 @@
 //!   Large Scale and Low Latency* (RIFL), SOSP 2015, for sessions; Nygard, *Release It!*, 2007, for
 //!   breaker and bulkhead; Brooker, *Exponential Backoff and Jitter*, 2015, and Finagle's
 //!   `RetryBudget` for retries.
-//! - **Guarantees.** *executed at most once*: no request is executed twice, however often it is
-//!   sent, through whichever caller, and whichever node crashes. *one result*: every answer to a
-//!   request has the result of that one execution. *one request per id*: a different request with
-//!   the same id is refused and not executed. *declined requests are not executed*, then or later:
-//!   a refusal by the service is a result, and is kept like any other. *open means no attempt*: an
-//!   open breaker lets nothing through. *probes are bounded*: while the breaker is half open, a
-//!   bounded number of attempts of one generation is in progress. *closed by its own generation*:
-//!   only a probe of the present generation closes the breaker. *shares are kept*: no tenant
-//!   exceeds its share of the bulkhead. *tenants are isolated*: a tenant is refused only when its
-//!   own share is used up. *retries are paid for* from the budget, including those that the
-//!   application makes by calling again, and once faults end *the budget fills*. *calls return*,
-//!   *no permit leaks*: once faults end every call ends, the bulkhead is empty and the breaker
-//!   closes. A caller that reaches the server *serves while a cut lasts* elsewhere, and the calls
-//!   at all other callers end.
+//! - **Guarantees.** No request is executed twice, through whichever caller it is sent and
+//!   whichever node crashes, and every answer has the result of that one execution. Every retry is
+//!   paid for from the budget, an open breaker lets nothing through, and a tenant is shed only when
+//!   its own share is used up. Once faults end, every call ends and the breaker admits attempts
+//!   again.
 //! - **Assumes.** The server's disk keeps what it acknowledged. A caller that crashes forgets its
 //!   calls; its application then tries again with the same request id, through any caller.
 //! - **Leaves out.** Several servers: a cluster counts as one server here, and the runtime chooses
 //!   the member that answers. A replicated server needs bounded records that are part of the
-//!   replicated state: [`quorate_values::kv::Records`], used by Raft, PBFT, and each key of the
-//!   strong store, the consistent CAP store and the database. Randomness: the runtime draws delays
-//!   from [`Machine::delay`], and the checker tries every order of timers
-//!   ([`crate::backoff`] shows why delays must be random).
+//!   replicated state: [`quorate_values::kv::Records`]. Forgetting clients: the server keeps a
+//!   session for each that ever called. Randomness: the runtime draws delays from
+//!   [`Machine::delay`], and the checker tries every order of timers ([`crate::backoff`] shows why
+//!   delays must be random).
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/service.md` has all properties and the limits of the
+//! check, and says what frees each thing that a node stores.
 //!
-//! | item | what frees or bounds it |
-//! |---|---|
-//! | calls in progress, with their permits | the share of each tenant; an answer or the last timeout: *no permit leaks* |
-//! | results, on the server's disk | at most [`RECORDS_MAX`] for each client; its next request drops those that it acknowledges |
-//! | sessions, on the server's disk | nothing: one for each client that ever called, because there are no leases of clients |
+//! # An example
 //!
-//! # Compared with other implementations
+//! The service is [`Counting`], which adds to a sum. Two failures in a row open the caller's
+//! breaker. A call may make three attempts, and the budget can pay for all retries below.
 //!
-//! | | here | tower 0.5 | failsafe 1.3 | resilience4j 2 |
-//! |---|---|---|---|---|
-//! | sessions | records on the same disk as the effects; the first result again; one request per id; after collection *unknown* | none | none | none |
-//! | retry: condition | no answer in time | decided by the `Policy` from the response | none: it is a breaker | by exception or result; 3 attempts by default |
-//! | retry: delay | doubles up to a bound, drawn from `wait..2 wait`, at the bound too | `ExponentialBackoff`: drawn from `base..base + jitter base`, cut off at its maximum, and so not random there | of the open breaker alone: constant, exponential, equal or full jitter | constant, or any `IntervalFunction` |
-//! | retry: budget | each call earns a share of a retry, each second grants some, savings are bounded; shared by all calls of a caller, and by repeated calls | `TpsBudget`: a share of the calls in a window, and a minimum per second | none | none among its settings |
-//! | breaker: opens | after a number of consecutive failures | none | after consecutive failures, or at a failure rate over time | at a rate of failures or of slow calls, by count or by time |
-//! | breaker: half open | bounded number of probes *in progress*; one success closes | | every call passes; the first success closes | fixed number of probes in all; closes by their failure rate |
-//! | breaker: a probe that never ends | frees its place when its timer fires (`service/lost-probe` shows the alternative) | | cannot block it, because every call passes | blocks it forever, unless `maxWaitDurationInHalfOpenState` is set; reported as issue 903 |
-//! | breaker: a late result | carries the generation of its admission, and changes nothing | | counts as a present one: a late success closes (`service/stale-reply-closes`) | counts in the present state |
-//! | bulkhead | a share for each tenant; calls beyond it are refused at once | `ConcurrencyLimit`: one limit, later calls wait; with `LoadShed` they are refused at once | none | one limit for each instance, bounded wait (0 by default) |
+//! ```text
+//! sum  breaker
+//! 0    closed             Request 1 adds 5. The bulkhead and the breaker admit the call.
+//! 5    closed             The server executes it and records the result. Its `Tried` is lost.
+//! 5    closed, 1 failure  The timer `Attempt` fires. The caller pays for a retry, and sends it.
+//! 5    closed             The server finds the record, and answers `Done(5)` without adding.
 //!
-//! Sources: for tower the documentation of `tower::retry`, `tower::limit` and `tower::load_shed`,
-//! and `tower/src/retry/backoff.rs` at fb33e23; for failsafe its documentation, and
-//! `src/state_machine.rs` at 005fce7; for resilience4j its documentation of retry, bulkhead and
-//! circuit breaker, issue 903, and `CircuitBreakerStateMachine.java` at 1a4a716. An empty field
-//! means not applicable.
+//! 5    closed             The server crashes. Request 2 adds 1.
+//! 5    closed, 1 failure  The first attempt times out, and the caller retries.
+//! 5    open               The second times out. The call ends as `Unknown`.
+//! 5    open               Further calls are `Refused` at once. The server restarts.
+//! 5    half open          The timer `Cool` fires.
+//! 6    closed             The application repeats request 2. Its attempt is admitted as a probe,
+//!                         and the answer `Done(6)` closes the breaker.
+//! ```
+//!
+//! After [`Event::Unknown`] the application cannot tell whether its request was executed. It can
+//! safely call again, because it uses the same [`RequestId`].
+//!
+//! # The names and the files
+//!
+//! An application makes a [`Call`] at a caller. The call carries a [`Request`], which is executed
+//! once, and makes one or more *attempts*, each of which is a [`Message::Try`]. A *client* is the
+//! owner of a series of request ids, and a [`Tenant`] is the owner of a share of the bulkhead.
+//!
+//! The four parts are in `session.rs`, `retry.rs`, `breaker.rs` and `bulkhead.rs`. In this file,
+//! `on_call` admits a call, [`Service::on_try`] is the whole server, and
+//! [`Service::on_attempt_over`] decides whether to retry.
 
 use alloc::vec::Vec;
 use core::fmt::{self, Debug};
