@@ -19,17 +19,10 @@
 //!   TSE 9(3), 1983, for version vectors; Preguiça, Baquero, Almeida, Fonte, Gonçalves, *Dotted
 //!   Version Vectors*, 2010; Kulkarni, Demirbas, Madappa, Avva, Leone, *Logical Physical Clocks*,
 //!   OPODIS 2014, for hybrid clocks.
-//! - **Guarantees.** *clock condition*: if one event happens before another, it has the smaller
-//!   timestamp. Except for dotted versions, this is also checked across restarts. *no two events
-//!   share a stamp*: Lamport stamps include the node and so are totally ordered. *strong clock
-//!   condition*: vectors are ordered if and only if their events are. *nothing concurrent is lost*
-//!   and *nothing overwritten is kept*: the [`Siblings`] of a replica are exactly the writes that
-//!   it knows and that no other known write has overwritten. *bounded by the physical clocks*: no
-//!   hybrid clock is ahead of the fastest physical clock, so it leads its own node's physical clock
-//!   by at most the clock skew. *the counter is bounded by causes*: a hybrid counter is at most the
-//!   number of causes with the same physical time, where the initial state of each clock counts as
-//!   one cause at time 0. *within the drift*: whatever messages arrive, no hybrid clock is further
-//!   ahead of its physical clock than the configured drift.
+//! - **Guarantees.** If one event happens before another, it has the smaller timestamp. For vectors
+//!   the converse holds too. The [`Siblings`] of a replica are exactly the writes that it knows and
+//!   that no other known write has overwritten. No hybrid clock is ahead of the fastest physical
+//!   clock, or further ahead of its own than the configured drift.
 //! - **Assumes.** A node stores its clock together with the data that it timestamps, on a disk that
 //!   keeps what it acknowledged. Nodes do not forge stamps: a forged stamp breaks [`Lamport`] and
 //!   [`Vector`], but moves a [`Hybrid`] ahead by no more than the allowed drift. Physical clocks
@@ -37,6 +30,37 @@
 //! - **Leaves out.** Removing the entries of former members, which needs proof that every member
 //!   has seen their last events; interval tree clocks, for members without ids; packing a hybrid
 //!   time into 64 bits.
+//!
+//! The book's page `models/book/protocols/clock.md` has all properties and the limits of the check.
+//!
+//! # An example
+//!
+//! Five events happen at two nodes, and each gets a timestamp from three clocks. n1's physical
+//! clock is behind n0's. A vector is written as the counts of n0 and n1, and a hybrid time as its
+//! physical part and its counter.
+//!
+//! ```text
+//! event                   physical  Lamport  Vector  Hybrid
+//! a  n0 writes            100       1@n0     1, 0    100.0
+//! b  n0 sends a message   105       2@n0     2, 0    105.0
+//! c  n1 writes            96        1@n1     0, 1    96.0
+//! d  n1 receives it       98        3@n1     2, 2    105.1
+//! e  n1 writes            110       4@n1     2, 3    110.0
+//! ```
+//!
+//! By physical time, the message is received before it is sent. All three clocks put b before d,
+//! because a receipt first takes the maximum of its own clock and the message's stamp, and then
+//! counts one event. The hybrid clock returns to physical time at e, once that has passed 105.
+//!
+//! Neither of b and c happens before the other. The Lamport and hybrid clocks put c first all the
+//! same. Only the vectors show that the two are [concurrent](Relation::Concurrent): each is ahead
+//! in one count.
+//!
+//! # The files
+//!
+//! `lamport.rs`, `vector.rs` and `hybrid.rs` each have one clock, with `tick` for a local event or
+//! a send, and `receive` for a receipt. Read them in this order. `dotted.rs` builds [`Siblings`] on
+//! vectors.
 
 mod dotted;
 mod hybrid;

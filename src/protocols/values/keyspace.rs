@@ -3,64 +3,67 @@
 //! The state machine that deployed Raft and PBFT replicate: a map of byte strings, with
 //! transactions, watches and expiry in the style of Redis.
 //!
-//! The keyspace reads no clock. Each batch in the log carries a time, and a key has expired once a
-//! logged batch is later than the key's *deadline*. So all replicas agree on which keys exist, and
-//! a slow clock cannot bring a key back. Expired keys become invisible at once, but their memory is
-//! freed a few keys at a time: see [`Backlog`]. The [quota](Keyspace::quota) is set through the log
-//! too, so all replicas refuse the same writes.
-//!
-//! A member whose clock the others do not [confirm](super::wall_clock) marks the time of its
-//! batches as not trusted. Such a batch makes no key expire. Those of its transactions that
-//! [depend on time](Keyspace::depends_on_time) are refused, and all others are executed.
-//!
-//! A *watch* gives a key a number, its *stamp*, which the key loses at its next write. A later
-//! transaction can require that the key still has that stamp. The whole state is stored as *rows*,
-//! which are pairs of byte strings: one row for each key, and further rows for deadlines, stamps
-//! and other bookkeeping.
+//! The keyspace reads no clock. Each [batch](super::transaction::Batch) of transactions in the log
+//! carries a time, and a key has expired once a logged batch is later than the key's *deadline*. So
+//! all replicas agree on which keys exist, and a slow clock cannot bring a key back. The
+//! [quota](Keyspace::quota) is set through the log too, so all replicas refuse the same writes.
 //!
 //! - **Source.** The Redis documentation: *Transactions*, and the commands on strings and keys.
-//! - **Guarantees.** *linearizable*: each transaction takes effect atomically and at most once, at
-//!   whichever member it arrives, and only if no key that it watches was written since. *every call
-//!   returns* once faults end. *committed entries are durable*. With clocks that differ by at most
-//!   ε, and a time to live T: *no key expires early*, before T − ε after its write was sent; and
-//!   *no key outlives its deadline*, for a command sent more than T + ε after the write was
-//!   answered. *expired keys stay expired*, whatever the clocks. *a lock has one holder*, even if
-//!   one of its clients is at a member whose clock is far behind. Each replica behaves as a plain
-//!   ordered map with the semantics of Redis, within the keyspace's
-//!   [`Limits`]: *replies are as specified*, including the replies to retries, and *contents are as
-//!   specified*, with no row left over. *sizes bound encodings*: no operation or reply is longer
-//!   than its reported size allows. *no watch ends early*: a transaction whose watched key was not
-//!   written aborts only after [`Limits::watches_max`] watches that are newer than its own, or when
-//!   stamps exceed [`Limits::watch_bytes_max`].
+//! - **Guarantees.** Each replica behaves as a plain ordered map with the semantics of Redis,
+//!   within the keyspace's [`Limits`]. Each transaction takes effect atomically and at most once,
+//!   and only if no key that it watches was written since. A key expires at most ε early or late,
+//!   and stays expired whatever the clocks show.
 //! - **Assumes.** The clocks of all members whose times are trusted differ by at most ε, and no
 //!   clock jumps by more than ε. The server enforces such a bound by [comparing
-//!   clocks](super::wall_clock): *one wrong clock stamps nothing*, *members with right clocks
-//!   serve, and no others*, *no key expires early* although a member is frozen with its clocks,
-//!   *only what depends on time is refused*, and with PBFT *no time from the future is executed*.
+//!   clocks](super::wall_clock).
 //! - **Leaves out.** Data types other than strings. Eviction. A constant bound on the work of one
 //!   step: counting newly expired keys walks over their index, and a flush frees all keys at once.
 //!   Both take time in proportion to the number of keys, though far less than removing the keys one
 //!   by one.
-//! - **Limits of the check.** Every action, condition and expiry runs on one replica without
-//!   consensus, in all short sequences from a fixed list of commands. The [`Limits`] are reached
-//!   only there, scaled down. Only a few scripts run through Raft, and only gets, increments and
-//!   watches run through PBFT. The work of matching a pattern is checked only roughly. The quota,
-//!   flushes and packed rows run only on one replica. The submission of [chores](Keyspace::chore)
-//!   by a leader is tested on real members, but in no world. The specification is our reading of
-//!   Redis; `tests/clients/run.sh` compares most commands with a real Redis server.
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/keyspace.md` has all properties and the limits of the
+//! check, and says what frees each thing that a node stores.
 //!
-//! | item | what frees or bounds it |
+//! # An example
+//!
+//! Five batches go through the log, each with one transaction on the same key, which serves as a
+//! lock. A *watch* gives a key a number, its *stamp*, which the key loses when it is written or
+//! expires.
+//!
+//! ```text
+//! time  value  deadline  stamp
+//! 1000  A      1500      -      `Set` A if the key is `Absent`, to expire `In` 500 ms.
+//! 1200  A      1500      1      `Watch` returns the stamp 1.
+//! 1400  A      1500      1      `Set` B if the key is `Absent`. It is not, so nothing is written.
+//! 1600  -      -         -      The batch first expires the key. Then its `Get` returns `Nil`.
+//! 1450  -      -         -      `Unchanged(1)`, and then `Set` C. This aborts with `Changed`.
+//! ```
+//!
+//! The last batch comes from a member with a slow clock. Its time is before the deadline, but the
+//! log has already passed that, so the key stays expired and the watcher learns that it has
+//! changed.
+//!
+//! Two things can differ from this example:
+//!
+//! - If many keys expire together, all become invisible at once, but each batch frees only
+//!   [`Limits::expired_max`] of them. The others form the [`Backlog`].
+//! - A member whose clock the others do not [confirm](super::wall_clock) marks the time of its
+//!   batches as not trusted. Such a batch makes no key expire. Those of its transactions that
+//!   [depend on time](Keyspace::depends_on_time) are refused, and all others are executed.
+//!
+//! # The files
+//!
+//! The whole state is stored as *rows*, which are pairs of byte strings: one row for each key, and
+//! further rows for deadlines, stamps and other bookkeeping. This file has the limits, and the
+//! queries on the rows.
+//!
+//! | file | subject |
 //! |---|---|
-//! | the stamp of a watched key, which need not exist | A write to the key, its expiry, [`Limits::watch_bytes_max`], or [`Limits::watches_max`] newer watches: *watches are bounded*. `EXEC`, `UNWATCH` and the end of a connection do not, because other clients may share the stamp. |
-//! | a deadline | The removal of its key, or a write that ends the deadline. There is at most one for each key: *contents are as specified*. |
-//! | an expired key | The next logged batch, which removes [`Limits::expired_max`] of them at every replica: *expired keys are freed*, also after a crash, and *expired keys are freed while a cut lasts*. In an idle cluster the leader submits such batches: [`Keyspace::chore`]. |
-//! | keys, values and deadlines | The quota: a transaction that stores a value is aborted if the data grows beyond it. A deadline for an existing key is refused only beyond [`Limits::ceiling_bytes`], which a law tests and no world reaches. |
-//! | a long reply in a session | The client's next command, the end of the session, or newer long replies, once all exceed a quarter of the quota: [`Keyspace::remember`]. |
-//! | the quota and the number of the last watch | Nothing. They are two rows. |
-//!
-//! A deleted key leaves no tombstone. Sessions belong to the protocol that replicates the keyspace.
+//! | `../transaction.rs` | the inputs and results: each [`Step`] is a key and an [`Action`] |
+//! | `execution.rs` | executing a batch: expiry, each action, and rolling back an aborted transaction |
+//! | `rows.rs` | the rows, and how short ones are packed to save memory |
+//! | `replies.rs` | counting the long replies that sessions remember towards the quota |
+//! | `glob.rs` | the patterns of `SCAN` and `KEYS` |
 
 use core::fmt;
 use core::ops::Range;

@@ -13,16 +13,10 @@
 //!   2013, §2.1, unchanged in RFC 9162, 2021, §2.1. Verification computes the length of a proof
 //!   before it reads any of it, as `transparency-dev/merkle` does, and accepts exactly what RFC
 //!   9162 §2.1.3.2 and §2.1.4.2 accept.
-//! - **Guarantees.** *a root has one list of entries*: no two lists have the same root. *inclusion
-//!   proofs are sound*: for a given head and index, only one entry can be proved. *a proof has one
-//!   form*: the only inclusion proof accepted is the one that the log computes. *accepted heads are
-//!   append-only*: a client that keeps its head and asks for consistency proofs accepts only
-//!   extensions of that head. *clients that agree share a history*: two clients that compared their
-//!   heads, with a proof if the sizes differ, have seen prefixes of one list. *a fork is found*: if
-//!   two clients have seen diverging lists and compare their heads, they either end up with two
-//!   heads of the same size and different roots, which is evidence against the log, or wait for a
-//!   proof that does not exist. *an honest log is never accused*. *clients catch up* with an honest
-//!   log that is reachable; such *clients catch up while a cut lasts* elsewhere in the network.
+//! - **Guarantees.** No two lists have the same root. For a given head and index, only one entry
+//!   can be proved, and by only one proof. A client that asks for consistency proofs accepts only
+//!   extensions of its head. Clients that compare their heads do not accept diverging lists as one,
+//!   and never accuse an honest log.
 //! - **Assumes.** The hash function is collision-resistant. A head is signed, or comes over an
 //!   authenticated channel, and clients forward only what the log signed: a client that can invent
 //!   heads can make others accuse an honest log. Different entries are encoded as different bytes.
@@ -31,12 +25,41 @@
 //!   merge delay of Certificate Transparency. Proofs for several entries at once. Proofs of
 //!   absence, which need a tree sorted by key.
 //!
-//! # What is stored, and what frees it
+//! The book's page `models/book/protocols/merkle.md` has all properties and the limits of the
+//! check, and says what is stored.
 //!
-//! | item | what frees or bounds it |
-//! |---|---|
-//! | the hashes of a [`Log`] | nothing: a log only grows, and has O(1) hashes for each entry |
-//! | the heads of a client | a client keeps its own head, and at most one head of another client while it waits for a proof |
+//! # An example
+//!
+//! A log has the entries a, b and c, and then appends d. `A` is the hash of the leaf a, and `AB` is
+//! the hash of the node with the children `A` and `B`. A left subtree is always complete.
+//!
+//! ```text
+//!    size 3            size 4
+//!
+//!     ABC               ABCD
+//!    /   \             /    \
+//!   AB    C           AB     CD
+//!  /  \              /  \   /  \
+//! A    B            A    B C    D
+//! ```
+//!
+//! The proof that c is at index 2 of the larger log is `D`, `AB`: the siblings on the way up. The
+//! client hashes c to `C`, `C` with `D` to `CD`, and `AB` with `CD` to `ABCD`, which must be the
+//! root of its head. The index and the size tell it on which side each sibling belongs.
+//!
+//! The proof that the larger log extends the smaller is `C`, `D`, `AB`. From `AB` and `C` the
+//! client computes the old root, and from all three the new one. Had the log replaced b, no one
+//! digest in the place of `AB` would lead to both roots.
+//!
+//! # The names of RFC 9162
+//!
+//! | in the RFC | here | file |
+//! |---|---|---|
+//! | the hashes of a leaf and of a node (§2.1.1) | [`Hasher`] | `hasher.rs`, `sha256.rs` |
+//! | `MTH`, the Merkle tree hash (§2.1.1) | [`Log::head`] | `log.rs` |
+//! | `PATH` (§2.1.3.1) | [`Log::inclusion`] | `log.rs` |
+//! | `PROOF` (§2.1.4.1) | [`Log::consistency`] | `log.rs` |
+//! | verifying them (§2.1.3.2, §2.1.4.2) | [`Inclusion::verify`], [`Consistency::verify`] | `proof.rs` |
 
 mod hasher;
 pub mod keyed;
