@@ -262,7 +262,7 @@ fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
         move || between(&root().join(COUNTS_PAGE), &tables::summary(&shared)),
     )];
     for (at, protocol) in registry.iter().enumerate() {
-        if overview::WITH_LIST.contains(&protocol.name) {
+        if overview::has_list(protocol) {
             let page = format!("models/book/protocols/{}.md", protocol.name);
             let shared = Arc::clone(registry);
             trials.push(Trial::test(format!("documents::{page}"), move || {

@@ -11,23 +11,6 @@ use quorate_models::specifications;
 
 use super::root;
 
-/// The protocols whose page in the book lists all properties, because their headers do not.
-pub(super) const WITH_LIST: [&str; 13] = [
-    "raft",
-    "pbft",
-    "vsr",
-    "commit",
-    "paxos_commit",
-    "register",
-    "store",
-    "database",
-    "rebalance",
-    "causal",
-    "gossip",
-    "sync",
-    "replace",
-];
-
 /// The protocols that tolerate Byzantine members. The worlds of others use such nodes only to send
 /// arbitrary input.
 const TOLERATE_LIES: [&str; 3] = ["pbft_paper", "pbft", "merkle"];
@@ -155,6 +138,12 @@ pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
         );
     }
     Ok(text)
+}
+
+/// True if the protocol's page in the book has the table of [`properties`]. The pages of the short
+/// implementations in `src/papers` have none.
+pub(super) fn has_list(protocol: &Suite) -> bool {
+    !protocol.name.ends_with("_paper") && protocol.name != "cap"
 }
 
 /// Every promise that the default worlds of a protocol check, with a seeded bug that breaks it.
