@@ -1,8 +1,9 @@
-//! The algorithms of three papers, each in one file, with the paper's own names.
+//! The algorithms of three papers, each in one file, with the paper's own names, and the CAP store
+//! of the textbook's chapter.
 //!
-//! These are the middle one of three layers. Above Raft and PBFT are their specifications, which
-//! are proved for any size; epidemics have none. Below all three are the served protocols of
-//! `quorate-protocols`, with every extension.
+//! These are the middle one of three layers. Above Raft, PBFT and the consistent mode of the CAP
+//! store are their specifications, which are proved for any size; epidemics have none. Below them
+//! all are the served protocols of `quorate-protocols`, with every extension.
 //!
 //! A file here has no options and no extensions, but it is no sketch: it is checked like the served
 //! protocol, and it runs over UDP.
@@ -11,6 +12,7 @@
 
 extern crate alloc;
 
+pub mod cap;
 pub mod epidemics;
 pub mod pbft;
 pub mod raft;
