@@ -1,7 +1,8 @@
 //! The meaning of a specification: a transition system in first-order logic with sorts.
 //!
 //! Names are resolved here, sorts are checked, and definitions are expanded. Every quantifier binds
-//! variables of its own, so a substitution never captures a variable.
+//! variables of its own, so a substitution never captures a variable. Copies of a formula, as for
+//! `<->` or `else`, share their bound variables, but no copy ever stands inside another.
 
 use std::collections::BTreeSet;
 
@@ -319,6 +320,8 @@ impl Formula {
             Self::And(parts) | Self::Or(parts) => {
                 parts.iter().for_each(|it| it.visit(is_positive, visit));
             }
+            // Every binder keeps the sign, those of quorums too: if the body is true for more
+            // values, the whole can only become true.
             Self::Quantified(_, _, body) => body.visit(is_positive, visit),
         }
     }
@@ -344,6 +347,7 @@ impl Formula {
                 bound.extend(variables);
             }
         });
+        // Scopes can be ignored, since no variable is both bound and free in one formula.
         &used - &bound
     }
 

@@ -1,9 +1,17 @@
 //! Proves that the invariants of a specification are inductive, for sorts of any size.
 //!
-//! A proof passes through four files, which are all that it rests on besides the SAT solver:
-//! `lowering.rs` removes functions and quorums, `obligations.rs` says what has to be shown,
-//! `normal_form.rs` moves negations inward, and `grounding.rs` turns instances into clauses.
-//! `instances.rs` and `solver.rs` only choose instances, so a mistake there proves nothing false.
+//! A proof passes through four files: `lowering.rs` removes functions and quorums, `obligations.rs`
+//! says what has to be shown, `normal_form.rs` moves negations inward, and `grounding.rs` turns
+//! instances into clauses for the SAT solver.
+//!
+//! None of them loses a counterexample. If a step leads from a state with all invariants to one
+//! without, then the first state satisfies the flat formulas of some obligation, hence their normal
+//! form, and hence all clauses. So if the clauses of each obligation contradict each other, there
+//! is no such step.
+//!
+//! `instances.rs` and `solver.rs` choose the instances, and a wrong choice proves nothing false.
+//! `solver.rs` is trusted for two things only: to name the 0 of each sort first, and to report no
+//! contradiction that rests on a limit of the sizes.
 
 mod counterexample;
 mod flat;
@@ -182,7 +190,10 @@ impl<'a> Prover<'a> {
 
     pub(crate) fn prove(mut self) -> Report {
         let obligations = obligations::all(self.system, &mut self.theory);
+        // Contradictory axioms would make every obligation contradictory too, and so "proved".
         let mut failures = Vec::from_iter(self.try_axioms());
+        // The invariants are proved by one joint induction, in which each may assume the others
+        // before the step. So none is reported as proved unless all are.
         for obligation in &obligations {
             let shrink =
                 |model| solver::shrink(&self.theory, &obligation.formulas, model, self.effort);
@@ -201,6 +212,8 @@ impl<'a> Prover<'a> {
         let mut reports = Vec::new();
         for action in &self.system.actions {
             for (place, guard) in action.guards.iter().enumerate() {
+                // No other action's obligations contain this guard, so they need not be tried
+                // again.
                 let weakened = obligations::without(self.system, &mut self.theory, action, place);
                 reports.push(GuardReport {
                     action: action.name.clone(),
@@ -234,6 +247,7 @@ impl<'a> Prover<'a> {
     fn try_axioms(&mut self) -> Option<Failure> {
         let formulas = obligations::assumptions(self.system, &mut self.theory);
         let cause = match solver::decide(&self.theory, &formulas, self.effort) {
+            // Unlike an obligation, these formulas must have a model.
             Answer::Model(_) => return None,
             Answer::Contradiction => Cause::Contradiction,
             Answer::GaveUp(_) => Cause::GaveUp(

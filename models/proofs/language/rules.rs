@@ -51,6 +51,8 @@ fn objection(
     let name = &symbol.name;
     Some(match (reader, symbol.kind) {
         (_, Kind::Immutable) => return None,
+        // The prover assumes an axiom in every state without proving that actions keep it. And it
+        // takes the right sides of `init` as they are, without a state for them to read.
         (Reader::Timeless, _) => {
             format!("axioms and `init` can read only what is immutable, and `{name}` is not")
         }
@@ -58,9 +60,13 @@ fn objection(
         _ if written.contains(&mention.symbol) => {
             format!("this reads `{name}` after a statement that changes it: move it up")
         }
+        // A proof may add ghosts. If an action could read them, the proof would be about other runs
+        // than those of the specification. Refinement also keeps no ghosts.
         (Reader::Guard(_) | Reader::Effect(_), Kind::Ghost) => {
             format!("no node can read the ghost `{name}`: use a local relation or a fact")
         }
+        // The argument must be the very parameter, and not merely equal to it: refinement drops
+        // this argument, and reads the table of the node that acts.
         (Reader::Guard(actor) | Reader::Effect(actor), Kind::Local)
             if mention.arguments[0] != Term::Variable(actor) =>
         {
@@ -69,10 +75,14 @@ fn objection(
                 vocabulary.variables[actor].name
             )
         }
+        // A node knows only some of the true facts. A guard without negated facts that holds for
+        // these also holds for all of them.
         (Reader::Guard(_), Kind::Fact) if !mention.is_positive => format!(
             "no node can know that the fact `{name}` is false, since a message may be on its way: \
              use a local relation"
         ),
+        // Here not even a fact without a negation is safe: an `if` would take one branch with the
+        // facts that the node knows, and the other with all that are true.
         (Reader::Effect(_), Kind::Fact) => format!(
             "an effect cannot depend on the fact `{name}`, which a node may not have learned: \
              `require` it, in an action of its own"
@@ -83,6 +93,8 @@ fn objection(
 
 /// Checks that `meets` occurs only where it is assumed: in an axiom, and without a negation.
 pub(super) fn check_meets(formula: &Formula, is_axiom: bool, span: Span) -> Result<(), Mistake> {
+    // Refinement tests `meets` by a condition that is sufficient but not necessary (see
+    // `Quorum::meets`). In this position, an error of that test can only be a false alarm.
     let mut is_misplaced = false;
     formula.visit(true, &mut |part, is_positive| {
         let is_meets = matches!(part, Formula::Quantified(Binder::Shared(_), ..));

@@ -67,6 +67,9 @@ fn rows_after(theory: &mut Theory, obligation: &Obligation<'_>, model: &Structur
         return model.rows.clone();
     };
     let of_symbol = |symbol: SymbolId| {
+        // The model is only the state before the step. An atom is true afterwards if its
+        // precondition is true in the model, so the tables show the step just as the proof has
+        // understood it.
         let row = theory.new_row(symbol);
         let is_true = step.precondition(theory, &Flat::Atom(symbol, row.clone()));
         let vocabulary = &theory.vocabulary;
@@ -100,6 +103,7 @@ struct Page<'a> {
 impl Page<'_> {
     fn heading(&self, source: &Source, obligation: &Obligation<'_>) -> String {
         let claim = obligation.claim;
+        // The further witnesses are results of functions, which the user's text does not name.
         let witnesses = self.bindings(&obligation.witnesses[..claim.variables.len()]);
         let place = source.place(claim.span);
         let when = match (obligation.action, &obligation.step) {
@@ -123,6 +127,7 @@ impl Page<'_> {
 
     /// Lists the members of the sorts, which the tables need not all mention.
     fn legend(&self) -> String {
+        // The sorts of the quorums follow the specification's own, and are left out.
         let own = self.theory.quorums.first().map(|first| first.sort);
         let sorts = self.theory.vocabulary.sorts.iter().enumerate();
         let sorts = sorts.take(own.unwrap_or(usize::MAX)).map(|(id, sort)| {
@@ -143,6 +148,7 @@ impl Page<'_> {
     fn bindings(&self, constants: &[VariableId]) -> String {
         let bindings = constants.iter().map(|constant| {
             let variable = &self.theory.vocabulary.variables[*constant];
+            // The model lacks a constant that no formula mentions, and any value will do for it.
             let value = self.model.constants.get(constant).copied().unwrap_or(0);
             format!("{} = {}", variable.name, self.member(variable.sort, value))
         });

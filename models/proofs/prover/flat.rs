@@ -68,6 +68,7 @@ impl Flat {
     /// Replaces the first variable of each pair by the second. The formula must bind neither.
     pub(super) fn renamed(&self, pairs: &[(VariableId, VariableId)]) -> Self {
         let rename = |variable: &VariableId| {
+            // A variable is replaced once, so the result of one pair is never renamed by another.
             let pair = pairs.iter().find(|pair| pair.0 == *variable);
             pair.map_or(*variable, |pair| pair.1)
         };

@@ -5,6 +5,13 @@
 //! that there is no model. No other file adds a clause.
 //!
 //! An *element* is a name for some member of a sort. Two elements may name the same member.
+//!
+//! The right reading, given a model, is this. The element of a constant names the constant's value.
+//! The elements of an "exists" name some witnesses if it is true, and any members if it is false. A
+//! literal is true exactly if the atom, comparison or formula for which it was made is true.
+//!
+//! Leaving out a clause is always sound. So instances, and the law that equal arguments give equal
+//! atoms, are left out until the SAT solver proposes a structure that violates them.
 
 use std::collections::HashMap;
 
@@ -104,6 +111,8 @@ impl<'a> Grounding<'a> {
             universals: Vec::new(),
         };
         grounding.add_clause(&[grounding.truth]);
+        // Each constant gets an element of its own. That does not make them differ: the solver
+        // chooses which elements are equal.
         for constant in constants {
             grounding.values[*constant] = grounding.new_element(vocabulary.sort_of(*constant), 0);
         }
@@ -111,6 +120,8 @@ impl<'a> Grounding<'a> {
             grounding.imply(grounding.truth, formula);
         }
         for sort in 0..vocabulary.sorts.len() {
+            // No sort is empty. Without an element, a "for all" over it would have no instance, and
+            // would seem true even if its body is false.
             if grounding.elements[sort].is_empty() {
                 grounding.new_element(sort, 0);
             }
@@ -153,10 +164,13 @@ impl<'a> Grounding<'a> {
             literal,
         } = &self.universals[universal];
         let quantifier = &self.problem.quantifiers[*quantifier];
+        // `values` is shared by all formulas, and other instances have overwritten it since this
+        // "for all" was met. So the free variables are restored too.
         let variables = quantifier.free.iter().chain(&quantifier.bound);
         for (variable, value) in variables.zip(outer.iter().chain(inner)) {
             self.values[*variable] = *value;
         }
+        // The instance is not asserted outright: the "for all" may stand in an "or", and be false.
         self.imply(*literal, &quantifier.body);
     }
 
@@ -164,6 +178,9 @@ impl<'a> Grounding<'a> {
     pub(super) fn add_congruence(&mut self, from: usize, to: usize) {
         let (from, to) = (&self.atoms[from], &self.atoms[to]);
         assert_eq!(from.symbol, to.symbol);
+        // Either some pair of arguments differs, or the first atom implies the second. This holds
+        // for any two atoms of a symbol, so the caller cannot choose a wrong pair. To add it for
+        // all pairs in advance would take a number of clauses quadratic in the atoms.
         let pairs = from
             .row
             .into_iter()
@@ -197,11 +214,14 @@ impl<'a> Grounding<'a> {
         }
         let is_ordered = self.problem.vocabulary.sorts[sort].is_ordered;
         for (place, &other) in old.iter().enumerate() {
+            // One literal serves both directions, which makes equality symmetric.
             let equal = self.new_literal();
             self.equal
                 .extend([((new, other), equal), ((other, new), equal)]);
             if is_ordered {
                 let below = self.new_literal();
+                // The first element of an ordered sort is its 0, which is at most any other. The
+                // new element may still be equal to it.
                 let above = if place == 0 {
                     self.truth
                 } else {
@@ -209,11 +229,15 @@ impl<'a> Grounding<'a> {
                 };
                 self.at_most
                     .extend([((new, other), below), ((other, new), above)]);
+                // The order is total, and two elements are equal exactly if each is at most the
+                // other. So where the order is transitive, equality is too.
                 self.add_clause(&[below, above]);
                 self.add_clause(&[!equal, below]);
                 self.add_clause(&[!equal, above]);
                 self.add_clause(&[!below, !above, equal]);
             }
+            // Each set of three elements is met once, when its newest is added. These clauses grow
+            // with the cube of the elements, which is why new elements are expensive.
             for &third in &old[..place] {
                 self.add_transitivity([new, other, third], is_ordered);
             }
@@ -223,6 +247,8 @@ impl<'a> Grounding<'a> {
 
     /// Adds that the order, or else equality, is transitive among three elements.
     fn add_transitivity(&mut self, mut three: [Element; 3], is_ordered: bool) {
+        // Each of the three is the middle of a chain in turn. For equality, which is symmetric, the
+        // backward chain would be the same clause as the forward one.
         for _ in 0..3 {
             three.rotate_left(1);
             let [first, middle, last] = three;
@@ -268,7 +294,8 @@ impl<'a> Grounding<'a> {
             Normal::Atom(sign, symbol, variables) => self.atom(*symbol, variables) ^ !sign,
             Normal::Equal(sign, left, right) => self.equal[&pair(left, right)] ^ !sign,
             Normal::AtMost(sign, left, right) => self.at_most[&pair(left, right)] ^ !sign,
-            Normal::And(_) | Normal::Or(_) => {
+            // The reverse implication is not needed, since no "and" or "or" stands under a
+                // negation (the encoding of Plaisted and Greenbaum).
                 let literal = self.new_literal();
                 self.imply(literal, formula);
                 literal
@@ -297,6 +324,9 @@ impl<'a> Grounding<'a> {
     fn quantifier(&mut self, id: usize) -> Lit {
         let quantifier = &self.problem.quantifiers[id];
         let outer: Vec<Element> = quantifier.free.iter().map(|it| self.values[*it]).collect();
+        // The key must contain the values. In "each node has some vote", one witness for all nodes
+        // would claim that they have the same vote, and could prove something false. With the
+        // values, the witnesses are the terms of a Skolem function, made when first needed.
         let key = (id, outer.clone());
         if let Some(known) = self.quantified.get(&key) {
             return *known;
@@ -313,6 +343,9 @@ impl<'a> Grounding<'a> {
         }
         let depths = outer.iter().map(|it| self.depths[usize::from(*it)] + 1);
         let depth = depths.max().unwrap_or(0);
+        // A witness is a new name, but need not be a new member: the solver may make it equal to an
+        // older element. So nothing is assumed of it except the body, and that only if the literal
+        // is true.
         for variable in &quantifier.bound {
             let sort = self.problem.vocabulary.sort_of(*variable);
             self.values[*variable] = self.new_element(sort, depth);

@@ -40,8 +40,12 @@ impl<'a> Candidate<'a> {
         };
         for (&sort, element) in grounding.sorts.iter().zip(0..) {
             let peers = || grounding.elements[sort].iter().copied();
+            // The clauses make equality an equivalence, so all elements of a class find the same
+            // first one. In a sort without equality, each element finds only itself.
             let class = peers().find(|it| grounding.are_equal(*it, element));
             candidate.class.push(class.unwrap_or(element));
+            // The clauses make the order total and transitive, so ranks compare as their elements
+            // do. They may have gaps, since equal elements are all counted.
             let smaller = peers().filter(|it| grounding.is_less(*it, element));
             candidate.rank.push(smaller.count());
             if class == Some(element) {
@@ -49,6 +53,8 @@ impl<'a> Candidate<'a> {
             }
         }
         for (index, atom) in grounding.atoms.iter().enumerate() {
+            // A row of classes is true if any of its atoms is. If another of them is false,
+            // `incongruent` reports the two, and this candidate is dropped.
             if grounding.is_true(atom.literal) {
                 let classes = candidate.classes(atom.row);
                 candidate
@@ -103,6 +109,7 @@ impl<'a> Candidate<'a> {
         values: &mut [Element],
         visit: &mut dyn FnMut(&[Element]) -> bool,
     ) -> bool {
+        // A value that an earlier search has left behind would be taken for a choice of this one.
         quantifier.bound.iter().for_each(|it| values[*it] = UNBOUND);
         self.extend(quantifier, &quantifier.bound, values, visit)
     }
@@ -114,10 +121,14 @@ impl<'a> Candidate<'a> {
         values: &mut [Element],
         visit: &mut dyn FnMut(&[Element]) -> bool,
     ) -> bool {
+        // Without budget the answer is "none found", which may be wrong. So the caller must look at
+        // the budget before it takes the candidate for a model.
         let Some(rest) = self.budget.get().checked_sub(1) else {
             return false;
         };
         self.budget.set(rest);
+        // If the values so far already make the body of a "for all" true, or that of an "exists"
+        // false, no choice of the other variables can give what is sought.
         if self.truth(&quantifier.body, values) == Some(quantifier.is_universal) {
             return false;
         }
@@ -135,6 +146,7 @@ impl<'a> Candidate<'a> {
 
     /// The truth of a formula, or `None` if it may depend on a variable without a value.
     fn truth(&self, formula: &Normal, values: &mut [Element]) -> Option<bool> {
+        // `UNBOUND` is beyond the end of both lists, so a variable without a value gives `None`.
         let class = |variable: &VariableId| self.class.get(usize::from(values[*variable])).copied();
         let rank = |variable: &VariableId| self.rank.get(usize::from(values[*variable]));
         match formula {
@@ -158,6 +170,7 @@ impl<'a> Candidate<'a> {
                 let quantifier = &self.problem.quantifiers[*id];
                 let is_closed = quantifier.free.iter().all(|it| values[*it] != UNBOUND);
                 is_closed.then(|| {
+                    // A find makes an "exists" true, and a "for all" false.
                     self.find(quantifier, values, &mut |_| true) != quantifier.is_universal
                 })
             }
@@ -189,6 +202,7 @@ impl<'a> Candidate<'a> {
         constants: &[VariableId],
     ) -> Structure {
         let number = |element: Element| {
+            // In a sort without an order all ranks are 0, and the class decides.
             let key = |it: Element| (self.rank[usize::from(it)], self.class[usize::from(it)]);
             let domain = &self.domains[grounding.sorts[usize::from(element)]];
             domain.iter().filter(|it| key(**it) < key(element)).count()

@@ -5,6 +5,11 @@
 //! (Padon, Losa, Sagiv and Shoham, *Paxos Made EPR*, OOPSLA 2017, §3). A kind of quorum becomes a
 //! sort, with one relation for its members and one for its arguments. Nothing is counted: a proof
 //! knows about quorums only what the axioms say.
+//!
+//! For example, `term(N) <= t` for all `N` becomes "for all `N` and `R`, if `term(N, R)` then
+//! `R <= t`". In a real state a function has exactly one result, so there a formula and its
+//! translation have the same truth, under a negation too. The translation only has further models,
+//! in which results are missing. Those can prevent a proof, but cannot cause one.
 
 use std::rc::Rc;
 
@@ -62,6 +67,8 @@ impl Theory {
 
     fn add_quorum(&mut self, name: &str, parameters: &[SortId]) {
         let Vocabulary { sorts, symbols, .. } = &mut self.vocabulary;
+        // Read the new sort as all sets of nodes, of which `of` picks the quorums. No law says that
+        // two sets with the same members are equal, or that any set is a quorum.
         let sort = sorts.len();
         sorts.push(Sort {
             name: name.into(),
@@ -104,7 +111,13 @@ impl Theory {
             let (one, other) = (row[place], self.vocabulary.new_variable("y", column.sort));
             let atom = Flat::Atom(id, row.clone());
             let second = atom.renamed(&[(one, other)]);
+            // Every obligation assumes these laws, and none proves them, so they must hold in all
+            // reachable states by construction. A function begins with one result, and an
+            // assignment replaces it by one. A fact begins false, and only `emit` changes it, for a
+            // whole range at once.
             let law = if is_result {
+                // This "for all, exists" asks for a result for each element, and the result may be
+                // a new element that needs results in turn. So it is kept apart from the laws.
                 let has_result = atom.clone().for_some(vec![one]);
                 self.totality
                     .push(Rc::new(has_result.for_all(row[..place].to_vec())));
@@ -175,8 +188,13 @@ impl<'a> Lowering<'a> {
     /// the arguments binds the result too, so that no quantifiers begin to alternate.
     pub(super) fn result(&mut self, function: SymbolId, mut row: Vec<VariableId>) -> VariableId {
         let binds = |scope: &Scope| row.iter().any(|it| scope.variables.contains(it));
+        // Further out, an argument would have no value yet. A result is itself a variable of its
+        // scope, so in `f(g(X))` the result of `f` is bound with `X` too. If all arguments are
+        // constants, so is the result.
         let depth = self.scopes.iter().rposition(binds).unwrap_or(0);
         let scope = &mut self.scopes[depth];
+        // All formulas of one translation read the same state, so equal applications can share
+        // their result. A known row is longer than `row` only by that result.
         let mut known = scope.results.iter();
         if let Some((_, known)) = known.find(|it| it.0 == function && it.1.starts_with(&row)) {
             return known[row.len()];
@@ -268,6 +286,8 @@ impl<'a> Lowering<'a> {
             Comparison::Equal => Flat::Equal(left, right),
             Comparison::AtMost => Flat::AtMost(left, right),
             Comparison::Next => {
+                // There is no arithmetic: the successor is a larger value with nothing in between.
+                // Nothing says that a value has a successor, so a model can be finite.
                 let other = self.theory.vocabulary.new_variable("between", sort);
                 let is_outside = Flat::AtMost(other, left).or(Flat::AtMost(right, other));
                 let is_larger = Flat::AtMost(right, left).negated();
@@ -279,6 +299,8 @@ impl<'a> Lowering<'a> {
     fn quantified(&mut self, binder: &Binder, bound: &[VariableId], body: &Formula) -> Flat {
         let mut sets = Vec::new();
         let (mut are_quorums, mut is_member) = (Vec::new(), Vec::new());
+        // A plain quantifier has no quorums. Then `sets` stays empty, the two conjunctions are
+        // true, and the formulas at the end are an ordinary "for all" and "exists".
         for Quorum { kind, arguments } in binder.quorums() {
             let QuorumSymbols { sort, member, of } = self.theory.quorums[*kind];
             let set = self.theory.vocabulary.new_variable("set", sort);
@@ -291,13 +313,18 @@ impl<'a> Lowering<'a> {
         }
         let (variables, results, body) = self.scoped(bound, |this| this.formula(body));
         let are_quorums = Flat::And(are_quorums);
+        // Since a function has exactly one result, "for all results" and "for some result" mean the
+        // same. So the results can join either kind of quantifier.
         let range = Flat::And(is_member).and(results);
         match binder {
             Binder::Forall | Binder::Members(_) => {
+                // Some set is a quorum, and all its members satisfy the body.
                 let all_satisfy = range.implies(body).for_all(variables);
                 are_quorums.and(all_satisfy).for_some(sets)
             }
             Binder::Exists | Binder::Shared(_) => {
+                // Any two quorums have a common member that satisfies the body. An axiom of this
+                // form is how a proof learns that quorums intersect.
                 let one_satisfies = range.and(body).for_some(variables);
                 are_quorums.implies(one_satisfies).for_all(sets)
             }
@@ -309,6 +336,8 @@ impl<'a> Lowering<'a> {
         let mut patterns = update.patterns.clone();
         let (mut inner, results, value) = match &update.value {
             Assigned::Formula(formula) => self.scoped(&patterns, |this| this.formula(formula)),
+            // `f(a) := t` becomes `f(a, R) := (R = t)` for all `R`, which clears the old result and
+            // sets the new one in a single update.
             Assigned::Term(term) => {
                 let sort =
                     self.theory.vocabulary.symbols[update.symbol].columns[arguments.len()].sort;
@@ -318,6 +347,8 @@ impl<'a> Lowering<'a> {
                 self.scoped(&patterns, |this| Flat::Equal(result, this.term(term, sort)))
             }
         };
+        // The variables that remain are results that depend on a pattern, as in `r(X) := f(X) = 0`.
+        // They differ from row to row, so the value has to bind them itself.
         inner.retain(|variable| !patterns.contains(variable));
         FlatUpdate {
             symbol: update.symbol,

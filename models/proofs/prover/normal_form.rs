@@ -1,4 +1,8 @@
 //! Negation normal form, and the test whether a search in it must end.
+//!
+//! With the negations at the leaves, making a part true never makes the whole false. So
+//! `grounding.rs` needs only clauses by which a literal implies its part, and none for the reverse.
+//! It is also settled for each quantifier whether it needs instances or witnesses.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -42,6 +46,8 @@ impl<'a> Problem<'a> {
             vocabulary,
             formulas: Vec::new(),
             quantifiers: Vec::new(),
+            // An order needs equality even if no formula does: two elements that are each at most
+            // the other are the same member.
             has_equality: vocabulary.sorts.iter().map(|it| it.is_ordered).collect(),
         };
         problem.formulas = formulas
@@ -61,6 +67,7 @@ impl<'a> Problem<'a> {
             }
             Flat::AtMost(left, right) => Normal::AtMost(sign, *left, *right),
             Flat::Not(body) => self.convert(body, !sign),
+            // A negation turns "and" into "or", "for all" into "exists", and the reverse.
             Flat::And(parts) => self.join(parts, sign, sign),
             Flat::Or(parts) => self.join(parts, sign, !sign),
             Flat::Forall(bound, body) => self.quantify(bound, body, sign, sign),
@@ -93,6 +100,8 @@ impl<'a> Problem<'a> {
         // A variable that the body does not use can be dropped, since no sort is empty.
         let used = body.free_variables().into_iter();
         let (bound, free) = used.partition(|it| variables.contains(it));
+        // A quantifier is numbered after its body, so those that are added from here on are exactly
+        // the ones inside it. They already have the kind that the negations give them.
         let first_inner = self.quantifiers.len();
         let body = self.convert(body, sign);
         let inner = &self.quantifiers[first_inner..];
@@ -110,6 +119,10 @@ impl<'a> Problem<'a> {
     /// Describes how an "exists" depends on a "for all" of its own sort, if one does, even through
     /// other sorts. Without such a cycle, only finitely many elements can be needed.
     pub(super) fn cycle(&self) -> Option<String> {
+        // Without a cycle, the sorts can be ordered so that witnesses depend only on earlier sorts.
+        // Finitely many elements of those have finitely many witnesses, and so on through all
+        // sorts. This test only words the advice after a search has given up: no verdict rests on
+        // it.
         let mut edges = BTreeSet::new();
         for formula in &self.formulas {
             self.add_edges(formula, &mut BTreeMap::new(), &mut edges);
@@ -142,6 +155,8 @@ impl<'a> Problem<'a> {
             }
             Normal::Quantified(id) => {
                 let quantifier = &self.quantifiers[*id];
+                // A witness is made for each choice of the free variables, so only they count, and
+                // not every enclosing "for all". A constant is not in `varying`, and adds no edge.
                 let outer = quantifier.free.iter().filter_map(|it| varying.get(it));
                 let outer: BTreeSet<SortId> = outer.flatten().copied().collect();
                 for variable in &quantifier.bound {
@@ -150,6 +165,7 @@ impl<'a> Problem<'a> {
                         varying.insert(*variable, [sort].into());
                     } else {
                         edges.extend(outer.iter().map(|from| (*from, sort)));
+                        // Whatever depends on this witness depends on all that it depends on.
                         varying.insert(*variable, outer.clone());
                     }
                 }

@@ -38,15 +38,23 @@ impl Step {
     /// Returns a formula that is true before the step if and only if `formula` is true after it.
     pub(super) fn precondition(&self, theory: &Theory, formula: &Flat) -> Flat {
         formula.map_leaves(&mut |leaf| {
+            // A step changes neither the members of a sort nor their order. So quantifiers and
+            // comparisons stay, and only atoms have to be rewritten.
             let Flat::Atom(symbol, row) = leaf else {
                 return leaf.clone();
             };
             let is_mutable = theory.vocabulary.symbols[*symbol].kind != Kind::Immutable;
+            // `init` starts from a blank state. Its updates read only immutable symbols (see
+            // `language/rules.rs`), so they contain no atoms that would have to be blanked too.
             let before = if self.is_first && is_mutable {
                 blank(theory, *symbol, row)
             } else {
                 leaf.clone()
             };
+            // An atom whose symbol has no update stays as it is, so no frame condition is needed.
+            // Several updates of one symbol are either `emit`s, which only add rows, or stand in
+            // branches that exclude each other. The atoms inside an update are not rewritten,
+            // because all updates read the state before the step.
             let updates = self.updates.iter().filter(|it| it.symbol == *symbol);
             updates.fold(before, |before, it| updated(theory, it, row, before))
         })
@@ -71,6 +79,8 @@ fn updated(theory: &Theory, update: &FlatUpdate, row: &[VariableId], before: Fla
     let columns = &theory.vocabulary.symbols[update.symbol].columns;
     let mut conditions = vec![update.condition.clone()];
     let mut matched = Vec::new();
+    // A pattern hits every row, and takes its value from that row. Any other argument hits the row
+    // only if it equals the row's argument or, with `..`, has that in its range.
     for ((given, asked), column) in update.arguments.iter().zip(row).zip(columns) {
         if update.patterns.contains(given) {
             matched.push((*given, *asked));
@@ -79,6 +89,8 @@ fn updated(theory: &Theory, update: &FlatUpdate, row: &[VariableId], before: Fla
         }
     }
     let applies = Flat::And(conditions);
+    // The atom is true afterwards if the update hits this row and writes true, or if it misses this
+    // row and the atom was true. For an update that always writes true, "misses" can be left out.
     if update.value == Flat::TRUE {
         return applies.or(before);
     }
@@ -107,12 +119,18 @@ impl Universal {
         let mut lowering = Lowering::new(theory);
         let (mut variables, body) = lowering.universal(&claim.variables, &claim.body);
         let (constants, results) = lowering.finish();
+        // A result such as that of `f(0)` must not stay a constant, because an invariant is read in
+        // two states, in which the result may differ. So the claim is made for all values that are
+        // the result. These variables come last: a counterexample shows only the first ones.
         variables.extend(constants);
         Self::new((variables, results.implies(body)))
     }
 
     /// New constants for the variables, and the body for these constants.
     fn instance(&self, theory: &mut Theory) -> (Vec<VariableId>, Flat) {
+        // A "for all" is false exactly if its body is false for some values, which these constants
+        // name (Skolemisation). They must be new, so that no other formula says anything about
+        // them, and because the original variables are still bound in `whole`.
         let variables = &mut theory.vocabulary.variables;
         let constants =
             (variables.len()..variables.len() + self.variables.len()).collect::<Vec<_>>();
@@ -155,6 +173,9 @@ pub(super) fn without<'a>(
 pub(super) fn assumptions(system: &System, theory: &mut Theory) -> Vec<Rc<Flat>> {
     let mut formulas = Builder::new(system, theory).axioms;
     for quorum in theory.quorums.clone() {
+        // An axiom such as "any two quorums meet" is true if there are no quorums, but then no
+        // action that needs one could be taken. The row consists of new constants, so this asks for
+        // one quorum, for some arguments.
         formulas.push(Rc::new(Flat::Atom(quorum.of, theory.new_row(quorum.of))));
     }
     formulas
@@ -163,6 +184,8 @@ pub(super) fn assumptions(system: &System, theory: &mut Theory) -> Vec<Rc<Flat>>
 /// Gives a result to each constant and to each function of the node that acts. Without one, an
 /// invariant that mentions the function would say nothing.
 fn add_results(lowering: &mut Lowering<'_>, system: &System, actor: Option<VariableId>) {
+    // Each of these is an instance of totality, and so is true in every real state. They add one
+    // constant each, whereas totality itself could add elements without end.
     let symbols = system.vocabulary.symbols.iter().enumerate();
     for (id, symbol) in symbols.filter(|(_, symbol)| symbol.is_function) {
         match (symbol.columns.len() - 1, symbol.kind, actor) {
@@ -221,6 +244,8 @@ impl<'a, 't> Builder<'a, 't> {
                 .collect(),
             is_first: false,
         };
+        // The lemmas share the action's translation, so that they speak of the same results. That
+        // translation can be finished only after them, since they may add results of their own.
         let mut lemmas = Vec::new();
         for lemma in &action.lemmas {
             let claim = lowering.universal(&lemma.claim.variables, &lemma.claim.body);
@@ -237,6 +262,8 @@ impl<'a, 't> Builder<'a, 't> {
         for (lemma, claim, induction) in lemmas {
             let (witnesses, goal) = claim.instance(self.theory);
             let mut formulas = [premises.clone(), self.assumed(&lemma.uses, None)].concat();
+            // `induction` needs no proof: every ordered sort is well-ordered by definition. The
+            // solver knows only that the order is total and begins at 0, so it has to be told.
             formulas.extend([induction, goal.negated()].map(Rc::new));
             obligations.push(Obligation {
                 action: Some(action),
@@ -245,6 +272,8 @@ impl<'a, 't> Builder<'a, 't> {
                 step: None,
                 formulas,
             });
+            // Only now does the lemma become a premise, so neither its own proof nor that of an
+            // earlier lemma can use it. It may rest on the guards, so it serves only this action.
             premises.push(claim.whole);
         }
         obligations.extend(self.of_step(Some(action), step, &premises));
@@ -264,7 +293,11 @@ impl<'a, 't> Builder<'a, 't> {
             let (witnesses, before) = universal.instance(self.theory);
             let after = step.precondition(self.theory, &before);
             let mut formulas = premises.to_vec();
+            // `init` is the base of the induction: it may assume no invariant, and has to establish
+            // even those whose symbols it leaves blank.
             if !step.is_first {
+                // The formulas are the same only if the action updates no symbol of the invariant.
+                // Then the invariant stays true, since it was true before.
                 if after == before {
                     continue;
                 }
@@ -284,6 +317,9 @@ impl<'a, 't> Builder<'a, 't> {
 
     /// The invariants that a proof may assume. An invariant's proof always assumes its `own`.
     fn assumed(&self, uses: &Uses, own: Option<&String>) -> Vec<Rc<Flat>> {
+        // Any choice is sound, even a circular one: these formulas speak of the state before the
+        // step, where the induction gives all invariants. Assuming fewer keeps the search finite or
+        // small, at the risk of a counterexample that the others would rule out.
         let assumed = self.invariants.iter().filter(|(invariant, _)| {
             let name = &invariant.claim.name;
             let is_named = uses.names.contains(name) || own == Some(name);

@@ -21,6 +21,7 @@ pub(super) fn script(theory: &Theory, title: &str, formulas: &[Rc<Flat>]) -> Str
         lines.push(format!("(declare-fun is.{} ({sorts}) Bool)", symbol.name));
     }
     let mut constants = constants(formulas);
+    // The axioms of an order mention its 0, even if the formulas do not.
     constants.extend(theory.zeros.iter().flatten());
     for constant in constants {
         lines.push(format!("(declare-const {})", declaration(theory, constant)));

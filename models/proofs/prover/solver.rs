@@ -59,6 +59,9 @@ pub(super) enum Answer {
 
 /// Decides whether the formulas have a model in which every function is total.
 pub(super) fn decide(theory: &Theory, formulas: &[Rc<Flat>], effort: Effort) -> Answer {
+    // The first search lets functions lack results. A contradiction then rules out the models with
+    // total functions too. But a model may owe its existence to a missing result, so it is not
+    // reported as a counterexample.
     let partial = search(theory, formulas, effort.elements_max);
     if matches!(partial, Answer::Contradiction) {
         return partial;
@@ -73,6 +76,8 @@ pub(super) fn decide(theory: &Theory, formulas: &[Rc<Flat>], effort: Effort) -> 
     }
     match partial {
         Answer::Model(_) => {
+            // The model may lack results, and no small total one was found. Functions are total in
+            // every real state, so a contradiction with these axioms is a proof as well.
             let total = [formulas, &theory.totality].concat();
             search(theory, &total, effort.elements_max)
         }
@@ -96,6 +101,7 @@ pub(super) fn shrink(
 ) -> Structure {
     for sort in 0..model.sizes.len() {
         let smaller = (1..model.sizes[sort]).find_map(|size| {
+            // The other sorts may not grow, so a sort that was made small stays small.
             let mut sizes = model.sizes.clone();
             sizes[sort] = size;
             within(theory, formulas, &sizes, effort)
@@ -119,12 +125,14 @@ fn within(
     }
     match search(&theory, &formulas, effort.elements_max) {
         Answer::Model(model) => Some(model),
+        // This contradiction is no proof: it rests on the sizes, and a larger model may exist.
         Answer::Contradiction | Answer::GaveUp(_) => None,
     }
 }
 
 /// The formula that each member of a sort is one of `size` new constants.
 fn at_most(theory: &mut Theory, sort: SortId, size: usize) -> Flat {
+    // The constants may be equal, so the sort may also be smaller.
     let any = theory.vocabulary.new_variable("any", sort);
     let choices = (0..size).map(|_| Flat::Equal(any, theory.vocabulary.new_variable("one", sort)));
     Flat::Or(choices.collect()).for_all(vec![any])
@@ -132,9 +140,14 @@ fn at_most(theory: &mut Theory, sort: SortId, size: usize) -> Flat {
 
 fn search(theory: &Theory, formulas: &[Rc<Flat>], elements_max: usize) -> Answer {
     let problem = Problem::new(&theory.vocabulary, formulas);
+    // The zeros must come first, even those that no formula mentions: `Grounding` takes the first
+    // element of an ordered sort for its least. Any other constant in that place would be assumed
+    // to be 0, which could prove something false.
     let mut all: Vec<VariableId> = theory.zeros.iter().flatten().copied().collect();
     let others = constants(formulas).into_iter();
     all.extend(others.filter(|it| !theory.zeros.contains(&Some(*it))));
+    // The limits are tested only between steps, and a single step, such as asserting the formulas,
+    // could otherwise add enough elements to fill the memory with their clauses.
     let witnesses = problem.quantifiers.iter().filter(|it| !it.is_universal);
     if all.len() + witnesses.map(|it| it.bound.len()).sum::<usize>() > 2 * ELEMENTS_MAX {
         return Answer::GaveUp(None);
@@ -147,12 +160,15 @@ fn search(theory: &Theory, formulas: &[Rc<Flat>], elements_max: usize) -> Answer
     };
     for _ in 0..ROUNDS_MAX {
         match search.grounding.solve() {
+            // Every proof ends here. The clauses are only some of the consequences of the formulas,
+            // but if these contradict each other, more would not help.
             Some(false) => return Answer::Contradiction,
             Some(true) if !search.is_too_large() => {}
             Some(true) | None => break,
         }
         let candidate = Candidate::new(&search.grounding, &budget);
         let is_refuted = search.refute(&candidate);
+        // An evaluation that was cut short may have overlooked a false instance.
         if budget.get() == 0 {
             break;
         }
@@ -178,6 +194,8 @@ impl Search<'_> {
 
     /// Adds clauses that rule out the candidate. Returns false if it is a model.
     fn refute(&mut self, candidate: &Candidate<'_>) -> bool {
+        // The SAT solver does not know that equal arguments give equal atoms. Until it respects
+        // that, its assignment describes no structure in which instances could be evaluated.
         let incongruent = candidate.incongruent(&self.grounding);
         for (truth, falsehood) in &incongruent {
             self.grounding.add_congruence(*truth, *falsehood);
@@ -200,11 +218,15 @@ impl Search<'_> {
         let mut found = Vec::new();
         for (index, universal) in grounding.universals.iter().enumerate() {
             let has_exists = grounding.problem.quantifiers[universal.quantifier].has_exists;
+            // A "for all" whose literal is false may be false: the assignment satisfies the
+            // formulas around it in another way.
             if has_exists != depth.is_some() || !grounding.is_true(universal.literal) {
                 continue;
             }
             let limit = found.len() + if has_exists { 1 } else { INSTANCES_PER_ROUND };
             candidate.false_instances(universal, &mut values, &mut |inner| {
+                // An instance that is a clause already can still be false, if a "for all" inside it
+                // lacks instances. That one is in `universals` too, and gets them in its own turn.
                 if inner.iter().all(is_due) && self.added.insert((index, inner.clone())) {
                     found.push((index, inner));
                 }

@@ -207,6 +207,8 @@ impl<'a> Evaluator<'a> {
             Test::Or(parts) => parts.iter().any(|part| self.holds(part, tables)),
             Test::HasSolution(query) => self.solve(query, tables, &mut |_| true),
             Test::Members(quorum, node, body) => self.quorum(quorum, tables).is_some_and(|it| {
+                // A superset of a quorum is a quorum. So some quorum satisfies the body exactly if
+                // all the nodes that satisfy it form one.
                 it.is_reached_by(self.satisfying(it.voters(), *node, body, tables))
             }),
             Test::Shared(quorums, node, body) => {
@@ -270,6 +272,7 @@ impl<'a> Evaluator<'a> {
 
     /// Gives the variables of a scan their values from a row. Returns whether the row fits.
     fn fit(&mut self, symbol: SymbolId, cells: &[Cell], row: &[Value], tables: &Tables) -> bool {
+        // The variables get their values first, since a term in any cell may use them.
         for (cell, value) in cells.iter().zip(row) {
             if let Cell::Binds(variable) = cell {
                 self.values[*variable] = *value;
@@ -331,6 +334,8 @@ impl<'a> Evaluator<'a> {
                     })
             }),
             Effect::Assign { keeps, finds } => {
+                // Of the infinitely many rows that the update may concern, only two finite sets can
+                // change: the true ones that the value makes false, and those that it makes true.
                 let is_stopped = table.rows().any(|row| {
                     self.matches(update, row, tables)
                         && !self.holds(keeps, tables)

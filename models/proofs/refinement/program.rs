@@ -71,6 +71,8 @@ impl Program {
     pub(crate) fn new(system: &System) -> Result<Self, Mistake> {
         let actions = system.actions.iter().map(|it| plan_action(system, it));
         let actions: Vec<PlannedAction> = actions.collect::<Result<_, _>>()?;
+        // Axioms are trusted, and this is only a test of them. So it may miss a refutation, and an
+        // axiom that has no plan is left out.
         let refutations = system.axioms.iter().map(|axiom| {
             let planner = Planner::new(&system.vocabulary, &[]);
             planner
@@ -89,6 +91,8 @@ impl Program {
 fn plan_action(system: &System, action: &Action) -> Result<PlannedAction, Mistake> {
     let planner = Planner::new(&system.vocabulary, &action.parameters);
     let guards = action.guards.iter().map(|guard| {
+        // A guard that is wrongly false rejects a correct step. One that was wrongly true would
+        // accept a wrong step.
         let test = planner.test(&guard.formula, Accuracy::MayMiss);
         test.map_err(|it| unbounded(system, guard.span, &it))
     });
@@ -153,10 +157,14 @@ fn plan_update(
 
     let planner = Planner::new(&system.vocabulary, &given);
     let of_row = Planner::new(&system.vocabulary, &[given, patterns.clone()].concat());
+    // An update has no safe direction of error: a row too many and a row too few both give a state
+    // that the specification does not reach.
     let exactly = |planner: &Planner<'_>, formula: &Formula| planner.test(formula, Accuracy::Exact);
     let fail = |it: Unbounded| unbounded(system, update.span, &it);
     let effect = match &update.value {
         _ if kind == Kind::Fact => Effect::Emit,
+        // A table leaves out the rows whose result is 0. Any other result for all values of a
+        // pattern could need infinitely many rows.
         Assigned::Term(term) => match patterns.first() {
             Some(pattern) if *term != Term::Zero => return Err(fail(Unbounded(*pattern))),
             Some(_) | None => Effect::Set(term.clone()),

@@ -103,9 +103,13 @@ impl<'a> Planner<'a> {
             Formula::And(parts) => Test::And(tests(parts)?),
             Formula::Or(parts) => Test::Or(tests(parts)?),
             Formula::Quantified(Binder::Exists, _, body) => {
+                // The query gives values to the variables that the body uses. The others need none,
+                // since no sort is empty.
                 Test::HasSolution(self.query(&[(true, body)], &[], accuracy)?)
             }
             Formula::Quantified(Binder::Forall, _, body) => {
+                // To miss a counterexample would make the "for all" true by mistake, so the
+                // permitted error is the opposite one.
                 let counterexamples =
                     self.query(&[(false, body)], &[], accuracy.under_negation())?;
                 Test::Not(Box::new(Test::HasSolution(counterexamples)))
@@ -222,6 +226,8 @@ impl<'a> Planner<'a> {
             Comparison::Next => 1,
             Comparison::AtMost => return None,
         };
+        // `next` has found a variable without a value in this literal. So if one side is known, the
+        // variable on the other side is that one, and no value is overwritten.
         match (left, right) {
             (known, Term::Variable(variable)) if self.is_known(known) => {
                 Some(Operation::Let(*variable, known.clone(), difference))
@@ -238,6 +244,7 @@ impl<'a> Planner<'a> {
             return None;
         };
         let symbol = &self.vocabulary.symbols[*id];
+        // An immutable relation has no table: the abstraction only answers for given arguments.
         if symbol.kind == Kind::Immutable {
             return None;
         }
@@ -270,6 +277,7 @@ impl<'a> Planner<'a> {
             let tries = query.iter().any(|it| matches!(it, Operation::Try(_)));
             (!tries || accuracy != Accuracy::MayMiss).then_some(query)
         };
+        // A literal that is no disjunction would be planned by this function again, without end.
         if matches!(parts.as_slice(), [only] if std::ptr::eq(only.1, literal.1)) {
             return None;
         }

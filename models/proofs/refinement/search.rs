@@ -3,8 +3,8 @@
 //! Most steps are explained by a *descent*, which again and again takes the first action that
 //! brings the node closer to the goal. If that ends short of the goal, a best-first search tries
 //! detours, with a descent after each. It gives up after a fixed amount of work, which can raise a
-//! false alarm, but cannot hide a mistake: only [`Search::take`] changes a state, and only for a
-//! call whose guards hold.
+//! false alarm, but cannot hide a mistake: after `init`, only [`Search::take`] and
+//! [`Search::emit_all`] change a state, and only for calls whose guards hold.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeSet, BinaryHeap, HashSet};
@@ -144,6 +144,8 @@ impl<'s, 'a> Search<'s, 'a> {
         let symbols = &self.evaluator.system.vocabulary.symbols;
         let is_fact = |symbol: SymbolId| symbols[symbol].kind == Kind::Fact;
         let before: Vec<Rc<Table>> = tables.iter().cloned().map(Rc::new).collect();
+        // Where two tables of facts differ, every row of the goal counts as missing at first.
+        // `measure` strikes out those that are known, also through a range.
         let claimed = (0..symbols.len()).filter(|it| is_fact(*it) && tables[*it] != self.goal[*it]);
         let mut point = Point {
             tables: before.clone(),
@@ -158,6 +160,7 @@ impl<'s, 'a> Search<'s, 'a> {
             .program
             .init
             .iter()
+            // The facts of `init` are true in every state, so any step may use them.
             .filter(|it| is_first || is_fact(it.symbol))
         {
             self.update(update, &before, &mut point.tables);
@@ -208,6 +211,7 @@ impl<'s, 'a> Search<'s, 'a> {
         self.evaluator.work += 100;
         let mut changed = BTreeSet::new();
         for update in &self.program.actions[call.action].updates {
+            // Each update reads the state before the call, as it does for the prover.
             if self.update(update, &point.tables, &mut next.tables) {
                 changed.insert(update.symbol);
             }
@@ -224,6 +228,7 @@ impl<'s, 'a> Search<'s, 'a> {
         while !changed.is_empty() {
             let stale = std::mem::take(&mut changed);
             for (index, action) in self.program.actions.iter().enumerate() {
+                // A fact that no action reads and the goal does not lack cannot help.
                 let is_wanted = |update: &PlannedUpdate| {
                     self.program.guarded.contains(&update.symbol)
                         || point.missing.iter().any(|it| it.0 == update.symbol)
@@ -243,6 +248,8 @@ impl<'s, 'a> Search<'s, 'a> {
         let (action, node) = (&self.program.actions[index], self.node);
         let before = point.tables.clone();
         let mut changed = BTreeSet::new();
+        // The query finds only calls whose guards hold before any of them is taken. They still hold
+        // after the others, which only add facts, so the calls can be taken in a row.
         self.each_call(index, &action.calls, &before, &mut |evaluator| {
             for update in &action.updates {
                 evaluator.changes(update, node, &before, &mut |change| {
@@ -282,6 +289,8 @@ impl<'s, 'a> Search<'s, 'a> {
         point.missing.retain(|&(id, row)| {
             !point.tables[id].implies(columns(&symbols[id]), self.goal[id].row(row))
         });
+        // A distance of 0 is what accepts a step. The local state must then equal the goal's, but
+        // there may be more facts: a node need not send or remember all that it could claim.
         point.distance = point.missing.len();
         for (id, symbol) in symbols.iter().enumerate() {
             let (ours, goal) = (&*point.tables[id], &self.goal[id]);

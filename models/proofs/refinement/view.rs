@@ -77,6 +77,7 @@ impl<'a> View<'a> {
             Some((result, key)) if table.has(key) && table.result(key) != *result => {
                 return Err(format!("gives the function `{name}` two results"));
             }
+            // A result of 0 gets no row, so that equal functions have equal tables.
             Some((0, _)) => {}
             Some(_) | None => table.insert(row),
         }
