@@ -1,4 +1,4 @@
-//! The switches of the mutations. `cargo adequacy mutants` adds this file to its copy of the
+//! The switches of the mutations. `cargo mutation-test` adds this file to its copy of the
 //! protocols, followed by the constant `COUNT`.
 //!
 //! The environment variable `MUTANT` holds the number of the switch that is on, if any. Each switch
@@ -39,7 +39,7 @@ pub fn choose(number: usize, original: bool, mutated: bool) -> bool {
 fn read(number: usize) -> bool {
     let is_on = std::env::var("MUTANT").is_ok_and(|chosen| chosen.parse() == Ok(number));
     SWITCHES[number].store(if is_on { ON } else { OFF }, Relaxed);
-    // Not `eprintln!`, which the harness of the laws would capture. The line is written at once,
+    // Not `eprintln!`, which the test harness would capture. The line is written at once,
     // and after a line break, since the program may be in the middle of a line of its own.
     let report = std::format!("\nswitch matters: {number}\n");
     let written = std::io::stderr().write_all(report.as_bytes());

@@ -16,7 +16,7 @@ use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use siphasher::sip::SipHasher;
 
-use crate::judges::Programs;
+use crate::checks::Programs;
 use crate::source::{Change, Mutation, Source};
 use crate::subjects::files_under;
 
@@ -31,7 +31,7 @@ pub struct Switched {
     pub numbers: Numbers,
 }
 
-/// Builds the judges in `folder`, with a switch for each of these mutations. All must compile.
+/// Builds the programs in `folder`, with a switch for each of these mutations. All must compile.
 pub fn build(folder: &Path, wanted: &BTreeSet<&str>) -> Result<Switched> {
     // The switches of the last build stay if they include the wanted ones. So a part of a sample,
     // such as one survivor, needs no build of its own.
@@ -53,11 +53,12 @@ pub fn build(folder: &Path, wanted: &BTreeSet<&str>) -> Result<Switched> {
     let workspace = folder.join("workspace");
     write_workspace(&workspace, &numbers)?;
 
-    eprintln!("Building the judges with {} switches.", numbers.len());
+    eprintln!("Building the checks with {} switches.", numbers.len());
     let mut cargo = cargo_in(&workspace, &folder.join("target"));
-    // Without `-p`, the features are those of `cargo test`. The intermediate files go where that
-    // command has its own, so the checker and all dependencies are compiled only once for both.
+    // Without `-p`, the dependencies have the features of `cargo test`. The intermediate files go
+    // where that command has its own, so they and the checker are compiled only once for both.
     cargo.args(["build", "--bin", "check-world", "--bin", "simulator"]);
+    cargo.args(["--features", "quorate-models/check-world"]);
     cargo.args(["--test", "laws", "--test", "simulator"]);
     cargo.env("CARGO_BUILD_BUILD_DIR", crate::root().join("target"));
     // The crates with switches must not replace the real ones there. Cargo names a crate's files by
@@ -66,7 +67,7 @@ pub fn build(folder: &Path, wanted: &BTreeSet<&str>) -> Result<Switched> {
     cargo.args(["--config", odd_setting]);
     let (has_compiled, messages) = messages_of(&mut cargo)?;
     let errors = rendered(&messages);
-    ensure!(has_compiled, "the judges do not compile:\n{errors}");
+    ensure!(has_compiled, "the checks do not compile:\n{errors}");
     let program = |kind: &str, name: &str| {
         let is_wanted =
             |it: &&Value| it["target"]["name"] == name && it["target"]["kind"][0] == kind;

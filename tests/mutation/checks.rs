@@ -1,5 +1,5 @@
-//! Judges: the single runs that may catch a mutant. Each is one world, one law, or one run of the
-//! simulator, in a process of its own.
+//! The checks that may catch a mutant. Each is one world, one test, or one run of the simulator, in
+//! a process of its own.
 
 use std::collections::BTreeSet;
 use std::ffi::OsStr;
@@ -21,12 +21,15 @@ const SECONDS_PER_STATE: f64 = 20e-6;
 /// A guess at the CPU time of one run of the simulator.
 const SECONDS_PER_SIMULATION: f64 = 0.2;
 
+/// The number of simulated clusters of each served protocol.
+const SEEDS: u64 = 40;
+
 /// The number of simulated clusters for each random walk.
 const CLUSTERS_PER_WALK: u64 = 5;
 
-/// The beginnings of the names of the laws that judge no mutant. They read the text of the sources,
+/// The beginnings of the names of the tests that are left out. They read the text of the sources,
 /// or they compare the number of states or the length of a trace, and a changed count is no catch.
-const NO_JUDGES: [&str; 7] = [
+const LEFT_OUT: [&str; 7] = [
     "tidy::",
     "matrix::",
     "causal::causal_broadcast_has_the_published_counts",
@@ -36,7 +39,7 @@ const NO_JUDGES: [&str; 7] = [
     "two_phase_commit::",
 ];
 
-/// With these variables a law has the same random cases in each run, and a failure is neither
+/// With these variables a test has the same random cases in each run, and a failure is neither
 /// shrunk nor written into the repository.
 const REPEATABLE: [(&str, &str); 4] = [
     ("PROPTEST_RNG_SEED", "1"),
@@ -62,28 +65,28 @@ pub enum Kind {
     /// The search of a correct default world, with its properties and its refinement.
     World,
     /// A test in `tests/laws`, or one of the simulator's tests of large groups.
-    Law,
+    Test,
     /// A simulated cluster, a scripted scenario or a random walk.
     Simulation,
 }
 
 impl Kind {
-    pub const ALL: [Self; 3] = [Self::World, Self::Law, Self::Simulation];
+    pub const ALL: [Self; 3] = [Self::World, Self::Test, Self::Simulation];
 
     pub fn plural(self) -> &'static str {
         match self {
             Self::World => "worlds",
-            Self::Law => "laws",
+            Self::Test => "tests",
             Self::Simulation => "simulations",
         }
     }
 }
 
-pub struct Judge {
+pub struct Check {
     pub kind: Kind,
     /// A unique name, from which a reader can repeat the run, as in `world raft/crash`.
     pub name: String,
-    /// The model or the served protocol that runs. A law may run any.
+    /// The model or the served protocol that runs. A test may run any.
     protocol: String,
     pub program: PathBuf,
     arguments: Vec<String>,
@@ -95,7 +98,7 @@ pub struct Judge {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Verdict {
     Passes,
-    /// This property, law or promise is violated.
+    /// This property, assertion or promise is violated.
     Fails(String),
     /// The run was killed at its limit of CPU time.
     OutOfTime,
@@ -113,17 +116,17 @@ pub struct Run {
     pub switches: BTreeSet<usize>,
 }
 
-impl Judge {
-    /// True if this judge is worth trying on the code of a subject.
+impl Check {
+    /// True if this check is worth trying on the code of a subject.
     pub fn concerns(&self, subject: &Subject) -> bool {
         match self.kind {
-            Kind::World => subject.models.contains(&self.protocol),
-            Kind::Law => true,
-            Kind::Simulation => subject.simulated.contains(&self.protocol),
+            Kind::World => subject.is_in_worlds_of(&self.protocol),
+            Kind::Test => true,
+            Kind::Simulation => subject.is_in_simulations_of(&self.protocol),
         }
     }
 
-    /// Runs the judge with these environment variables, for so much CPU time at most.
+    /// Runs the check with these environment variables, for so much CPU time at most.
     pub fn run(&self, variables: &[(&str, &OsStr)], seconds_max: f64) -> Result<Run> {
         let repeatable = REPEATABLE.map(|(name, value)| (name, OsStr::new(value)));
         let variables = [&repeatable, variables].concat();
@@ -137,7 +140,7 @@ impl Judge {
     }
 }
 
-/// Reads the end of a run. Only an explicit report counts as a failure, and a law that runs out of
+/// Reads the end of a run. Only an explicit report counts as a failure, and a test that runs out of
 /// memory. Any other process that dies or runs out of time has no verdict.
 fn verdict(kind: Kind, ended: &Ended) -> Verdict {
     let lines = || {
@@ -155,7 +158,7 @@ fn verdict(kind: Kind, ended: &Ended) -> Verdict {
             let endless = is_endless.then_some("every handler returns");
             (after("holds").is_some(), after("violates ").or(endless))
         }
-        Kind::Law => {
+        Kind::Test => {
             let failure = after("test result: FAILED").map(|_| panic().unwrap_or("it fails"));
             let death = after("memory allocation of").or(after("fatal runtime error: stack over"));
             let growth = death.map(|_| "it runs out of memory");
@@ -186,18 +189,17 @@ fn words(text: &str) -> Vec<String> {
     text.split(' ').map(str::to_owned).collect()
 }
 
-/// All judges. Each served protocol gets `seeds` simulated clusters.
-pub fn all(programs: &Programs, states_max: Option<u32>, seeds: u64) -> Result<Vec<Judge>> {
-    let mut judges = worlds(&programs.worlds, states_max)?;
-    judges.extend(tests(&programs.laws, "laws", "")?);
-    // The other tests of the simulator judge the runtime, or run many simulations as one.
-    judges.extend(tests(&programs.simulator_tests, "simulator", "many::")?);
-    judges.extend(simulations(&programs.simulator, seeds)?);
-    Ok(judges)
+pub fn all(programs: &Programs) -> Result<Vec<Check>> {
+    let mut checks = worlds(&programs.worlds)?;
+    checks.extend(tests(&programs.laws, "laws", "")?);
+    // The other tests of the simulator check the runtime, or run many simulations as one.
+    checks.extend(tests(&programs.simulator_tests, "simulator", "many::")?);
+    checks.extend(simulations(&programs.simulator)?);
+    Ok(checks)
 }
 
-/// The correct default worlds that have at most so many states.
-pub fn worlds(program: &Path, states_max: Option<u32>) -> Result<Vec<Judge>> {
+/// The correct default worlds.
+pub fn worlds(program: &Path) -> Result<Vec<Check>> {
     // Listing builds every world, also those that are not searched. That must cover no line.
     let list = process::output(Command::new(program).env("LLVM_PROFILE_FILE", "/dev/null"))?;
     let mut worlds = Vec::new();
@@ -206,34 +208,32 @@ pub fn worlds(program: &Path, states_max: Option<u32>) -> Result<Vec<Judge>> {
             continue;
         };
         let states: u32 = states.parse()?;
-        if states_max.is_none_or(|max| states <= max) {
-            worlds.push(Judge {
-                kind: Kind::World,
-                name: format!("world {protocol}/{name}"),
-                protocol: protocol.to_owned(),
-                program: program.to_owned(),
-                arguments: vec![protocol.to_owned(), number.to_owned()],
-                estimated_seconds: f64::from(states) * SECONDS_PER_STATE,
-            });
-        }
+        worlds.push(Check {
+            kind: Kind::World,
+            name: format!("world {protocol}/{name}"),
+            protocol: protocol.to_owned(),
+            program: program.to_owned(),
+            arguments: vec![protocol.to_owned(), number.to_owned()],
+            estimated_seconds: f64::from(states) * SECONDS_PER_STATE,
+        });
     }
     Ok(worlds)
 }
 
 /// The tests of a suite whose names begin with `prefix`.
-fn tests(program: &Path, suite: &str, prefix: &str) -> Result<Vec<Judge>> {
+fn tests(program: &Path, suite: &str, prefix: &str) -> Result<Vec<Check>> {
     let list = |options: &str| process::output(Command::new(program).args(words(options)));
     let all = list("--list --format=terse")?;
-    // The ignored laws are merely long, and CI runs them. Other ignored tests are measurements.
+    // The ignored tests in `tests/laws` are merely long. Those of the simulator are measurements.
     let ignored = list("--list --format=terse --ignored")?;
     let names = all
         .lines()
         .filter(|line| suite == "laws" || !ignored.lines().any(|it| it == *line))
         .filter_map(|line| line.strip_suffix(": test"))
         .filter(|name| name.starts_with(prefix))
-        .filter(|name| !NO_JUDGES.iter().any(|it| name.starts_with(it)));
-    let judge = |name| Judge {
-        kind: Kind::Law,
+        .filter(|name| !LEFT_OUT.iter().any(|it| name.starts_with(it)));
+    let check = |name| Check {
+        kind: Kind::Test,
         name: format!("test {suite} {name}"),
         protocol: String::new(),
         program: program.to_owned(),
@@ -242,14 +242,14 @@ fn tests(program: &Path, suite: &str, prefix: &str) -> Result<Vec<Judge>> {
         )),
         estimated_seconds: 0.0,
     };
-    let judges: Vec<Judge> = names.map(judge).collect();
-    ensure!(!judges.is_empty(), "{suite} has no test {prefix}*");
-    Ok(judges)
+    let checks: Vec<Check> = names.map(check).collect();
+    ensure!(!checks.is_empty(), "{suite} has no test {prefix}*");
+    Ok(checks)
 }
 
 /// The runs of the simulator, in the order in which they are tried: seed by seed, with the walks
 /// and the scenarios spread among the first seeds.
-fn simulations(program: &Path, seeds: u64) -> Result<Vec<Judge>> {
+fn simulations(program: &Path) -> Result<Vec<Check>> {
     let ask = |arguments: &str| process::output(Command::new(program).args(words(arguments)));
     // Each of these commands prints a line that begins with the name of a protocol or a scenario.
     let served = ask("simulate-cluster --seeds 0")?;
@@ -266,12 +266,12 @@ fn simulations(program: &Path, seeds: u64) -> Result<Vec<Judge>> {
     let mut scenarios: Vec<(&str, &str)> = scenarios.collect();
     ensure!(
         !served.is_empty() && !specified.is_empty() && !scenarios.is_empty(),
-        "the simulator's output has changed: mend `simulations` in tests/adequacy/judges.rs"
+        "the simulator's output has changed: mend `simulations` in tests/mutation/checks.rs"
     );
 
-    let mut judges = Vec::new();
+    let mut checks = Vec::new();
     let mut add = |protocol: &str, arguments: String| {
-        judges.push(Judge {
+        checks.push(Check {
             kind: Kind::Simulation,
             name: format!("simulator {arguments}"),
             protocol: protocol.to_owned(),
@@ -280,7 +280,7 @@ fn simulations(program: &Path, seeds: u64) -> Result<Vec<Judge>> {
             estimated_seconds: SECONDS_PER_SIMULATION,
         });
     };
-    for seed in 0..seeds {
+    for seed in 0..SEEDS {
         for protocol in &served {
             // `--keep-going` saves the time of shrinking a failure.
             let options = format!("--from {seed} --seeds 1 --keep-going");
@@ -296,7 +296,7 @@ fn simulations(program: &Path, seeds: u64) -> Result<Vec<Judge>> {
             }
         }
     }
-    Ok(judges)
+    Ok(checks)
 }
 
 #[cfg(test)]
@@ -321,7 +321,7 @@ mod tests {
         for (kind, code, output) in [
             (Kind::World, 0, "violates a promise"),
             (
-                Kind::Law,
+                Kind::Test,
                 101,
                 "panicked at\na promise\ntest result: FAILED",
             ),
@@ -336,8 +336,8 @@ mod tests {
         for (kind, code, output) in [
             (Kind::World, 0, "no-verdict BOUNDED"),
             (Kind::World, 2, "A handler does not return. It ran for 10s"),
-            (Kind::Law, 0, "test result: ok. 0 passed"),
-            (Kind::Law, 127, "sh: not found"),
+            (Kind::Test, 0, "test result: ok. 0 passed"),
+            (Kind::Test, 127, "sh: not found"),
             (Kind::Simulation, 2, "no such protocol"),
             (Kind::Simulation, 101, "panicked at main.rs\nno world"),
         ] {

@@ -1,5 +1,5 @@
-//! The results of all runs of judges. Each is appended to a file as soon as it is known, and is not
-//! computed again until the judge's program changes. So an interrupted command resumes, and a
+//! The results of all runs of checks. Each is appended to a file as soon as it is known, and is not
+//! computed again until the check's program changes. So an interrupted command resumes, and a
 //! second command with a larger budget runs only what the first has left out.
 
 use std::collections::BTreeMap;
@@ -13,7 +13,7 @@ use std::time::SystemTime;
 use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
-use crate::judges::{Judge, Run, Verdict};
+use crate::checks::{Check, Run, Verdict};
 
 /// The mutation that is switched on in a run.
 #[derive(Clone, Copy)]
@@ -24,18 +24,18 @@ pub struct Switch<'a> {
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 struct Key {
-    /// The time at which the judge's program was built.
+    /// The time at which the check's program was built.
     built: SystemTime,
-    judge: String,
+    check: String,
     /// Nothing for the correct protocols.
     mutant: Option<String>,
 }
 
 impl Key {
-    fn of(judge: &Judge, switch: Option<Switch>) -> Result<Self> {
+    fn of(check: &Check, switch: Option<Switch>) -> Result<Self> {
         Ok(Self {
-            built: fs::metadata(&judge.program)?.modified()?,
-            judge: judge.name.clone(),
+            built: fs::metadata(&check.program)?.modified()?,
+            check: check.name.clone(),
             mutant: switch.map(|it| it.name.to_owned()),
         })
     }
@@ -56,7 +56,7 @@ type Slot = Arc<Mutex<Option<Record>>>;
 pub struct Runs {
     slots: Mutex<BTreeMap<Key, Slot>>,
     file: Mutex<File>,
-    /// By mutant, the judge that last caught it in an earlier command, with whatever build.
+    /// By mutant, the check that last caught it in an earlier command, with whatever build.
     catchers: BTreeMap<String, String>,
 }
 
@@ -77,8 +77,8 @@ impl Runs {
             let key = record.key.clone();
             if let Some(mutant) = &key.mutant {
                 if matches!(record.run.verdict, Verdict::Fails(_)) {
-                    catchers.insert(mutant.clone(), key.judge.clone());
-                } else if catchers.get(mutant) == Some(&key.judge) {
+                    catchers.insert(mutant.clone(), key.check.clone());
+                } else if catchers.get(mutant) == Some(&key.check) {
                     catchers.remove(mutant);
                 }
             }
@@ -91,15 +91,15 @@ impl Runs {
         })
     }
 
-    /// The name of the judge that caught a mutant in an earlier command.
+    /// The name of the check that caught a mutant in an earlier command.
     pub fn earlier_catcher(&self, mutant: &str) -> Option<&str> {
         self.catchers.get(mutant).map(String::as_str)
     }
 
-    /// The result of a judge with one switch on, or with none. The judge runs unless the result is
+    /// The result of a check with one switch on, or with none. The check runs unless the result is
     /// known. A run that was killed for lack of time is repeated if it may now take longer.
-    pub fn get(&self, judge: &Judge, switch: Option<Switch>, seconds_max: f64) -> Result<Run> {
-        let key = Key::of(judge, switch)?;
+    pub fn get(&self, check: &Check, switch: Option<Switch>, seconds_max: f64) -> Result<Run> {
+        let key = Key::of(check, switch)?;
         let seconds_max = seconds_max.ceil();
         let slot = Arc::clone(lock(&self.slots).entry(key.clone()).or_default());
         let mut slot = lock(&slot);
@@ -109,7 +109,7 @@ impl Runs {
             return Ok(known.run.clone());
         }
         let number = switch.map_or("none".to_owned(), |it| it.number.to_string());
-        let mut run = judge.run(&[("MUTANT", OsStr::new(&number))], seconds_max)?;
+        let mut run = check.run(&[("MUTANT", OsStr::new(&number))], seconds_max)?;
         if let Some(switch) = switch {
             run.switches.retain(|number| *number == switch.number);
         }
@@ -127,9 +127,9 @@ impl Runs {
     }
 
     /// Saves another verdict on a run. Later commands find it in place of the first.
-    pub fn revise(&self, judge: &Judge, switch: Switch, run: &Run) -> Result<()> {
+    pub fn revise(&self, check: &Check, switch: Switch, run: &Run) -> Result<()> {
         self.append(&Record {
-            key: Key::of(judge, Some(switch))?,
+            key: Key::of(check, Some(switch))?,
             seconds_max: run.seconds,
             run: run.clone(),
         })

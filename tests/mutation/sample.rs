@@ -10,7 +10,7 @@ use siphasher::sip::SipHasher;
 
 use crate::process;
 use crate::source::{Mutation, Source};
-use crate::subjects::{Kind, Subject, Survivor};
+use crate::subjects::Subject;
 
 #[derive(Args)]
 #[command(next_help_heading = "The sample")]
@@ -21,10 +21,6 @@ pub struct Sample {
     /// The size of the sample
     #[arg(long, default_value_t = 300)]
     pub count: usize,
-    /// The share of forgotten tests and operands in the sample
-    #[arg(long, value_name = "PERCENT", default_value_t = 50)]
-    #[arg(value_parser = clap::value_parser!(u8).range(..=100))]
-    forgotten: u8,
     /// Draw only mutations in lines that differ from this commit
     #[arg(long, value_name = "COMMIT")]
     since: Option<String>,
@@ -45,17 +41,6 @@ pub struct Mutant<'a> {
 impl<'a> Mutant<'a> {
     pub fn name(&self) -> &'a str {
         &self.mutation.name
-    }
-
-    /// The judgement of a reader, if one is recorded.
-    pub fn record(&self) -> Option<&'a Survivor> {
-        let mut survivors = self.subject.survivor.iter();
-        survivors.find(|survivor| survivor.mutants.contains(&self.mutation.name))
-    }
-
-    /// True if a reader has recorded this mutant as harmless.
-    pub fn is_harmless(&self) -> bool {
-        self.record().is_some_and(|it| it.kind == Kind::Harmless)
     }
 }
 
@@ -86,22 +71,20 @@ impl Sample {
         mutants.sort_by_cached_key(|mutant| hasher.hash(mutant.name().as_bytes()));
         Ok(mutants)
     }
+}
 
-    /// Takes `count` of the candidates, in their order but with the chosen share of forgotten tests
-    /// and operands. If one sort runs out, the other fills the sample.
-    pub fn take<'a>(&self, candidates: &[Mutant<'a>], count: usize) -> Vec<Mutant<'a>> {
-        let share = usize::from(self.forgotten);
-        // The two sorts are spread over one line, each with gaps that are inverse to its share.
-        let mut placed = Vec::new();
-        for (is_forgotten, gap) in [(true, 100 - share), (false, share)] {
-            let of_sort = candidates
-                .iter()
-                .filter(|it| it.mutation.is_forgotten == is_forgotten);
-            placed.extend((1..).map(|rank| rank * gap).zip(of_sort));
-        }
-        placed.sort_by_key(|(place, _)| *place);
-        placed.iter().take(count).map(|(_, it)| **it).collect()
+/// Takes `count` of the candidates, in their order, but so that every other one is a forgotten test
+/// or operand. If one sort runs out, the other fills the sample.
+pub fn take<'a>(candidates: &[Mutant<'a>], count: usize) -> Vec<Mutant<'a>> {
+    let mut ranked = Vec::new();
+    for is_forgotten in [true, false] {
+        let of_sort = candidates
+            .iter()
+            .filter(|it| it.mutation.is_forgotten == is_forgotten);
+        ranked.extend(of_sort.enumerate());
     }
+    ranked.sort_by_key(|(rank, _)| *rank);
+    ranked.iter().take(count).map(|(_, it)| **it).collect()
 }
 
 /// The lines of the protocols that differ from a commit. Paths are relative to `src/protocols`.
@@ -158,21 +141,19 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sample_has_its_share_of_forgotten_tests() {
+    fn half_of_a_sample_are_forgotten_tests_while_there_are_enough() {
         let text = format!("fn f() {{ {} }}", "if a { g(); } ".repeat(20));
-        let subject = toml::from_str("served = true\nmodules = []\nmodels = []").unwrap();
+        let subject = Subject::default();
         let files = [(&subject, Source::parse("f.rs", text).unwrap())];
         // The file has 20 forgotten tests among its 60 mutations.
-        for (forgotten, count, expected) in [(50, 30, 15), (0, 30, 0), (100, 10, 10), (50, 50, 20)]
-        {
+        for (count, expected) in [(30, 15), (50, 20)] {
             let sample = Sample {
                 seed: 1,
                 count,
-                forgotten,
                 since: None,
                 only: Vec::new(),
             };
-            let drawn = sample.take(&sample.candidates(&files).unwrap(), count);
+            let drawn = take(&sample.candidates(&files).unwrap(), count);
             let found = drawn.iter().filter(|it| it.mutation.is_forgotten).count();
             assert_eq!((drawn.len(), found), (count, expected));
         }

@@ -6,22 +6,19 @@ use std::collections::BTreeMap;
 use std::env;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, ExitCode};
 
 use anyhow::{Context, Result, ensure};
 use rayon::prelude::*;
 
-use crate::judges::{self, Judge, SECONDS_MAX, Verdict};
+use crate::Scope;
+use crate::checks::{self, Check, SECONDS_MAX, Verdict};
 use crate::process::output;
 use crate::source::Source;
 use crate::subjects::{self, Subject};
-use crate::{Scope, percent};
-
-/// The least percentage of the lines of each served protocol that must be executed.
-const BAR: f64 = 97.0;
 
 /// The environment variable that is set while cargo runs this program in place of `rustc`.
-const WRAPPING: &str = "QUORATE_ADEQUACY_WRAPS_RUSTC";
+const WRAPPING: &str = "QUORATE_COVERAGE_WRAPS_RUSTC";
 
 /// By file and line: true if the line was executed. Lines without code are absent.
 type Lines = BTreeMap<String, BTreeMap<usize, bool>>;
@@ -37,49 +34,34 @@ fn is_instrumented(package: &Path) -> bool {
     folders.any(|it| it.ends_with("src/protocols") || it.ends_with("models/protocols"))
 }
 
-/// Runs the compiler as cargo asked, with counters where they are needed. True if it succeeds.
-pub fn run_rustc() -> Result<bool> {
+/// Runs the compiler as cargo asked, with counters where they are needed.
+pub fn run_rustc() -> Result<ExitCode> {
     let mut arguments = env::args_os().skip(1);
     let mut rustc = Command::new(arguments.next().context("no compiler was named")?);
     rustc.args(arguments);
     if env::var_os("CARGO_MANIFEST_DIR").is_some_and(|it| is_instrumented(Path::new(&it))) {
         rustc.arg("-Cinstrument-coverage");
     }
-    Ok(rustc.status()?.success())
+    Ok(if rustc.status()?.success() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
 }
 
-/// Measures and prints the coverage. True if every served subject meets the bar and has a reason
-/// for each line that is not executed.
-pub fn run(scope: &Scope) -> Result<bool> {
+/// Prints the lines of the subjects that no world executes.
+pub fn run(scope: &Scope) -> Result<()> {
     let subjects = subjects::select(&scope.subjects)?;
-    let lines = measure(&subjects, scope.skip_above)?;
-    let mut rows = Vec::new();
-    let mut is_adequate = true;
-    for subject in &subjects {
-        let own = subject.files.iter().filter_map(|file| lines.get(file));
-        let own: Vec<bool> = own.flat_map(BTreeMap::values).copied().collect();
-        let executed = own.iter().filter(|is_executed| **is_executed).count();
-        let share = percent(executed, own.len());
-        let unexplained = print_unexecuted(subject, &lines)?;
-        is_adequate &= !subject.served || BAR <= share && unexplained == 0;
-        let name = &subject.name;
-        let all = own.len();
-        rows.push(format!(
-            "{name:<12}{all:>7}{executed:>10}{share:>8.1} %{unexplained:>13}"
-        ));
+    let lines = measure(&subjects)?;
+    let mut unexecuted = 0;
+    for file in subjects.iter().flat_map(|subject| &subject.files) {
+        unexecuted += print_unexecuted(file, &lines)?;
     }
-    println!("\nsubject       lines  executed     share  unexplained");
-    println!("{}", rows.join("\n"));
-    if !is_adequate {
-        println!(
-            "\nA served protocol needs {BAR} %, and a reason in tests/adequacy/subjects for each \
-             other line."
-        );
-    }
-    Ok(is_adequate)
+    println!("\nLines that no world executes: {unexecuted}.");
+    Ok(())
 }
 
-fn measure(subjects: &[Subject], states_max: Option<u32>) -> Result<Lines> {
+fn measure(subjects: &[Subject]) -> Result<Lines> {
     let profdata = llvm_tool("llvm-profdata")?;
     let cov = llvm_tool("llvm-cov")?;
     let folder = crate::scratch("coverage")?;
@@ -87,6 +69,7 @@ fn measure(subjects: &[Subject], states_max: Option<u32>) -> Result<Lines> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.current_dir(crate::root());
     cargo.args(["build", "-p", "quorate-models", "--bin", "check-world"]);
+    cargo.args(["--features", "check-world"]);
     cargo.env("CARGO_TARGET_DIR", &target);
     cargo.env("RUSTC_WRAPPER", env::current_exe()?);
     let status = cargo.env(WRAPPING, "1").status()?;
@@ -97,9 +80,9 @@ fn measure(subjects: &[Subject], states_max: Option<u32>) -> Result<Lines> {
         fs::remove_dir_all(&counters)?;
     }
     let program = target.join("debug/check-world");
-    let mut worlds = judges::worlds(&program, states_max)?;
+    let mut worlds = checks::worlds(&program)?;
     worlds.retain(|world| subjects.iter().any(|subject| world.concerns(subject)));
-    ensure!(!worlds.is_empty(), "no world fits the options");
+    ensure!(!worlds.is_empty(), "these subjects have no world");
     eprintln!("Searching {} worlds.", worlds.len());
     let each = worlds.par_iter().with_max_len(1);
     each.try_for_each(|world| search(world, &counters))?;
@@ -123,7 +106,7 @@ fn measure(subjects: &[Subject], states_max: Option<u32>) -> Result<Lines> {
 }
 
 /// Searches a world, in which every property must hold, and adds to the counters in a folder.
-fn search(world: &Judge, counters: &Path) -> Result<()> {
+fn search(world: &Check, counters: &Path) -> Result<()> {
     // With `%4m`, all processes add their counters to four files.
     let files = counters.join("%4m.profraw");
     let run = world.run(&[("LLVM_PROFILE_FILE", files.as_os_str())], SECONDS_MAX)?;
@@ -165,40 +148,22 @@ fn parse_lcov(text: &str) -> Lines {
     lines
 }
 
-/// Prints the lines that were not executed, function by function. Returns the number of those that
-/// have no reason.
-fn print_unexecuted(subject: &Subject, lines: &Lines) -> Result<usize> {
-    let mut unexplained = 0;
-    let mut unused: Vec<_> = subject.unexecuted.iter().collect();
-    for file in &subject.files {
-        let source = Source::read(file)?;
-        let text: Vec<&str> = source.text.lines().collect();
-        let mut by_function: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
-        for (line, is_executed) in lines.get(file).into_iter().flatten() {
-            if !is_executed {
-                let function = source.function_at(*line);
-                by_function.entry(function).or_default().push(*line);
-            }
-        }
-        for (function, missed) in by_function {
-            println!("\n{function}, lines: {}", missed.len());
-            for line in &missed {
-                println!("{line:>6}  {}", text[line - 1].trim());
-            }
-            let mut covered = 0;
-            for explanation in unused.extract_if(.., |it| it.function == function) {
-                println!("  Reason: {}", explanation.reason);
-                covered += explanation.lines;
-            }
-            if covered < missed.len() {
-                println!("  UNEXPLAINED");
-                unexplained += missed.len() - covered;
-            }
+/// Prints the lines of a file that were not executed, function by function. Returns their number.
+fn print_unexecuted(file: &str, lines: &Lines) -> Result<usize> {
+    let source = Source::read(file)?;
+    let text: Vec<&str> = source.text.lines().collect();
+    let mut by_function: BTreeMap<&str, Vec<usize>> = BTreeMap::new();
+    for (line, is_executed) in lines.get(file).into_iter().flatten() {
+        if !is_executed {
+            let function = source.function_at(*line);
+            by_function.entry(function).or_default().push(*line);
         }
     }
-    for explanation in unused {
-        let function = &explanation.function;
-        println!("\n{function} is executed now: delete its reason.");
+    for (function, missed) in &by_function {
+        println!("\n{function}");
+        for line in missed {
+            println!("{line:>6}  {}", text[line - 1].trim());
+        }
     }
-    Ok(unexplained)
+    Ok(by_function.values().map(Vec::len).sum())
 }

@@ -1,4 +1,5 @@
-//! Checks one world for `cargo adequacy`, which builds this program with instrumented protocols.
+//! Checks one world for `cargo mutation-test` and `cargo coverage`, which build this program with
+//! instrumented protocols.
 //!
 //! Unlike `cargo model check`, it looks for no trace and compares no counts: the only question is
 //! whether a property is violated.
@@ -26,7 +27,7 @@ fn main() -> ExitCode {
     } else if let Some(check) = find(&arguments) {
         println!("{}", verdict(&check));
     } else {
-        eprintln!("no such world. This program is for `cargo adequacy`: use `cargo model check`");
+        eprintln!("no such world. To check a world by hand, use `cargo model check`");
         return ExitCode::FAILURE;
     }
     ExitCode::SUCCESS
