@@ -294,7 +294,8 @@ impl<'a> Grounding<'a> {
             Normal::Atom(sign, symbol, variables) => self.atom(*symbol, variables) ^ !sign,
             Normal::Equal(sign, left, right) => self.equal[&pair(left, right)] ^ !sign,
             Normal::AtMost(sign, left, right) => self.at_most[&pair(left, right)] ^ !sign,
-            // The reverse implication is not needed, since no "and" or "or" stands under a
+            Normal::And(_) | Normal::Or(_) => {
+                // The reverse implication is not needed, since no "and" or "or" stands under a
                 // negation (the encoding of Plaisted and Greenbaum).
                 let literal = self.new_literal();
                 self.imply(literal, formula);
