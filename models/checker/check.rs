@@ -40,6 +40,7 @@ use crate::world::network::Network;
 use crate::world::property::Kind;
 use crate::world::transition_kind::{TransitionKind, expression_for};
 use crate::world::{AnyWorld, NO_PANIC};
+pub use assertions::Assertions;
 pub use counts::Counts;
 pub use second_opinion::Confirmation;
 pub use witness::Trace;
@@ -53,9 +54,8 @@ const SAMPLES_MIN: usize = 50;
 const IMAGES_PER_SAMPLE: usize = 40;
 
 /// The expected result of a check.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
-#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub enum Expected {
     /// Every property holds. Any number of states is accepted.
     Unpinned,
@@ -71,9 +71,8 @@ pub enum Expected {
 }
 
 /// The counts of a complete search. A check records them, so that a world cannot shrink unnoticed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 #[serde(untagged)]
-#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub enum Size {
     /// The counts of a search of every state.
     States {
@@ -128,8 +127,7 @@ pub enum Depth {
 }
 
 /// A search that can check a world.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[cfg_attr(feature = "cli", derive(clap::ValueEnum, schemars::JsonSchema))]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, clap::ValueEnum, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
 pub enum Engine {
     /// quorate's own search.
@@ -165,8 +163,7 @@ enum Compared {
 }
 
 /// The result of one search.
-#[derive(Clone, Debug, Serialize)]
-#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
+#[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
 #[must_use = "a property may be violated: read `mismatch`, or call `assert_holds`"]
 pub struct Report {
     /// The name of the protocol.
@@ -372,12 +369,12 @@ impl Check {
 
     /// The name, unique within a protocol.
     pub fn name(&self) -> String {
-        self.world().name
+        self.world().name().to_owned()
     }
 
     /// A description in a sentence.
     pub fn summary(&self) -> String {
-        self.world().summary
+        self.world().summary().to_owned()
     }
 
     /// Adapts the options of a search to the expected result.
@@ -714,7 +711,7 @@ impl Check {
         let is_monotone = Obstacle::of_network(&world()).is_none();
         let repeats = !world().faults.network.has_queues();
         Reductions {
-            world: world().name,
+            world: world().name().to_owned(),
             subsumes,
             reduced: all(world()),
             maximal: (!world().is_fused() && !world().is_bounded() && is_monotone)
@@ -880,8 +877,7 @@ fn uncovered(world: &AnyWorld, outcome: &Outcome) -> Option<String> {
 }
 
 /// The number of states of a world with its reductions and without.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 pub struct Reductions {
     /// The name of the world.
     pub world: String,
@@ -906,9 +902,8 @@ pub struct Reductions {
 }
 
 /// A number of states.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
 #[serde(rename_all = "snake_case")]
-#[cfg_attr(feature = "cli", derive(schemars::JsonSchema))]
 pub enum Count {
     /// The search finished with this number of states.
     Exactly(usize),
@@ -1082,8 +1077,8 @@ impl Suite {
     /// Creates a suite that takes its name and its summary from the world `first`. `others` are
     /// further worlds and seeded bugs.
     pub fn new(first: AnyWorld, others: impl IntoIterator<Item = Check>) -> Self {
-        let name = first.name.clone().leak();
-        let summary = first.summary.clone().leak();
+        let name = first.name().to_owned().leak();
+        let summary = first.summary().to_owned().leak();
         let all = [Check::holds(move || first.clone())]
             .into_iter()
             .chain(others);

@@ -54,32 +54,22 @@
 //! with [`world`], then [`property`], then [`engine`].
 
 pub mod check;
-#[cfg(feature = "cli")]
 pub mod cli;
-pub mod engine;
-pub mod error;
-mod oracles;
 pub mod prelude;
-mod reductions;
 mod report;
-mod rules;
-pub mod world;
 
-#[cfg(feature = "cli")]
 pub use cli::main;
-pub use oracles::{brute_force, laws, random_walk, reference};
-pub use quorate_histories as histories;
-pub use reductions::{fusion, obsolete, subsumption, symmetry};
+#[doc(inline)]
+pub use quorate_checker_core::{
+    Network, action, bounded, brute_force, calls, causality, engine, error, explanation, fusion,
+    ghost, histories, laws, obsolete, picture, prefix, property, random_walk, recovery, reference,
+    refinement, scope, state, subsumption, symmetry, timed, value, variant, world,
+};
+use quorate_checker_core::{oracles, reductions, rules};
 pub use report::{counterexample, stored, trace};
 // Public for this repository's atlas and for the tests of its tables of results.
-#[cfg(feature = "cli")]
 #[doc(hidden)]
 pub use report::{export, record};
 // Public for this repository's tests and for `quorate-simulator`, which replays traces.
 #[doc(hidden)]
 pub use report::{growth, replay};
-pub use world::network::Network;
-pub use world::{
-    action, bounded, calls, causality, explanation, ghost, picture, prefix, property, recovery,
-    refinement, scope, state, timed, value, variant,
-};

@@ -11,8 +11,7 @@ pub use quorate_machine::protocol::{Node, Protocol};
 pub use quorate_machine::{CallId, Data, Machine, NodeId, NodeSet, Outbox, Signed, State, state};
 pub use serde;
 
-pub use crate::check::Check;
-#[cfg(feature = "cli")]
+pub use crate::check::{Assertions, Check};
 pub use crate::cli::Main;
 pub use crate::world::action::Cut;
 pub use crate::world::calls::{LINEARIZABLE, MachineOf, RETURNS, WorldOf};

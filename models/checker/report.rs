@@ -3,14 +3,10 @@
 //! Begin with `counterexample.rs`, which describes a path once for all of them.
 
 pub mod counterexample;
-#[cfg(feature = "cli")]
 pub(crate) mod explorer;
-#[cfg(feature = "cli")]
 pub mod export;
 pub mod growth;
-pub(crate) mod narration;
 pub(crate) mod origin;
-#[cfg(feature = "cli")]
 pub mod record;
 pub mod replay;
 pub mod stored;

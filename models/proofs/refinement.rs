@@ -23,7 +23,7 @@ use std::hash::{BuildHasher, Hash};
 use std::sync::{Mutex, PoisonError};
 
 use foldhash::quality::FixedState;
-use quorate_checker::refinement::{Judge, StateRef, Step};
+use quorate_checker_core::refinement::{Judge, StateRef, Step};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::logic::System;

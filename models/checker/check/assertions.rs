@@ -6,8 +6,9 @@ use crate::error::CheckError;
 use crate::report::stored::{self, Ending};
 use crate::world::AnyWorld;
 
-/// # In a test
-impl AnyWorld {
+/// The methods by which a `#[test]` checks a [`World`](crate::world::World). The prelude has this
+/// trait.
+pub trait Assertions {
     /// Searches every state of the world, and fails the test unless every property holds.
     ///
     /// ```
@@ -23,21 +24,7 @@ impl AnyWorld {
     /// world is invalid, or if the protocol breaks a [rule](crate::error::Rule) such as
     /// determinism.
     #[track_caller]
-    pub fn assert_holds(&self) {
-        let world = self.clone();
-        let report = self.passed(&Check::holds(move || world.clone()));
-        // The test harness shows this line with `--nocapture`.
-        println!(
-            "{}: {}, {} states",
-            self.name(),
-            report.verdict,
-            report.unique
-        );
-        println!("bounds: {}", report.bounds.join("; "));
-        if !report.premises.is_empty() {
-            println!("rests on: {}", report.premises.join("; "));
-        }
-    }
+    fn assert_holds(&self);
 
     /// Fails the test unless some state of the world, or of a recovery, violates the property with
     /// this name. Use this with a seeded bug, to show that the property can fail.
@@ -46,11 +33,7 @@ impl AnyWorld {
     ///
     /// If the property holds, or if the world is invalid.
     #[track_caller]
-    pub fn assert_violates(&self, property: &'static str) {
-        let world = self.clone();
-        let report = self.passed(&Check::violates(property, move || world.clone()));
-        println!("{}", report.trace.unwrap_or_default());
-    }
+    fn assert_violates(&self, property: &'static str);
 
     /// Takes the steps of a saved counterexample, and fails the test if they violate a property.
     /// Nothing is searched, so this keeps a mended bug mended at almost no cost. `text` is the
@@ -72,7 +55,41 @@ impl AnyWorld {
     /// With the trace, if a property is violated. Also if `text` is no trace of this world: if it
     /// names an unknown property, or if not even its first step is possible.
     #[track_caller]
-    pub fn assert_replay_passes(&self, text: &str) {
+    fn assert_replay_passes(&self, text: &str);
+
+    /// Searches the world, and returns the report whether or not its properties hold. A test should
+    /// call [`Assertions::assert_holds`] instead, unless it examines the report.
+    ///
+    /// # Errors
+    ///
+    /// As [`Check::run`].
+    fn report(&self) -> Result<Report, CheckError>;
+}
+
+impl Assertions for AnyWorld {
+    fn assert_holds(&self) {
+        let world = self.clone();
+        let report = passed(self, &Check::holds(move || world.clone()));
+        // The test harness shows this line with `--nocapture`.
+        println!(
+            "{}: {}, {} states",
+            self.name(),
+            report.verdict,
+            report.unique
+        );
+        println!("bounds: {}", report.bounds.join("; "));
+        if !report.premises.is_empty() {
+            println!("rests on: {}", report.premises.join("; "));
+        }
+    }
+
+    fn assert_violates(&self, property: &'static str) {
+        let world = self.clone();
+        let report = passed(self, &Check::violates(property, move || world.clone()));
+        println!("{}", report.trace.unwrap_or_default());
+    }
+
+    fn assert_replay_passes(&self, text: &str) {
         let name = self.name();
         let replayed = match stored::replay(name, self, text) {
             Ok(replayed) => replayed,
@@ -87,32 +104,26 @@ impl AnyWorld {
         }
     }
 
-    /// Searches the world, and returns the report whether or not its properties hold. A test should
-    /// call [`AnyWorld::assert_holds`] instead, unless it examines the report.
-    ///
-    /// # Errors
-    ///
-    /// As [`Check::run`].
-    pub fn report(&self) -> Result<Report, CheckError> {
+    fn report(&self) -> Result<Report, CheckError> {
         let world = self.clone();
-        self.run(&Check::holds(move || world.clone()))
+        run(self, &Check::holds(move || world.clone()))
     }
+}
 
-    fn run(&self, check: &Check) -> Result<Report, CheckError> {
-        check.run(self.name(), &Settings::default(), &mut ignore_progress)
-    }
+fn run(world: &AnyWorld, check: &Check) -> Result<Report, CheckError> {
+    check.run(world.name(), &Settings::default(), &mut ignore_progress)
+}
 
-    #[track_caller]
-    fn passed(&self, check: &Check) -> Report {
-        let name = self.name();
-        let report = match self.run(check) {
-            Ok(report) => report,
-            Err(error) => panic!("{name} has no verdict: {error}"),
-        };
-        if let Some(mismatch) = &report.mismatch {
-            let trace = report.trace.as_deref().unwrap_or_default();
-            panic!("{name}: {mismatch}\n\n{trace}");
-        }
-        report
+#[track_caller]
+fn passed(world: &AnyWorld, check: &Check) -> Report {
+    let name = world.name();
+    let report = match run(world, check) {
+        Ok(report) => report,
+        Err(error) => panic!("{name} has no verdict: {error}"),
+    };
+    if let Some(mismatch) = &report.mismatch {
+        let trace = report.trace.as_deref().unwrap_or_default();
+        panic!("{name}: {mismatch}\n\n{trace}");
     }
+    report
 }

@@ -8,10 +8,10 @@ mod step;
 pub use quorate_drawing::Counterexample;
 use quorate_drawing::{PropertyKind, Recovery, Step};
 
-use crate::report::narration::failure;
 use crate::report::origin::{Source, command};
 use crate::world::AnyWorld;
 use crate::world::action::Action;
+use crate::world::narration::failure;
 use crate::world::property::{Kind, Property};
 use crate::world::recovery::{self, Log};
 use crate::world::state::WorldState;
@@ -50,8 +50,8 @@ pub fn describe(
     let failed = last.environment.failure.as_ref();
     Counterexample {
         protocol: protocol.to_owned(),
-        world: world.name.clone(),
-        summary: world.summary.clone(),
+        world: world.name().to_owned(),
+        summary: world.summary().to_owned(),
         property: property.map(named),
         headline: headline(property, path.len(), source, cycle.is_some()),
         shortest: matches!(source, Source::Search | Source::Property),

@@ -32,6 +32,7 @@ use serde_json::{Value, json};
 use stateright::Model as _;
 
 use crate::oracles::reference::Reference;
+use crate::report::counterexample::effects;
 use crate::rules::guard::guarded;
 pub(crate) use session::Session;
 
@@ -69,7 +70,8 @@ impl Explorer {
         // stateright would blame progress for a recovery that violates safety.
         let world = session.world.clone().without_safety_in_recoveries();
         Builder::new().spawn(move || {
-            Reference::new(world).checker().serve(backend);
+            let model = Reference::new(world).with_step_text(effects);
+            model.checker().serve(backend);
         })?;
         for _ in 0..5_000 {
             if TcpStream::connect(backend).is_ok() {

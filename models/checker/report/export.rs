@@ -133,8 +133,8 @@ impl ListedWorld {
             scenario: check.is_scenario(),
             deep: check.depth == Depth::Deep,
             expected: check.expected,
-            name: world.name,
-            summary: world.summary,
+            name: world.name().to_owned(),
+            summary: world.summary().to_owned(),
         }
     }
 }
@@ -172,7 +172,7 @@ impl WalkReport {
             counterexample: found.violated.as_ref().map(|(property, path)| {
                 describe(protocol, &world, Some(property), path, Source::Walk)
             }),
-            world: world.name,
+            world: world.name().to_owned(),
         }
     }
 }

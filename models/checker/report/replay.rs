@@ -6,10 +6,10 @@
 use quorate_machine::NodeId;
 use serde::{Deserialize, Serialize};
 
-use crate::report::narration::sentence_in;
 use crate::world::action::Action;
 pub use crate::world::encoded::{Bytes, EncodedMachine, EncodedOutput, LocalInput, Stepped};
 use crate::world::input::NodeInput;
+use crate::world::narration::sentence_in;
 use crate::world::node::{Effect, FailureKind};
 use crate::world::state::{AnyEnvelope, WorldState};
 use crate::world::value::AnyValue;

@@ -15,11 +15,11 @@ use similar::{Algorithm, capture_diff_slices, diff_ratio};
 use crate::engine::example;
 use crate::error::CheckError;
 use crate::report::counterexample::{Counterexample, describe};
-use crate::report::narration::sentence_in;
 use crate::report::trace::{self, Source, page};
 use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
 use crate::world::action::Action;
+use crate::world::narration::sentence_in;
 use crate::world::property::{Kind, Property};
 use crate::world::state::WorldState;
 

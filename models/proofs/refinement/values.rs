@@ -2,7 +2,7 @@
 
 use std::hash::Hash;
 
-use quorate_checker::value::fingerprint;
+use quorate_checker_core::value::fingerprint;
 use quorate_machine::{NodeId, NodeSet};
 
 use crate::logic::{NODE, SortId};

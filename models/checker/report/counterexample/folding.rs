@@ -12,9 +12,9 @@ use quorate_drawing::{Fold, Step, Updated};
 use quorate_machine::NodeId;
 
 use super::step::Describer;
-use crate::report::narration::outputs;
 use crate::world::AnyWorld;
 use crate::world::input::NodeInput;
+use crate::world::narration::outputs;
 use crate::world::recovery::{Log, Taken};
 use crate::world::state::WorldState;
 use crate::world::value::variant;

@@ -4,10 +4,10 @@
 use quorate_drawing::{Outcome, Sent, Step, StepKind, text};
 use quorate_machine::NodeId;
 
-use crate::report::narration::{failure, losses, sentence_in};
 use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::input::NodeInput;
+use crate::world::narration::{failure, losses, sentence_in};
 use crate::world::node::{AnyNode, Effect};
 use crate::world::recovery::{Cause, Taken};
 use crate::world::refinement::REFINES;
@@ -89,10 +89,10 @@ impl<'a> Describer<'a> {
 }
 
 /// The effects of an action as lines of text, without the comparisons that a trace adds.
-pub(crate) fn effects(world: &AnyWorld, last: &WorldState, action: &Action) -> Vec<String> {
+pub(crate) fn effects(world: &AnyWorld, last: &WorldState, action: &Action) -> String {
     let print = |id| Some(world.print_node(id, last.node(id)?));
     let before = action.node().and_then(print);
-    text::effects(&of_action(world, last, action), before.as_ref())
+    text::effects(&of_action(world, last, action), before.as_ref()).join("\n")
 }
 
 fn of_action(world: &AnyWorld, last: &WorldState, action: &Action) -> Step {

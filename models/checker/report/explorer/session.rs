@@ -10,10 +10,10 @@ use quorate_drawing::html::{Annotations, drawing};
 use serde_json::{Value, json};
 
 use crate::report::counterexample::describe;
-use crate::report::narration::sentence_in;
 use crate::report::origin::Source;
 use crate::world::AnyWorld;
 use crate::world::action::Action;
+use crate::world::narration::sentence_in;
 use crate::world::property::{Kind, Property};
 use crate::world::refinement::REFINES;
 use crate::world::state::WorldState;
@@ -64,8 +64,7 @@ impl Session {
         let mut properties = world.properties().iter();
         let ends_with_recovery =
             properties.any(|it| Some(it.name) == violated && world.satisfies(it, &state));
-        let mut judge = world.clone();
-        judge.properties.append(&mut judge.set_aside);
+        let judge = world.clone().with_set_aside();
         Self {
             protocol: protocol.to_owned(),
             world,

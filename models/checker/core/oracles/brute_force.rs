@@ -1,0 +1,172 @@
+//! The brute-force oracle: a plain breadth-first search that counts the states of a small world
+//! without the engine's optimizations. Tests compare the counts of the engine, which is the
+//! optimized search, with these.
+
+use std::collections::VecDeque;
+
+use foldhash::fast::FixedState;
+use hashbrown::HashSet;
+
+use crate::engine::Outcome;
+use crate::reductions::images::{Images, class, swaps};
+use crate::world::AnyWorld;
+use crate::world::action::Action;
+use crate::world::property::Kind;
+use crate::world::state::WorldState;
+
+/// The counts of a search.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Counts {
+    /// The number of distinct states.
+    pub unique: usize,
+    /// The number of transitions that lead to states within the boundary, plus one for the initial
+    /// state.
+    pub generated: usize,
+    /// The number of transitions that lead outside the boundary.
+    pub cut_off: usize,
+    /// For each property, in the world's order, the length of a shortest path to a counterexample
+    /// (for a `sometimes` property, to an example). `None` if there is no such path.
+    pub decided: Vec<Option<usize>>,
+}
+
+/// Explores a world breadth first, and counts its states. States are compared by full equality, and
+/// steps are not cached by their hashes, so a hash collision cannot affect the result. If the
+/// engine or stateright counts fewer states, that search has silently lost some.
+pub fn count(world: impl Into<AnyWorld>) -> Counts {
+    let world = world.into().without_memo();
+    let swaps = swaps(world.len(), &world.symmetric);
+    let mut visited = Visited {
+        world: &world,
+        images: Images::all(&world, &swaps),
+        seen: States::default(),
+        counts: Counts {
+            unique: 0,
+            generated: 0,
+            cut_off: 0,
+            decided: vec![None; world.properties().len()],
+        },
+    };
+    let mut steps = 0;
+    let mut level = Vec::new();
+    level.extend(visited.add(world.initial(), steps));
+    while !level.is_empty() {
+        steps += 1;
+        let mut next_level = Vec::new();
+        for last in level {
+            world.each_action(&last, |action| {
+                let next = world.apply(&last, &action);
+                next_level.extend(next.and_then(|next| visited.add(next, steps)));
+            });
+        }
+        level = next_level;
+    }
+    visited.counts
+}
+
+/// The number of reachable states, without symmetry, or `None` if there are more than `limit`.
+///
+/// Tests use this to choose random worlds that are small enough. If the engine chose them, a defect
+/// that inflates its counts would rule out the very worlds that show the defect.
+pub fn states_up_to(world: &AnyWorld, limit: usize) -> Option<usize> {
+    let mut seen = States::from_iter([world.initial()]);
+    let mut waiting = VecDeque::from([world.initial()]);
+    while let Some(last) = waiting.pop_front() {
+        for (_, next) in successors(world, &last) {
+            if world.is_within_boundary(&next) && seen.insert(next.clone()) {
+                waiting.push_back(next);
+            }
+        }
+        if seen.len() > limit {
+            return None;
+        }
+    }
+    Some(seen.len())
+}
+
+/// States, compared by full equality.
+pub type States = HashSet<WorldState, FixedState>;
+
+/// Calls `each` once for every reachable state, with the actions that change the state and the
+/// states that they lead to. Returns all reachable states.
+///
+/// # Errors
+///
+/// Stops at the first error that `each` returns, and returns that error.
+pub fn visit<E>(
+    world: &AnyWorld,
+    mut each: impl FnMut(&WorldState, &[(Action, WorldState)]) -> Result<(), E>,
+) -> Result<States, E> {
+    let mut seen = States::from_iter([world.initial()]);
+    let mut waiting = vec![world.initial()];
+    while let Some(last) = waiting.pop() {
+        let successors = successors(world, &last);
+        each(&last, &successors)?;
+        for (_, next) in successors {
+            if world.is_within_boundary(&next) && seen.insert(next.clone()) {
+                waiting.push(next);
+            }
+        }
+    }
+    Ok(seen)
+}
+
+/// The actions that change the state `last`, each with the state that it leads to.
+#[doc(hidden)]
+pub fn successors(world: &AnyWorld, last: &WorldState) -> Vec<(Action, WorldState)> {
+    let mut successors = Vec::new();
+    world.each_action(last, |action| {
+        if let Some(next) = world.apply(last, &action) {
+            successors.push((action, next));
+        }
+    });
+    successors
+}
+
+/// The search must have had the option
+/// [`blames_recoveries`](crate::engine::Options::blames_recoveries), or `decided` may differ from
+/// that of [`count`].
+impl From<&Outcome> for Counts {
+    fn from(outcome: &Outcome) -> Self {
+        let findings = outcome.findings.iter();
+        Self {
+            unique: outcome.unique,
+            generated: outcome.generated,
+            cut_off: outcome.cut_off,
+            decided: findings.map(|finding| finding.steps).collect(),
+        }
+    }
+}
+
+struct Visited<'a> {
+    world: &'a AnyWorld,
+    images: Vec<Images<'a>>,
+    seen: States,
+    counts: Counts,
+}
+
+impl Visited<'_> {
+    /// Counts a state that was reached after `steps` steps. Returns the state if it is new and
+    /// within the boundary.
+    fn add(&mut self, state: WorldState, steps: usize) -> Option<WorldState> {
+        if !self.world.is_within_boundary(&state) {
+            self.counts.cut_off += 1;
+            return None;
+        }
+        self.counts.generated += 1;
+        if self.seen.contains(&state) {
+            return None;
+        }
+        self.counts.unique += 1;
+        // Mark every permutation of the state by symmetric nodes as seen, so that all of them
+        // together count as one state.
+        self.seen.extend(class(&mut self.images, &state));
+        let properties = self.world.properties().iter();
+        for (property, decided) in properties.zip(&mut self.counts.decided) {
+            let decides = property.kind == Kind::Sometimes;
+            if decided.is_none() && self.world.satisfies(property, &state) == decides {
+                *decided = Some(steps);
+            }
+        }
+        Some(state)
+    }
+}

@@ -1,0 +1,214 @@
+//! Symmetry reduction: states that differ only by a renaming of interchangeable nodes count as one.
+//!
+//! If a world treats some nodes alike, renaming those nodes in a state gives an equivalent state,
+//! called its *image*. It is enough to visit one state of each equivalence class. A world declares
+//! its interchangeable nodes with [`World::symmetric`](crate::world::World::symmetric). The
+//! reduction is sound if renaming commutes with every action, which [`obligations`] checks
+//! exhaustively, in the same world without the reduction.
+//!
+//! The idea is Ip and Dill's, *Better Verification Through Symmetry* (CHDL 1993), with node ids in
+//! the role of their *scalarsets*.
+
+use std::collections::HashSet;
+
+use fastrand::Rng;
+
+use crate::engine::{Options, ignore_progress, search};
+use crate::error::ObligationError;
+use crate::oracles::brute_force::{successors, visit};
+use crate::oracles::random_walk::WALK;
+use crate::reductions::alike;
+use crate::reductions::images::{Images, class, swaps};
+pub use crate::reductions::permutation::Permutation;
+use crate::world::AnyWorld;
+use crate::world::action::Action;
+use crate::world::property::Kind;
+use crate::world::state::WorldState;
+
+/// The number of cases in which each proof obligation was checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Discharged {
+    /// The number of states without the reduction.
+    pub states: usize,
+    /// The number of times that a transition from a state had a matching transition from the
+    /// state's image.
+    pub permuted: usize,
+    /// The number of times that a property had the same value in a state and in its image.
+    pub evaluated: usize,
+    /// The number of equivalence classes, which equals the number of states with the reduction.
+    pub reduced: usize,
+}
+
+/// Checks the obligations of [`World::symmetric`](crate::world::World::symmetric) in every state of
+/// the world without the reduction: swapping two symmetric nodes commutes with every action, and
+/// changes the value of no property. Swaps of neighbours are enough, since all permutations are
+/// made of them.
+///
+/// Two cases are checked less strictly. A Byzantine node need not be able to forge the exact image
+/// of a forged message, if it can forge another message with the same effect. For a `recovers`
+/// property, only the goals and the `when` condition are compared. The run towards a goal is not,
+/// because its schedule breaks ties by node id and so is not symmetric. Nor is the value that
+/// `then_keeps` watches, which may rightly contain node ids.
+///
+/// # Errors
+///
+/// Describes the obligation that fails, with the state or the counts that show it.
+pub fn obligations<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Discharged, ObligationError> {
+    check(&make().into(), &make().into().without_symmetry()).map_err(ObligationError::Refuted)
+}
+
+fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
+    let swaps = swaps(world.len(), &reduced.symmetric);
+    let mut images = Images::all(world, &swaps);
+    let mut done = Discharged::default();
+    begins_alike(world, &mut images)?;
+    let seen = visit::<String>(world, |state, successors| {
+        for image in &mut images {
+            commutes(image, state, successors, &mut done)?;
+        }
+        Ok(())
+    })?;
+    done.states = seen.len();
+    let mut counted = HashSet::new();
+    for state in &seen {
+        if !counted.contains(state) {
+            done.reduced += 1;
+            counted.extend(class(&mut images, state));
+        }
+    }
+    let found = search(reduced, Options::default(), &mut ignore_progress).unique;
+    if found == done.reduced {
+        Ok(done)
+    } else {
+        Err(format!(
+            "{} states are no permutations of each other, but the reduced world has {found}",
+            done.reduced
+        ))
+    }
+}
+
+/// Checks the same obligations as [`obligations`] in `states` states of random walks. This works in
+/// a world of any size.
+#[doc(hidden)]
+pub fn check_on_walks(world: &AnyWorld, states: usize) -> Result<(), String> {
+    let swaps = swaps(world.len(), &world.symmetric);
+    let mut images = Images::all(world, &swaps);
+    begins_alike(world, &mut images)?;
+    let mut rng = Rng::with_seed(1);
+    let mut state = world.initial();
+    for _ in 0..states {
+        let mut next = successors(world, &state);
+        for image in &mut images {
+            commutes(image, &state, &next, &mut Discharged::default())?;
+        }
+        next.retain(|(_, next)| world.is_within_boundary(next));
+        let next = rng.choice(next).filter(|_| rng.usize(..WALK) != 0);
+        state = next.map_or_else(|| world.initial(), |(_, next)| next);
+    }
+    Ok(())
+}
+
+fn begins_alike(world: &AnyWorld, images: &mut [Images<'_>]) -> Result<(), String> {
+    let initial = world.initial();
+    let is_alike = images
+        .iter_mut()
+        .all(|image| image.state(&initial) == initial);
+    is_alike
+        .then_some(())
+        .ok_or_else(|| "the initial state is not its own image".to_owned())
+}
+
+/// Checks that a permutation commutes with each of the `transitions` from `state`, and changes
+/// neither the value of a property nor that of the boundary.
+fn commutes(
+    images: &mut Images<'_>,
+    state: &WorldState,
+    transitions: &[(Action, WorldState)],
+    done: &mut Discharged,
+) -> Result<(), String> {
+    let world = images.world;
+    let image = images.state(state);
+    let found = successors(world, &image);
+    if found.len() != transitions.len() {
+        return Err(format!(
+            "{} actions are possible in {state:?}, and {} in its image",
+            transitions.len(),
+            found.len()
+        ));
+    }
+    for (action, next) in transitions {
+        let expected = (images.action(action), images.state(next));
+        // Among forged messages with the same effect, a Byzantine node may send any one. For those
+        // actions, compare only the resulting state.
+        let is_forged = matches!(action.plain(), Action::Forge(_));
+        if !found
+            .iter()
+            .any(|it| it.1 == expected.1 && (is_forged || *it.0.plain() == expected.0))
+        {
+            return Err(format!(
+                "{action:?} in {state:?} has no image that ends in that of {next:?}"
+            ));
+        }
+        done.permuted += 1;
+    }
+    for property in world.properties() {
+        alike::compare(images, property, state, &image)?;
+        done.evaluated += 1;
+    }
+    if world.is_within_boundary(state) != world.is_within_boundary(&image) {
+        return Err(format!(
+            "{state:?} is on one side of the boundary, and its image on the other"
+        ));
+    }
+    Ok(())
+}
+
+/// Renames the nodes in `path` so that it is a counterexample to the property named `property`. A
+/// recovery breaks ties by node id, so it may fail from only some states of an equivalence class.
+/// For a `sometimes` or `eventually` property, returns `path` unchanged.
+#[doc(hidden)]
+pub fn violating_path(world: &AnyWorld, property: &str, path: &[Action]) -> Vec<Action> {
+    let mut properties = world.properties().iter();
+    let refuted = properties
+        .find(|it| it.name == property && matches!(it.kind, Kind::Always | Kind::Recovers { .. }));
+    let swaps = swaps(world.len(), &world.symmetric);
+    let mut images = Images::all(world, &swaps);
+    let mut seen = HashSet::new();
+    let mut waiting = vec![path.to_vec()];
+    while let Some((refuted, path)) = refuted.zip(waiting.pop()) {
+        let end = path
+            .iter()
+            .try_fold(world.initial(), |state, action| world.apply(&state, action));
+        if end.is_some_and(|end| world.is_refuted_in(refuted, &end)) {
+            return as_offered(world, path);
+        }
+        if seen.insert(path.clone()) {
+            waiting.extend(
+                images
+                    .iter_mut()
+                    .map(|image| path.iter().map(|action| image.action(action)).collect()),
+            );
+        }
+    }
+    path.to_vec()
+}
+
+/// Replaces each action of `path` that is not enabled by an enabled action with the same effect.
+/// This is needed because permuting a path can yield a forged message that no Byzantine node would
+/// send.
+fn as_offered(world: &AnyWorld, mut path: Vec<Action>) -> Vec<Action> {
+    let mut state = world.initial();
+    for action in &mut path {
+        let next = world
+            .apply(&state, action)
+            .expect("the path can be replayed");
+        if !world.actions(&state).contains(action) {
+            let alike = successors(world, &state)
+                .into_iter()
+                .find(|it| it.1 == next);
+            *action = alike.map_or_else(|| action.clone(), |(offered, _)| offered);
+        }
+        state = next;
+    }
+    path
+}

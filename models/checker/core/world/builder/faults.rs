@@ -1,0 +1,322 @@
+//! The faults of a world: its network, crashes, lying disks, cuts and Byzantine nodes.
+
+use std::sync::Arc;
+
+use quorate_machine::{Machine, NodeId, NodeSet};
+
+use crate::rules::watchdog::{Code, Running};
+use crate::world::action::Cut;
+use crate::world::ghost::Ghost;
+use crate::world::network::Network;
+use crate::world::state::{AnyEnvelope, Envelope};
+use crate::world::value::{AnyValue, Shared};
+use crate::world::{AnyWorld, DiskModel, World};
+
+/// # Faults
+impl<M: Machine, G: Ghost<M>> World<M, G> {
+    /// Chooses what the network may do to messages. Default: [`Network::Repeating`], the only
+    /// network whose verdicts carry over to quorate's runtime.
+    ///
+    /// On the other networks messages can pile up without end: see [`World::link_capacity`]. Those
+    /// networks also rule out [`World::drop_obsolete`], [`World::fuse_invisible_steps`] and
+    /// [`World::fires_only_in_recovery`], which rely on the repetition of messages.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// fn over_tcp<P: Protocol>(protocol: P) -> WorldOf<P> {
+    ///     World::of("over-tcp", 3, protocol)
+    ///         .network(Network::Ordered { resets: 1 })
+    ///         .link_capacity(2)
+    /// }
+    /// ```
+    #[must_use]
+    pub fn network(self, network: Network) -> Self {
+        self.with(|world| world.faults.network = network)
+    }
+
+    /// Tells both ends when a connection breaks. Each gets the message `notice` from the other, at
+    /// any later time, even across a cut. The network must be [ordered](Network::Ordered).
+    ///
+    /// Two nodes then share one connection for both directions. It breaks when either node crashes,
+    /// when one of the network's `resets` is spent on it, or, at no cost, while a message on it
+    /// waits for a cut to heal or for a node to restart. The newest messages in each direction may
+    /// be lost, and so is all that a node sends to the other before it gets its notice. What it
+    /// sends afterwards travels on a new connection, and arrives after the other's notice. A
+    /// Byzantine node can cause a notice at any time.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # state! { enum Message { Data(u8), Disconnected } }
+    /// # fn example<P: Protocol<Message = Message>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world
+    ///     .network(Network::Ordered { resets: 1 })
+    ///     .notices_broken_connections(Message::Disconnected)
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn notices_broken_connections(self, notice: M::Message) -> Self {
+        self.with(|world| world.faults.notice = Some(AnyValue::new(notice)))
+    }
+
+    /// Lets the nodes in `can_crash`, such as `0..3`, crash and restart. A run has at most
+    /// `crashes` crashes in total.
+    ///
+    /// A world has one budget for each kind of fault. A second call of this method replaces the
+    /// budget, and must allow all crashes that the first call allowed.
+    #[must_use]
+    pub fn crashes(self, can_crash: impl Into<NodeSet>, crashes: u32) -> Self {
+        let can_crash = can_crash.into();
+        self.with(|world| {
+            let earlier = &world.faults;
+            let is_kept = earlier.crashes == 0
+                || earlier.crashes <= crashes && earlier.can_crash.is_subset(can_crash);
+            world.require_kept(is_kept, "crashes");
+            world.faults.can_crash = can_crash;
+            world.faults.crashes = crashes;
+        })
+    }
+
+    /// Removes the budget of crashes, so that [`World::crashes`] can set a smaller budget.
+    #[must_use]
+    pub fn without_crashes(self) -> Self {
+        self.with(|world| world.faults.crashes = 0)
+    }
+
+    /// Sets whether disks may lose acknowledged writes in a crash. Default: [`DiskModel::Honest`].
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # use quorate_checker::world::DiskModel;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // A disk loses writes only in a crash, so the world needs a budget of crashes too.
+    /// world.crashes(0..3, 1).disk(DiskModel::Lying)
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn disk(self, disk: DiskModel) -> Self {
+        self.with(|world| world.faults.disk = disk)
+    }
+
+    /// Lets the adversary partition the network by any of `cuts`, and heal it again. One cut is in
+    /// force at a time, and a run has at most `budget` cuts.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // Three nodes are partitioned once, in any shape.
+    /// world.cuts(Cut::all(3), 1)
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn cuts(self, cuts: Vec<Cut>, budget: u32) -> Self {
+        self.with(|world| {
+            let earlier = &world.faults;
+            let is_kept = earlier.cut_budget == 0
+                || earlier.cut_budget <= budget && earlier.cuts.iter().all(|it| cuts.contains(it));
+            world.require_kept(is_kept, "cuts");
+            world.faults.cuts = cuts;
+            world.faults.cut_budget = budget;
+        })
+    }
+
+    /// Makes `nodes` Byzantine. They run no machine, and may send whatever `forger` offers. For a
+    /// `Protocol`, [`World::byzantine_from`] derives the forger, and only that one can sign.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// // This forger may pass any message that it has received on to n0, in its own name.
+    /// struct Replayer;
+    ///
+    /// impl<P: Protocol> Byzantine<MachineOf<P>> for Replayer {
+    ///     fn forge(
+    ///         &self,
+    ///         _me: NodeId,
+    ///         seen: &mut dyn Iterator<Item = Envelope<'_, P::Message>>,
+    ///     ) -> Vec<(NodeId, P::Message)> {
+    ///         seen.map(|sent| (NodeId(0), sent.message.clone())).collect()
+    ///     }
+    /// }
+    ///
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.byzantine(NodeId(3).into(), Replayer)
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn byzantine(self, nodes: NodeSet, forger: impl Byzantine<M> + 'static) -> Self {
+        let forge = move |me, seen: &[&AnyEnvelope]| {
+            let forged = forger.forge(me, &mut seen.iter().map(|envelope| envelope.typed()));
+            let forged = forged.into_iter();
+            forged
+                .map(|(to, message)| (to, AnyValue::new(message)))
+                .collect()
+        };
+        self.with(|world| {
+            world.require_kept(world.faults.byzantine.is_empty(), "byzantine");
+            world.faults.byzantine = nodes;
+            world.faults.forge = Some(Arc::new(forge));
+        })
+    }
+
+    /// Makes `nodes` Byzantine. They may send any of `messages` to any correct node at any time.
+    ///
+    /// In a protocol without signatures, this covers every behaviour of a Byzantine node, provided
+    /// that `messages` lists every possible message. If the forged messages depend on what the node
+    /// has received, use [`World::byzantine_from`] or [`World::byzantine`].
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Message = bool>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // n3 may tell each node either value, or both.
+    /// world.byzantine_any_of(NodeId(3), [false, true])
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn byzantine_any_of(
+        self,
+        nodes: impl Into<NodeSet>,
+        messages: impl IntoIterator<Item = M::Message>,
+    ) -> Self {
+        let nodes = nodes.into();
+        let forger = AnyOf {
+            receivers: NodeSet::first(self.len()).difference(nodes),
+            messages: messages.into_iter().collect(),
+        };
+        let count = forger.messages.len();
+        self.byzantine(nodes, forger)
+            .with(|world| world.faults.listed_forgeries = Some(count))
+    }
+}
+
+/// The messages that a Byzantine node can forge, given the protocol's message types and signatures.
+///
+/// A Byzantine node sends only in its own name, as in any authenticated network. It may repeat and
+/// recombine what others have signed, but must not alter it. A `Protocol` that signs drops the
+/// messages that break this rule. For another machine, the implementation of this trait has to
+/// respect the rule; the checker does not enforce it.
+pub trait Byzantine<M: Machine>: Send + Sync {
+    /// Lists every message that `me` could send next, with its receiver, after receiving `seen`.
+    /// The list must depend on nothing else. Messages that change nothing may be left out.
+    ///
+    /// Fused steps and the audit of dropped messages assume that a node which has received more
+    /// messages can still cause every effect that it could cause before.
+    fn forge(
+        &self,
+        me: NodeId,
+        seen: &mut dyn Iterator<Item = Envelope<'_, M::Message>>,
+    ) -> Vec<(NodeId, M::Message)>;
+}
+
+/// The forger of [`World::byzantine_any_of`].
+struct AnyOf<T> {
+    receivers: NodeSet,
+    messages: Vec<T>,
+}
+
+impl<M: Machine> Byzantine<M> for AnyOf<M::Message> {
+    fn forge(
+        &self,
+        _: NodeId,
+        _: &mut dyn Iterator<Item = Envelope<'_, M::Message>>,
+    ) -> Vec<(NodeId, M::Message)> {
+        let to_one = |to| {
+            self.messages
+                .iter()
+                .map(move |message| (to, message.clone()))
+        };
+        self.receivers.iter().flat_map(to_one).collect()
+    }
+}
+
+type Forge = Arc<dyn Fn(NodeId, &[&AnyEnvelope]) -> Vec<(NodeId, AnyValue)> + Send + Sync>;
+
+/// The faults of a world.
+#[derive(Clone)]
+pub struct Faults {
+    pub network: Network,
+    pub link_capacity: Option<u32>,
+    /// The message of [`World::notices_broken_connections`].
+    pub(crate) notice: Option<AnyValue>,
+    pub(crate) can_crash: NodeSet,
+    pub crashes: u32,
+    pub disk: DiskModel,
+    pub(crate) cuts: Vec<Cut>,
+    pub cut_budget: u32,
+    pub byzantine: NodeSet,
+    pub(crate) forge: Option<Forge>,
+    /// The number of messages that [`World::byzantine_any_of`] was given.
+    pub(crate) listed_forgeries: Option<usize>,
+    /// True if the nodes sign with symbolic keys.
+    pub(crate) has_signatures: bool,
+}
+
+impl Faults {
+    /// No faults but those of the default network.
+    pub(in crate::world) const NONE: Self = Self {
+        network: Network::Repeating,
+        link_capacity: None,
+        notice: None,
+        can_crash: NodeSet::EMPTY,
+        crashes: 0,
+        disk: DiskModel::Honest,
+        cuts: Vec::new(),
+        cut_budget: 0,
+        byzantine: NodeSet::EMPTY,
+        forge: None,
+        listed_forgeries: None,
+        has_signatures: false,
+    };
+}
+
+/// The numbers of faults in a world.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct FaultBudget {
+    /// The most crashes in one run.
+    pub crashes: u32,
+    /// The most partitions in one run.
+    pub cuts: u32,
+    /// The number of Byzantine nodes.
+    pub byzantine: usize,
+}
+
+impl AnyWorld {
+    /// The faults that the adversary may cause, besides those of the network.
+    pub fn fault_budget(&self) -> FaultBudget {
+        FaultBudget {
+            crashes: self.faults.crashes,
+            cuts: self.faults.cut_budget,
+            byzantine: self.faults.byzantine.len(),
+        }
+    }
+
+    /// The cuts that the adversary may choose from.
+    pub fn listed_cuts(&self) -> &[Cut] {
+        &self.faults.cuts
+    }
+
+    /// Every message that the Byzantine node `from` could send next, after it has received `seen`.
+    pub(crate) fn forge(&self, from: NodeId, seen: &[&AnyEnvelope]) -> Vec<Shared<AnyEnvelope>> {
+        let Some(forge) = &self.faults.forge else {
+            return Vec::new();
+        };
+        let _running = Running::new(Code::Forger);
+        let forged = forge(from, seen).into_iter();
+        let forged = forged.map(|(to, message)| AnyEnvelope::sent(from, to, message));
+        // A Byzantine node may also close its connections at any time.
+        let notices = self
+            .correct_nodes()
+            .iter()
+            .filter_map(|to| self.notice(from, to));
+        forged.chain(notices).collect()
+    }
+
+    /// Records a mistake unless `is_kept`, which says that this call of the builder method `method`
+    /// still allows all faults that an earlier call allowed.
+    fn require_kept(&mut self, is_kept: bool, method: &str) {
+        if !is_kept {
+            self.mistakes.push(format!(
+                "a second `.{method}(..)` would replace the faults of the first: give all in one \
+                 call"
+            ));
+        }
+    }
+}

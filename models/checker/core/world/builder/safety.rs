@@ -1,0 +1,244 @@
+//! The properties of single states, and the choice among the properties that a world has.
+
+use std::sync::Arc;
+
+use quorate_machine::{Machine, Value};
+
+use crate::world::ghost::Ghost;
+use crate::world::property::{Condition, Kind, Pairs, Plan, Property};
+use crate::world::scope::{Name, NamedCondition};
+use crate::world::value::AnyValue;
+use crate::world::{AnyWorld, INVARIANTS, NO_PANIC, World};
+
+/// # Safety
+impl<M: Machine, G: Ghost<M>> World<M, G> {
+    /// Adds a safety property: `condition` must be true in every reachable state.
+    ///
+    /// With a plain name, the condition gets a [`Snapshot`](crate::state::Snapshot) of the whole
+    /// state. Reading its messages rules out a [search by subsumption](crate::subsumption).
+    /// A name with a [scope](crate::scope), such as `of_nodes("mutual exclusion")`, gives the
+    /// condition only a part of the state, which is cheaper to check.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.always("agreement", |state| {
+    ///     let decisions: BTreeSet<u8> =
+    ///         state.durable_states().filter_map(|(_, durable)| *durable).collect();
+    ///     decisions.len() <= 1
+    /// })
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn always<N: Name<M, G>>(
+        self,
+        name: N,
+        condition: impl Fn(&N::View<'_>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.property(Kind::Always, name.with_condition(condition))
+    }
+
+    /// Adds the safety property that no key has two different values across all disks and messages,
+    /// such as "a version names one value". `on_disk` and `in_message` extract the key-value pairs.
+    /// The property is evaluated once for each distinct set of pairs, whereas [`World::always`]
+    /// would be evaluated for each state.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # state! { enum Message { Store { version: u64, value: u8 }, Stored } }
+    /// # fn example<P>(world: WorldOf<P>) -> WorldOf<P>
+    /// # where P: Protocol<Durable = BTreeMap<u64, u8>, Message = Message> {
+    /// // The durable state maps each version to its value.
+    /// world.always_one_value(
+    ///     "a version names one value",
+    ///     |durable| durable.iter().map(|(version, value)| (*version, *value)).collect(),
+    ///     |message| match message {
+    ///         Message::Store { version, value } => vec![(*version, *value)],
+    ///         Message::Stored => Vec::new(),
+    ///     },
+    /// )
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn always_one_value<K: Value, V: Value>(
+        self,
+        name: &'static str,
+        on_disk: fn(&M::Durable) -> Vec<(K, V)>,
+        in_message: fn(&M::Message) -> Vec<(K, V)>,
+    ) -> Self {
+        let erased = |pairs: Vec<(K, V)>| {
+            pairs
+                .into_iter()
+                .map(|(key, value)| [AnyValue::new(key), AnyValue::new(value)])
+                .collect()
+        };
+        let pairs = Pairs {
+            of_node: Box::new(move |node| {
+                erased(node.typed::<M>().durable().map(on_disk).unwrap_or_default())
+            }),
+            of_message: Box::new(move |sent| erased(in_message(sent.message.typed()))),
+        };
+        let condition = Condition::OneValue(Arc::new(pairs));
+        self.with(|world| world.add_property(name, Kind::Always, condition))
+    }
+
+    /// Adds a reachability property: `condition` must be true in some reachable state. Use it to
+    /// show that the other properties do not hold vacuously. The name may have a
+    /// [scope](crate::scope).
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.sometimes("a node decides", |state| {
+    ///     state.durable_states().any(|(_, durable)| durable.is_some())
+    /// })
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn sometimes<N: Name<M, G>>(
+        self,
+        name: N,
+        condition: impl Fn(&N::View<'_>) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.property(Kind::Sometimes, name.with_condition(condition))
+    }
+
+    /// Declares that the safety property `name` is promised only within the world's bounds. The
+    /// verdict says so.
+    ///
+    /// A [recovery](crate::world::recovery) lifts the bounds, and must otherwise keep every safety
+    /// property. Exempt a property that reads the bounds themselves, or the remaining budget of
+    /// faults, which a recovery does not keep.
+    #[must_use]
+    pub fn only_within_bounds(self, name: &'static str) -> Self {
+        self.with(|world| {
+            if !world.properties.iter().any(|it| it.name == name) {
+                world.note_mistake(format!(
+                    "no property is called {name:?}: add it before `.only_within_bounds(..)`"
+                ));
+            }
+            world.only_within_bounds.push(name);
+        })
+    }
+
+    pub(super) fn property(self, kind: Kind, named: NamedCondition) -> Self {
+        self.with(|world| world.add_property(named.name, kind, named.condition))
+    }
+
+    /// Keeps only the properties with these names, and the promises that no node panics or breaks
+    /// its local invariant. An unknown name is reported when the world is checked.
+    #[must_use]
+    pub fn only(mut self, names: &[&str]) -> Self {
+        // A kept property would hold vacuously without the test that its `when` is ever true.
+        let guards = self.preconditions_of(names);
+        let known = self.properties.iter().map(|property| property.name);
+        let mut kept = names.to_vec();
+        for name in known {
+            // A panic ends a run, so it would hide every violation that should have followed.
+            let is_failure = [NO_PANIC, INVARIANTS].contains(&name);
+            if is_failure || guards.iter().any(|guard| guard == name) {
+                kept.push(name);
+            }
+        }
+        *self.any = self.any.only(&kept);
+        self
+    }
+
+    /// Removes the property with this name, if the world has one.
+    #[must_use]
+    pub fn except(self, name: &str) -> Self {
+        let guards = self.preconditions_of(&[name]);
+        let is_kept =
+            |it: &Property| it.name != name && guards.iter().all(|guard| guard != it.name);
+        self.with(|world| world.properties.retain(is_kept))
+    }
+}
+
+impl AnyWorld {
+    /// The names of the `sometimes` properties which check that the `when` of one of the named
+    /// properties is ever true.
+    fn preconditions_of(&self, names: &[&str]) -> Vec<String> {
+        let named = self.properties.iter().filter(|it| names.contains(&it.name));
+        named.flat_map(Property::preconditions).collect()
+    }
+
+    /// True if the world has a `recovers` property.
+    pub(crate) fn has_recoveries(&self) -> bool {
+        self.properties
+            .iter()
+            .any(|it| matches!(it.kind, Kind::Recovers { .. }))
+    }
+
+    /// The properties to check, in the order in which a search reports its findings.
+    pub fn properties(&self) -> &[Property] {
+        &self.properties
+    }
+
+    #[doc(hidden)]
+    pub fn add_property(&mut self, name: &'static str, kind: Kind, condition: Condition) {
+        if kind != Kind::Sometimes && !self.promised.contains(&name) {
+            self.promised.push(name);
+        }
+        self.properties.push(Property {
+            name,
+            kind,
+            plan: Plan {
+                has_history: !matches!(condition, Condition::Clients(_)),
+                ..Plan::default()
+            },
+            condition,
+            cases: Vec::new(),
+        });
+    }
+
+    /// Keeps only the properties with these names. Unlike [`World::only`], this method also drops
+    /// the test that the `when` of a kept property is ever true, unless that test is named too.
+    #[must_use]
+    pub fn only(mut self, names: &[&str]) -> Self {
+        let known: Vec<&str> = self.properties.iter().map(|it| it.name).collect();
+        for name in names.iter().filter(|name| !known.contains(name)) {
+            let mistake = format!("no property is called {name:?}: choose from {known:?}");
+            self.mistakes.push(mistake);
+        }
+        self.properties
+            .retain(|property| names.contains(&property.name));
+        self.set_aside.clear();
+        self
+    }
+
+    /// Keeps only the property that a seeded bug must violate, and sets the others aside.
+    #[doc(hidden)]
+    pub fn only_to_violate(self, name: &str) -> Self {
+        let mut others = self.properties.clone();
+        others.retain(|it| it.name != name);
+        let mut world = self.only(&[name]);
+        world.changing().set_aside = others;
+        world
+    }
+
+    /// A copy of this world that checks `property` too.
+    #[doc(hidden)]
+    pub fn with_property(&self, property: &Property) -> Self {
+        let mut world = self.clone();
+        if !world.properties.iter().any(|it| it.name == property.name) {
+            world.properties.push(property.clone());
+        }
+        world
+    }
+
+    /// The `recovers` properties that were set aside for a safety property. It may be only their
+    /// recoveries that violate it.
+    pub(crate) fn spare_recoveries(&self) -> impl Iterator<Item = &Property> {
+        let kept = self.properties.first();
+        let is_safety = kept.is_some_and(|it| it.kind == Kind::Always);
+        let others = self.set_aside.iter();
+        others.filter(move |it| is_safety && matches!(it.kind, Kind::Recovers { .. }))
+    }
+
+    /// For each `recovers` property that was [set aside](Self::only_to_violate), a copy of this
+    /// world that checks it too. Leaves out the copies that are invalid, or judge no recovery.
+    pub(crate) fn with_each_spare_recovery(&self) -> impl Iterator<Item = Self> {
+        let worlds = self.spare_recoveries().map(|it| self.with_property(it));
+        worlds.filter(|world| world.validate().is_ok() && world.judges_recoveries())
+    }
+}

@@ -1,0 +1,116 @@
+//! Connections that break, and the notice of that at both ends: see
+//! [`World::notices_broken_connections`](crate::world::World::notices_broken_connections).
+//!
+//! A *notice* is a message in the queue of an ordered link, where it marks the end of a connection.
+//! The messages ahead of it were sent on that connection, and those behind it on a later one:
+//!
+//! ```text
+//! from n0 to n1:  A B notice C     n1 may receive A, or A and B, or neither. Then it gets the
+//! from n1 to n0:  (empty)          notice, and then C. n0 has had its notice, and so could send C.
+//! ```
+//!
+//! The search runs a faster, equivalent implementation, `engine/successors/queues.rs`.
+
+use quorate_machine::{NodeId, NodeSet};
+
+use crate::world::AnyWorld;
+use crate::world::action::Action;
+use crate::world::state::{AnyEnvelope, AnyNode, WorldState};
+use crate::world::value::Shared;
+
+impl AnyWorld {
+    /// True if the nodes are told of broken connections.
+    pub(crate) fn has_notices(&self) -> bool {
+        self.faults.notice.is_some()
+    }
+
+    /// True if the message tells its receiver that the connection to its sender has broken.
+    pub(crate) fn is_notice(&self, envelope: &AnyEnvelope) -> bool {
+        self.faults.notice.as_ref() == Some(&envelope.message)
+    }
+
+    /// The notice for `to` that its connection to `from` has broken, if the world has notices.
+    pub(crate) fn notice(&self, from: NodeId, to: NodeId) -> Option<Shared<AnyEnvelope>> {
+        Some(AnyEnvelope::sent(from, to, self.faults.notice.clone()?))
+    }
+
+    /// True if the sender of `sent` has yet to get a notice about its receiver, so that it writes
+    /// to a connection that has broken.
+    pub(crate) fn is_unaware<'a>(
+        &self,
+        in_flight: impl IntoIterator<Item = &'a Shared<AnyEnvelope>>,
+        sent: &AnyEnvelope,
+    ) -> bool {
+        let is_pending =
+            |it: &Shared<AnyEnvelope>| it.link() == (sent.to, sent.from) && self.is_notice(it);
+        self.has_notices() && in_flight.into_iter().any(is_pending)
+    }
+
+    /// True if `envelope` is the first notice on its link, which may overtake the messages ahead.
+    pub(crate) fn is_first_notice(&self, state: &WorldState, envelope: &AnyEnvelope) -> bool {
+        let is_earlier = |it: &Shared<AnyEnvelope>| {
+            it.link() == envelope.link() && it.position < envelope.position && self.is_notice(it)
+        };
+        self.is_notice(envelope) && !state.network.iter().any(is_earlier)
+    }
+
+    /// All nodes but the Byzantine ones, whose messages are never queued.
+    #[doc(hidden)]
+    pub fn correct_nodes(&self) -> NodeSet {
+        NodeSet::first(self.len()).difference(self.faults.byzantine)
+    }
+
+    /// Breaks the connection between two nodes. An end that runs will get a notice, and an end that
+    /// is down loses the messages to it.
+    pub(crate) fn break_connection(&self, state: &mut WorldState, one: NodeId, other: NodeId) {
+        for (from, to) in [(one, other), (other, one)] {
+            if !state.node(to).is_some_and(AnyNode::is_up) {
+                state.lose_messages(|sent| sent.link() == (from, to));
+            } else if let Some(notice) = self.notice(from, to) {
+                let mut messages = state.network.to_vec();
+                self.append(&mut messages, &notice);
+                messages.sort_unstable();
+                state.network = Shared::new(messages);
+            }
+        }
+    }
+
+    /// True if the newest message from `from` to `to` cannot arrive now, so that its connection
+    /// may time out.
+    fn is_stuck(&self, state: &WorldState, from: NodeId, to: NodeId) -> bool {
+        let newest = state.network.iter().rfind(|sent| sent.link() == (from, to));
+        newest.is_some_and(|sent| !self.is_notice(sent)) && self.is_broken(state, from, to)
+    }
+
+    /// Calls `visit` with a break of each connection.
+    pub(crate) fn offer_disconnections(&self, last: &WorldState, visit: &mut dyn FnMut(Action)) {
+        let nodes = self.correct_nodes();
+        for one in nodes {
+            for other in nodes.iter().filter(|other| one < *other) {
+                if self.disconnect(last, one, other).is_some() {
+                    visit(Action::Disconnect(one, other));
+                }
+            }
+        }
+    }
+
+    /// The state after [`Action::Disconnect`]. Returns `None` if the connection has broken already,
+    /// or if no budget is left.
+    pub(crate) fn disconnect(
+        &self,
+        last: &WorldState,
+        one: NodeId,
+        other: NodeId,
+    ) -> Option<WorldState> {
+        let mut next = last.clone();
+        if !self.is_stuck(last, one, other) && !self.is_stuck(last, other, one) {
+            let is_up = |node| last.node(node).is_some_and(AnyNode::is_up);
+            let resets = &mut next.environment.adversary.resets;
+            *resets = resets
+                .checked_sub(1)
+                .filter(|_| is_up(one) && is_up(other))?;
+        }
+        self.break_connection(&mut next, one, other);
+        (next.network != last.network).then_some(next)
+    }
+}

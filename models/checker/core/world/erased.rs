@@ -1,0 +1,383 @@
+//! A world with the types of its machine and its ghost (history variable) erased.
+//!
+//! The methods that concern one subject, such as faults, stand in that subject's file in `builder`.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
+
+use quorate_machine::{Machine, NodeId, NodeSet};
+
+use crate::reductions::permutation::Permutation;
+use crate::reductions::signature::Permute;
+#[cfg(doc)]
+use crate::world::World;
+use crate::world::bounded::Unbounded;
+use crate::world::builder::bounds::{Assumption, LateTimers};
+use crate::world::builder::faults::Faults;
+use crate::world::builder::reductions::{Obsolete, Steps};
+use crate::world::encoded::EncodedMachine;
+use crate::world::ghost::AnyGhost;
+use crate::world::memo::Memo;
+use crate::world::node::AnyMachine;
+use crate::world::picture::Draw;
+use crate::world::prefix::AnyStep;
+use crate::world::property::{Condition, Kind, Plan, Property, Scope};
+use crate::world::refinement::{REFINES, Tie};
+use crate::world::state::{FailureKind, Parts};
+use crate::world::transition_kind::TransitionKind;
+use crate::world::value::AnyValue;
+
+/// The name of a property that every world has: no handler panics, whatever its input.
+pub const NO_PANIC: &str = "no machine panics";
+/// The name of a property that every world has: [`Machine::holds`] is true of every state of every
+/// node.
+pub const INVARIANTS: &str = "local invariants hold";
+
+/// A [`World`] with the types of its machine and its ghost erased.
+pub struct AnyWorld {
+    pub(crate) name: String,
+    pub(crate) summary: String,
+    pub(crate) machines: Vec<Arc<dyn AnyMachine>>,
+    /// The nodes that a client calls, unless it has its own entry in `own_contacts`.
+    pub(super) contacts: NodeSet,
+    pub(super) own_contacts: Vec<Option<NodeSet>>,
+    #[doc(hidden)]
+    pub scripts: Vec<Vec<AnyValue>>,
+    #[doc(hidden)]
+    pub faults: Faults,
+    pub(crate) ghost: AnyGhost,
+    pub(crate) properties: Vec<Property>,
+    pub(crate) boundary: Option<Condition>,
+    pub(super) boundary_words: Option<String>,
+    pub(crate) obsolete: Option<Obsolete>,
+    pub(crate) steps: Steps,
+    pub(super) late: Option<LateTimers>,
+    /// The sets of interchangeable nodes: see [`World::symmetric`].
+    #[doc(hidden)]
+    pub symmetric: Vec<NodeSet>,
+    pub(crate) permute: Option<Arc<dyn Permute>>,
+    #[doc(hidden)]
+    pub never: Vec<TransitionKind>,
+    /// The steps that precede the initial state: see [`World::begins_after`].
+    pub(crate) prefix: Vec<AnyStep>,
+    /// The description of the prefix.
+    pub(crate) beginning: String,
+    #[doc(hidden)]
+    pub assumption: Option<Assumption>,
+    pub(crate) memo: Memo,
+    /// The extra calls that recoveries make after reaching their goals, to test that the cluster
+    /// still answers: see [`Recovery::then_serves`].
+    pub(crate) probes: Vec<AnyValue>,
+    /// The scripted calls with new ids, for a [rerun](crate::world::rerun).
+    pub(crate) reruns: Vec<AnyValue>,
+    /// The names of the properties about failures of nodes, such as [`NO_PANIC`].
+    pub(super) about_failures: Vec<&'static str>,
+    /// The names of all promises that were ever added, including those that were removed since.
+    pub(super) promised: Vec<&'static str>,
+    /// The names of [`World::only_within_bounds`].
+    #[doc(hidden)]
+    pub only_within_bounds: Vec<&'static str>,
+    /// In the copy in which recoveries run, the safety properties that they must keep.
+    pub(crate) kept_in_recoveries: Vec<Property>,
+    /// In the same copy, the assumption on which those properties are promised.
+    pub(crate) assumed_in_recoveries: Option<Assumption>,
+    /// In the world of a seeded bug, the properties that were
+    /// [set aside](AnyWorld::only_to_violate).
+    #[doc(hidden)]
+    pub set_aside: Vec<Property>,
+    /// The function of [`World::picture`].
+    pub(super) draw: Option<Draw>,
+    pub(super) recovery_machines: Option<Vec<Arc<dyn AnyMachine>>>,
+    /// The copy of this world in which recoveries run, built on first use.
+    recovering: OnceLock<Box<Self>>,
+    /// The permutations under which properties are audited, computed on first use.
+    pub(crate) audited: OnceLock<Vec<Permutation>>,
+    /// True if this world is the copy in which recoveries run.
+    pub(crate) is_recovering: bool,
+    /// The [`Specification`](crate::world::calls::Specification), if there is one.
+    pub(crate) specification: Option<Arc<dyn Any + Send + Sync>>,
+    /// The judge of [`World::refines`], or the reason of [`World::outside_specification`].
+    pub(super) tie: Option<Tie>,
+    /// True for the world of a seeded bug, whose steps and reductions are not tested against the
+    /// [rules](crate::error::Rule). A bug may break those rules on purpose, say by erasing the
+    /// disk. Skipping the tests is safe, because such a world passes only with a counterexample,
+    /// which is verified by replaying it.
+    #[doc(hidden)]
+    pub expects_violation: bool,
+    /// The words of [`World::simulates`].
+    pub(super) simulated: Option<String>,
+    /// The bounds that [`World::bounded_by`] has added.
+    pub(super) declared_bounds: Vec<String>,
+    /// Set by the first step that makes a random choice. All copies of a world share the flag.
+    pub(super) has_chosen: Arc<AtomicBool>,
+    /// The premises that [`World::rests_on`] has added.
+    #[doc(hidden)]
+    pub premises: Vec<String>,
+    /// The misuses of builder methods so far. [`AnyWorld::validate`] reports the first.
+    pub(super) mistakes: Vec<String>,
+}
+
+/// Copies the world. The copy starts with empty caches.
+impl Clone for AnyWorld {
+    fn clone(&self) -> Self {
+        Self {
+            name: self.name.clone(),
+            summary: self.summary.clone(),
+            machines: self.machines.clone(),
+            contacts: self.contacts,
+            own_contacts: self.own_contacts.clone(),
+            scripts: self.scripts.clone(),
+            faults: self.faults.clone(),
+            ghost: self.ghost.clone(),
+            properties: self.properties.clone(),
+            boundary: self.boundary.clone(),
+            obsolete: self.obsolete.clone(),
+            steps: self.steps,
+            late: self.late.clone(),
+            symmetric: self.symmetric.clone(),
+            permute: self.permute.clone(),
+            never: self.never.clone(),
+            prefix: self.prefix.clone(),
+            beginning: self.beginning.clone(),
+            boundary_words: self.boundary_words.clone(),
+            assumption: self.assumption.clone(),
+            probes: self.probes.clone(),
+            reruns: self.reruns.clone(),
+            about_failures: self.about_failures.clone(),
+            promised: self.promised.clone(),
+            only_within_bounds: self.only_within_bounds.clone(),
+            kept_in_recoveries: self.kept_in_recoveries.clone(),
+            assumed_in_recoveries: self.assumed_in_recoveries.clone(),
+            set_aside: self.set_aside.clone(),
+            draw: self.draw.clone(),
+            recovery_machines: self.recovery_machines.clone(),
+            is_recovering: self.is_recovering,
+            specification: self.specification.clone(),
+            tie: self.tie.clone(),
+            expects_violation: self.expects_violation,
+            simulated: self.simulated.clone(),
+            declared_bounds: self.declared_bounds.clone(),
+            has_chosen: Arc::clone(&self.has_chosen),
+            premises: self.premises.clone(),
+            mistakes: self.mistakes.clone(),
+            recovering: OnceLock::new(),
+            audited: OnceLock::new(),
+            memo: Memo::default(),
+        }
+    }
+}
+
+impl AnyWorld {
+    pub(super) fn new(name: &str, machines: Vec<Arc<dyn AnyMachine>>, ghost: AnyGhost) -> Self {
+        let mut world = Self {
+            name: name.into(),
+            summary: String::new(),
+            contacts: NodeSet::first(machines.len()),
+            own_contacts: Vec::new(),
+            machines,
+            scripts: Vec::new(),
+            faults: Faults::NONE,
+            ghost,
+            properties: Vec::new(),
+            boundary: None,
+            boundary_words: None,
+            beginning: String::new(),
+            obsolete: None,
+            steps: Steps::Single,
+            late: None,
+            symmetric: Vec::new(),
+            permute: None,
+            never: Vec::new(),
+            prefix: Vec::new(),
+            assumption: None,
+            probes: Vec::new(),
+            reruns: Vec::new(),
+            about_failures: Vec::new(),
+            promised: Vec::new(),
+            only_within_bounds: Vec::new(),
+            kept_in_recoveries: Vec::new(),
+            assumed_in_recoveries: None,
+            set_aside: Vec::new(),
+            draw: None,
+            recovery_machines: None,
+            is_recovering: false,
+            specification: None,
+            tie: None,
+            expects_violation: false,
+            simulated: None,
+            declared_bounds: Vec::new(),
+            has_chosen: Arc::default(),
+            premises: Vec::new(),
+            mistakes: Vec::new(),
+            recovering: OnceLock::new(),
+            audited: OnceLock::new(),
+            memo: Memo::default(),
+        };
+        world.forbid_failure(NO_PANIC, |kind| matches!(kind, FailureKind::Panic(_)));
+        world.forbid_failure(INVARIANTS, |kind| *kind == FailureKind::Invariant);
+        world
+    }
+
+    /// Adds the safety property that no node ever fails in the way that `is_it` selects.
+    pub(super) fn forbid_failure(&mut self, name: &'static str, is_it: fn(&FailureKind) -> bool) {
+        let condition = move |parts: &Parts<'_>| {
+            let failure = parts.environment.failure.as_ref();
+            failure.is_none_or(|failure| !is_it(&failure.kind))
+        };
+        let condition = Condition::Of(Scope::Observed, Arc::new(condition));
+        self.about_failures.push(name);
+        self.add_property(name, Kind::Always, condition);
+    }
+
+    /// Clears the caches that were derived from this world, before the world is changed.
+    pub(super) fn changing(&mut self) -> &mut Self {
+        self.recovering.take();
+        self.audited.take();
+        self.memo = Memo::default();
+        self
+    }
+
+    /// Records a mistake for [`AnyWorld::validate`] to report.
+    pub(crate) fn note_mistake(&mut self, mistake: String) {
+        self.mistakes.push(mistake);
+    }
+
+    /// The world in which recoveries run: a copy of this world with its bounds lifted.
+    #[doc(hidden)]
+    pub fn recovering(&self) -> &Self {
+        self.recovering.get_or_init(|| {
+            let machines = self.recovery_machines.as_ref().unwrap_or(&self.machines);
+            let unbounded = |machine| Arc::new(Unbounded(Arc::clone(machine))) as _;
+            let kept = self.safety_in_recoveries();
+            Box::new(Self {
+                machines: machines.iter().map(unbounded).collect(),
+                properties: self.refinement_in_recoveries(),
+                prefix: Vec::new(),
+                obsolete: None,
+                assumption: None,
+                assumed_in_recoveries: self.assumption.clone().filter(|_| !kept.is_empty()),
+                kept_in_recoveries: kept,
+                is_recovering: true,
+                ..self.clone()
+            })
+        })
+    }
+
+    /// The safety properties that recoveries must keep. There are none if the search itself takes
+    /// every step that a recovery could take.
+    fn safety_in_recoveries(&self) -> Vec<Property> {
+        if !self.withholds_steps() {
+            return Vec::new();
+        }
+        let mut kept = self.properties.clone();
+        kept.retain(|property| {
+            property.kind == Kind::Always
+                && !self.about_failures.contains(&property.name)
+                && !self.only_within_bounds.contains(&property.name)
+        });
+        kept
+    }
+
+    /// The property of refinement, if the steps of recoveries must keep it.
+    fn refinement_in_recoveries(&self) -> Vec<Property> {
+        let mut kept = self.properties.clone();
+        kept.retain(|it| it.name == REFINES && !self.only_within_bounds.contains(&REFINES));
+        kept.retain(|_| self.withholds_steps());
+        kept
+    }
+
+    /// In the copy in which recoveries run, true if a recovery with this `plan` updates the ghost:
+    /// for its goal, for the safety properties that it must keep, or for their assumption.
+    #[doc(hidden)]
+    pub fn tracks_history(&self, plan: &Plan) -> bool {
+        let mut kept = self.kept_in_recoveries.iter();
+        plan.has_history
+            || self.assumed_in_recoveries.is_some()
+            || kept.any(|it| !it.condition.is_of_nodes())
+    }
+
+    /// True if some safety property is judged along recoveries.
+    pub(crate) fn judges_recoveries(&self) -> bool {
+        let recovering = self.recovering();
+        let is_judged =
+            !recovering.kept_in_recoveries.is_empty() || !recovering.properties.is_empty();
+        is_judged && self.has_recoveries()
+    }
+
+    /// Judges safety only in the states of the search, so that a recovery fails only if it misses
+    /// its goal.
+    #[must_use]
+    pub fn without_safety_in_recoveries(mut self) -> Self {
+        let is_safety = |it: &&Property| it.kind == Kind::Always;
+        let names = self
+            .properties
+            .iter()
+            .filter(is_safety)
+            .map(|it| it.name)
+            .collect();
+        self.changing().only_within_bounds = names;
+        self
+    }
+
+    /// Restores the properties that were [set aside](AnyWorld::only_to_violate).
+    #[doc(hidden)]
+    #[must_use]
+    pub fn with_set_aside(mut self) -> Self {
+        self.properties.append(&mut self.set_aside);
+        self
+    }
+
+    /// Computes every step anew, instead of caching steps by their hashes, so that a hash collision
+    /// cannot affect the result. This is slow, and meant for brute-force checks.
+    #[must_use]
+    pub(crate) fn without_memo(mut self) -> Self {
+        self.memo = Memo::disabled();
+        self
+    }
+
+    /// The name, unique within a protocol.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// A description in a sentence.
+    pub fn summary(&self) -> &str {
+        &self.summary
+    }
+
+    /// The number of nodes.
+    pub fn len(&self) -> usize {
+        self.machines.len()
+    }
+
+    /// True if there are no nodes.
+    pub fn is_empty(&self) -> bool {
+        self.machines.is_empty()
+    }
+
+    pub(crate) fn machine(&self, node: NodeId) -> Option<&dyn AnyMachine> {
+        let place = usize::try_from(node.0).ok()?;
+        self.machines.get(place).map(|machine| &**machine)
+    }
+
+    /// The machine of the first node, if it is of this type.
+    pub fn first_machine<M: Machine>(&self) -> Option<&M> {
+        (&**self.machines.first()? as &dyn Any).downcast_ref()
+    }
+
+    /// The machine of a node, for a process of `quorate-simulator` that replays a trace.
+    #[doc(hidden)]
+    pub fn encoded_machine(&self, node: usize) -> Option<Arc<dyn EncodedMachine>> {
+        self.machines
+            .get(node)
+            .map(|machine| machine.encoded_machine())
+    }
+}
+
+impl fmt::Debug for AnyWorld {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "world {}: {}", self.name, self.summary)
+    }
+}

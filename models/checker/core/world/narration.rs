@@ -1,0 +1,104 @@
+//! Steps as sentences.
+
+use quorate_machine::NodeId;
+
+use crate::world::AnyWorld;
+use crate::world::action::Action;
+use crate::world::input::NodeInput;
+use crate::world::node::Effect;
+use crate::world::state::{AnyEnvelope, Failure, FailureKind, WorldState};
+use crate::world::value::Shared;
+
+/// Describes an action that is taken in the state `last`. Unlike [`Action::sentence`], this prints
+/// a call with its arguments.
+pub fn sentence_in(world: &AnyWorld, last: &WorldState, action: &Action) -> String {
+    if let Action::Call { client, node } = action.plain()
+        && let Some(at) = last.environment.clients.get(*client)
+        && let Some(call) = world.call(*client, *at)
+    {
+        return format!("client {client} calls {node}: {call:?}") + &action.choosing_clause();
+    }
+    if let Action::Retry { .. } = action.plain()
+        && let Some((_, NodeInput::Call(call))) = world.input(last, action)
+    {
+        let sentence = action.plain().sentence(&[]);
+        return format!("{sentence}: {call:?}") + &action.choosing_clause();
+    }
+    if let Action::Restart { node, .. } = action.plain()
+        && last.environment.adversary.unstarted > 0
+    {
+        return format!("{node} starts") + &action.choosing_clause();
+    }
+    action.sentence(&world.faults.cuts)
+}
+
+/// Describes the messages that an action makes the network lose. The default network keeps every
+/// message, so it loses none in a step.
+pub fn losses(
+    world: &AnyWorld,
+    last: &WorldState,
+    action: &Action,
+    next: &WorldState,
+) -> Vec<String> {
+    if !world.faults.network.has_queues() {
+        return Vec::new();
+    }
+    let is_lost = |sent: &&Shared<AnyEnvelope>| {
+        if let Action::Deliver(received) = action.plain() {
+            sent.link() == received.link() && sent.position < received.position
+        } else {
+            world.input(last, action).is_none() && !next.network.contains(sent)
+        }
+    };
+    last.network.iter().filter(is_lost).map(loss).collect()
+}
+
+fn loss(lost: &Shared<AnyEnvelope>) -> String {
+    format!("lost from {} to {}: {:?}", lost.from, lost.to, lost.message)
+}
+
+pub fn failure(Failure { node, kind, .. }: &Failure) -> String {
+    match kind {
+        FailureKind::Panic(words) => format!("{node} panics: {words}"),
+        FailureKind::Invariant => format!("{node} violates its local invariant"),
+        FailureKind::Refinement(words) => format!("{node} leaves the specification: {words}"),
+    }
+}
+
+/// Describes messages, one line for each. A message that a node sends to several receivers takes
+/// one line.
+fn sends<'a>(sent: impl IntoIterator<Item = &'a Shared<AnyEnvelope>>) -> Vec<String> {
+    // The first envelope of each distinct sender and message, with the receivers of all.
+    let mut groups: Vec<(&AnyEnvelope, Vec<NodeId>)> = Vec::new();
+    for envelope in sent {
+        let mut known = groups.iter_mut();
+        match known
+            .find(|(first, _)| first.from == envelope.from && first.message == envelope.message)
+        {
+            Some((_, receivers)) => receivers.push(envelope.to),
+            None => groups.push((envelope, vec![envelope.to])),
+        }
+    }
+    let lines = groups.into_iter().map(|(first, to)| {
+        let to: Vec<String> = to.iter().map(ToString::to_string).collect();
+        format!(
+            "{} sends {}: {:?}",
+            first.from,
+            to.join(", "),
+            first.message
+        )
+    });
+    lines.collect()
+}
+
+/// Describes the messages, the events and the failure of a step of `node`, in one clause.
+pub fn outputs(node: NodeId, effect: &Effect) -> String {
+    let events = effect.events.iter();
+    let mut clauses: Vec<String> = events.map(|it| format!("{node} emits {it:?}")).collect();
+    clauses.extend(sends(&effect.sent));
+    clauses.extend(effect.failure.as_deref().map(failure));
+    if clauses.is_empty() {
+        return format!("{node} sends and emits nothing");
+    }
+    clauses.join(" and ")
+}

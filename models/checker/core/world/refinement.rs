@@ -1,0 +1,401 @@
+//! Refinement: the property that each step of each node follows a specification.
+//!
+//! The checker knows no language of specifications. It hands each [`Step`] to a [`Judge`], such as
+//! the `Refinement` of the crate `quorate-proofs`. A step is judged alone, without the run that led
+//! to it. So refinement adds no states to a world, and all reductions still apply.
+//!
+//! The judge sees a node as the world does, outside all of its wrappers and seeded bugs. The steps
+//! of [recoveries](crate::world::recovery) are judged too.
+
+use std::marker::PhantomData;
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use foldhash::fast::FixedState;
+use hashbrown::HashSet;
+use quorate_machine::{Machine, NodeId, NodeSet};
+
+use crate::rules::guard::quietly;
+use crate::world::ghost::Ghost;
+use crate::world::input::{NodeInput, Outcomes};
+use crate::world::node::{AnyNode, Detail, Effect, Failure, FailureKind, NodeState};
+use crate::world::timed::{Timed, TimedEvent, Timing};
+use crate::world::value::{AnyValue, Shared};
+use crate::world::variant::Variant;
+use crate::world::{AnyWorld, World};
+
+/// The name of the property that [`World::refines`] adds.
+pub const REFINES: &str = "each step refines the specification";
+
+/// The state of a node at one end of a [`Step`].
+pub struct StateRef<'a, M: Machine> {
+    /// The state on disk.
+    pub durable: &'a M::Durable,
+    /// The state in memory, or `None` if the node is down.
+    pub volatile: Option<&'a M::Volatile>,
+}
+
+/// One step of one node. A node that was down before the step boots in it. Timers are left out,
+/// since a specification of safety lets a node act at any time.
+pub struct Step<'a, M: Machine> {
+    /// The node's machine, which holds its configuration.
+    pub machine: &'a M,
+    /// The node that takes the step.
+    pub node: NodeId,
+    /// All nodes that exist, whether or not they are members of anything.
+    pub nodes: NodeSet,
+    /// The nodes that the adversary controls.
+    pub byzantine: NodeSet,
+    /// The state before the step.
+    pub before: StateRef<'a, M>,
+    /// The state after the step.
+    pub after: StateRef<'a, M>,
+    /// The call that caused the step, if a call did.
+    pub call: Option<&'a M::Call>,
+    /// The message that caused the step, with its sender, if a message did.
+    pub received: Option<(NodeId, &'a M::Message)>,
+    /// The messages that the step sent, with their receivers.
+    pub sent: Vec<(NodeId, &'a M::Message)>,
+    /// The events that the step emitted.
+    pub events: Vec<&'a M::Event>,
+    /// True if a crash right after the step is to be judged too. A crash runs no handler, so it is
+    /// not a step of its own.
+    pub may_crash: bool,
+}
+
+/// Decides whether the steps of the machine `M` follow a specification.
+pub trait Judge<M: Machine>: Send + Sync + 'static {
+    /// The name of the specification.
+    fn specification(&self) -> &str;
+
+    /// Judges one step. The verdict must depend on the step alone.
+    ///
+    /// # Errors
+    ///
+    /// Sentences that say what the specification does not allow, for the end of a trace.
+    fn judge(&self, step: &Step<'_, M>) -> Result<(), String>;
+
+    /// Judges one step, and returns the names of the specification's actions of which it consists.
+    /// Only traces ask for those. By default there are none.
+    ///
+    /// # Errors
+    ///
+    /// As [`Judge::judge`].
+    fn explain(&self, step: &Step<'_, M>) -> Result<Vec<String>, String> {
+        self.judge(step).map(|()| Vec::new())
+    }
+}
+
+/// A machine that is the machine `M`, or wraps it. One [`Judge`] of `M` then serves the worlds of
+/// all its wrappers. Each method returns the part that belongs to `M`, if there is one.
+#[expect(missing_docs, reason = "the trait's description covers its methods")]
+pub trait Contains<M: Machine>: Machine {
+    fn machine(&self) -> &M;
+    fn state(state: StateRef<'_, Self>) -> StateRef<'_, M>;
+    fn call(call: &Self::Call) -> Option<&M::Call>;
+    fn message(message: &Self::Message) -> Option<&M::Message>;
+    fn event(event: &Self::Event) -> Option<&M::Event>;
+}
+
+impl<M: Machine> Contains<M> for M {
+    fn machine(&self) -> &M {
+        self
+    }
+
+    fn state(state: StateRef<'_, Self>) -> StateRef<'_, M> {
+        state
+    }
+
+    fn call(call: &M::Call) -> Option<&M::Call> {
+        Some(call)
+    }
+
+    fn message(message: &M::Message) -> Option<&M::Message> {
+        Some(message)
+    }
+
+    fn event(event: &M::Event) -> Option<&M::Event> {
+        Some(event)
+    }
+}
+
+impl<M: Machine> Contains<M> for Variant<M> {
+    fn machine(&self) -> &M {
+        Variant::machine(self)
+    }
+
+    fn state(StateRef { durable, volatile }: StateRef<'_, Self>) -> StateRef<'_, M> {
+        StateRef { durable, volatile }
+    }
+
+    fn call(call: &M::Call) -> Option<&M::Call> {
+        Some(call)
+    }
+
+    fn message(message: &M::Message) -> Option<&M::Message> {
+        Some(message)
+    }
+
+    fn event(event: &M::Event) -> Option<&M::Event> {
+        Some(event)
+    }
+}
+
+impl<M: Machine, C: Timing<Variant<M>>> Contains<M> for Timed<Variant<M>, C> {
+    fn machine(&self) -> &M {
+        Variant::machine(&self.machine)
+    }
+
+    fn state(StateRef { durable, volatile }: StateRef<'_, Self>) -> StateRef<'_, M> {
+        let volatile = volatile.map(|timed| &timed.volatile);
+        StateRef { durable, volatile }
+    }
+
+    fn call(call: &M::Call) -> Option<&M::Call> {
+        Some(call)
+    }
+
+    fn message(message: &M::Message) -> Option<&M::Message> {
+        Some(message)
+    }
+
+    fn event(event: &Self::Event) -> Option<&M::Event> {
+        match event {
+            TimedEvent::Event(event) => Some(event),
+            TimedEvent::Ticked | TimedEvent::Started(_) | TimedEvent::Stopped(_) => None,
+        }
+    }
+}
+
+/// # Refinement
+impl<W: Machine, G: Ghost<W>> World<W, G> {
+    /// Adds the safety property [`REFINES`]: `judge` accepts every step of every node that is not
+    /// Byzantine, and a crash in every state. A step that is refused ends its run.
+    ///
+    /// The property is violated at the step that makes a mistake, whether or not the world is large
+    /// enough for the mistake to do harm. A second call replaces the judge.
+    #[must_use]
+    pub fn refines<M: Machine>(self, judge: impl Judge<M>) -> Self
+    where
+        W: Contains<M>,
+    {
+        let judge = Typed::<W, M> {
+            judge: Box::new(judge),
+            crashes: Mutex::default(),
+            wrapper: PhantomData,
+        };
+        self.except(REFINES).with(|world| {
+            world.tie = Some(Tie::Refines(Arc::new(judge)));
+            world.forbid_failure(REFINES, |kind| matches!(kind, FailureKind::Refinement(_)));
+        })
+    }
+
+    /// Declares that the world breaks an assumption of the protocol's specification on purpose, and
+    /// removes the property [`REFINES`]. `reason` is a clause such as "a disk is replaced", which
+    /// the report prints.
+    #[must_use]
+    pub fn outside_specification(self, reason: &str) -> Self {
+        self.except(REFINES)
+            .with(|world| world.tie = Some(Tie::Outside(reason.into())))
+    }
+}
+
+/// The relation of a world to a specification.
+#[derive(Clone)]
+pub(crate) enum Tie {
+    Refines(Arc<dyn AnyJudge>),
+    /// The world breaks an assumption of the specification, for this reason.
+    Outside(String),
+}
+
+/// A [`Judge`] with the type of its machine erased.
+pub(crate) trait AnyJudge: Send + Sync {
+    fn specification(&self) -> &str;
+
+    /// Returns the names of the step's actions if `explains` is true, and otherwise none.
+    fn judge(
+        &self,
+        world: &AnyWorld,
+        node: NodeId,
+        before: &AnyNode,
+        input: &NodeInput<'_>,
+        effect: &Effect,
+        explains: bool,
+    ) -> Result<Vec<String>, String>;
+}
+
+/// A judge of `M` in a world of the wrapper `W`.
+struct Typed<W, M: Machine> {
+    judge: Box<dyn Judge<M>>,
+    /// The hashes of the states of nodes in which a crash was judged and accepted.
+    crashes: Mutex<HashSet<(NodeId, u64), FixedState>>,
+    wrapper: PhantomData<fn(W)>,
+}
+
+fn state_of<W: Contains<M>, M: Machine>(node: &AnyNode) -> Option<StateRef<'_, M>> {
+    let node: &NodeState<W> = node.typed();
+    Some(W::state(StateRef {
+        durable: node.durable()?,
+        volatile: node.up().map(|state| &state.volatile),
+    }))
+}
+
+impl<W: Contains<M>, M: Machine> AnyJudge for Typed<W, M> {
+    fn specification(&self) -> &str {
+        self.judge.specification()
+    }
+
+    fn judge(
+        &self,
+        world: &AnyWorld,
+        node: NodeId,
+        before: &AnyNode,
+        input: &NodeInput<'_>,
+        effect: &Effect,
+        explains: bool,
+    ) -> Result<Vec<String>, String> {
+        const TAKES_STEPS: &str = "a node that takes a step has a machine and is not Byzantine";
+        let machine = world.machine(node).expect(TAKES_STEPS).as_any();
+        let machine: &W = machine.downcast_ref().expect(TAKES_STEPS);
+        let (call, received) = match input {
+            NodeInput::Call(call) => (W::call(call.typed()), None),
+            NodeInput::Message(envelope) => {
+                let message = W::message(envelope.message.typed());
+                (None, message.map(|message| (envelope.from, message)))
+            }
+            NodeInput::Boot { .. } | NodeInput::Timer(_) => (None, None),
+        };
+        let sent = effect.sent.iter().filter_map(|envelope| {
+            W::message(envelope.message.typed()).map(|message| (envelope.to, message))
+        });
+        let events = effect.events.iter().map(AnyValue::typed);
+        // Many steps lead to the same state, and a crash in that state needs only one verdict.
+        let crashes = || self.crashes.lock().unwrap_or_else(PoisonError::into_inner);
+        let state = (node, effect.after.fingerprint());
+        let may_crash = !crashes().contains(&state);
+        let step = Step {
+            machine: machine.machine(),
+            node,
+            nodes: NodeSet::first(world.len()),
+            byzantine: world.faults.byzantine,
+            before: state_of::<W, M>(before).expect(TAKES_STEPS),
+            after: state_of::<W, M>(&effect.after).expect(TAKES_STEPS),
+            call,
+            received,
+            sent: sent.collect(),
+            events: events.filter_map(W::event).collect(),
+            may_crash,
+        };
+        let actions = if explains {
+            self.judge.explain(&step)?
+        } else {
+            self.judge.judge(&step).map(|()| Vec::new())?
+        };
+        crashes().insert(state);
+        Ok(actions)
+    }
+}
+
+/// False for a step that has failed already, or that does nothing.
+fn is_judged(before: &AnyNode, effect: &Effect) -> bool {
+    let is_idle = effect.sent.is_empty() && effect.events.is_empty() && effect.after == *before;
+    effect.failure.is_none() && !is_idle
+}
+
+impl AnyWorld {
+    /// The name of the specification that this world's steps must refine, if there is one.
+    pub fn refined_specification(&self) -> Option<&str> {
+        self.judge().map(AnyJudge::specification)
+    }
+
+    /// The reason that [`World::outside_specification`] gave, if it was called.
+    pub fn broken_assumption(&self) -> Option<&str> {
+        match self.tie.as_ref()? {
+            Tie::Outside(reason) => Some(reason),
+            Tie::Refines(_) => None,
+        }
+    }
+
+    /// The judge, unless the world has dropped the property. The world of a seeded bug usually has,
+    /// so that its run goes on until the bug does harm.
+    fn judge(&self) -> Option<&dyn AnyJudge> {
+        let Some(Tie::Refines(judge)) = &self.tie else {
+            return None;
+        };
+        let is_kept = self.properties.iter().any(|it| it.name == REFINES);
+        is_kept.then_some(&**judge)
+    }
+
+    /// The judge that explains the steps of a trace. The world of a seeded bug has one too.
+    fn explaining_judge(&self) -> Option<&dyn AnyJudge> {
+        let Some(Tie::Refines(judge)) = &self.tie else {
+            return None;
+        };
+        let mut properties = self.properties.iter().chain(&self.set_aside);
+        properties.any(|it| it.name == REFINES).then_some(&**judge)
+    }
+
+    /// The name of the specification whose actions a trace names.
+    #[doc(hidden)]
+    pub fn explained_specification(&self) -> Option<&str> {
+        self.explaining_judge().map(AnyJudge::specification)
+    }
+
+    /// The names of the specification's actions of which a step consists, or the reason why the
+    /// specification forbids the step. A step that has failed, or does nothing, has no actions.
+    #[doc(hidden)]
+    pub fn explain(
+        &self,
+        node: NodeId,
+        before: &AnyNode,
+        input: &NodeInput<'_>,
+        effect: &Effect,
+    ) -> Result<Vec<String>, String> {
+        let judge = self.explaining_judge();
+        let Some(judge) = judge.filter(|_| is_judged(before, effect)) else {
+            return Ok(Vec::new());
+        };
+        quietly(&mut || judge.judge(self, node, before, input, effect, true))
+            .unwrap_or_else(|words| Err(format!("its abstraction panics: {words}")))
+    }
+
+    /// Computes and judges the step of a node. Returns `None` if the node cannot take the input.
+    /// Every search, walk and replay gets its steps from here. The step's first random choices have
+    /// the given `outcomes`.
+    pub(crate) fn step(
+        &self,
+        node: NodeId,
+        before: &AnyNode,
+        input: &NodeInput<'_>,
+        outcomes: &[usize],
+        detail: Detail,
+    ) -> Option<Effect> {
+        let machine = self.machine(node)?;
+        let outcomes = if self.is_recovering {
+            Outcomes::Fair
+        } else {
+            Outcomes::Given(outcomes)
+        };
+        let mut effect = machine.step(self.faults.disk, node, before, input, outcomes, detail)?;
+        if !effect.choices.is_empty() {
+            self.has_chosen.store(true, Ordering::Relaxed);
+            if self.is_recovering {
+                // A recovery is a single run, so its steps have no alternatives.
+                effect.choices.clear();
+            }
+        }
+        let judge = self.judge();
+        if let Some(judge) = judge.filter(|_| is_judged(before, &effect)) {
+            let verdict = quietly(&mut || judge.judge(self, node, before, input, &effect, false))
+                .unwrap_or_else(|words| Err(format!("its abstraction panics: {words}")));
+            effect.failure = verdict.err().map(|words| {
+                Shared::new(Failure {
+                    node,
+                    kind: FailureKind::Refinement(words),
+                    location: None,
+                })
+            });
+        }
+        Some(effect)
+    }
+}

@@ -1,0 +1,376 @@
+//! The state of a world, and the parts of it that properties look at.
+//!
+//! The search holds a [`WorldState`], whose types are erased. Properties are written over
+//! [`Snapshot`] and [`Observed`], which are typed views of it. The smaller the [part of a
+//! state](crate::scope) that a property reads, the less often the property is evaluated.
+
+use std::cell::Cell;
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::marker::PhantomData;
+use std::ops::Deref;
+
+use quorate_machine::{Machine, NodeId, State};
+
+use crate::world::ghost::{AnyGhost, Ghost};
+pub use crate::world::input::{AnyEnvelope, Envelope, Turn};
+pub use crate::world::node::{AnyNode, Failure, FailureKind, NodeState};
+use crate::world::value::Shared;
+
+/// The messages in flight. On the default [network](crate::Network) these are all messages that
+/// were ever sent and are not obsolete. Any of them may be delivered any number of times, which
+/// models loss, duplication and reordering. On the other networks, a message is removed when it
+/// arrives.
+pub type Messages = Shared<Vec<Shared<AnyEnvelope>>>;
+
+/// The progress of a scripted client.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Client {
+    /// The index, in the client's script, of the call that it makes next or is waiting for.
+    pub next: u32,
+    /// The node whose answer the client is waiting for, if any.
+    pub waiting: Option<NodeId>,
+    pub(crate) attempt: Attempt,
+}
+
+/// Whether a client has been refused. In the search, a client may retry a refused call once, or go
+/// on to its next call.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(crate) enum Attempt {
+    First,
+    /// The call before `next` was refused, and may be retried.
+    Refused,
+    /// The call `next` is being retried.
+    Second,
+}
+
+impl Client {
+    /// A client that has made no call yet.
+    pub const IDLE: Self = Self {
+        next: 0,
+        waiting: None,
+        attempt: Attempt::First,
+    };
+
+    /// The client after it has decided to retry its refused call. `None` if it has no such call.
+    pub(crate) fn retrying(self) -> Option<Self> {
+        (self.attempt == Attempt::Refused).then(|| Self {
+            next: self.next - 1,
+            waiting: None,
+            attempt: Attempt::Second,
+        })
+    }
+
+    /// If the client is waiting for `node`, moves on to its next call: no answer will come, and the
+    /// outcome of the call is unknown.
+    pub(crate) fn on_crash(&mut self, node: NodeId) {
+        if self.waiting.take_if(|waiting| *waiting == node).is_some() {
+            self.next += 1;
+            self.attempt = Attempt::First;
+        }
+    }
+}
+
+/// True if no client waits for an answer.
+pub fn nobody_waits(clients: &[Client]) -> bool {
+    clients.iter().all(|client| client.waiting.is_none())
+}
+
+/// The remaining budget of faults, and the current partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Adversary {
+    /// Crashes that may still happen.
+    pub crashes: u32,
+    /// Cuts that may still happen.
+    pub cuts: u32,
+    /// The cut in force, as an index into the world's list of cuts.
+    pub cut: Option<usize>,
+    /// Resets of working links that may still happen, if the links are ordered.
+    pub resets: u8,
+    /// The number of nodes that have yet to boot for the first time, because the adversary decides
+    /// the random choices of that boot. Until it is 0, no property is evaluated.
+    pub unstarted: u8,
+}
+
+impl Hash for Adversary {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (self.crashes, self.cuts, self.cut).hash(state);
+        // The search breaks ties between equally short traces by hashes. The other fields are
+        // hashed only if they are nonzero, so that the stored traces of most worlds do not depend
+        // on them.
+        if self.resets != 0 {
+            self.resets.hash(state);
+        }
+        if self.unstarted != 0 {
+            (self.resets, self.unstarted).hash(state);
+        }
+    }
+}
+
+impl Adversary {
+    /// Ends all faults.
+    pub(crate) fn retire(&mut self) {
+        self.crashes = 0;
+        self.cuts = 0;
+        self.cut = None;
+        self.resets = 0;
+    }
+}
+
+/// The part of a state outside the nodes and the messages: the clients, the ghost (history
+/// variable), and the remaining budget of faults.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Environment {
+    /// The clients, in the order of their scripts.
+    pub clients: Box<[Client]>,
+    /// The history variable.
+    pub ghost: AnyGhost,
+    /// The remaining faults.
+    pub adversary: Adversary,
+    /// The panic or the violated local invariant that ended the run, if any.
+    pub failure: Option<Shared<Failure>>,
+}
+
+impl Environment {
+    /// True while some node has yet to boot for the first time, and no boot has failed.
+    pub(crate) fn is_starting(&self) -> bool {
+        self.adversary.unstarted > 0 && self.failure.is_none()
+    }
+}
+
+/// The state of a whole world.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub struct WorldState {
+    /// The nodes; node *i* is `NodeId(i)`.
+    pub nodes: Box<[AnyNode]>,
+    /// The messages, sorted.
+    pub network: Messages,
+    /// The clients, the ghost and the remaining faults.
+    pub environment: Environment,
+}
+
+impl WorldState {
+    /// The node of this id, if there is one.
+    pub fn node(&self, id: NodeId) -> Option<&AnyNode> {
+        usize::try_from(id.0).ok().and_then(|i| self.nodes.get(i))
+    }
+
+    /// The ids of the nodes that run.
+    #[doc(hidden)]
+    pub fn running(&self) -> impl Iterator<Item = NodeId> {
+        let nodes = (0..).map(NodeId).zip(&self.nodes);
+        nodes.filter(|(_, node)| node.is_up()).map(|(id, _)| id)
+    }
+
+    /// The same state with an empty network.
+    #[must_use]
+    pub fn without_messages(mut self) -> Self {
+        self.network = Shared::new(Vec::new());
+        self
+    }
+
+    pub(crate) fn lose_messages(&mut self, is_lost: impl Fn(&AnyEnvelope) -> bool) {
+        let kept = self.network.iter().filter(|sent| !is_lost(sent));
+        self.network = Shared::new(kept.cloned().collect());
+    }
+
+    #[doc(hidden)]
+    pub fn parts(&self) -> Parts<'_> {
+        Parts::new(&self.nodes, &*self.network, &self.environment)
+    }
+}
+
+impl fmt::Debug for WorldState {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (id, node) in (0..).map(NodeId).zip(&self.nodes) {
+            node.write(id, f)?;
+        }
+        let Environment {
+            clients,
+            ghost,
+            adversary:
+                Adversary {
+                    crashes,
+                    cuts,
+                    cut,
+                    resets,
+                    unstarted: _,
+                },
+            failure,
+        } = &self.environment;
+        for (index, client) in clients.iter().enumerate() {
+            match client.waiting {
+                Some(node) => {
+                    writeln!(
+                        f,
+                        "client {index} waits at {node}; calls finished: {}",
+                        client.next
+                    )?;
+                }
+                None => writeln!(f, "client {index} is idle; calls finished: {}", client.next)?,
+            }
+        }
+        write!(f, "faults left: {crashes} crashes, {cuts} cuts")?;
+        if *resets > 0 {
+            write!(f, ", {resets} resets")?;
+        }
+        match cut {
+            Some(cut) => writeln!(f, "; cut {cut} in force")?,
+            None => writeln!(f)?,
+        }
+        if let Some(failure) = failure {
+            writeln!(f, "failure: {} {:?}", failure.node, failure.kind)?;
+        }
+        writeln!(f, "ghost: {ghost:?}")?;
+        writeln!(f, "sent:")?;
+        for sent in self.network.iter() {
+            writeln!(f, "  {} > {}  {:?}", sent.from, sent.to, sent.message)?;
+        }
+        Ok(())
+    }
+}
+
+/// A borrowed view of a state, whose parts may be stored separately. It records which parts a
+/// condition reads.
+#[doc(hidden)]
+pub struct Parts<'a> {
+    nodes: Vec<&'a AnyNode>,
+    /// True if a condition has called `nodes`, which also shows the nodes that are down. Reading
+    /// only the running nodes does not set this flag.
+    pub(crate) were_all_read: Cell<bool>,
+    messages: Vec<&'a Shared<AnyEnvelope>>,
+    were_read: Cell<bool>,
+    pub environment: &'a Environment,
+}
+
+impl<'a> Parts<'a> {
+    pub(crate) fn new(
+        nodes: impl IntoIterator<Item = &'a AnyNode>,
+        messages: impl IntoIterator<Item = &'a Shared<AnyEnvelope>>,
+        environment: &'a Environment,
+    ) -> Self {
+        Self {
+            nodes: nodes.into_iter().collect(),
+            messages: messages.into_iter().collect(),
+            were_read: Cell::new(false),
+            were_all_read: Cell::new(false),
+            environment,
+        }
+    }
+
+    pub(crate) fn nodes(&self) -> &[&'a AnyNode] {
+        self.were_all_read.set(true);
+        &self.nodes
+    }
+
+    pub(crate) fn messages(&self) -> &[&'a Shared<AnyEnvelope>] {
+        self.were_read.set(true);
+        &self.messages
+    }
+
+    pub fn to_state(&self) -> WorldState {
+        WorldState {
+            nodes: self.nodes().iter().copied().cloned().collect(),
+            network: Shared::new(self.messages().iter().copied().cloned().collect()),
+            environment: self.environment.clone(),
+        }
+    }
+
+    /// True if a condition has read the messages since this method was last called.
+    pub(crate) fn were_messages_read(&self) -> bool {
+        self.were_read.take()
+    }
+}
+
+/// A typed view of the environment alone. This is the cheapest view: a property over it is
+/// evaluated only once for each distinct environment.
+#[derive(Debug)]
+pub struct Observed<'a, G> {
+    /// The history variable.
+    pub ghost: &'a G,
+    /// The clients, in the order of their scripts.
+    pub clients: &'a [Client],
+    /// The remaining faults.
+    pub adversary: Adversary,
+    /// The panic or the violated local invariant that ended the run, if any.
+    pub failure: Option<&'a Failure>,
+}
+
+impl<'a, G> Observed<'a, G> {
+    pub(crate) fn new<M: Machine>(environment: &'a Environment) -> Self
+    where
+        G: Ghost<M>,
+    {
+        Self {
+            ghost: environment.ghost.typed(),
+            clients: &environment.clients,
+            adversary: environment.adversary,
+            failure: environment.failure.as_deref(),
+        }
+    }
+}
+
+/// A typed view of a whole state. A property over this view is evaluated once for each distinct
+/// combination of nodes and environment, until it first reads the [messages](Snapshot::messages).
+/// From then on it is evaluated in every state.
+pub struct Snapshot<'a, M, G> {
+    parts: &'a Parts<'a>,
+    observed: Observed<'a, G>,
+    machine: PhantomData<fn(M)>,
+}
+
+impl<'a, M, G> Deref for Snapshot<'a, M, G> {
+    type Target = Observed<'a, G>;
+
+    fn deref(&self) -> &Observed<'a, G> {
+        &self.observed
+    }
+}
+
+impl<'a, M: Machine, G: Ghost<M>> Snapshot<'a, M, G> {
+    pub(crate) fn new(parts: &'a Parts<'a>) -> Self {
+        Self {
+            parts,
+            observed: Observed::new(parts.environment),
+            machine: PhantomData,
+        }
+    }
+
+    /// The nodes; node *i* is `NodeId(i)`.
+    pub fn nodes(
+        &self,
+    ) -> impl DoubleEndedIterator<Item = &'a NodeState<M>> + ExactSizeIterator + use<'a, M, G> {
+        self.parts.nodes().iter().map(|node| node.typed())
+    }
+
+    /// The node of this id, if there is one.
+    pub fn node(&self, id: NodeId) -> Option<&'a NodeState<M>> {
+        let place = usize::try_from(id.0).ok()?;
+        self.parts.nodes().get(place).map(|node| node.typed())
+    }
+
+    /// The states of the nodes that run.
+    pub fn running(&self) -> impl Iterator<Item = (NodeId, &'a State<M>)> + use<'a, M, G> {
+        let nodes = (0..).map(NodeId).zip(&self.parts.nodes);
+        nodes.filter_map(|(id, node)| Some((id, node.typed().up()?)))
+    }
+
+    /// The durable state of each node, whether the node is running or has crashed. Byzantine nodes
+    /// have none.
+    pub fn durable_states(&self) -> impl Iterator<Item = (NodeId, &'a M::Durable)> + use<'a, M, G> {
+        let nodes = (0..).map(NodeId).zip(self.nodes());
+        nodes.filter_map(|(id, node)| Some((id, node.durable()?)))
+    }
+
+    /// The messages that were sent, sorted by receiver and then by sender. On a
+    /// [network](crate::Network) that never delivers a message twice, messages that have already
+    /// arrived are left out.
+    pub fn messages(&self) -> impl Iterator<Item = Envelope<'a, M::Message>> + use<'a, M, G> {
+        self.parts.messages().iter().map(|sent| sent.typed())
+    }
+
+    /// Copies the state, for example to continue from it in another world.
+    pub fn to_state(&self) -> WorldState {
+        self.parts.to_state()
+    }
+}
