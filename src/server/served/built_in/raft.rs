@@ -175,61 +175,26 @@ impl Calls for Server {
     }
 
     fn answer(event: Event, client: &mut ClientSession, state: &State<Self>) -> Answer {
-        let reply =
-            match event {
-                Event::Replied { reply, .. } => reply,
-                Event::Refused { refusal, .. } => {
-                    return match refusal {
-                    Refusal::NotLeader => Answer::NotLeader(leader(state)),
-                    Refusal::NoReads => {
-                        Answer::Refused("this cluster reads through the log".into())
-                    }
-                    Refusal::Busy | Refusal::TransferUnderWay | Refusal::NoCommitInTerm => {
-                        Answer::Busy
-                    }
-                    Refusal::FixedMembers => {
-                        Answer::Refused("the members of this cluster never change".into())
-                    }
-                    Refusal::ChangeUnderWay => Answer::Refused(
-                        "another membership change is in progress: try again when it is finished"
-                            .into(),
-                    ),
-                    Refusal::Invalid => Answer::Refused(misfit(state)),
-                    Refusal::LearnerBehind { learner, matching, commit } => Answer::Refused(format!(
-                        "{learner} has {} of {} committed entries, and lags by more than \
-                         `quorum_check_ms`, so commits would wait for it. See that it runs, and \
-                         try again. If it stays behind, its disk or its link is too slow for the \
-                         writes",
-                        matching.0, commit.0
-                    )),
-                    Refusal::NoQuorumAfterChange { voters, silent } => Answer::Refused(format!(
-                        "that change would stop the cluster: the voters would be {voters}, of \
-                         which {silent} did not answer the leader, and the rest are no majority. \
-                         Nothing was changed. Start or reconnect {silent} and try again, or first \
-                         remove the members that are gone permanently"
-                    )),
-                };
-                }
-                Event::Transferred { outcome, .. } => {
-                    return match outcome {
-                    Outcome::Yielded => Answer::Done,
-                    Outcome::TimedOut => Answer::Refused(
-                        "the other member did not take over in time; this node still leads. See \
-                         that the other member runs and has the log, or choose another one"
-                            .into(),
-                    ),
-                };
-                }
-                Event::Abandoned { .. }
-                | Event::Elected { .. }
-                | Event::Proposed { .. }
-                | Event::Decided { .. }
-                | Event::Installed { .. }
-                | Event::Leased { .. }
-                | Event::LeaseEnded { .. }
-                | Event::Committed { .. } => return Answer::Unknown,
-            };
-        client.answer(reply)
+        match event {
+            Event::Replied { reply, .. } => client.answer(reply),
+            Event::Refused { refusal, .. } => answer_refusal(refusal, state),
+            Event::Transferred { outcome, .. } => match outcome {
+                Outcome::Yielded => Answer::Done,
+                Outcome::TimedOut => Answer::Refused(
+                    "the other member did not take over in time; this node still leads. See that \
+                     the other member runs and has the log, or choose another one"
+                        .into(),
+                ),
+            },
+            Event::Abandoned { .. }
+            | Event::Elected { .. }
+            | Event::Proposed { .. }
+            | Event::Decided { .. }
+            | Event::Installed { .. }
+            | Event::Leased { .. }
+            | Event::LeaseEnded { .. }
+            | Event::Committed { .. } => Answer::Unknown,
+        }
     }
 }
 
@@ -457,6 +422,36 @@ fn lags(state: &State<Server>) -> Vec<(&'static str, String)> {
         ))
     });
     lags.collect()
+}
+
+/// Translates the reason why Raft refused a call into the client's answer.
+fn answer_refusal(refusal: Refusal, state: &State<Server>) -> Answer {
+    match refusal {
+        Refusal::NotLeader => Answer::NotLeader(leader(state)),
+        Refusal::NoReads => Answer::Refused("this cluster reads through the log".into()),
+        Refusal::Busy | Refusal::TransferUnderWay | Refusal::NoCommitInTerm => Answer::Busy,
+        Refusal::FixedMembers => Answer::Refused("the members of this cluster never change".into()),
+        Refusal::ChangeUnderWay => Answer::Refused(
+            "another membership change is in progress: try again when it is finished".into(),
+        ),
+        Refusal::Invalid => Answer::Refused(misfit(state)),
+        Refusal::LearnerBehind {
+            learner,
+            matching,
+            commit,
+        } => Answer::Refused(format!(
+            "{learner} has {} of {} committed entries, and lags by more than `quorum_check_ms`, so \
+             commits would wait for it. See that it runs, and try again. If it stays behind, its \
+             disk or its link is too slow for the writes",
+            matching.0, commit.0
+        )),
+        Refusal::NoQuorumAfterChange { voters, silent } => Answer::Refused(format!(
+            "that change would stop the cluster: the voters would be {voters}, of which {silent} \
+             did not answer the leader, and the rest are no majority. Nothing was changed. Start \
+             or reconnect {silent} and try again, or first remove the members that are gone \
+             permanently"
+        )),
+    }
 }
 
 /// Explains why the leader finds a change of the members invalid.
