@@ -71,8 +71,6 @@ pub(crate) fn has_deletes(protocol: Option<BuiltIn>) -> bool {
         BuiltIn::Raft
         | BuiltIn::Pbft
         | BuiltIn::Store
-        | BuiltIn::CapCp
-        | BuiltIn::CapAp
         | BuiltIn::Gossip
         | BuiltIn::Causal
         | BuiltIn::Database => true,

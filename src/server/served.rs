@@ -8,9 +8,9 @@
 //! |---|---|---|
 //! | [`Calls`] | the translation of commands into calls, and of events into answers | all |
 //! | [`Health`] | readiness, and the lines of `INFO` | all |
-//! | [`RequestIds`] | retries that take effect once | `raft`, `pbft`, `store`, `cap`, `database` |
+//! | [`RequestIds`] | retries that take effect once | `raft`, `pbft`, `store`, `database` |
 //! | [`Members`] | changing members, and the return of one with an empty disk | `raft`, `pbft`, `database`, `membership`, `cache`, `log` |
-//! | [`Export`] | the list of keys | `register`, `store`, `cap`, `gossip`, `causal`, `database` |
+//! | [`Export`] | the list of keys | `register`, `store`, `gossip`, `causal`, `database` |
 //! | [`Transactions`] | a keyspace with transactions and expiring keys | `raft`, `pbft` |
 //! | [`Audit`] | the order of commands or writes, for checks of recordings | `raft`, `pbft`, `database` |
 //!

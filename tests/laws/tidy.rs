@@ -259,8 +259,7 @@ fn the_layers_of_the_server_use_only_those_below() {
 fn in_the_server_only_served_names_a_protocol() {
     let paths = "consensus:: commit:: storage:: membership:: clients::{ clients::batch \
         clients::cache pbft::";
-    let names = "register raft pbft store cap cap-cp cap-ap gossip causal membership database \
-        cache log";
+    let names = "register raft pbft store gossip causal membership database cache log";
     let server = root().join("src/server");
     for (path, text) in sources("src/server") {
         if server_layer(&path) == server_layer(&server.join("served")) {

@@ -67,6 +67,10 @@ protocol = "paxos"
 THREE_MEMBERS
 => unknown protocol `paxos`: choose one of register
 
+protocol = "cap-cp"
+THREE_MEMBERS
+=> unknown protocol `cap-cp`: choose one of register, raft, pbft, store, gossip
+
 id = 0
 reads = "fresh"
 THREE_MEMBERS

@@ -19,9 +19,7 @@ use quorate_protocols::consensus::{
     raft::{self, server::Server},
 };
 use quorate_protocols::membership::Membership;
-use quorate_protocols::storage::{
-    cap::Cap, gossip::Gossip, rebalance::Rebalance, register::Register, store,
-};
+use quorate_protocols::storage::{gossip::Gossip, rebalance::Rebalance, register::Register, store};
 use quorate_protocols::values::clock::HybridTime;
 use quorate_server::served::{Answer, BuiltIn, Calls as _, Command, FromSettings, RequestIds as _};
 use quorate_server::settings::{Member, Settings};
@@ -127,7 +125,6 @@ fn no_leader_follows_the_last_term() {
     assert!(!ends::<store::server::Server>("store", |durable| {
         &mut durable.term.0
     }));
-    assert!(!ends::<Cap>("cap-cp", |durable| &mut durable.epoch.number));
 }
 
 #[test]
@@ -135,7 +132,6 @@ fn positions_and_versions_saturate() {
     assert_eq!(raft::Index(LAST).next().0, LAST);
     assert_eq!(pbft::View(LAST).next().0, LAST);
     assert_eq!(pbft::Sequence(LAST).next().0, LAST);
-    assert!(ends::<Cap>("cap-ap", |durable| &mut durable.time));
     assert!(ends::<Register>("register", |durable| &mut durable
         .versions
         .entry_or_insert_with("k".into(), Default::default)
@@ -168,7 +164,6 @@ fn counts_of_boots_saturate() {
         }
     }
     assert!(ends::<Register>("register", |durable| &mut durable.incarnation));
-    assert!(ends::<Cap>("cap-cp", |durable| &mut durable.incarnation));
     assert!(ends::<Cache>("cache", |durable| &mut durable.incarnation));
     assert!(ends::<Rebalance>("database", |durable| &mut durable
         .database

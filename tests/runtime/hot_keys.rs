@@ -70,16 +70,6 @@ fn the_strong_store_executes_every_increment() {
 }
 
 #[test]
-fn the_consistent_cap_store_executes_every_increment() {
-    let options = format!("{LONG_DEADLINE} --timeout=give_up_ms=30000");
-    let members = Members::start("cap-cp", 3, &options);
-    assert_all_succeed(&members, 0, 50);
-    assert_all_succeed(&members, 1, 200);
-    assert_all_tokens_are_good(&members, &[1]);
-    assert_all_tokens_are_good(&members, &[0, 1, 2]);
-}
-
-#[test]
 fn the_database_honours_old_tokens_at_every_replica() {
     let members = Members::start("database", 3, LONG_DEADLINE);
     assert_all_tokens_are_good(&members, &[0, 1, 2]);

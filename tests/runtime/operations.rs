@@ -278,7 +278,7 @@ fn a_spare_that_missed_a_replacement_does_not_join() {
 
 #[test]
 fn an_export_waits_for_agreement_and_names_absent_members() {
-    for protocol in ["cap-ap", "gossip", "causal"] {
+    for protocol in ["gossip", "causal"] {
         let mut members = Members::start(protocol, 3, "--chaos");
         members.check_replies("n0: SET colour green -> OK");
         eventually("a copy", || members.ask(2, "GET colour") == "green");
@@ -367,7 +367,7 @@ fn every_store_rebuilds_its_disks_and_keeps_the_lost_ones_out() {
         await_rejection(&members, 2);
     };
     thread::scope(|scope| {
-        for protocol in "register store cap-cp database cap-ap gossip causal".split(' ') {
+        for protocol in "register store database gossip causal".split(' ') {
             scope.spawn(move || check(protocol));
         }
         check("store --insecure");
@@ -510,7 +510,7 @@ fn only_members_without_the_one_copy_of_the_data_are_replaced() {
 fn a_command_that_is_retried_after_an_import_takes_effect_once() {
     let mut export = None;
     let mut tokens = Vec::<[String; 2]>::new();
-    for protocol in ["raft", "store", "cap-cp", "database", "pbft", "gossip"] {
+    for protocol in ["raft", "store", "database", "pbft", "gossip"] {
         let members = Members::start(protocol, if protocol == "pbft" { 4 } else { 1 }, "");
         let file = |name| members.directory.path().join(name);
         if let Some(export) = &export {
@@ -582,7 +582,7 @@ fn keys_move_through_every_store_though_a_disk_is_lost() {
             .contains("another value for \"7\"")
     );
     drop(first);
-    for protocol in "register store cap-cp database pbft cap-ap gossip causal".split(' ') {
+    for protocol in "register store database pbft gossip causal".split(' ') {
         let mut members = acquainted(protocol, 3 + usize::from(protocol == "pbft"));
         fs::write(file(&members, "all"), &all).unwrap();
         succeeds(&members, "import all");
@@ -626,7 +626,7 @@ fn a_member_is_ready_only_with_a_quorum() {
         eventually(protocol, || answers("too few members"));
     };
     thread::scope(|scope| {
-        for protocol in ["register", "raft", "store", "cap-cp", "database"] {
+        for protocol in ["register", "raft", "store", "database"] {
             scope.spawn(move || check(protocol, 3, 2));
         }
         check("pbft", 4, 3);

@@ -71,10 +71,10 @@ fn a_mute_or_deaf_member_is_ready_only_if_it_serves_alone() {
         }
     };
     thread::scope(|scope| {
-        for protocol in "register raft store cap-cp database cache log".split(' ') {
+        for protocol in "register raft store database cache log".split(' ') {
             scope.spawn(move || check(protocol, 3, false));
         }
-        for protocol in ["cap-ap", "gossip", "causal"] {
+        for protocol in ["gossip", "causal"] {
             scope.spawn(move || check(protocol, 3, true));
         }
         scope.spawn(move || check("pbft", 4, false));
@@ -220,7 +220,7 @@ fn a_member_that_has_never_reached_the_others_tells_its_clients() {
         );
     };
     thread::scope(|scope| {
-        for protocol in "register raft store cap-cp database cache".split(' ') {
+        for protocol in "register raft store database cache".split(' ') {
             scope.spawn(move || check(protocol, 3, "SET colour green"));
         }
         scope.spawn(move || check("log", 3, "RPUSH log item"));

@@ -84,13 +84,7 @@ fn increment_while_members_restart(protocol: &str, count: usize) {
 /// Runs all protocols at once, because they mostly wait.
 #[test]
 fn each_increment_takes_effect_once_while_members_restart() {
-    let clusters = [
-        ("store", 3),
-        ("cap-cp", 3),
-        ("database", 3),
-        ("raft", 3),
-        ("pbft", 4),
-    ];
+    let clusters = [("store", 3), ("database", 3), ("raft", 3), ("pbft", 4)];
     thread::scope(|scope| {
         for (protocol, count) in clusters {
             scope.spawn(move || increment_while_members_restart(protocol, count));

@@ -62,8 +62,6 @@ survive_faults! {
     raft_survives_faults: Raft,
     pbft_survives_faults: Pbft,
     store_survives_faults: Store,
-    cap_cp_survives_faults: CapCp,
-    cap_ap_survives_faults: CapAp,
     gossip_survives_faults: Gossip,
     causal_survives_faults: Causal,
     membership_survives_faults: Membership,
@@ -93,9 +91,6 @@ fn plan(protocol: BuiltIn, seed: u64) -> Plan {
 #[test]
 fn seeds_that_once_failed_pass() {
     let seeds = [
-        // A lengthened timeout paces the anti-entropy of many long values.
-        (BuiltIn::CapAp, 873),
-        (BuiltIn::CapAp, 992),
         // When the load begins, a batcher has not talked to the server since the server's restart.
         (BuiltIn::Log, 3_201),
         // The worker that runs the service keeps restarting, and a client is referred to it.
@@ -137,7 +132,7 @@ fn caught_by(bug: Bug) -> Option<(BuiltIn, Range<u64>)> {
         | Bug::UnknownReportedAsFailed
         | Bug::FailureIgnored
         | Bug::RenameBeforeFlush => (BuiltIn::Log, 0..1_000),
-        Bug::ReplyBeforeFlush => (BuiltIn::CapAp, 0..200),
+        Bug::ReplyBeforeFlush => (BuiltIn::Gossip, 0..200),
         Bug::DamageCut => (BuiltIn::Register, 0..1_000),
         Bug::ClientIdsReused => (BuiltIn::Store, 0..100),
         // Refinement finds these two at the step that makes the mistake.

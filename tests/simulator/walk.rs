@@ -4,12 +4,11 @@ use quorate_server::served::BuiltIn;
 use quorate_simulator::cluster::{Bug, Walk, WalkError};
 
 /// The served protocols that have a specification.
-const SPECIFIED: [BuiltIn; 6] = [
+const SPECIFIED: [BuiltIn; 5] = [
     BuiltIn::Register,
     BuiltIn::Raft,
     BuiltIn::Pbft,
     BuiltIn::Store,
-    BuiltIn::CapCp,
     BuiltIn::Database,
 ];
 

@@ -161,12 +161,7 @@ impl<M: Served> Deployment for Factory<M> {
             // With PreVote, an isolated member would never raise its term.
             raft.elections = Elections::Direct;
         }
-        let referee = Referee::new(
-            self.profile().name,
-            node,
-            NodeSet::first(boot.setup.nodes()),
-            boot.verdicts,
-        );
+        let referee = Referee::new(node, NodeSet::first(boot.setup.nodes()), boot.verdicts);
         if let Some(referee) = referee.as_ref().filter(|_| boot.verdicts.lock().is_open) {
             // The member boots by itself. Booting is a pure function, so this is the same step,
             // except that any random choices in it may have other outcomes.

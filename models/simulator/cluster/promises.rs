@@ -80,13 +80,9 @@ impl Promises {
             keeps_tokens_good: false,
             rare_events: &[],
         };
-        let local = Self {
-            guarantee: Guarantee::Convergent(Order::LOCAL),
-            ..usual
-        };
         match protocol {
             None | Some(BuiltIn::Register) => usual,
-            Some(BuiltIn::Store | BuiltIn::CapCp) => Self {
+            Some(BuiltIn::Store) => Self {
                 keeps_tokens_good: true,
                 ..usual
             },
@@ -103,10 +99,10 @@ impl Promises {
                 rare_events: &["tombstones freed inside a call"],
                 ..usual
             },
-            Some(BuiltIn::CapAp) => local,
             Some(BuiltIn::Gossip) => Self {
+                guarantee: Guarantee::Convergent(Order::LOCAL),
                 long_value: 200,
-                ..local
+                ..usual
             },
             Some(BuiltIn::Causal) => Self {
                 guarantee: Guarantee::Convergent(Order {

@@ -30,20 +30,16 @@ impl SharedVerdicts {
 
 /// The judge of a served machine, if its protocol has a specification.
 #[cfg(feature = "built-in")]
-fn judge_of<M: Machine>(protocol: &str) -> Option<Box<dyn Judge<M>>> {
+fn judge_of<M: Machine>() -> Option<Box<dyn Judge<M>>> {
     use std::any::Any;
 
     use quorate_models::raft::abstraction::{self as raft, Voters};
-    use quorate_models::{cap, pbft, rebalance, register, store};
+    use quorate_models::{pbft, rebalance, register, store};
     use quorate_protocols::consensus::raft::server::Server as RaftServer;
     use quorate_protocols::storage::store::server::Server as StoreServer;
 
     fn erased<M: Machine>(judge: impl Judge<M>) -> Box<dyn Any> {
         Box::new(Box::new(judge) as Box<dyn Judge<M>>)
-    }
-    // This protocol has the same machine as `cap-cp`, with other settings.
-    if protocol == quorate_server::served::BuiltIn::CapAp.name() {
-        return None;
     }
     let all = [
         erased(register::refinement()),
@@ -51,14 +47,13 @@ fn judge_of<M: Machine>(protocol: &str) -> Option<Box<dyn Judge<M>>> {
         erased(pbft::refinement::<super::keys::HashKeys>()),
         erased(store::refinement::<StoreServer>()),
         erased(rebalance::refinement()),
-        erased(cap::refinement()),
     ];
     let mut found = all.into_iter().filter_map(|it| it.downcast().ok());
     found.next().map(|judge| *judge)
 }
 
 #[cfg(not(feature = "built-in"))]
-fn judge_of<M: Machine>(_: &str) -> Option<Box<dyn Judge<M>>> {
+fn judge_of<M: Machine>() -> Option<Box<dyn Judge<M>>> {
     None
 }
 
@@ -86,14 +81,9 @@ fn running<M: Machine>(state: &State<M>) -> StateRef<'_, M> {
 impl<M: Machine> Referee<M> {
     /// The referee of a node in a cluster of `nodes`, or `None` if the protocol has no
     /// specification.
-    pub(super) fn new(
-        protocol: &str,
-        node: NodeId,
-        nodes: NodeSet,
-        verdicts: &SharedVerdicts,
-    ) -> Option<Self> {
+    pub(super) fn new(node: NodeId, nodes: NodeSet, verdicts: &SharedVerdicts) -> Option<Self> {
         Some(Self {
-            judge: judge_of(protocol)?,
+            judge: judge_of()?,
             node,
             nodes,
             verdicts: verdicts.clone(),

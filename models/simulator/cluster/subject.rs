@@ -132,13 +132,23 @@ impl PartialEq<BuiltIn> for Subject {
     }
 }
 
-/// The hash goes into every seed, so it must not depend on names or addresses. A protocol of your
-/// own counts as the one after the last built-in protocol.
+/// The hash goes into every seed, so it must not depend on names or addresses. Each protocol has a
+/// fixed number, so that the seeds that tests record keep their runs when another protocol is added
+/// or removed.
 impl Hash for Subject {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        match self {
-            Self::BuiltIn(protocol) => protocol.hash(hasher),
-            Self::Own(_) => (BuiltIn::ALL.len().cast_signed(), 0_usize).hash(hasher),
+        match self.built_in() {
+            Some(BuiltIn::Register) => hasher.write_isize(0),
+            Some(BuiltIn::Raft) => hasher.write_isize(1),
+            Some(BuiltIn::Pbft) => hasher.write_isize(2),
+            Some(BuiltIn::Store) => hasher.write_isize(3),
+            Some(BuiltIn::Gossip) => hasher.write_isize(6),
+            Some(BuiltIn::Causal) => hasher.write_isize(7),
+            Some(BuiltIn::Membership) => hasher.write_isize(8),
+            Some(BuiltIn::Database) => hasher.write_isize(9),
+            Some(BuiltIn::Cache) => hasher.write_isize(10),
+            Some(BuiltIn::Log) => hasher.write_isize(11),
+            None => (12_isize, 0_usize).hash(hasher),
         }
     }
 }

@@ -142,12 +142,7 @@ impl<M: Served> Walker<M> {
         let node = |me: NodeId| {
             Some(Node {
                 machine: factory.machine(cluster, me),
-                referee: Referee::new(
-                    plan.protocol.name(),
-                    me,
-                    NodeSet::first(plan.members),
-                    &verdicts,
-                )?,
+                referee: Referee::new(me, NodeSet::first(plan.members), &verdicts)?,
                 state: None,
                 timers: BTreeMap::new(),
                 old_messages: Vec::new(),

@@ -1,5 +1,6 @@
-//! Demonstrations of Raft and of CAP: `quorate demo` starts members as processes on this machine,
-//! kills, partitions and restarts them, and checks the protocol's guarantees.
+//! Demonstrations of Raft and of CAP: `quorate demo` starts members on this machine, injects
+//! faults, and checks the protocol's guarantees. The members of Raft are processes, and those of
+//! the CAP store are embedded in this process. Both kinds talk over UDP.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -31,6 +32,7 @@ macro_rules! report {
 
 mod cap;
 mod raft;
+mod relay;
 
 /// The number of members of each cluster.
 const MEMBERS: usize = 3;
@@ -90,7 +92,7 @@ pub(super) enum DemoError {
     },
 }
 
-/// Runs a demonstration, with `executable` as the members' program.
+/// Runs a demonstration, with `executable` as the program of the members that are processes.
 ///
 /// # Errors
 ///
@@ -105,25 +107,18 @@ pub(super) fn demo(
     let stop = Arc::new(AtomicBool::new(false));
     stop_on_signals(&stop).map_err(refused("handle signals"))?;
     let directory = Directory::make().map_err(refused("create a temporary directory"))?;
-    let cluster = |name, place: PathBuf| {
-        let protocol = Profile::select(protocols, Some(name))?;
-        fs::create_dir_all(&place).map_err(refused("create a directory"))?;
-        let id = random().map_err(refused("generate a random number"))?;
-        let addresses = free_addresses(MEMBERS).map_err(refused("find free addresses"))?;
-        let members = LocalCluster::create(executable, &place, id, protocol, &addresses);
-        Ok::<_, DemoError>(DemoCluster {
-            members: members?,
-            directory: place,
-            stop: Arc::clone(&stop),
-        })
-    };
-    let root = directory.0.clone();
     let outcome = match show {
-        Demonstration::Raft => raft::show(&mut cluster("raft", root)?),
-        Demonstration::Cap => cap::show(
-            &mut cluster("cap-cp", root.join("cp"))?,
-            &mut cluster("cap-ap", root.join("ap"))?,
-        ),
+        Demonstration::Raft => {
+            let protocol = Profile::select(protocols, Some("raft"))?;
+            let id = random().map_err(refused("generate a random number"))?;
+            let addresses = free_addresses(MEMBERS).map_err(refused("find free addresses"))?;
+            raft::show(&mut DemoCluster {
+                members: LocalCluster::create(executable, &directory.0, id, protocol, &addresses)?,
+                directory: directory.0.clone(),
+                stop: Arc::clone(&stop),
+            })
+        }
+        Demonstration::Cap => cap::show(&directory.0, &stop),
     };
     // An interrupt at the terminal also reaches the members, which then causes other errors.
     if outcome.is_err() && stop.load(Ordering::Relaxed) {
@@ -134,7 +129,7 @@ pub(super) fn demo(
     Ok(())
 }
 
-/// A cluster that narrates what is done to it.
+/// A cluster of processes that narrates what is done to it.
 struct DemoCluster {
     members: LocalCluster,
     directory: PathBuf,
@@ -206,14 +201,6 @@ impl DemoCluster {
             .map_err(cannot(&format!("ask {node} {command}")))
     }
 
-    /// Sends a command and prints the reply. Fails unless the reply equals `expected`, or is an
-    /// error that begins with `expected`.
-    fn expect(&self, node: NodeId, command: &str, expected: &str) -> Result {
-        let started = Instant::now();
-        let value = self.ask(node, command)?;
-        check_reply(started, node, command, &value, expected)
-    }
-
     /// The reply to a command, as text.
     fn text(&self, node: NodeId, command: &str) -> Result<String> {
         self.ask(node, command).map(|reply| display(&reply))
@@ -237,18 +224,9 @@ impl DemoCluster {
 
     /// Partitions a member from the others.
     fn cut(&self, node: NodeId) -> Result {
-        self.cut_between(
-            node.into(),
-            self.nodes()
-                .into_iter()
-                .filter(|other| *other != node)
-                .collect(),
-        )
-    }
-
-    /// Cuts the links between two sets of nodes, and no others.
-    fn cut_between(&self, one: NodeSet, other: NodeSet) -> Result {
         let started = Instant::now();
+        let one = NodeSet::from(node);
+        let other = NodeSet::first(MEMBERS).difference(one);
         for (side, far) in [(one, other), (other, one)] {
             let far: String = far.iter().map(|node| format!(" {}", node.0)).collect();
             for node in side {
@@ -270,11 +248,16 @@ impl DemoCluster {
     }
 
     fn check(&self) -> Result {
-        if self.stop.load(Ordering::Relaxed) {
-            return Err("interrupted".into());
-        }
-        Ok(())
+        check_not_stopped(&self.stop)
     }
+}
+
+/// Fails if a signal has asked the demonstration to stop.
+fn check_not_stopped(stop: &AtomicBool) -> Result {
+    if stop.load(Ordering::Relaxed) {
+        return Err("interrupted".into());
+    }
+    Ok(())
 }
 
 /// A new temporary directory, removed when this value is dropped.
@@ -315,7 +298,7 @@ fn eventually<T>(
     }
 }
 
-/// Compares a reply with the expected one: see [`DemoCluster::expect`].
+/// Fails unless the reply equals `expected`, or is an error that begins with `expected`.
 fn verify(node: NodeId, command: &str, value: &Value, expected: &str) -> Result {
     let reply = display(value);
     if reply == expected || matches!(value, Value::Error(_)) && reply.starts_with(expected) {

@@ -97,7 +97,7 @@ enum Commands {
     Export {
         /// The file to create, which must not exist
         file: PathBuf,
-        /// Export from the members that answer, however few; for cap-ap, gossip and causal
+        /// Export from the members that answer, however few; for gossip and causal
         #[arg(long)]
         minority: bool,
         #[command(flatten)]
@@ -134,7 +134,7 @@ enum Commands {
     },
     /// Demonstrate a protocol with members on this machine
     ///
-    /// Starts the members, kills and partitions them, and checks the protocol's guarantees.
+    /// Starts the members, injects faults such as partitions, and checks the protocol's guarantees.
     #[command(after_help = DEMO_EXAMPLE)]
     Demo {
         /// The scenario to run

@@ -86,8 +86,8 @@ pub(crate) fn export(
     check_is_new(path)?;
     if needed == Needed::AnyMember && !operator.cluster.protocol.answers_alone() {
         return Err(Invalid(
-            "only cap-ap, gossip and causal answer without a quorum: leave out --minority, and \
-             see \"A lost majority\" in quorate's book"
+            "only gossip and causal answer without a quorum: leave out --minority, and see \
+             \"A lost majority\" in quorate's book"
                 .into(),
         ));
     }

@@ -6,7 +6,6 @@ use quorate_protocols::clients::cache::Cache;
 use quorate_protocols::consensus::pbft::Pbft;
 use quorate_protocols::consensus::raft::server::Server;
 use quorate_protocols::membership::Membership;
-use quorate_protocols::storage::cap::Cap;
 use quorate_protocols::storage::causal::Causal;
 use quorate_protocols::storage::gossip::Gossip;
 use quorate_protocols::storage::rebalance::Rebalance;
@@ -17,7 +16,6 @@ use super::factory::{Factory, FromSettings};
 use crate::settings::profile::Profile;
 
 mod cache;
-mod cap;
 mod causal;
 mod database;
 mod gossip;
@@ -41,10 +39,6 @@ pub enum BuiltIn {
     Pbft,
     /// The strongly consistent key-value store.
     Store,
-    /// The CAP store, configured for consistency.
-    CapCp,
-    /// The CAP store, configured for availability.
-    CapAp,
     /// The gossip store.
     Gossip,
     /// The causal store.
@@ -70,13 +64,11 @@ pub trait Visitor {
 
 impl BuiltIn {
     /// All built-in protocols.
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 10] = [
         Self::Register,
         Self::Raft,
         Self::Pbft,
         Self::Store,
-        Self::CapCp,
-        Self::CapAp,
         Self::Gossip,
         Self::Causal,
         Self::Membership,
@@ -88,7 +80,7 @@ impl BuiltIn {
     /// The profiles of all built-in protocols, as [`Settings::cluster`] takes them.
     ///
     /// [`Settings::cluster`]: crate::settings::Settings::cluster
-    pub fn profiles() -> [Profile; 12] {
+    pub fn profiles() -> [Profile; 10] {
         Self::ALL.map(Self::profile)
     }
 
@@ -104,8 +96,6 @@ impl BuiltIn {
             Self::Raft => raft::PROFILE,
             Self::Pbft => pbft::PROFILE,
             Self::Store => store::PROFILE,
-            Self::CapCp => cap::CONSISTENT,
-            Self::CapAp => cap::AVAILABLE,
             Self::Gossip => gossip::PROFILE,
             Self::Causal => causal::PROFILE,
             Self::Membership => membership::PROFILE,
@@ -123,7 +113,6 @@ impl BuiltIn {
             Self::Raft => visitor.visit::<Server>(Factory::new(profile)),
             Self::Pbft => visitor.visit::<Pbft<pbft::KeyRing>>(Factory::new(profile)),
             Self::Store => visitor.visit::<StoreServer>(Factory::new(profile)),
-            Self::CapCp | Self::CapAp => visitor.visit::<Cap>(Factory::new(profile)),
             Self::Gossip => visitor.visit::<Gossip>(Factory::new(profile)),
             Self::Causal => visitor.visit::<Causal>(Factory::new(profile)),
             Self::Membership => visitor.visit::<Membership>(Factory::new(profile)),

@@ -1,7 +1,7 @@
 //! Request ids, by which a retried command takes effect once, and the sessions that assign them.
 //!
-//! Raft and PBFT remember ids per client ([`ClientSession`]); the strong store, the consistent CAP
-//! store and the database remember them per key ([`KeyedSession`]).
+//! Raft and PBFT remember ids per client ([`ClientSession`]); the strong store and the database
+//! remember them per key ([`KeyedSession`]).
 //!
 //! A request id consists of the client's id, a serial number, and the *position* that the store had
 //! reached when the id was assigned, such as a log index or a key's version.
@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use super::calls::Calls;
 use super::commands::{Answer, Command};
-use quorate_machine::{NodeId, State};
+use quorate_machine::State;
 use quorate_protocols::values::kv::{Operation, Record, Records, Reply, RequestId};
 
 /// The capability to recognise a retried command by its request id, so that it takes effect once.
@@ -38,16 +38,13 @@ pub struct RememberedRequest {
     pub client: u64,
     /// The record of the command, with its serial number and its reply.
     pub record: Record,
-    /// The ballot under which the member stores the record: its number, and its leader if the
-    /// protocol's ballots name one. A protocol that needs no ballot here gives `(0, None)`.
-    pub ballot: (u64, Option<NodeId>),
+    /// The ballot under which the member stores the record, such as a term. A protocol that needs
+    /// no ballot here gives 0.
+    pub ballot: u64,
 }
 
 /// The request ids in `records`, all stored under this ballot.
-pub(super) fn remembered(
-    records: &Records<u64>,
-    ballot: (u64, Option<NodeId>),
-) -> Vec<RememberedRequest> {
+pub(super) fn remembered(records: &Records<u64>, ballot: u64) -> Vec<RememberedRequest> {
     records
         .range(..)
         .map(|(client, last)| RememberedRequest {

@@ -484,7 +484,7 @@ impl RequestIds<Self> for Rebalance {
     fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {
         let cells = state.durable.database.table.cells.values();
         let records = cells.filter_map(|cell| cell.version()?.completions.as_deref());
-        records.flat_map(|it| remembered(it, (0, None))).collect()
+        records.flat_map(|it| remembered(it, 0)).collect()
     }
 }
 

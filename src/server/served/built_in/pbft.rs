@@ -524,7 +524,7 @@ fn remembered(sessions: &Records<Client>) -> Vec<RememberedRequest> {
         .map(|((_, client), last)| RememberedRequest {
             client: *client,
             record: last.clone(),
-            ballot: (0, None),
+            ballot: 0,
         })
         .collect()
 }

@@ -311,7 +311,7 @@ impl RequestIds<Self> for Server {
     }
 
     fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {
-        remembered(&state.volatile.raft.store.sessions, (0, None))
+        remembered(&state.volatile.raft.store.sessions, 0)
     }
 }
 
@@ -355,7 +355,7 @@ impl Transactions<Self> for Server {
             store.apply(last.index, &entry.command, self.raft.clients_max);
         }
         Salvaged {
-            requests: remembered(&store.sessions, (0, None)),
+            requests: remembered(&store.sessions, 0),
             keyspace: store.values,
             position: format!("term {} and index {}", last.term.0, last.index.0),
         }

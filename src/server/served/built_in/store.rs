@@ -258,7 +258,7 @@ impl RequestIds<Self> for Server {
     fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {
         let records = state.durable.records.values();
         records
-            .flat_map(|it| remembered(&it.sessions, (it.term.0, None)))
+            .flat_map(|it| remembered(&it.sessions, it.term.0))
             .collect()
     }
 }
