@@ -1,17 +1,16 @@
 //! `quorate maelstrom`, with a small Maelstrom that injects faults and checks the histories of
 //! clients.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::mpsc::channel;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use fastrand::Rng;
-use quorate_check_history::isolation::{self, Access, Isolation, Transaction};
 use quorate_checker::histories::{
     CasCall, CasReply, Event, History, KeyValue, KeyValueCall, OperationId, linearizable,
 };
-use quorate_checker::histories::{Limits, Verdict};
+use quorate_checker::histories::{Limits, Verdict, check_function};
 use quorate_server::ports::maelstrom::LINE_BYTES_MAX;
 use serde_json::{Value, json};
 
@@ -199,26 +198,152 @@ fn lin_kv_is_linearizable_with_other_protocols() {
     }
 }
 
-fn transaction(operation: &Operation) -> Transaction {
-    let (body, outcome) = match &operation.outcome {
-        Outcome::Done(body) => (body, isolation::Outcome::Committed(operation.returned)),
-        Outcome::Failed(_) => (&operation.request, isolation::Outcome::Aborted),
-        Outcome::Unknown => (&operation.request, isolation::Outcome::Unknown),
-    };
-    let number = |value: &Value| usize::try_from(value.as_u64().unwrap()).unwrap();
-    let access = |step: &Value| match (step[0].as_str().unwrap(), number(&step[1]), &step[2]) {
-        ("append", key, value) => Access::Append(key, number(value)),
-        ("w", key, value) => Access::Write(key, number(value)),
-        (_, key, Value::Null) => Access::Read(key, Vec::new()),
-        (_, key, Value::Array(list)) => Access::Read(key, list.iter().map(number).collect()),
-        (_, key, value) => Access::Read(key, vec![number(value)]),
-    };
-    Transaction {
-        accesses: body["txn"].as_array().unwrap().iter().map(access).collect(),
-        client: None,
-        called_at: operation.called,
-        outcome,
+/// A step of a transaction, with its key and the value that it writes.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Step {
+    Read(u64),
+    Write(u64, u64),
+    Append(u64, u64),
+}
+
+/// The state of a key. A register is a list of at most one value.
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+struct Key {
+    list: Vec<u64>,
+    reads_since_write: usize,
+}
+
+type Store = BTreeMap<u64, Key>;
+
+/// What the replies show of a value. Each value is written only once.
+#[derive(Default)]
+struct Seen {
+    /// The position of the value in its list.
+    position: usize,
+    /// The number of reads that found the value.
+    reads: usize,
+}
+
+/// Executes a transaction, and returns what each of its reads found.
+///
+/// A transaction has no effect and no result if some reply would be impossible after it: because it
+/// overwrites a value that has yet to be read, or appends a value at another position than where it
+/// was seen. The search would otherwise notice that much later, and take exponential time.
+fn execute(store: &mut Store, steps: &[Step], seen: &BTreeMap<u64, Seen>) -> Option<Vec<Vec<u64>>> {
+    let mut next = store.clone();
+    let mut reads = Vec::new();
+    for step in steps {
+        let (Step::Read(key) | Step::Write(key, _) | Step::Append(key, _)) = *step;
+        let key = next.entry(key).or_default();
+        match *step {
+            Step::Read(_) => {
+                key.reads_since_write += 1;
+                reads.push(key.list.clone());
+            }
+            Step::Write(_, value) => {
+                let old = key.list.first().and_then(|old| seen.get(old));
+                if old.is_some_and(|old| key.reads_since_write < old.reads) {
+                    return None;
+                }
+                key.list = vec![value];
+                key.reads_since_write = 0;
+            }
+            Step::Append(_, value) => {
+                let new = seen.get(&value);
+                if new.is_some_and(|new| new.position != key.list.len()) {
+                    return None;
+                }
+                key.list.push(value);
+            }
+        }
     }
+    *store = next;
+    Some(reads)
+}
+
+struct Transaction {
+    steps: Vec<Step>,
+    called: usize,
+    /// The time of the reply, and what each read found. None if the outcome is unknown.
+    reply: Option<(usize, Vec<Vec<u64>>)>,
+}
+
+/// The transaction of an operation. None if it failed, and so must have had no effect.
+fn transaction(operation: &Operation) -> Option<Transaction> {
+    let number = |value: &Value| value.as_u64().unwrap();
+    let step = |step: &Value| match step[0].as_str().unwrap() {
+        "w" => Step::Write(number(&step[1]), number(&step[2])),
+        "append" => Step::Append(number(&step[1]), number(&step[2])),
+        _ => Step::Read(number(&step[1])),
+    };
+    let steps =
+        |body: &Value| -> Vec<Step> { body["txn"].as_array().unwrap().iter().map(step).collect() };
+    let found = |read: &Value| match read[2].as_array() {
+        Some(list) => list.iter().map(number).collect(),
+        None if read[2].is_null() => Vec::new(),
+        None => vec![number(&read[2])],
+    };
+    let reply = match &operation.outcome {
+        Outcome::Failed(_) => return None,
+        Outcome::Unknown => None,
+        Outcome::Done(body) => {
+            assert!(steps(body) == steps(&operation.request), "{operation:?}");
+            let all = body["txn"].as_array().unwrap().iter();
+            let reads = all.filter(|step| step[0] == "r");
+            Some((operation.returned, reads.map(found).collect()))
+        }
+    };
+    Some(Transaction {
+        steps: steps(&operation.request),
+        called: operation.called,
+        reply,
+    })
+}
+
+/// Transactions are strictly serializable exactly if they are linearizable as operations on one
+/// object, which is the whole store.
+fn strictly_serializable(transactions: &[Transaction]) -> Verdict {
+    let mut seen: BTreeMap<u64, Seen> = BTreeMap::new();
+    for (_, reads) in transactions.iter().filter_map(|it| it.reply.as_ref()) {
+        for (position, value) in reads.iter().flat_map(|list| list.iter().enumerate()) {
+            let value = seen.entry(*value).or_default();
+            value.position = position;
+            value.reads += 1;
+        }
+    }
+    let is_seen = |step: &Step| match step {
+        Step::Read(_) => false,
+        Step::Write(_, value) | Step::Append(_, value) => seen.contains_key(value),
+    };
+    // A transaction of unknown outcome whose values nobody read may as well have had no effect. It
+    // is left out, or the search would try it at every point.
+    let relevant = transactions
+        .iter()
+        .filter(|it| it.reply.is_some() || it.steps.iter().any(is_seen));
+    let mut history = History::default();
+    let mut events = Vec::new();
+    for (transaction, id) in relevant.zip((0..).map(OperationId)) {
+        let Transaction {
+            steps,
+            called,
+            reply,
+        } = transaction;
+        events.push((*called, Event::Called(id, steps.clone())));
+        if let Some((returned, reads)) = reply {
+            events.push((*returned, Event::Returned(id, Some(reads.clone()))));
+        }
+    }
+    events.sort_by_key(|(moment, _)| *moment);
+    for (_, event) in events {
+        history.record(event).unwrap();
+    }
+    let apply = |store: &mut Store, steps: &Vec<Step>| execute(store, steps, &seen);
+    // An order is found quickly, but to show that there is none can take very long.
+    let limits = Limits {
+        time: Some(Duration::from_secs(60)),
+        ..Limits::default()
+    };
+    check_function(Store::new(), apply, |_| (), &history.operations(), limits).verdict()
 }
 
 #[test]
@@ -236,11 +361,22 @@ fn transactions_are_strictly_serializable() {
             });
             json!({ "type": "txn", "txn": steps })
         });
-        let all: Vec<_> = operations.iter().map(transaction).collect();
-        let report =
-            isolation::check(&all, Isolation::StrictSerializable, Limits::default()).unwrap();
-        assert_eq!(report.verdict, Verdict::Valid, "{workload}: {report:?}");
+        let all: Vec<_> = operations.iter().filter_map(transaction).collect();
+        assert_eq!(strictly_serializable(&all), Verdict::Valid, "{workload}");
     }
+}
+
+/// Each of two concurrent transactions misses the write of the other. Either key alone is
+/// linearizable.
+#[test]
+fn the_check_of_transactions_detects_write_skew() {
+    let skew = [(1, 2), (2, 1)].map(|(read, written)| Transaction {
+        steps: vec![Step::Read(read), Step::Write(written, written)],
+        called: 0,
+        reply: Some((1, vec![Vec::new()])),
+    });
+    assert_eq!(strictly_serializable(&skew[..1]), Verdict::Valid);
+    assert_eq!(strictly_serializable(&skew), Verdict::Invalid);
 }
 
 #[test]
