@@ -7,8 +7,8 @@
 //!   Lee, *Multiwriter consistency conditions for shared memory registers*, SIAM J. Comput. 40(1),
 //!   2011.
 //!
-//! The crate `quorate-check-history` adds isolation levels, the invariants of Jepsen's workloads,
-//! and specifications of stores, collections, counters and locks.
+//! The crate `quorate-check-history` adds the formats of files, and specifications of stores,
+//! collections, counters and locks.
 //!
 //! An operation of unknown outcome never returns. It may have taken effect at any time since its
 //! call, or not at all. The object under test is described by a [`Specification`], or by one
@@ -55,7 +55,7 @@ mod specification;
 pub use explanation::{Refutation, Violation};
 pub use function::check_function;
 pub use history::{Event, History, Misuse, Operation, OperationId};
-pub use limits::{Budget, Limit, Limits, Verdict};
+pub use limits::{Limit, Limits, Verdict};
 pub use linearizability::{
     Report, Undecided, check, check_parts, decide, linearizable, regular, verdicts_by_strategy,
 };

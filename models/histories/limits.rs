@@ -51,7 +51,7 @@ pub struct Limits {
     /// The wall-clock time that the check may take. None means no limit.
     pub time: Option<Duration>,
     /// The memory that the search may use, by its own estimate. Tables whose size is proportional
-    /// to the history count towards the limit only in a check of transactions.
+    /// to the history do not count towards the limit.
     pub memory_bytes: usize,
 }
 
@@ -66,10 +66,10 @@ impl Default for Limits {
 
 /// The limits of a check that has begun.
 #[derive(Clone, Copy, Debug)]
-pub struct Budget {
+pub(crate) struct Budget {
     end: Option<Instant>,
     /// The memory that the check may still use.
-    pub memory_bytes: usize,
+    pub(crate) memory_bytes: usize,
 }
 
 impl Budget {
@@ -79,24 +79,20 @@ impl Budget {
     };
 
     /// Starts the clock.
-    pub fn start(Limits { time, memory_bytes }: Limits) -> Self {
+    pub(crate) fn start(Limits { time, memory_bytes }: Limits) -> Self {
         let end = time.and_then(|time| Instant::now().checked_add(time));
         Self { end, memory_bytes }
     }
 
-    /// Looks at the clock.
-    ///
-    /// # Errors
-    ///
-    /// The time is over.
-    pub fn check_time(self) -> Result<(), Limit> {
+    /// Fails if the time is over.
+    pub(crate) fn check_time(self) -> Result<(), Limit> {
         let is_over = self.end.is_some_and(|end| Instant::now() >= end);
         if is_over { Err(Limit::Time) } else { Ok(()) }
     }
 
     /// The budget that remains while other searches hold this much memory.
     #[must_use]
-    pub fn without(mut self, bytes: usize) -> Self {
+    pub(crate) fn without(mut self, bytes: usize) -> Self {
         self.memory_bytes = self.memory_bytes.saturating_sub(bytes);
         self
     }

@@ -77,8 +77,7 @@ const FORMATS: [&str; 6] = [
     ),
     "INFO  jepsen.util - 0\t:invoke\t:write\t1\nINFO  jepsen.util - 0\t:info\t:write\t:timed-out
      INFO  jepsen.util - 1  :invoke :read   nil\nINFO  jepsen.util - 1  :ok     :read   ?\n",
-    "0 :invoke :txn [[:append :x 1]]\n0 :ok :txn [[:append :x 1]]\n\
-     1 :invoke :txn [[:r :x nil]]\n1 :ok :txn [[:r :x [?]]]",
+    "0 :invoke :append 1\n0 :ok :append 1\n1 :invoke :read nil\n1 :ok :read [?]",
 ];
 
 #[test]
@@ -122,7 +121,6 @@ pub(crate) fn log(operations: &str) -> String {
 #[test]
 #[expect(clippy::too_many_lines, reason = "one table of short cases")]
 fn every_model_accepts_the_right_result_and_refuses_a_wrong_one() {
-    let skew = "0 txn [[:r 1 nil] [:w 2 1]]; 1 txn [[:r 2 nil] [:w ? 2]]";
     for (model, options, operations, right, wrong) in [
         (
             "register",
@@ -203,28 +201,6 @@ fn every_model_accepts_the_right_result_and_refuses_a_wrong_one() {
             "0 append :a>0; 0 append :b>?; 0 read 1>[:b]",
             "1",
             "2",
-        ),
-        (
-            "list-append",
-            "",
-            "0 txn [[:append 1 1]]; 1 txn [[:r 1 ?]]",
-            "[1]",
-            "[]",
-        ),
-        ("rw-register", "--isolation serializable", skew, "3", "1"),
-        (
-            "rw-register",
-            "--isolation snapshot-isolation",
-            &skew.replace("[:r 1 nil]", "[:r 1 nil] [:r 2 nil]"),
-            "1",
-            "2",
-        ),
-        (
-            "rw-register",
-            "--isolation read-committed",
-            "0 txn [[:w 1 1]]>?; 1 txn [[:r 1 nil] [:r 1 1]]",
-            "info",
-            "fail",
         ),
     ] {
         for (value, expected) in [(right, 0), (wrong, 1)] {
@@ -311,16 +287,6 @@ fn bad_input_is_named_by_line_with_what_was_expected() {
             "",
             "line 1: expected [expected new], found 1",
         ),
-        (
-            &log("0 txn [[:w 1 1]]; 0 txn [[:w 1]]"),
-            "",
-            "lines 3 and 4: expected a step [function key value]",
-        ),
-        (
-            &log("0 txn [[:r 1 nil]]>nil"),
-            "",
-            "lines 1 and 2: expected the steps of the call",
-        ),
         ("qrtrec\0\x09", "", "expected a recording of this version"),
         (
             &write,
@@ -331,8 +297,8 @@ fn bad_input_is_named_by_line_with_what_was_expected() {
         (&write, "--timeout -1", "expected seconds"),
         (
             &write,
-            "--isolation serializable",
-            "--isolation is for transactions",
+            "--model kv --initial 1",
+            "--initial is for register and counter",
         ),
         (&write, "--html history", "would overwrite"),
         (&write, "history", "one at a time"),

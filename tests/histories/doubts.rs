@@ -2,7 +2,7 @@
 //! have shown a violation, or a violation may be due to a wrong guess of the model or initial
 //! value.
 
-use quorate_check_history::{ISOLATION_LEVELS, MODELS};
+use quorate_check_history::MODELS;
 use serde_json::{Value, json};
 
 use crate::command::{expect, log, run};
@@ -11,7 +11,7 @@ use crate::command::{expect, log, run};
 fn a_history_without_operations_is_unknown_in_every_model() {
     let nemesis = "{:process :nemesis :type :info :f :start}";
     let models = MODELS.iter().map(|(name, _)| format!("--model {name}"));
-    for options in models.chain(["", "--isolation serializable"].map(String::from)) {
+    for options in models.chain([String::new()]) {
         expect("", &options, 3, "the history has no operation");
         expect("[]", &options, 3, "the history has no operation");
         expect(nemesis, &options, 3, "only faults of the nemesis");
@@ -20,7 +20,6 @@ fn a_history_without_operations_is_unknown_in_every_model() {
 
 #[test]
 fn a_pass_needs_a_reply_that_constrains_in_every_model() {
-    let transfer = "transfer {:from 0, :to 1, :amount 1}";
     for (model, write, read, result) in [
         ("register", "write 1", "read nil", "1"),
         ("register", "write 1", "cas [1 2]", "[1 2]"),
@@ -30,27 +29,11 @@ fn a_pass_needs_a_reply_that_constrains_in_every_model() {
         ("kv", "delete nil", "get nil", "nil"),
         ("set", "add false", "read nil", "[false]"),
         ("set", "remove 1", "read nil", "[]"),
-        ("set-full", "add 1", "read nil", "[1]"),
-        ("set", "broadcast 1", "read nil", "[1]"),
-        ("set-full", "broadcast 1", "read nil", "[1]"),
         ("counter", "add 1", "read nil", "1"),
         ("counter", "increment nil", "increment nil", "2"),
         ("queue", "enqueue 1", "dequeue nil", "1"),
         ("queue", "enqueue 1", "drain nil", "[1]"),
         ("log", "append :a", "read nil", "[:a]"),
-        ("bank --initial 2", transfer, "read nil", "{0 0, 1 2}"),
-        (
-            "list-append",
-            "txn [[:append 1 1]]",
-            "txn [[:r 1 nil]]",
-            "[[:r 1 [1]]]",
-        ),
-        (
-            "rw-register",
-            "txn [[:w 1 1]]",
-            "txn [[:r 1 nil]]",
-            "[[:r 1 1]]",
-        ),
     ] {
         let options = &format!("--model {model}");
         let dead = log(&format!("0 {write}>fail; 1 {read}>info"));
@@ -70,9 +53,6 @@ fn a_pass_needs_a_reply_that_constrains_in_every_model() {
         );
     }
     for (history, options, status) in [
-        ("0 txn [[:append 1 1]]>fail; 1 txn [[:r 1 nil]]>info", "", 3),
-        ("0 txn []", "", 3),
-        ("0 write [[:w 1 1]]; 1 read [[:r 1 nil]]>info", "", 3),
         ("0 acquire nil>fail; 1 acquire nil>info", "", 3),
         ("0 acquire nil>fail; 1 release nil>info", "--model mutex", 3),
         ("0 acquire nil; 0 release nil; 1 acquire nil", "", 0),
@@ -88,8 +68,6 @@ fn the_unchecked_parts_of_a_pass_are_noted() {
     let unread = "of the 2 keys, so nothing was checked there: key :y";
     let keys = "0 write [:x 1]; 0 write [:y 1]; 0 read [:x nil]>[:x 1]";
     expect(&log(keys), "", 0, unread);
-    let steps = "0 txn [[:w :x 1] [:w :y 1]]; 0 txn [[:r :x nil]]>[[:r :x 1]]";
-    expect(&log(steps), "", 0, unread);
     let read_only = "0 write 1>fail; 0 write 2>info; 1 read nil";
     expect(
         &log(read_only),
@@ -154,109 +132,6 @@ fn a_doubtful_guess_is_a_question_whose_answers_are_true() {
             1,
             &format!("model {model}\n"),
         );
-    }
-}
-
-#[test]
-fn transactions_that_start_from_a_value_raise_a_question() {
-    for (history, value, flags) in [
-        (
-            "0 txn [[:r 1 0] [:w 1 1]]; 1 txn [[:r 1 1] [:r 2 0]]",
-            "0",
-            "--initial 0",
-        ),
-        (
-            "0 txn [[:r 1 [0]] [:append 1 1]]; 1 txn [[:r 1 [0 1]]]",
-            "[0]",
-            "--initial '[0]'",
-        ),
-    ] {
-        let history = &log(history);
-        expect(
-            history,
-            "",
-            3,
-            &format!("with {flags} the history is strict-serializable"),
-        );
-        expect(history, &format!("--initial {value}"), 0, "");
-        expect(history, "--initial nil", 1, "garbage-read");
-    }
-}
-
-#[test]
-fn a_value_that_is_written_only_after_it_was_read_raises_a_question() {
-    for (history, value) in [
-        ("0 txn [[:r 1 0]]; 0 txn [[:w 1 0]]", "0"),
-        ("0 txn [[:r 1 :a]]; 1 txn [[:w 1 :a]]", ":a"),
-        ("0 txn [[:r 1 7] [:w 1 7]]", "7"),
-        ("0 txn [[:r 1 0]]; 1 txn [[:w 1 0]]>fail", "0"),
-        ("0 txn [[:r 1 0]]; 1 txn [[:w 1 0]]>info", "0"),
-        ("0 txn [[:r 1 0]]; 1 txn [[:w 1 0] [:w 1 1]]", "0"),
-        ("0 txn [[:r 1 0]]; 1 txn [[:w 1 0]]; 2 txn [[:w 1 0]]", "0"),
-        (
-            "0 txn [[:r 1 0] [:w 1 nil]]; 0 txn [[:r 1 nil] [:w 1 0]]",
-            "0",
-        ),
-        ("0 txn [[:r 1 [0]]]; 0 txn [[:append 1 0]]", "[0]"),
-    ] {
-        let history = &log(history);
-        expect(history, "", 3, "the history is strict-serializable; with");
-        expect(history, "", 3, value);
-        expect(history, &format!("--initial {value}"), 0, "");
-        expect(history, "--initial nil", 1, "");
-    }
-}
-
-#[test]
-fn each_level_that_forbids_reading_a_later_write_asks_for_the_initial_value() {
-    let events = log("0 txn [[:r 1 0]]; 0 txn [[:w 1 0]]");
-    let completions = "{:process 0 :type :ok :f :txn :value [[:r 1 0]]}
-                       {:process 0 :type :ok :f :txn :value [[:w 1 0]]}";
-    for history in [&events, completions] {
-        for (level, _) in ISOLATION_LEVELS {
-            let options = &format!("--isolation {level}");
-            if level.starts_with("str") || *level == "causal" {
-                let question = format!("with --initial 0 the history is {level}");
-                expect(history, options, 3, &question);
-            } else {
-                expect(history, options, 0, "");
-            }
-        }
-        expect(history, "--initial nil", 1, "G1c-process");
-        expect(history, "--model rw-register", 1, "note: with --initial 0");
-    }
-}
-
-#[test]
-fn no_initial_value_is_suggested_for_a_real_anomaly_of_transactions() {
-    // With `--initial 1`, the first two histories would be valid. But in both, the write of 1 had
-    // begun before the read returned.
-    let circle = "0 :invoke :txn [[:w :x 1] [:r :y nil]]\n1 :invoke :txn [[:w :y 1] [:r :x nil]]
-                  0 :ok :txn [[:w :x 1] [:r :y 1]]\n1 :ok :txn [[:w :y 1] [:r :x 1]]";
-    expect(circle, "", 1, "G1c");
-    for (history, part) in [
-        ("0 txn [[:w 1 1]]>fail; 1 txn [[:r 1 1]]", "G1a"),
-        // Another key had no value at first.
-        (
-            "0 txn [[:r 1 0] [:r 2 nil]]; 0 txn [[:w 1 0]]",
-            "G1c-process",
-        ),
-        (
-            "0 txn [[:r 1 [0]]]; 0 txn [[:append 1 0]]; 0 txn [[:r 2 []]]",
-            "G1c-process",
-        ),
-        // The initial value would have been overwritten.
-        (
-            "0 txn [[:w 1 1]]; 0 txn [[:r 1 0]]; 0 txn [[:w 1 0]]",
-            "G1c-process",
-        ),
-        // The initial value explains one anomaly, but not the other.
-        (
-            "0 txn [[:r 1 0]]; 0 txn [[:w 1 0]]; 1 txn [[:w 2 1]]>fail; 1 txn [[:r 2 1]]",
-            "--initial 0 explains lines 1 and 2",
-        ),
-    ] {
-        expect(&log(history), "", 1, part);
     }
 }
 

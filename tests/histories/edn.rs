@@ -1,14 +1,12 @@
-//! Tests of the text parser: its results on EDN compared with `clojure-reader`, values that span
-//! chunks of the input, and lists that share their storage.
+//! Tests of the text parser: its results on EDN compared with `clojure-reader`, and values that
+//! span chunks of the input.
 
 use std::collections::BTreeSet;
 
 use clojure_reader::edn::{self, Edn};
 use clojure_reader::error::Code;
 use fastrand::Rng;
-use quorate_check_history::{List, Outcome, Value, parse, parse_value};
-
-use crate::list_append;
+use quorate_check_history::{List, Value, parse, parse_value};
 
 const ATOMS: &str = r#"nil true false 0 7 -7 +7 007 9223372036854775807 -9223372036854775808
     0x1F -0X1f 2r101 36rZ 1.0 -2.5E-3 1e9 1/3 -1/3 :a :a/b :a-b? :é a a.b/c - + nile
@@ -132,7 +130,7 @@ fn the_forms_that_clojure_prints_beyond_that_library_are_read() {
         ),
         ("#{2 1}", "#{1 2}"),
         ("{:to 1 :from 0}", "{:from 0, :to 1}"),
-        (r#"{"1": 5, "0": 5, "01": 5}"#, r#"{0 5, 1 5, "01" 5}"#),
+        (r#"{"1": 5, "0": 5}"#, r#"{"0" 5, "1" 5}"#),
     ] {
         assert_eq!(parse_value(text).unwrap().to_string(), printed);
     }
@@ -174,19 +172,4 @@ fn a_value_longer_than_any_chunk_is_read_and_bad_bytes_are_found_by_line() {
         error.starts_with("line 3: expected text in UTF-8"),
         "{error}"
     );
-}
-
-#[test]
-fn packed_transactions_are_those_of_the_file() {
-    let mut text = Vec::new();
-    list_append::write(5000, &mut text).unwrap();
-    let history = parse(&text).unwrap();
-    let lines: Vec<&str> = str::from_utf8(&text).unwrap().lines().collect();
-    assert_eq!(history.records.len(), 5000);
-    for record in &history.records {
-        let event = converted(&edn::read_string(lines[record.lines[1] - 1]).unwrap());
-        assert_eq!(record.outcome, Outcome::Echo);
-        assert_eq!(event.field("value"), Some(&record.argument));
-        assert_eq!(event.field("process"), Some(&record.client));
-    }
 }

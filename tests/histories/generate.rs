@@ -1,9 +1,8 @@
 //! Random histories that are linearizable by construction.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::BTreeMap;
 
 use fastrand::Rng;
-use quorate_check_history::isolation::{Access, Isolation, Outcome, Transaction};
 use quorate_check_history::specifications::{StoreCall, StoreReply};
 use quorate_histories::{CasCall, Operation, OperationId, Specification};
 
@@ -141,112 +140,6 @@ pub(crate) fn run<S: Specification<Key: Clone>>(
         *part = next;
         reply
     })
-}
-
-pub(crate) type Database = BTreeMap<usize, Vec<usize>>;
-
-/// Executes accesses, and returns them with the values that they read.
-pub(crate) fn execute(database: &mut Database, accesses: &[Access]) -> Vec<Access> {
-    let mut accesses = accesses.to_vec();
-    for access in &mut accesses {
-        match access {
-            Access::Append(key, value) => database.entry(*key).or_default().push(*value),
-            Access::Write(key, value) => drop(database.insert(*key, vec![*value])),
-            Access::Read(key, read) => *read = database.get(key).cloned().unwrap_or_default(),
-        }
-    }
-    accesses
-}
-
-pub(crate) fn written(accesses: &[Access]) -> impl Iterator<Item = usize> {
-    accesses.iter().filter_map(|access| match access {
-        Access::Append(key, _) | Access::Write(key, _) => Some(*key),
-        Access::Read(..) => None,
-    })
-}
-
-/// The history of a database that reads old snapshots where its level allows. `keys` keys are in
-/// use at a time, and a new key replaces the oldest every 30 transactions, as in Elle's tests.
-pub(crate) fn transactions(
-    rng: &mut Rng,
-    size: Size,
-    keys: usize,
-    has_lists: bool,
-    level: Isolation,
-) -> Vec<Transaction> {
-    let call = |rng: &mut Rng, number: usize| -> Vec<Access> {
-        let write = if has_lists {
-            Access::Append
-        } else {
-            Access::Write
-        };
-        let steps = (0..rng.usize(1..5)).map(|step| {
-            (
-                number / 30 + rng.usize(..keys),
-                4 * number + step,
-                rng.bool(),
-            )
-        });
-        steps
-            .map(|(key, value, reads)| {
-                if reads {
-                    Access::Read(key, Vec::new())
-                } else {
-                    write(key, value)
-                }
-            })
-            .collect()
-    };
-    let mut states = VecDeque::from([Database::new()]);
-    let mut lag = rng.fork();
-    let history = generate(rng, size, call, |accesses| {
-        let may_lag = level != Isolation::StrictSerializable
-            && (level != Isolation::Serializable || written(accesses).count() == 0);
-        let mut next = states[0].clone();
-        let mut snapshot = states[if may_lag {
-            lag.usize(..states.len())
-        } else {
-            0
-        }]
-        .clone();
-        if level == Isolation::Snapshot
-            && written(accesses).any(|key| snapshot.get(&key) != next.get(&key))
-        {
-            return None;
-        }
-        let mut seen = execute(&mut snapshot, accesses);
-        let current = execute(&mut next, accesses);
-        for (at, access) in current.into_iter().enumerate() {
-            if matches!(
-                access,
-                Access::Read(key, _) if written(&accesses[..at]).any(|own| own == key)
-            ) {
-                seen[at] = access;
-            }
-        }
-        while next.len() > keys + 12 {
-            next.pop_first();
-        }
-        states.push_front(next);
-        states.truncate(6);
-        Some(seen)
-    });
-    history.into_iter().map(transaction).collect()
-}
-
-fn transaction(operation: Owned<Vec<Access>, Option<Vec<Access>>>) -> Transaction {
-    let (called_at, asked) = operation.call;
-    let (accesses, outcome) = match operation.reply {
-        Some((returned, Some(seen))) => (seen, Outcome::Committed(returned)),
-        Some((_, None)) => (asked, Outcome::Aborted),
-        None => (asked, Outcome::Unknown),
-    };
-    Transaction {
-        accesses,
-        client: Some(operation.client),
-        called_at,
-        outcome,
-    }
 }
 
 /// A history of a store, as Jepsen writes it.

@@ -63,10 +63,7 @@ fn gigabyte(head: &[u8], body: &[u8]) -> Vec<u8> {
 #[ignore = "needs GNU time"]
 fn reading_ends_at_the_memory_limit_in_every_format() {
     for (head, body) in [
-        (
-            "",
-            "{:process 0 :type :ok :f :txn :value [[:r 1 [:a :b :c :d]]]}\n",
-        ),
+        ("", "{:process 0 :type :ok :f :read :value [:a :b :c :d]}\n"),
         (
             "",
             r#"{"process":0,"f":"add","value":[0.5,1.5],"start":1,"end":2}"#,

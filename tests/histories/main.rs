@@ -1,20 +1,17 @@
 //! The checks of histories: against brute force, on hard cases, and as a command.
 
-mod anomalies;
 mod command;
 mod doubts;
+mod drains;
 mod edn;
-mod executions;
 mod generate;
 mod hard;
 mod limits;
 mod linearizability;
-mod list_append;
 mod options;
+mod other_workloads;
 mod reports;
 mod spellings;
-mod transactions;
-mod workloads;
 
 /// The seeds of a random test. `EFFORT=100` runs a hundred times as many.
 fn seeds(count: u64) -> std::ops::Range<u64> {

@@ -43,12 +43,5 @@ fn a_long_read_is_reduced_to_the_element_that_matters() {
         .map(|at| at.to_string())
         .collect();
     let history = adds + &log(&format!("1 read nil>[{}]", elements.join(" ")));
-    for options in ["--model set", "--model set-full"] {
-        expect(
-            &history,
-            options,
-            1,
-            "read -> 49 elements\n      lacks 25\n",
-        );
-    }
+    expect(&history, "", 1, "read -> 49 elements\n      lacks 25");
 }

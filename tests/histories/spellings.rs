@@ -7,7 +7,7 @@ use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::process::Command;
 
-use quorate_check_history::{ISOLATION_LEVELS, MODELS};
+use quorate_check_history::MODELS;
 use tempfile::TempDir;
 
 /// The exit status and all output of the command in this folder.
@@ -52,14 +52,8 @@ fn spellings(operations: &str) -> [String; 8] {
         let start = 2 * index;
         let end = 2 * index + 1;
         let whole = format!(":f :{f} :value {argument} :result {result} :start {start} :end {end}");
-        let json = |text: &str| {
-            let value = text.replace(' ', ",").replace("nil", "null");
-            value
-                .replace(":append", "\"append\"")
-                .replace(":r", "\"r\"")
-        };
-        let object = |kind, value| {
-            let value = json(value);
+        let object = |kind, value: &str| {
+            let value = value.replace(' ', ",").replace("nil", "null");
             format!(r#"{{"process": 0, "type": "{kind}", "f": "{f}", "value": {value}}}"#)
         };
         let lines = [
@@ -91,12 +85,6 @@ fn every_spelling_of_a_history_has_the_same_verdict() {
             "1",
             "2",
         ),
-        (
-            "txn [[:append 1 1]]; txn [[:append 1 2]]; txn [[:r 1 nil]]>[[:r 1 ?]]",
-            "",
-            "[1 2]",
-            "[1]",
-        ),
     ] {
         for (value, status) in [(right, 0), (wrong, 1)] {
             for text in spellings(&operations.replace('?', value)) {
@@ -106,27 +94,11 @@ fn every_spelling_of_a_history_has_the_same_verdict() {
     }
 }
 
-/// The example of Elle's README, and of its paper (Kingsbury and Alvaro, VLDB 2020).
-#[test]
-fn the_example_of_elle_is_judged_with_or_without_processes() {
-    let text = "[{:process 0, :type :ok, :value [[:append :x 1] [:r :y [1]]]}
-        {:process 0, :type :ok, :value [[:append :x 2] [:append :y 1]]}
-        {:process 0, :type :ok, :value [[:r :x [1 2]]]}]";
-    let options = "--isolation serializable";
-    expect(text, options, 1, "G1c");
-    let text = text.replace(":process 0, ", "");
-    expect(&text, options, 1, "G1c");
-    expect(&text, options, 1, "note: operations without a process");
-}
-
 #[test]
 fn no_order_is_invented_for_completions_without_processes() {
-    let text = anonymous("ok txn [[:append 1 1]]; ok txn [[:r 1 nil]]");
-    for (level, _) in ISOLATION_LEVELS {
-        let options = format!("--isolation {level}");
-        expect(&text, &options, 0, "note: completions without");
-    }
-    expect(&anonymous("ok read 1; ok write 1"), "", 0, "");
+    let text = anonymous("ok read 1; ok write 1");
+    expect(&text, "", 0, "note: completions without");
+    expect(&text, "", 0, "note: operations without a process");
     expect(
         &anonymous("ok read 2; ok write 1"),
         "--model register",
@@ -227,12 +199,11 @@ fn the_initial_value_may_be_any_value() {
 }
 
 #[test]
-fn the_help_names_every_model_and_level_in_short_lines() {
+fn the_help_names_every_model_in_short_lines() {
     let (_, help) = run_in(Path::new("."), "--help");
     let words: Vec<&str> = help.split([' ', ',', '\n']).collect();
-    let levels = ISOLATION_LEVELS.iter().map(|level| level.0);
-    for name in MODELS.iter().map(|model| model.0).chain(levels) {
-        assert!(words.contains(&name), "{name}");
+    for (name, _) in MODELS {
+        assert!(words.contains(name), "{name}");
     }
     assert!(help.lines().all(|line| line.len() <= 100), "{help}");
 }

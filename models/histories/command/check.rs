@@ -13,13 +13,10 @@ use quorate_histories::{
 
 use crate::error::{Error, ModelError};
 use crate::history::{History, Outcome, Record};
-use crate::isolation::Isolation;
 use crate::models::{self, Meaning};
 use crate::report::{Finding, Report};
 use crate::specifications::{Counter, Lock, Log, Queue, Set, Store};
-use crate::transactions;
 use crate::value::{Numbers, Value};
-use crate::workloads::{bank, long_fork, set_full};
 
 /// The kind of object on which the clients of a history operated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,27 +37,12 @@ pub enum Model {
     Mutex,
     /// An append-only log.
     Log,
-    /// Transactions on lists.
-    ListAppend,
-    /// Transactions on registers.
-    RwRegister,
-    /// Transfers between accounts, whose total every read must show.
-    Bank,
-    /// Transactions that either write one key or only read. They are checked only for long forks,
-    /// in which two reads see two writes in opposite orders.
-    LongFork,
-    /// A set that only grows, judged element by element.
-    SetFull,
 }
 
 impl Model {
     fn name(self) -> &'static str {
         let named = MODELS.iter().find(|(_, model)| *model == self);
         named.expect("each model has a name").0
-    }
-
-    fn has_transactions(self) -> bool {
-        matches!(self, Self::ListAppend | Self::RwRegister | Self::LongFork)
     }
 }
 
@@ -75,11 +57,6 @@ pub const MODELS: &[(&str, Model)] = &[
     ("lock", Model::Lock),
     ("mutex", Model::Mutex),
     ("log", Model::Log),
-    ("list-append", Model::ListAppend),
-    ("rw-register", Model::RwRegister),
-    ("bank", Model::Bank),
-    ("long-fork", Model::LongFork),
-    ("set-full", Model::SetFull),
 ];
 
 /// The settings of a check.
@@ -87,48 +64,13 @@ pub const MODELS: &[(&str, Model)] = &[
 pub struct Options {
     /// The model. By default it is guessed from the functions and values in the history.
     pub model: Option<Model>,
-    /// The isolation level of transactions. By default strict serializability.
-    pub isolation: Option<Isolation>,
-    /// The initial value of a register, a counter or each key; the total or the balances of a bank.
+    /// The initial value of each register or counter.
     pub initial: Value,
     /// Whether the user gave the initial value. If so, the report suggests no other initial value,
     /// even if the given one is nil.
     pub is_initial_given: bool,
-    /// Whether the accounts of a bank may be overdrawn.
-    pub allows_negative_balances: bool,
-    /// Whether the model `set-full` counts a stale element as a violation. An element is stale if
-    /// it is missing from some reads after it was added, but appears later.
-    pub is_linearizable: bool,
     /// The limits of the search.
     pub limits: Limits,
-}
-
-fn check_options(options: &Options, model: Model) -> Result<(), Error> {
-    let misfit = if options.initial != Value::Nil
-        && !matches!(
-            model,
-            Model::Register
-                | Model::Counter
-                | Model::Bank
-                | Model::LongFork
-                | Model::ListAppend
-                | Model::RwRegister
-        ) {
-        "--initial is for register, counter, bank and transactions"
-    } else if options.isolation.is_some() && !matches!(model, Model::ListAppend | Model::RwRegister)
-    {
-        "--isolation is for transactions of list-append and rw-register"
-    } else if options.allows_negative_balances && model != Model::Bank {
-        "--negative-balances is for bank"
-    } else if options.is_linearizable && model != Model::SetFull {
-        "--linearizable is for set-full"
-    } else {
-        return Ok(());
-    };
-    Err(Error::InapplicableOption {
-        rule: misfit,
-        model: model.name(),
-    })
 }
 
 /// Checks a history.
@@ -145,33 +87,33 @@ pub fn check<'a>(history: &'a History, options: &Options) -> Result<Report<'a>, 
     let records = &history.records[..];
     if records.is_empty() {
         // An empty history suggests no model, so the options are not checked against one.
-        let mut report = Report::new(history, options.model.map_or("none", Model::name), "valid");
+        let mut report = Report::new(history, options.model.map_or("none", Model::name));
         report.declare_vacuous(evidence::reason(&report));
         return Ok(report);
     }
-    let model = options
-        .model
-        .unwrap_or_else(|| guess::model(records, options));
-    let mut report = judge(history, model, options)?;
+    let model = options.model.unwrap_or_else(|| guess::model(records));
+    let mut report = check_model(history, model, options)?;
     evidence::weigh(&mut report, model);
     if report.verdict == Verdict::Invalid {
         report = guess::reconsider(report, model, options, started);
         remarks::add(&mut report.findings, records, model);
     }
     report.is_guessed = options.model.is_none();
-    let removes = |record: &Record| record.function.name() == "remove";
-    if (model, report.verdict) == (Model::Set, Verdict::Invalid) && !records.iter().any(removes) {
-        report
-            .remarks
-            .push("--model set-full tells lost elements from stale ones".into());
-    }
     Ok(report)
 }
 
 /// Checks a history against one model. Unlike `check`, this tries no other model, and does not ask
 /// whether any reply could have shown a violation.
-fn judge<'a>(history: &'a History, model: Model, options: &Options) -> Result<Report<'a>, Error> {
-    check_options(options, model)?;
+fn check_model<'a>(
+    history: &'a History,
+    model: Model,
+    options: &Options,
+) -> Result<Report<'a>, Error> {
+    if options.initial != Value::Nil && !matches!(model, Model::Register | Model::Counter) {
+        return Err(Error::InapplicableInitial {
+            model: model.name(),
+        });
+    }
     apply_model(history, model, options).map_err(|reason| Error::ModelMismatch {
         model: model.name(),
         reason,
@@ -187,7 +129,7 @@ fn apply_model<'a>(
     let limits = options.limits;
     let initial = &options.initial;
     let numbers = &mut Numbers::default();
-    let mut report = Report::new(history, model.name(), "linearizable");
+    let mut report = Report::new(history, model.name());
     let found = match model {
         Model::Register => run(
             &CasRegister(numbers.of(initial)),
@@ -239,30 +181,9 @@ fn apply_model<'a>(
                 models::log(record, numbers, echoes == 0)
             })
         }
-        Model::ListAppend | Model::RwRegister => {
-            return judge_transactions(history, model, options);
-        }
-        Model::Bank => return bank::check(history, initial, options.allows_negative_balances),
-        Model::LongFork => return long_fork::check(history, initial),
-        Model::SetFull => return set_full::check(history, options.is_linearizable),
     }?;
     conclude(&mut report, &found, &index_of);
     Ok(report)
-}
-
-fn judge_transactions<'a>(
-    history: &'a History,
-    model: Model,
-    options: &Options,
-) -> Result<Report<'a>, ModelError> {
-    let settings = transactions::Settings {
-        model: model.name(),
-        has_lists: model == Model::ListAppend,
-        initial: &options.initial,
-        isolation: options.isolation.unwrap_or(Isolation::StrictSerializable),
-        limits: options.limits,
-    };
-    transactions::check(history, &settings)
 }
 
 /// True if the store appears to return the empty string for an absent key. This is assumed if no

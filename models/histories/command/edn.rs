@@ -6,7 +6,7 @@
 
 use crate::error::EdnError;
 use crate::fields::Fields;
-use crate::value::{Interner, List, NESTING_MAX, Spares, Value};
+use crate::value::{Interner, List, NESTING_MAX, Value};
 
 const fn is_space(byte: u8) -> bool {
     matches!(byte, b' ' | b',' | b'\t'..=b'\r')
@@ -36,20 +36,14 @@ pub(crate) struct Parser<'a> {
     text: &'a str,
     at: usize,
     interner: &'a mut Interner,
-    spares: &'a mut Spares,
-    /// A stack of the items read so far in all unfinished collections. A collection moves out of it
-    /// when its length is known, so that its storage is allocated only once.
-    items: Vec<Value>,
 }
 
 impl<'a> Parser<'a> {
-    pub(crate) fn new(text: &'a str, interner: &'a mut Interner, spares: &'a mut Spares) -> Self {
+    pub(crate) fn new(text: &'a str, interner: &'a mut Interner) -> Self {
         Self {
             text,
             at: 0,
             interner,
-            spares,
-            items: Vec::with_capacity(60),
         }
     }
 
@@ -127,8 +121,8 @@ impl<'a> Parser<'a> {
             return Ok(Value::Integer(number));
         }
         match first {
-            b'[' => self.list(b']', depth),
-            b'(' => self.list(b')', depth),
+            b'[' => Ok(Value::List(self.items(b']', depth)?.into())),
+            b'(' => Ok(Value::List(self.items(b')', depth)?.into())),
             b'{' => map(self.items(b'}', depth)?),
             closer @ (b']' | b')' | b'}') => Err(EdnError::Unmatched(closer.into())),
             b'#' => self.dispatch(depth),
@@ -154,31 +148,16 @@ impl<'a> Parser<'a> {
         }
     }
 
-    fn list(&mut self, closer: u8, depth: usize) -> Result<Value, EdnError> {
-        let start = self.push_items(closer, depth)?;
-        Ok(Value::List(self.spares.list(&mut self.items, start)))
-    }
-
+    /// Reads the items of a collection, from its opening bracket on.
     fn items(&mut self, closer: u8, depth: usize) -> Result<Vec<Value>, EdnError> {
-        let start = self.push_items(closer, depth)?;
-        Ok(self.items.split_off(start))
-    }
-
-    /// Reads a collection from its opening bracket on, and pushes its items onto `self.items`.
-    /// Returns the index of the first of them.
-    fn push_items(&mut self, closer: u8, depth: usize) -> Result<usize, EdnError> {
         let depth = deeper(depth)?;
-        let start = self.items.len();
+        let mut items = Vec::new();
         self.at += 1;
         while self.peek(depth)? != closer {
-            let item = match self.plain_integer() {
-                Some(number) => Value::Integer(number),
-                None => self.value(depth)?,
-            };
-            self.items.push(item);
+            items.push(self.value(depth)?);
         }
         self.at += 1;
-        Ok(start)
+        Ok(items)
     }
 
     /// Reads a string, and returns the text between its quotes.

@@ -60,11 +60,9 @@ pub enum Error {
     /// More text follows a value.
     #[error("expected one value in JSON or EDN, found more")]
     TrailingText,
-    /// An option does not apply to the model.
-    #[error("{rule}, and the model is {model}")]
-    InapplicableOption {
-        /// The option, and the models to which it applies.
-        rule: &'static str,
+    /// An initial value was given for a model that always starts empty.
+    #[error("--initial is for register and counter, and the model is {model}")]
+    InapplicableInitial {
         /// The name of the chosen or guessed model.
         model: &'static str,
     },
@@ -150,6 +148,18 @@ pub enum LineError {
     /// A line that gives a whole operation has neither the field `end` nor the field `type`.
     #[error("expected an end, which is null if the outcome is unknown")]
     NoEnd,
+    /// The operation is a transaction, as in Elle's histories and Jepsen's bank test.
+    #[error(
+        "expected an operation on one object, found a transaction. Transactions are not checked: \
+        use Elle (https://github.com/jepsen-io/elle), or the checker of the Jepsen workload"
+    )]
+    Transaction,
+    /// The operation is a broadcast of Maelstrom.
+    #[error(
+        "expected an operation of a linearizable object, found a broadcast, which may take time to \
+        spread. Broadcasts are not checked: use the verdict of Maelstrom"
+    )]
+    Broadcast,
     /// Some operations name their process, and others do not.
     #[error("expected a field process in all operations, or in none")]
     MixedProcesses,
@@ -264,26 +274,6 @@ pub enum ModelError {
     /// The model `lock` needs to know the process of each operation.
     #[error("expected a field process to tell the holder; or try --model mutex")]
     NoProcess,
-    /// A transaction breaks a rule of [`crate::isolation::History::push`].
-    #[error("expected {}", .0.expected)]
-    Transaction(crate::isolation::Malformed),
-    /// In the model `long-fork`, a transaction has a write and further steps.
-    #[error(
-        "expected a transaction that only reads, or that writes one key; --model rw-register takes \
-        any"
-    )]
-    WriteAmongSteps,
-    /// In the model `long-fork`, a key is written twice.
-    #[error(
-        "expected one write of key {key}, found another at {earlier}; --model rw-register takes \
-        many"
-    )]
-    SecondWrite {
-        /// The key that is written for the second time.
-        key: Value,
-        /// The first write of the key.
-        earlier: Place,
-    },
 }
 
 impl ModelError {

@@ -10,7 +10,7 @@ use foldhash::HashMap;
 use crate::error::{Error, LineError};
 use crate::fields::Fields;
 use crate::history::{History, Outcome, Record};
-use crate::value::{self, Spares, Value};
+use crate::value::Value;
 
 const UNINVOKED_NOTE: &str = "completions without an invocation were taken to be called right \
     after the last completion of their process, or else at the very start";
@@ -41,14 +41,11 @@ enum Process {
 /// A history that is being read.
 #[derive(Default)]
 pub(crate) struct Events {
-    pub(crate) spares: Spares,
     history: History,
     processes: HashMap<Value, Process>,
     /// In a history without processes, the records whose completion has not been read, oldest
     /// first. None before the first invocation.
     open_calls: Option<Vec<usize>>,
-    /// The indices of the records that have completed since the last call of `pack`.
-    unpacked: Vec<usize>,
     count: usize,
     /// True if each line is a whole operation, false if it is an event.
     has_intervals: Option<bool>,
@@ -60,7 +57,7 @@ impl Events {
         self.history.note(note);
     }
 
-    pub(crate) fn add(&mut self, mut fields: Fields, line: usize) -> Result<(), LineError> {
+    pub(crate) fn add(&mut self, fields: Fields, line: usize) -> Result<(), LineError> {
         let is_invocation = fields.kind.name() == "invoke";
         let is_interval =
             fields.start.present().is_some() && !is_invocation && self.has_intervals != Some(false);
@@ -89,13 +86,10 @@ impl Events {
         if *self.has_processes.get_or_insert(has_process) != has_process {
             return Err(LineError::MixedProcesses);
         }
+        fields.refuse_other_workloads()?;
         if fields.function.name().is_empty() {
-            // Elle's histories may leave the function out.
-            if fields.function != Value::Nil || !matches!(fields.value, Value::List(_)) {
-                let expected = "a field f with the name of the function";
-                return Err(fields.function.is_not(expected).into());
-            }
-            fields.function = Value::Text(arcstr::literal!("txn"));
+            let expected = "a field f with the name of the function";
+            return Err(fields.function.is_not(expected).into());
         }
         let position = Position { time, line };
         if is_interval {
@@ -133,16 +127,6 @@ impl Events {
         record.outcome = outcome;
         record.returned = position.time;
         record.lines[1] = position.line;
-        // The completion of a transaction repeats all steps of the call, so one copy is enough.
-        if let Outcome::Ok(steps) = &mut record.outcome
-            && record.function.name() == "txn"
-            && completes_steps(steps, &record.argument)
-        {
-            let asked = std::mem::replace(&mut record.argument, take(steps));
-            self.spares.recycle(asked);
-            record.outcome = Outcome::Echo;
-        }
-        self.unpacked.push(index);
     }
 
     fn add_whole(&mut self, mut fields: Fields, start: Position) -> Result<(), LineError> {
@@ -168,11 +152,7 @@ impl Events {
                 .is_not("an end that is not before the start")
                 .into());
         }
-        let mut outcome = fields.outcome(result)?;
-        // A transaction without a field `result` has its result in `value`, as a read does.
-        if fields.function.name() == "txn" && !fields.has("result") && fields.kind.name() == "ok" {
-            outcome = Outcome::Echo;
-        }
+        let outcome = fields.outcome(result)?;
         let index = self.push(&fields, fields.value.clone(), start);
         self.settle(index, outcome, end);
         Ok(())
@@ -303,31 +283,7 @@ impl Events {
         Ok(oldest)
     }
 
-    /// Saves memory by moving the lists in the newly completed records into shared allocations.
-    pub(crate) fn pack(&mut self) {
-        fn values_of(record: &mut Record) -> impl Iterator<Item = &mut Value> {
-            let result = match &mut record.outcome {
-                Outcome::Ok(result) => Some(result),
-                Outcome::Echo | Outcome::Failed | Outcome::Unknown => None,
-            };
-            [&mut record.argument].into_iter().chain(result)
-        }
-        let records = &mut self.history.records;
-        let mut values = Vec::new();
-        for &index in &self.unpacked {
-            values.extend(values_of(&mut records[index]).map(take));
-        }
-        value::pack(&mut values, &mut self.spares);
-        let mut packed = values.into_iter();
-        for index in self.unpacked.drain(..) {
-            for (value, packed) in values_of(&mut records[index]).zip(&mut packed) {
-                *value = packed;
-            }
-        }
-    }
-
-    pub(crate) fn finish(mut self) -> Result<History, Error> {
-        self.pack();
+    pub(crate) fn finish(self) -> Result<History, Error> {
         let mut history = self.history;
         if !history.clock.is_sorted() {
             history.note("times decrease somewhere; the order of the lines is what counts");
@@ -347,32 +303,10 @@ impl Events {
     }
 }
 
-/// True if `done` has the steps of the transaction `asked`, apart from the values of its reads.
-fn completes_steps(done: &Value, asked: &Value) -> bool {
-    let (Value::List(done), Value::List(asked)) = (done, asked) else {
-        return false;
-    };
-    let completes = |(done, asked): (&Value, &Value)| {
-        let (Value::List(done), Value::List(asked)) = (done, asked) else {
-            return false;
-        };
-        match (&**done, &**asked) {
-            ([function, _, _], [_, _] | [_, _, _]) if function.names_read_step() => {
-                done[..2] == asked[..2]
-            }
-            ([_, _, _], _) => done == asked,
-            (_, _) => false,
-        }
-    };
-    done.len() == asked.len() && done.iter().zip(asked.iter()).all(completes)
-}
-
 /// True if the value of a completion shows that its call had this argument.
 fn repeats_argument(completion: &Fields, argument: &Value) -> bool {
     let value = &completion.value;
-    if completes_steps(value, argument) {
-        true
-    } else if completion.kind.name() != "ok" || completion.has("result") {
+    if completion.kind.name() != "ok" || completion.has("result") {
         value == argument
     } else if completion.function.names_read() {
         let pairs = (value.tuple(""), argument.tuple(""));

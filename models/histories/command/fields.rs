@@ -55,9 +55,26 @@ impl Fields {
         !std::mem::replace(&mut self.given[index], true)
     }
 
+    /// Refuses the workloads of Jepsen and Maelstrom that are not about linearizability. Some of
+    /// them look like the history of a register, and would get a verdict that means nothing.
+    pub(crate) fn refuse_other_workloads(&self) -> Result<(), LineError> {
+        match self.function.name() {
+            "broadcast" => Err(LineError::Broadcast),
+            "txn" | "transfer" => Err(LineError::Transaction),
+            // Elle's histories may leave the function out, and the long-fork test calls its
+            // transactions `write` and `read`.
+            "" | "write" if has_steps(&self.value) => Err(LineError::Transaction),
+            // The result of a read does not count, since a log may hold entries of any shape.
+            "read" if self.kind.name() == "invoke" && has_steps(&self.value) => {
+                Err(LineError::Transaction)
+            }
+            _ => Ok(()),
+        }
+    }
+
     /// The outcome that the field `type` names, with this result if it is `ok`.
     pub(crate) fn outcome(&self, result: Value) -> Result<Outcome, LineError> {
-        let needs_result = self.function.names_read() || self.function.name() == "txn";
+        let needs_result = self.function.names_read();
         match self.kind.name() {
             "ok" if needs_result && !self.has("value") && !self.has("result") => {
                 Err(LineError::NoResult(self.function.clone()))
@@ -71,4 +88,15 @@ impl Fields {
                 .into()),
         }
     }
+}
+
+/// True for the steps of a transaction, such as `[[:r 1 nil] [:w 2 5]]`.
+fn has_steps(value: &Value) -> bool {
+    let is_step = |step: &Value| match step.items("") {
+        Ok([function, _] | [function, _, _]) => {
+            matches!(function.name(), "r" | "w" | "read" | "write" | "append")
+        }
+        Ok(_) | Err(_) => false,
+    };
+    matches!(value, Value::List(steps) if !steps.is_empty() && steps.iter().all(is_step))
 }

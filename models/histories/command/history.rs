@@ -68,9 +68,6 @@ impl Record {
 impl Display for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = self.function.name();
-        if let ("txn", Some(result @ Value::List(_))) = (name, self.result()) {
-            return write!(f, "txn {result}");
-        }
         f.write_str(name)?;
         let reads = self.function.names_read();
         self.argument

@@ -130,7 +130,7 @@ impl<'de> Visitor<'de> for &mut Reader<'_> {
     fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Value, A::Error> {
         let mut entries = Vec::new();
         while let Some(key) = object.next_key_seed(&mut *self)? {
-            entries.push((unquoted(key), object.next_value_seed(&mut *self)?));
+            entries.push((key, object.next_value_seed(&mut *self)?));
         }
         entries.sort_unstable();
         match entries.windows(2).find(|pair| pair[0].0 == pair[1].0) {
@@ -138,17 +138,6 @@ impl<'de> Visitor<'de> for &mut Reader<'_> {
             None => Ok(Value::map(entries)),
         }
     }
-}
-
-/// Turns the key `"5"` into 5, since JSON has to quote the keys of a map such as `{0 5, 1 5}`.
-fn unquoted(key: Value) -> Value {
-    if let Value::Text(text) = &key
-        && let Ok(number) = text.parse::<i64>()
-        && number.to_string() == text.as_str()
-    {
-        return Value::Integer(number);
-    }
-    key
 }
 
 /// The visitor of the outermost object.

@@ -19,9 +19,8 @@
 //! # Ok::<(), quorate_check_history::Error>(())
 //! ```
 //!
-//! The checks behind the command can also be called without a file: [`isolation`] has thirteen
-//! isolation levels, [`invariants`] has Jepsen's bank, long-fork and set-full tests, and
-//! [`specifications`] has objects whose linearizability [`quorate_histories::check`] decides.
+//! A history need not come from a file: [`specifications`] has the objects of the command's models,
+//! whose linearizability [`quorate_histories::check`] decides.
 
 mod check;
 mod edn;
@@ -30,8 +29,6 @@ mod events;
 mod fields;
 mod folder;
 mod history;
-pub mod invariants;
-pub mod isolation;
 mod json;
 mod models;
 mod place;
@@ -39,10 +36,8 @@ mod recording;
 mod report;
 pub mod specifications;
 mod text;
-mod transactions;
 mod value;
 mod window;
-mod workloads;
 
 use std::fs::File;
 use std::io::{self, BufRead, BufReader, Read};
@@ -55,7 +50,6 @@ pub use history::{History, Outcome, Record};
 pub use place::Place;
 pub use report::Report;
 pub use text::{parse, parse_value};
-pub use transactions::ISOLATION_LEVELS;
 pub use value::{List, UnexpectedValue, Value};
 
 /// Reads one text file, the folder of a Jepsen run, or the recordings of one cluster. The format

@@ -12,9 +12,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use lexopt::{Arg, Parser, ValueExt};
-use quorate_check_history::{
-    ISOLATION_LEVELS, MODELS, Options, check, history_file, parse_value, read,
-};
+use quorate_check_history::{MODELS, Model, Options, check, history_file, parse_value, read};
 use quorate_histories::Verdict;
 
 use watchdog::{MIB, Stage, Watchdog};
@@ -22,27 +20,22 @@ use watchdog::{MIB, Stage, Watchdog};
 const DEFAULT_TIMEOUT_SECONDS: u64 = 60;
 const DEFAULT_MEMORY_MIB: usize = 2048;
 
-/// The names in `table`, wrapped into lines that fit the right column of the help.
-fn wrapped_names<T>(table: &[(&str, T)]) -> String {
-    const INDENT: usize = 22;
-    const WIDTH: usize = 90;
-    let mut lines = vec![String::new()];
-    for (name, _) in table {
-        match lines.last_mut() {
-            Some(line) if INDENT + line.len() + name.len() < WIDTH => *line += &format!("{name}, "),
-            Some(_) | None => lines.push(format!("{name}, ")),
-        }
-    }
-    let lines: Vec<&str> = lines.iter().map(|line| line.trim_end()).collect();
-    let text = lines.join(&format!("\n{:INDENT$}", ""));
-    text.trim_end_matches(',').to_owned()
-}
+/// Jepsen's workloads that are not about linearizability, and that a user may give as a model.
+const OTHER_WORKLOADS: [&str; 5] = [
+    "list-append",
+    "rw-register",
+    "bank",
+    "long-fork",
+    "set-full",
+];
+const ONLY_LINEARIZABILITY: &str = "only linearizability is checked; for transactions use Elle, \
+    and for Jepsen's other workloads their own checkers";
 
 fn help() -> String {
-    let models = wrapped_names(MODELS);
-    let levels = wrapped_names(ISOLATION_LEVELS);
+    let models: Vec<&str> = MODELS.iter().map(|(name, _)| *name).collect();
+    let models = models.join(", ");
     format!(
-        r#"Checks that a history is linearizable, or that its transactions are isolated.
+        r#"Checks that a history is linearizable.
 
 Usage: check-history [OPTIONS] FILE...
 
@@ -55,12 +48,8 @@ or without gzip; - is the standard input. In JSON, for example:
 Options:
   --model MODEL       The kind of object [default: guessed from the history]:
                       {models}
-  --isolation LEVEL   The level for transactions [default: strict-serializable]:
-                      {levels}
-  --initial VALUE     The initial value of each key, in JSON or EDN [default: nil, or 0];
-                      for a bank, its total or balances [default: the most frequent total]
-  --negative-balances Allow the accounts of a bank to be overdrawn
-  --linearizable      Count a stale element of set-full as a violation
+  --initial VALUE     The initial value of each register or counter, in JSON or EDN
+                      [default: nil, or 0]
   --independent       Take each value as [key value] [default: if a read is called with
                       the value [key nil]]
   --timeout SECONDS   The time limit of the whole run [default: {DEFAULT_TIMEOUT_SECONDS}]
@@ -97,6 +86,13 @@ fn choose<T: Copy>(names: &[(&str, T)], name: &str) -> Result<T, String> {
         .ok_or_else(|| format!("expected one of {}", all.join(", ")))
 }
 
+fn model(name: &str) -> Result<Model, String> {
+    if OTHER_WORKLOADS.contains(&name) {
+        return Err(ONLY_LINEARIZABILITY.into());
+    }
+    choose(MODELS, name)
+}
+
 fn seconds(text: &str) -> Result<Duration, &'static str> {
     let seconds = text.strip_suffix('s').unwrap_or(text).parse().ok();
     seconds
@@ -128,19 +124,11 @@ fn arguments() -> Result<Arguments, lexopt::Error> {
     while let Some(argument) = parser.next()? {
         match argument {
             Arg::Value(file) => all.files.push(file.into()),
-            Arg::Long("model") => {
-                options.model = Some(value_of(parser, "--model", |name| choose(MODELS, name))?);
-            }
-            Arg::Long("isolation") => {
-                let level = value_of(parser, "--isolation", |name| choose(ISOLATION_LEVELS, name))?;
-                options.isolation = Some(level);
-            }
+            Arg::Long("model") => options.model = Some(value_of(parser, "--model", model)?),
             Arg::Long("initial") => {
                 options.initial = value_of(parser, "--initial", parse_value)?;
                 options.is_initial_given = true;
             }
-            Arg::Long("negative-balances") => options.allows_negative_balances = true,
-            Arg::Long("linearizable") => options.is_linearizable = true,
             Arg::Long("independent") => all.is_independent = true,
             Arg::Long("timeout") => {
                 options.limits.time = Some(value_of(parser, "--timeout", seconds)?);
@@ -161,6 +149,9 @@ fn arguments() -> Result<Arguments, lexopt::Error> {
             Arg::Long("help") | Arg::Short('h') => all.message = Some(help()),
             Arg::Long("version") | Arg::Short('V') => {
                 all.message = Some(concat!("check-history ", env!("CARGO_PKG_VERSION")).into());
+            }
+            Arg::Long(name @ ("isolation" | "negative-balances" | "linearizable")) => {
+                return Err(format!("there is no option --{name}: {ONLY_LINEARIZABILITY}").into());
             }
             Arg::Long(_) | Arg::Short(_) => return Err(argument.unexpected()),
         }

@@ -23,7 +23,7 @@ fn is_refused(record: &Record) -> bool {
     *result(record) == Value::Bool(false)
 }
 
-pub(crate) fn unknown<T>(record: &Record, functions: &'static str) -> Result<T, ModelError> {
+fn unknown<T>(record: &Record, functions: &'static str) -> Result<T, ModelError> {
     Err(ModelError::UnknownFunction(
         record.function.is_not(functions),
     ))
@@ -36,10 +36,7 @@ fn amount(record: &Record) -> Result<i64, UnexpectedValue> {
         .map_or(Ok(1), |amount| amount.integer("an integer to add"))
 }
 
-pub(crate) fn numbered<'a>(
-    list: &'a Value,
-    numbers: &mut Numbers<'a>,
-) -> Result<Vec<usize>, UnexpectedValue> {
+fn numbered<'a>(list: &'a Value, numbers: &mut Numbers<'a>) -> Result<Vec<usize>, UnexpectedValue> {
     Ok(list
         .items("a list as the result of a read")?
         .iter()
@@ -134,7 +131,7 @@ pub(crate) fn set<'a>(
 ) -> Meaning<SetCall<usize>, BTreeSet<usize>> {
     let mut read = BTreeSet::new();
     let call = match record.function.name() {
-        "add" | "broadcast" => SetCall::Add(numbers.of(&record.argument)),
+        "add" => SetCall::Add(numbers.of(&record.argument)),
         "remove" => SetCall::Remove(numbers.of(&record.argument)),
         "read" | "get" => {
             for element in numbered(result(record), numbers)? {

@@ -8,13 +8,8 @@ use crate::events::Events;
 use crate::fields::Fields;
 use crate::history::History;
 use crate::json;
-use crate::value::{Interner, Spares, Value};
+use crate::value::{Interner, Value};
 use crate::window::Window;
-
-/// The number of bytes to parse before the new lists are *packed*, that is, moved into shared
-/// allocations. With a longer interval more lists can share a common prefix, but they should still
-/// be in the processor's cache when they are packed.
-const PACKING_INTERVAL: usize = 1 << 17;
 
 /// Parses a history in any of the text formats.
 ///
@@ -38,8 +33,7 @@ pub fn parse_value(text: &str) -> Result<Value, Error> {
     if text != "nil" && !text.starts_with(['"', ':', '[', '(', '{', '#']) {
         return Ok(text.parse().map_or(text.into(), Value::Integer));
     }
-    let spares = &mut Spares::default();
-    let mut parser = Parser::new(text, interner, spares);
+    let mut parser = Parser::new(text, interner);
     match parser.value(0) {
         Ok(value) if parser.rest().trim().is_empty() => Ok(value),
         Ok(_) => Err(Error::TrailingText),
@@ -86,7 +80,6 @@ impl Reader<'_> {
         };
         self.window.consume(usize::from(closer.is_some()));
         let format = self.format(closer.is_some())?;
-        let mut unpacked_bytes = 0;
         loop {
             let (fields, length) = match (self.window.peek()?, closer, format) {
                 (next, _, _) if next == closer => break,
@@ -99,11 +92,6 @@ impl Reader<'_> {
             };
             self.events.add(fields, self.window.line)?;
             self.window.consume(length);
-            unpacked_bytes += length;
-            if unpacked_bytes > PACKING_INTERVAL {
-                self.events.pack();
-                unpacked_bytes = 0;
-            }
         }
         self.window.consume(usize::from(closer.is_some()));
         self.window
@@ -130,12 +118,12 @@ impl Reader<'_> {
     fn edn_map(&mut self) -> Result<(Fields, usize), LineError> {
         loop {
             let text = self.window.rest();
-            let mut parser = Parser::new(text, &mut self.interner, &mut self.events.spares);
+            let mut parser = Parser::new(text, &mut self.interner);
             let fields = parser.fields();
             let unread = parser.rest().len();
             let why = match fields {
                 Ok(Some(fields)) => return Ok((fields, text.len() - unread)),
-                Ok(None) => Parser::new(text, &mut self.interner, &mut self.events.spares).value(0),
+                Ok(None) => Parser::new(text, &mut self.interner).value(0),
                 Err(why) => Err(why),
             };
             if unread > 0 || !self.window.widen()? {
@@ -178,11 +166,7 @@ impl Reader<'_> {
             .split_once("jepsen.util")
             .filter(|(prefix, _)| !prefix.contains("\t:"))
             .map(|(_, rest)| rest.trim_start_matches([' ', '-']));
-        let mut parser = Parser::new(
-            logged.unwrap_or(line),
-            &mut self.interner,
-            &mut self.events.spares,
-        );
+        let mut parser = Parser::new(logged.unwrap_or(line), &mut self.interner);
         let mut fields = Fields::default();
         for name in ["process", "type", "f", "value"] {
             let value = parser.value(0).map_err(|reason| LineError::LogLine {

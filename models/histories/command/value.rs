@@ -9,7 +9,6 @@ use foldhash::{HashMap, HashSet};
 mod list;
 
 pub use list::List;
-pub(crate) use list::{Spares, pack};
 
 /// The maximum nesting depth of a value. Values are parsed, compared and dropped recursively, so
 /// deeper ones could overflow the stack.
@@ -57,20 +56,6 @@ impl Value {
         Self::Map(Arc::new(entries))
     }
 
-    /// The pairs of key and value of a map, sorted by key. None if this value is not a map.
-    pub(crate) fn entries(&self) -> Option<&[(Self, Self)]> {
-        let Self::Map(entries) = self else {
-            return None;
-        };
-        Some(entries)
-    }
-
-    /// The value of a map's field, whose key is the keyword or the string with this name.
-    pub fn field(&self, name: &str) -> Option<&Self> {
-        let entry = self.entries()?.iter().find(|(key, _)| key.name() == name);
-        entry.map(|(_, value)| value)
-    }
-
     /// The text of a string or keyword. Empty for other values.
     #[inline]
     pub(crate) fn name(&self) -> &str {
@@ -83,18 +68,6 @@ impl Value {
     /// True for the name of a function that is called for its result, such as `read`.
     pub(crate) fn names_read(&self) -> bool {
         matches!(self.name(), "read" | "get" | "dequeue" | "drain")
-    }
-
-    /// True for the name of a function that adds an element to a set. Maelstrom's workload
-    /// `broadcast` calls that function `broadcast`.
-    pub(crate) fn names_addition(&self) -> bool {
-        matches!(self.name(), "add" | "broadcast")
-    }
-
-    /// True for the function of a step of a transaction that reads a key.
-    #[inline]
-    pub(crate) fn names_read_step(&self) -> bool {
-        matches!(self.name(), "r" | "read")
     }
 
     /// Builds the error "expected `expected`, found this value".
@@ -211,10 +184,6 @@ impl Interner {
         match text {
             ":invoke" => return literal!(":invoke"),
             ":ok" => return literal!(":ok"),
-            ":txn" => return literal!(":txn"),
-            ":append" => return literal!(":append"),
-            ":r" => return literal!(":r"),
-            ":w" => return literal!(":w"),
             _ if text.len() > Self::LENGTH_MAX => return text.into(),
             _ => {}
         }

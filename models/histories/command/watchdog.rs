@@ -141,12 +141,8 @@ impl Watchdog {
             let report = json!({
                 "verdict": "unknown",
                 "summary": text,
-                "criterion": null,
                 "model": null,
                 "guessed": false,
-                "levels": {},
-                "strongest": [],
-                "standing": null,
                 "order": [],
                 "findings": [],
                 "notes": [],

@@ -14,7 +14,6 @@ use quorate_histories::Verdict;
 use super::{Model, echoes};
 use crate::history::{Outcome, Record};
 use crate::report::{Report, counted, listed};
-use crate::transactions::steps;
 use crate::value::Value;
 
 /// Turns a vacuous pass into an unknown verdict. If only some keys have no constraining reply, or
@@ -28,16 +27,7 @@ pub(super) fn weigh(report: &mut Report<'_>, model: Model) {
     // For each key, true if a reply constrains it.
     let mut keys: HashMap<&Value, bool, foldhash::fast::RandomState> = HashMap::default();
     for record in records {
-        if !model.has_transactions() {
-            *keys.entry(&record.key).or_default() |= constrains(record, has_offsets);
-            continue;
-        }
-        for step in steps(record).unwrap_or_default() {
-            if let Ok([function, key, ..]) = step.items("") {
-                let is_read = record.result().is_some() && function.names_read_step();
-                *keys.entry(key).or_default() |= is_read;
-            }
-        }
+        *keys.entry(&record.key).or_default() |= constrains(record, has_offsets);
     }
     let all = keys.len();
     keys.retain(|_, is_constrained| !*is_constrained);
@@ -66,9 +56,9 @@ fn constrains(record: &Record, has_offsets: bool) -> bool {
     };
     let is_refused = *result == Value::Bool(false);
     match record.function.name() {
-        "write" | "put" | "delete" | "remove" | "enqueue" | "transfer" => false,
+        "write" | "put" | "delete" | "remove" | "enqueue" => false,
         // A result of `false` is no refusal if it only repeats the element that was added to a set.
-        "add" | "broadcast" => is_refused && record.outcome != Outcome::Echo,
+        "add" => is_refused && record.outcome != Outcome::Echo,
         "increment" => !matches!(result, Value::Nil | Value::Bool(true)),
         "append" => has_offsets && *result != Value::Nil,
         _ => true,

@@ -4,23 +4,21 @@
 //! values are taken as `[key value]`. If the guessed reading refutes the history and another
 //! reading does not, the verdict is unknown, and the report asks which one is meant.
 
-use std::cmp::Reverse;
-use std::collections::{HashMap, HashSet};
+use std::collections::HashMap;
 use std::time::Instant;
 
 use quorate_histories::{Limit, Verdict};
 
-use super::{Model, Options, judge};
+use super::{Model, Options, check_model};
 use crate::history::{History, Outcome, Record};
 use crate::report::{Finding, Report};
-use crate::transactions::steps;
 use crate::value::Value;
 
 /// The maximum number of initial values to try. Each costs a check of the whole history.
 const INITIALS_MAX: usize = 3;
 
 /// The model that the functions and values in a history suggest.
-pub(super) fn model(records: &[Record], options: &Options) -> Model {
+pub(super) fn model(records: &[Record]) -> Model {
     let mut names = Vec::new();
     for name in records.iter().map(|record| record.function.name()) {
         if names.len() < 32 && !names.contains(&name) {
@@ -29,26 +27,10 @@ pub(super) fn model(records: &[Record], options: &Options) -> Model {
     }
     let has = |any: &[&str]| any.iter().any(|name| names.contains(name));
     let mut results = records.iter().filter_map(Record::result);
-    if has(&["txn"]) || records.first().is_some_and(has_steps) {
-        let mut all_steps = records
-            .iter()
-            .flat_map(|one| steps(one).unwrap_or_default());
-        if !has(&["txn"]) && options.isolation.is_none() && fits_long_fork(records) {
-            Model::LongFork
-        } else if all_steps.find_map(shows_register).unwrap_or(false) {
-            Model::RwRegister
-        } else {
-            Model::ListAppend
-        }
-    } else if has(&["transfer"]) || (names == ["read"] && results.clone().any(has_balances)) {
-        Model::Bank
-    } else if has(&["enqueue", "dequeue", "drain"]) {
+    if has(&["enqueue", "dequeue", "drain"]) {
         Model::Queue
     } else if has(&["acquire", "release"]) {
         Model::Lock
-    } else if options.is_linearizable || has(&["broadcast"]) {
-        // Maelstrom judges a broadcast by `set-full` too: a message may take time to spread.
-        Model::SetFull
     } else if !has(&["append", "add", "remove", "increment", "delete", "get"]) {
         Model::Register
     } else if has(&["write", "put", "cas", "delete"]) {
@@ -66,51 +48,6 @@ pub(super) fn model(records: &[Record], options: &Options) -> Model {
     } else {
         Model::Set
     }
-}
-
-/// True if the record's value is a list of transaction steps such as `[:r 1 nil]`, whatever the
-/// function is called.
-fn has_steps(record: &Record) -> bool {
-    let is_step = |step: &Value| match step.items("") {
-        Ok([function, _] | [function, _, _]) => {
-            matches!(function.name(), "r" | "w" | "read" | "write" | "append")
-        }
-        Ok(_) | Err(_) => false,
-    };
-    steps(record).is_ok_and(|steps| !steps.is_empty() && steps.iter().all(is_step))
-}
-
-/// True if a step accesses a register, false if it accesses a list, and none if it may be either.
-fn shows_register(step: &Value) -> Option<bool> {
-    let [function, _, value] = step.tuple("").ok()?;
-    match (function.name(), value) {
-        ("append", _) => Some(false),
-        ("w" | "write", _) => Some(true),
-        (_, Value::Nil | Value::List(_)) => None,
-        (_, _) => Some(true),
-    }
-}
-
-/// True if each transaction either only reads or consists of one write, and no key is written
-/// twice.
-fn fits_long_fork(records: &[Record]) -> bool {
-    let mut written = HashSet::new();
-    let is_read = |step: &Value| matches!(step.items(""), Ok([f, ..]) if f.names_read_step());
-    records.iter().all(|record| match steps(record) {
-        Ok([step]) if !is_read(step) => step.tuple("").is_ok_and(|[function, key, _]| {
-            function.name().starts_with('w')
-                && (record.outcome == Outcome::Failed || written.insert(key))
-        }),
-        Ok(steps) => steps.iter().all(is_read),
-        Err(_) => false,
-    })
-}
-
-fn has_balances(result: &Value) -> bool {
-    let is_balance = |(_, amount): &(Value, Value)| matches!(amount, Value::Integer(_));
-    result
-        .entries()
-        .is_some_and(|all| all.iter().any(is_balance))
 }
 
 fn has_amount(record: &Record) -> bool {
@@ -180,134 +117,21 @@ fn early_values(report: &Report<'_>) -> Vec<Initial> {
     initials
 }
 
-/// The steps `[function key value]` of a transaction.
-fn accesses(record: &Record) -> impl Iterator<Item = &[Value; 3]> {
-    let steps = steps(record).unwrap_or_default().iter();
-    steps.filter_map(|step| step.tuple("").ok())
-}
-
-/// The position of a step in a history. Positions are ordered by the calls of their transactions,
-/// which for one client is the order in which the steps ran.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Position {
-    called: usize,
-    record: usize,
-    step: usize,
-}
-
-/// The steps of the transactions that `is_wanted` selects, each with its position.
-fn positioned(
-    records: &[Record],
-    is_wanted: fn(&Record) -> bool,
-) -> impl Iterator<Item = (Position, &[Value; 3])> {
-    let wanted = records
-        .iter()
-        .enumerate()
-        .filter(move |(_, one)| is_wanted(one));
-    wanted.flat_map(|(record, one)| {
-        accesses(one).enumerate().map(move |(step, access)| {
-            let position = Position {
-                called: one.called,
-                record,
-                step,
-            };
-            (position, access)
-        })
-    })
-}
-
-/// True if one of `writes`, which are sorted, may have run before the step `read`. A write counts
-/// even if it failed or is concurrent, so that an aborted read or a circular flow of information is
-/// not blamed on the initial value.
-fn may_precede(writes: &[Position], read: Position, records: &[Record]) -> bool {
-    let reader = &records[read.record];
-    let is_of_reader = |write: &Position| {
-        write.record == read.record
-            || reader.client.present() == Some(&records[write.record].client)
-    };
-    writes
-        .iter()
-        .take_while(|write| write.called <= reader.returned)
-        .any(|write| *write < read || !is_of_reader(write))
-}
-
-/// Candidates for the initial value: the values that transactions read from a key before anybody
-/// had begun to write them there, the most often read first. For a list, the candidate is the
-/// longest prefix of the read that consists of such values.
-fn values_read_before_written(records: &[Record], has_lists: bool) -> Vec<Initial> {
-    let mut writes: HashMap<[&Value; 2], Vec<Position>> = HashMap::new();
-    for (position, [function, key, value]) in positioned(records, |_| true) {
-        if !function.names_read_step() {
-            writes.entry([key, value]).or_default().push(position);
-        }
-    }
-    writes.values_mut().for_each(|all| all.sort_unstable());
-
-    let mut readers: HashMap<Value, Vec<usize>> = HashMap::new();
-    for (read, [function, key, value]) in positioned(records, |one| one.result().is_some()) {
-        if !function.names_read_step() {
-            continue;
-        }
-        let is_unwritten = |value: &&Value| {
-            let writes = writes.get(&[key, value]);
-            writes.is_none_or(|writes| !may_precede(writes, read, records))
-        };
-        let unwritten = if has_lists {
-            let items = value.items("").unwrap_or_default().iter();
-            let prefix: Vec<Value> = items.take_while(is_unwritten).cloned().collect();
-            (!prefix.is_empty()).then(|| Value::List(prefix.into_iter().collect()))
-        } else {
-            value.present().filter(is_unwritten).cloned()
-        };
-        if let Some(value) = unwritten {
-            readers.entry(value).or_default().push(read.record);
-        }
-    }
-    let mut ranked = Vec::from_iter(readers);
-    ranked.sort_by_cached_key(|(value, reads)| (Reverse(reads.len()), reads[0], value.clone()));
-    ranked.truncate(INITIALS_MAX);
-    let initial = |(value, reads): (Value, Vec<usize>)| Initial {
-        value,
-        read: reads[0],
-    };
-    ranked.into_iter().map(initial).collect()
-}
-
 /// True if some read found nothing, and no operation writes nil. This shows that the object had no
 /// initial value.
-fn starts_empty(records: &[Record], model: Model) -> bool {
-    if !model.has_transactions() {
-        let reads_nil =
-            |one: &Record| one.function.names_read() && one.result() == Some(&Value::Nil);
-        let writes_nil = |one: &Record| {
-            matches!(one.function.name(), "write" | "put") && one.argument == Value::Nil
-        };
-        return records.iter().any(reads_nil) && !records.iter().any(writes_nil);
-    }
-    let mut committed = records.iter().filter(|one| one.result().is_some());
-    let is_empty = |value: &Value| {
-        *value == Value::Nil || (model == Model::ListAppend && matches!(value.items(""), Ok([])))
-    };
-    let reads_nothing =
-        |[function, _, value]: &[Value; 3]| function.names_read_step() && is_empty(value);
-    let writes_nil = |[function, _, value]: &[Value; 3]| {
-        matches!(function.name(), "w" | "write") && *value == Value::Nil
-    };
-    committed.any(|one| accesses(one).any(reads_nothing))
-        && !records.iter().flat_map(accesses).any(writes_nil)
+fn starts_empty(records: &[Record]) -> bool {
+    let reads_nil = |one: &Record| one.function.names_read() && one.result() == Some(&Value::Nil);
+    let writes_nil =
+        |one: &Record| matches!(one.function.name(), "write" | "put") && one.argument == Value::Nil;
+    records.iter().any(reads_nil) && !records.iter().any(writes_nil)
 }
 
 fn initials(report: &Report<'_>, model: Model) -> Vec<Initial> {
-    let records = &report.history.records;
-    let mut initials = if starts_empty(records, model) {
-        Vec::new()
-    } else if model.has_transactions() {
-        values_read_before_written(records, model == Model::ListAppend)
-    } else if matches!(model, Model::Register | Model::Counter | Model::KeyValue) {
-        early_values(report)
-    } else {
-        Vec::new()
-    };
+    let holds_one_value = matches!(model, Model::Register | Model::Counter | Model::KeyValue);
+    if !holds_one_value || starts_empty(&report.history.records) {
+        return Vec::new();
+    }
+    let mut initials = early_values(report);
     initials.retain(|initial| initial.value != Value::Nil);
     initials
 }
@@ -333,7 +157,7 @@ fn rivals(records: &[Record], model: Model) -> Vec<Model> {
     };
     if model == Model::Lock {
         vec![Model::Mutex]
-    } else if only_has(&["read", "get"]) && !model.has_transactions() {
+    } else if only_has(&["read", "get"]) {
         vec![Model::Counter, Model::Set, Model::KeyValue]
     } else if model == Model::KeyValue && only_has(&["read", "get", "add", "increment"]) {
         vec![Model::Counter]
@@ -358,14 +182,14 @@ fn initial_flag(value: &Value) -> String {
 }
 
 /// Further checks of a refuted history, which share what is left of the time limit.
-struct Retrial<'a> {
+struct Rechecks<'a> {
     options: &'a Options,
     started: Instant,
     /// The options under which the history is not refuted, each with its verdict in words.
     answers: Vec<String>,
 }
 
-impl Retrial<'_> {
+impl Rechecks<'_> {
     /// Checks the history under the reading that the command-line options `flags` stand for. None
     /// if the model cannot interpret the history.
     fn run<'h>(
@@ -380,15 +204,14 @@ impl Retrial<'_> {
         if let Some(time) = &mut options.limits.time {
             *time = time.saturating_sub(self.started.elapsed());
         }
-        let report = judge(history, model, &options).ok()?;
+        let report = check_model(history, model, &options).ok()?;
         let verdict = match report.verdict {
             Verdict::Invalid => return Some(report),
             Verdict::Valid => "is",
             Verdict::Unknown(_) => "may be",
         };
-        let criterion = report.criterion;
         self.answers
-            .push(format!("with {flags} the history {verdict} {criterion}"));
+            .push(format!("with {flags} the history {verdict} linearizable"));
         Some(report)
     }
 }
@@ -404,7 +227,7 @@ pub(super) fn reconsider<'a>(
 ) -> Report<'a> {
     let history = report.history;
     let is_guessed = options.model.is_none();
-    let mut retrial = Retrial {
+    let mut rechecks = Rechecks {
         options,
         started,
         answers: Vec::new(),
@@ -426,7 +249,7 @@ pub(super) fn reconsider<'a>(
             };
             flags = format!("--model {} {flags}", model.name());
         }
-        let Some(other) = retrial.run(history, model, &value, &flags) else {
+        let Some(other) = rechecks.run(history, model, &value, &flags) else {
             continue;
         };
         if other.verdict != Verdict::Invalid {
@@ -439,16 +262,15 @@ pub(super) fn reconsider<'a>(
         }
     }
     if is_guessed {
-        try_other_models(&mut retrial, history, model);
+        try_other_models(&mut rechecks, history, model);
     }
-    match (partial, retrial.answers.is_empty()) {
-        (_, false) if is_guessed => ask(&mut report, model, &retrial.answers),
-        (_, false) => report.remarks.extend(retrial.answers),
+    match (partial, rechecks.answers.is_empty()) {
+        (_, false) if is_guessed => ask(&mut report, model, &rechecks.answers),
+        (_, false) => report.remarks.extend(rechecks.answers),
         (Some((mut other, explains)), true) if is_guessed => {
-            let criterion = other.criterion;
             other.remarks.push(format!(
-                "{explains}, so the findings assume it; without it the history is not {criterion} \
-                 either"
+                "{explains}, so the findings assume it; without it the history is not \
+                 linearizable either"
             ));
             return other;
         }
@@ -458,11 +280,11 @@ pub(super) fn reconsider<'a>(
     report
 }
 
-fn try_other_models(retrial: &mut Retrial<'_>, history: &History, model: Model) {
-    let initial = &retrial.options.initial;
+fn try_other_models(rechecks: &mut Rechecks<'_>, history: &History, model: Model) {
+    let initial = &rechecks.options.initial;
     for rival in rivals(&history.records, model) {
         if rival != model {
-            retrial.run(
+            rechecks.run(
                 history,
                 rival,
                 initial,
@@ -471,33 +293,27 @@ fn try_other_models(retrial: &mut Retrial<'_>, history: &History, model: Model) 
         }
     }
     let is_pair = |one: &Record| one.key == Value::Nil && one.argument.tuple::<2>("").is_ok();
-    if !model.has_transactions() && history.records.iter().all(is_pair) {
+    if history.records.iter().all(is_pair) {
         let mut split = history.clone();
         if split.split_keys().is_ok() {
-            retrial.run(&split, model, initial, "--independent");
+            rechecks.run(&split, model, initial, "--independent");
         }
     }
 }
 
 /// Changes the verdict from invalid to unknown, and asks the user which reading is meant.
 fn ask(report: &mut Report<'_>, model: Model, answers: &[String]) {
-    let mut first = report.findings.swap_remove(0);
-    if model.has_transactions() && first.remarks.is_empty() {
-        first.remarks.push(first.summary.clone());
-    }
+    let first = report.findings.swap_remove(0);
     let name = model.name();
-    let criterion = report.criterion;
     report.verdict = Verdict::Unknown(Limit::Ambiguous);
     report.order.clear();
-    report.levels.clear();
     report.findings = vec![Finding {
         name: "question".into(),
         summary: format!(
-            "{}; with --model {name} alone it is not {criterion}, because of the following. \
+            "{}; with --model {name} alone it is not linearizable, because of the following. \
              Which do you mean?",
             answers.join("; ")
         ),
-        count: 1,
         ..first
     }];
 }

@@ -51,7 +51,7 @@ pub(super) fn add(findings: &mut [Finding], records: &[Record], model: Model) {
 
 fn written(record: &Record) -> Option<&Value> {
     match record.function.name() {
-        "write" | "put" | "add" | "broadcast" | "append" | "enqueue" => Some(&record.argument),
+        "write" | "put" | "add" | "append" | "enqueue" => Some(&record.argument),
         "cas" => Some(&record.argument.tuple::<2>("").ok()?[1]),
         _ => None,
     }
@@ -102,7 +102,7 @@ fn difference<'a>(read: &Record, others: impl Iterator<Item = &'a Record>) -> Op
     let mut removed = BTreeSet::new();
     for other in others {
         match other.function.name() {
-            "add" | "broadcast" => lacking.extend([&other.argument]),
+            "add" => lacking.extend([&other.argument]),
             "remove" => removed.extend([&other.argument]),
             _ => lacking.extend(other.result()?.items("").ok()?),
         }

@@ -2,7 +2,7 @@
 
 use serde_json::{Map, Value as Json, json};
 
-use super::{Finding, Report, describe};
+use super::{Finding, Report};
 use crate::history::{Outcome, Record};
 use crate::value::{Numbers, Value, shortened};
 
@@ -80,7 +80,7 @@ fn row(record: &Record, first: usize) -> Json {
         record.called - first,
         record.returned.saturating_sub(first),
         outcome,
-        shortened(describe(record), 400),
+        shortened(record.to_string(), 400),
         record.place().to_string()
     ])
 }
