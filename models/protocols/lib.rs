@@ -24,10 +24,10 @@ pub use quorate_clients_models::{backoff, batch, cache, service};
 pub use quorate_commit_models::{paxos_commit, two_phase_commit};
 pub use quorate_consensus_models::{keyspace, pbft, raft, vsr};
 pub use quorate_membership_models::{detector, lease, membership, singleton, split_brain, swim};
-pub use quorate_papers_models::{epidemics_paper, pbft_paper};
+pub use quorate_papers_models::{cap, epidemics_paper, matrix, pbft_paper};
 use quorate_proofs::cli::BuiltIn;
 pub use quorate_storage_models::{
-    cap, causal, database, gossip, matrix, rebalance, register, replace, store, sync,
+    causal, database, gossip, rebalance, register, replace, store, sync,
 };
 pub use quorate_tour::raft_paper;
 pub use quorate_values_models::{clock, merkle};
@@ -112,14 +112,14 @@ pub fn specifications() -> Vec<BuiltIn> {
         protocols,
     };
     vec![
-        of(&register::SPECIFICATION, &["register"]),
+        of(&register::SPECIFICATION, &["register", "cap"]),
         of(&two_phase_commit::SPECIFICATION, &["commit"]),
         of(&paxos_commit::SPECIFICATION, &["paxos_commit"]),
         of(&database::SPECIFICATION, &["database", "rebalance"]),
         of(&raft::abstraction::FIXED_VOTERS, &["raft_paper", "raft"]),
         of(&raft::abstraction::CHANGING_VOTERS, &["raft"]),
         of(&raft::abstraction::READ_INDEX, &["raft"]),
-        of(&store::SPECIFICATION, &["store", "cap", "cap-cp"]),
+        of(&store::SPECIFICATION, &["store"]),
         of(&pbft::SPECIFICATION, &["pbft_paper", "pbft"]),
     ]
 }

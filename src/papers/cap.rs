@@ -371,7 +371,7 @@ impl Cap {
     }
 }
 
-/// Notes an answer to a query. An answer without a value counts like any other.
+/// Notes a node's first answer to a query. An answer without a value counts like any other.
 fn count_answer(node: &mut Replica, number: u64, from: NodeId, record: Record) {
     let Some(operation) = node.volatile.pending.get_mut(&number) else {
         return;
@@ -379,7 +379,9 @@ fn count_answer(node: &mut Replica, number: u64, from: NodeId, record: Record) {
     let Phase::Query(answered) = &mut operation.phase else {
         return;
     };
-    answered.insert(from);
+    if !answered.insert(from) {
+        return;
+    }
     if record.version() > operation.record.version() {
         operation.record = record;
         operation.holders = from.into();

@@ -36,17 +36,14 @@ const PROVED: [(&str, &str, &str); 11] = [
     ),
     ("rebalance", "database", "the same, on a fixed ring"),
     ("store", "store", "writes to a key form one chain"),
-    (
-        "cap",
-        "store",
-        "consistent mode: writes to a key form one chain",
-    ),
+    ("cap", "register", "consistent mode: linearizability"),
 ];
 
 /// The file that implements a protocol, relative to the root of the repository.
 fn source(protocol: &str) -> Option<PathBuf> {
     let file = match (protocol, protocol.strip_suffix("_paper")) {
         (_, Some(name)) => return Some(format!("src/papers/{name}.rs").into()),
+        ("cap", None) => return Some("src/papers/cap.rs".into()),
         ("membership", None) => "lib.rs".to_owned(),
         ("commit", None) => "two_phase_commit.rs".to_owned(),
         (name, None) => format!("{name}.rs"),

@@ -2,9 +2,14 @@
 
 use std::sync::LazyLock;
 
+use quorate_checker::calls::Calls;
 use quorate_checker::check::{Check, Counts};
-use quorate_models::matrix::{Fault, Matrix, Place, Property, REFUTED, matrix};
-use quorate_protocols::storage::cap::Level;
+use quorate_machine::NodeId;
+use quorate_machine::protocol::Answer;
+use quorate_models::matrix::{
+    Fault, Matrix, Place, Property, REFUTED, Sessions, is_sequential, matrix,
+};
+use quorate_papers::cap::{Call, Cap, Level, Record};
 
 /// Computed once: it takes some seconds.
 static MATRIX: LazyLock<Matrix> = LazyLock::new(matrix);
@@ -83,4 +88,75 @@ fn overlapping_quorums_are_not_enough_to_be_linearizable() {
         assert_eq!(cell.has(Property::Linearizable), majorities, "{cell:?}");
         assert_eq!(cell.has(Property::Sequential), majorities, "{cell:?}");
     }
+}
+
+/// A call of a client, with its answer.
+#[derive(Clone)]
+struct Turn {
+    client: usize,
+    call: Call,
+    answer: Answer<Record>,
+}
+
+fn get_of(client: usize, value: Option<&str>) -> Turn {
+    let record = Record {
+        value: value.map(str::to_owned),
+        ..Record::NONE
+    };
+    Turn {
+        client,
+        call: Call::Get("x".into()),
+        answer: Answer::Reply(record),
+    }
+}
+
+fn put_of(client: usize, value: &str) -> Turn {
+    Turn {
+        call: Call::Put("x".into(), value.into()),
+        ..get_of(client, Some(value))
+    }
+}
+
+/// Checks calls that were made one after the other.
+fn is_sequential_in_a_row(turns: &[Turn]) -> bool {
+    let mut calls = Calls::<Cap>::default();
+    for (id, turn) in (1..).zip(turns) {
+        calls.record_call(NodeId(0), id, turn.call.clone());
+        calls.record_answer(NodeId(0), id, turn.answer.clone());
+    }
+    let clients = turns.iter().map(|turn| turn.client).collect();
+    is_sequential(&calls, &Sessions { clients })
+}
+
+#[test]
+fn only_the_writer_must_read_its_write() {
+    assert!(is_sequential_in_a_row(&[put_of(0, "A"), get_of(1, None)]));
+    assert!(!is_sequential_in_a_row(&[put_of(0, "A"), get_of(0, None)]));
+}
+
+#[test]
+fn all_clients_must_see_puts_in_one_order() {
+    let order_of_client_3 = |first, second| {
+        is_sequential_in_a_row(&[
+            put_of(0, "A"),
+            put_of(1, "B"),
+            get_of(2, Some("B")),
+            get_of(2, Some("A")),
+            get_of(3, Some(first)),
+            get_of(3, Some(second)),
+        ])
+    };
+    assert!(order_of_client_3("B", "A"));
+    assert!(!order_of_client_3("A", "B"));
+}
+
+#[test]
+fn a_put_of_unknown_outcome_may_take_effect_late_or_never() {
+    let pending = Turn {
+        answer: Answer::Unknown,
+        ..put_of(0, "A")
+    };
+    let turns = [pending, get_of(0, None), get_of(0, Some("A"))];
+    assert!(is_sequential_in_a_row(&turns[..2]));
+    assert!(is_sequential_in_a_row(&turns));
 }

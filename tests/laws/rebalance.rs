@@ -20,6 +20,7 @@ use super::database::network::Network;
 use super::database::strategies;
 use crate::prelude::*;
 
+mod ledger;
 mod storm;
 
 /// Every set of rules that is left out violates a property, and so does each rule by itself.

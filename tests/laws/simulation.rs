@@ -67,11 +67,6 @@ impl<M: Machine> Member<M> {
     pub(crate) fn footprint(&self) -> usize {
         encoded_bytes(&self.state.durable) + encoded_bytes(&self.state.volatile)
     }
-
-    /// The number of timers that are set and have not fired.
-    pub(crate) fn running_timers(&self) -> usize {
-        self.timers.len()
-    }
 }
 
 pub(crate) fn encoded_bytes(value: &impl serde::Serialize) -> usize {

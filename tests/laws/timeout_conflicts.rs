@@ -3,7 +3,7 @@
 use quorate_machine::{Machine, NodeId, NodeSet};
 use quorate_protocols::clients::cache::Cache;
 use quorate_protocols::membership::{Membership, lease, singleton};
-use quorate_protocols::storage::{cap, causal, database, gossip, rebalance::Rebalance};
+use quorate_protocols::storage::{causal, database, gossip, rebalance::Rebalance};
 
 /// Asserts that `conflict` accepts the value `accepted`, and refuses its neighbour `refused`.
 #[track_caller]
@@ -28,10 +28,6 @@ fn membership() -> Membership {
 
 #[test]
 fn a_timeout_outlasts_the_retry_that_it_waits_for() {
-    let default = &cap::Timeouts::DEFAULT;
-    let conflict = cap::Timeouts::conflict;
-    assert_boundary(default, conflict, |it| &mut it.give_up_ms, 201, 200);
-
     let default = &causal::Timeouts::DEFAULT;
     let conflict = causal::Timeouts::conflict;
     assert_boundary(default, conflict, |it| &mut it.inquire_ms, 201, 200);

@@ -7,7 +7,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_machine::{CallId, Machine, NodeId, NodeSet};
-use quorate_protocols::storage::cap::{self, Cap, Setting, Timeouts};
 use quorate_protocols::storage::database::{self, Attempt, Outcome};
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
@@ -100,40 +99,6 @@ fn increment() -> Operation {
     Operation::Increment {
         key: KEY.into(),
         by: 1,
-    }
-}
-
-#[test]
-fn the_consistent_cap_store_honours_old_tokens_at_all_members() {
-    let machine = |me, members| Cap {
-        me,
-        members,
-        setting: Setting::CP,
-        timeouts: Timeouts::DEFAULT,
-    };
-    let command = |call_id, _| match Request::of(call_id) {
-        Request::Read => cap::Call::Get {
-            call_id,
-            key: KEY.into(),
-        },
-        Request::Increment => cap::Call::Apply {
-            call_id,
-            operation: increment(),
-        },
-        Request::Token(request_id) => cap::Call::Command {
-            call_id,
-            request_id,
-            operation: increment(),
-        },
-    };
-    let replied = |event| match event {
-        cap::Event::Replied { call_id, reply, .. } => Some((call_id, reply)),
-        cap::Event::Got { call_id, value, .. } => Some((call_id, Reply::Value(value))),
-        cap::Event::Elected { .. } => None,
-        cap::Event::Done { .. } | cap::Event::Refused { .. } => panic!("{event:?}"),
-    };
-    for seed in 0..5 {
-        assert_all_tokens_are_good(machine, seed, command, replied);
     }
 }
 

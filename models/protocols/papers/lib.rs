@@ -2,5 +2,7 @@
 //!
 //! Those of Raft are in `quorate-tour`, so that `cargo tour` need not compile the others.
 
+pub mod cap;
 pub mod epidemics_paper;
+pub mod matrix;
 pub mod pbft_paper;

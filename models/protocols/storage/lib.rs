@@ -5,11 +5,9 @@
     reason = "published because the simulator depends on it; the items of a model are no API"
 )]
 
-pub mod cap;
 pub mod causal;
 pub mod database;
 pub mod gossip;
-pub mod matrix;
 pub mod rebalance;
 pub mod register;
 pub mod replace;

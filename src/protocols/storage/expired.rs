@@ -1,9 +1,9 @@
 //! The completion records that keys have expired, but that one node still knows.
 //!
-//! In the [strong store](crate::store), the [CAP store](crate::cap) and the
-//! [database](crate::database), the completion records of a key travel in every message that writes
-//! the key, so a key keeps only a few. Once a record from after [`RequestId::since`] has expired,
-//! these records cannot tell a new command from a retry. On a busy key that takes milliseconds.
+//! In the [strong store](crate::store) and the [database](crate::database), the completion records
+//! of a key travel in every message that writes the key, so a key keeps only a few. Once a record
+//! from after [`RequestId::since`] has expired, these records cannot tell a new command from a
+//! retry. On a busy key that takes milliseconds.
 //!
 //! But a leader makes every write of its term, and a replica of the database stores every chosen
 //! version, so they see each record expire. They keep those records in memory, where they cost

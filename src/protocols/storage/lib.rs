@@ -3,7 +3,6 @@
 
 extern crate alloc;
 
-pub mod cap;
 pub mod causal;
 pub mod database;
 pub mod expired;

@@ -56,7 +56,6 @@
 
 use alloc::vec::Vec;
 
-use super::cap::{self, Cap};
 use super::causal::{self, Causal};
 use super::database::{self, Database};
 use super::gossip::{self, Gossip};
@@ -132,21 +131,6 @@ impl Rebuild for Store {
             for (key, record) in &durable.records {
                 new.keep(key.clone(), record.clone());
             }
-        }
-        Ok(new)
-    }
-}
-
-impl Rebuild for Cap {
-    fn rebuild(&self, copies: &Copies<Self>) -> Result<Self::Durable, Refusal> {
-        let mut new = cap::Durable::default();
-        for durable in disks(copies, self.members, self.me)? {
-            new.epoch = new.epoch.max(durable.epoch);
-            new.time = new.time.max(durable.time);
-            durable
-                .versions
-                .iter()
-                .for_each(|(key, version)| new.keep(key, version));
         }
         Ok(new)
     }

@@ -15,7 +15,7 @@ use quorate_protocols::values::kv::{Operation, Reply};
 use quorate_protocols::values::ring::{Epoch, Member, Rack, Ring};
 
 use super::join;
-use crate::cap::ledger::Ledger;
+use super::ledger::Ledger;
 use crate::harness::assert_fits;
 use crate::simulation::{FAST, Faults, Simulation};
 

@@ -14,7 +14,6 @@ use quorate_checker::state::{Snapshot, nobody_waits};
 use quorate_checker::variant::Variant;
 use quorate_checker::world::World;
 use quorate_machine::{Machine, NodeId, NodeSet, Quorums, State};
-use quorate_storage::cap::{self, Cap, Setting};
 use quorate_storage::causal::{self, Causal};
 use quorate_storage::database::{self, Database};
 use quorate_storage::gossip::{self, Gossip};
@@ -316,29 +315,6 @@ fn store(plan: Plan) -> Model<Store> {
     })
 }
 
-fn cap_cp(plan: Plan) -> Model<Cap> {
-    let setting = Setting::Leader {
-        claims_max: 2,
-        clients_max: 1,
-    };
-    linearizable(plan, &[], |_| true, &|me, members| Cap {
-        me,
-        members,
-        setting,
-        timeouts: cap::Timeouts::DEFAULT,
-    })
-}
-
-fn cap_ap(plan: Plan) -> Model<Cap> {
-    let timers = [0, 1, 2].map(NodeId).map(cap::Timer::Spread);
-    convergent(plan, &timers, &|me, members| Cap {
-        me,
-        members,
-        setting: Setting::AP,
-        timeouts: cap::Timeouts::DEFAULT,
-    })
-}
-
 /// A world of gossip. In a script, `FireTimer(0)` to `FireTimer(2)` begin an exchange with that
 /// peer, and `FireTimer(3)` begins a sweep of tombstones. A script must follow the order in which
 /// the node visits its peers, because only one exchange timer is set at a time.
@@ -475,6 +451,17 @@ pub fn protocol() -> Suite {
                 register(plan).describe("register; a put and then a get, at any nodes")
             }),
             Check::holds(|| {
+                let plan = Plan::new("register-cut")
+                    .client_at(&[1], &[Put("A")])
+                    .client_at(&[2], &[Get])
+                    .cut(1, 2);
+                register(plan).describe("register; n1 puts, n2 gets, and both reach only n0")
+            }),
+            Check::holds_by_subsumption(|| {
+                let plan = Plan::new("register-twice").client_at(&[0], &[Put("A"), Put("B"), Get]);
+                register(plan).describe("register; n0 puts twice and gets")
+            }),
+            Check::holds(|| {
                 let plan = Plan::new("store")
                     .client_at(&[1], &[FireTimer(0), Put("A")])
                     .client_at(&[2], &[FireTimer(0), FireTimer(0), Put("B"), Get])
@@ -494,26 +481,15 @@ pub fn protocol() -> Suite {
                 store(plan).describe("strong store; n1 and n2 campaign twice, and reach only n0")
             }),
             Check::holds(|| {
-                let plan = Plan::new("cap-cp")
-                    .client_at(&[1], &[Put("A")])
-                    .client_at(&[2], &[Get])
-                    .cut(1, 2);
-                cap_cp(plan).describe("CP; n1 puts, n2 gets, and both reach only n0")
-            }),
-            Check::holds_by_subsumption(|| {
-                let plan = Plan::new("cap-cp-leader").client_at(&[0], &[Put("A"), Put("B"), Get]);
-                cap_cp(plan).describe("CP; n0 puts twice and gets")
-            }),
-            Check::holds(|| {
-                let plan = Plan::new("cap-ap")
-                    .client_at(&[0], &[Put("A"), FireTimer(1), Put("B"), FireTimer(2)])
-                    .client_at(&[1], &[Put("C"), FireTimer(0)]);
-                cap_ap(plan).describe("AP; n0 puts twice, n1 once")
-            }),
-            Check::holds(|| {
                 let plan = Plan::new("gossip")
                     .client_at(&[0], &[Put("A"), FireTimer(1), Put("B"), Put("C")]);
                 gossip(plan).describe("gossip; three puts of n0 spread by digest and by push")
+            }),
+            Check::holds_by_subsumption(|| {
+                let plan = Plan::new("gossip-two-writers")
+                    .client_at(&[0], &[Put("A"), FireTimer(1), Put("B")])
+                    .client_at(&[1], &[Put("C")]);
+                gossip(plan).describe("gossip; n0 puts twice, n1 once")
             }),
             Check::holds_by_subsumption(|| {
                 let plan = Plan::new("gossip-siblings")
@@ -671,14 +647,6 @@ pub fn protocol() -> Suite {
                 causal(plan).describe("the new disk does not know that a node has its own updates")
             }),
             Check::violates(CONVERGE, || {
-                let plan = Plan::new("tag-reused")
-                    .client_at(&[0], &[Put("A"), FireTimer(1), Put("B"), FireTimer(2)])
-                    .with_bug(Bug::NothingCopied);
-                cap_ap(plan).describe(
-                    "anti-entropy alone is to fill an empty disk, whose clock starts again",
-                )
-            }),
-            Check::violates(CONVERGE, || {
                 let plan = Plan::new("dot-reused")
                     .client_at(&[0], &[Put("A"), FireTimer(1), Put("B")])
                     .with_bug(Bug::NothingCopied);
@@ -706,14 +674,6 @@ pub fn protocol() -> Suite {
                     .cut(1, 2)
                     .with_bug(Bug::Forgets);
                 store(plan).describe("the new disk begins in the first term")
-            }),
-            Check::violates(SERVES, || {
-                let plan = Plan::new("epoch-forgotten")
-                    .client_at(&[2], &[Put("A")])
-                    .cut(1, 2)
-                    .with_bug(Bug::ForgetsVote);
-                cap_cp(plan)
-                    .describe("the new disk has versions of an epoch that it has not promised")
             }),
             Check::violates(AGREE, || {
                 let plan = Plan::new("ballot-forgotten")

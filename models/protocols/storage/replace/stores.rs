@@ -3,7 +3,7 @@
 
 use quorate_machine::{CallId, NodeId};
 use quorate_storage::replace::Rebuild;
-use quorate_storage::{cap, causal, database, gossip, rebalance, register, store};
+use quorate_storage::{causal, database, gossip, rebalance, register, store};
 use quorate_values::clock::Vector;
 use quorate_values::kv::{self, Operation, RequestId};
 use quorate_values::ring::Rack;
@@ -97,38 +97,6 @@ impl Replica for store::Store {
             Refused { call_id, .. } | Unknown { call_id } => (call_id, Reply::Unknown),
             _ => return None,
         })
-    }
-}
-
-impl Replica for cap::Cap {
-    fn forget_vote(durable: &mut Self::Durable) {
-        durable.epoch = cap::Epoch::default();
-    }
-
-    fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
-        match (KEY.into(), value) {
-            (key, Some(value)) => cap::Call::Put {
-                call_id,
-                key,
-                value,
-            },
-            (key, None) => cap::Call::Get { call_id, key },
-        }
-    }
-
-    fn reply(event: Self::Event) -> Option<(CallId, Reply)> {
-        Some(match event {
-            cap::Event::Done { call_id, .. } => (call_id, Reply::Done),
-            cap::Event::Got { call_id, value, .. } => (call_id, Reply::Got(value)),
-            cap::Event::Refused { call_id, .. } => (call_id, Reply::Unknown),
-            _ => return None,
-        })
-    }
-}
-
-impl Convergent for cap::Cap {
-    fn values(durable: &Self::Durable) -> Option<Vec<String>> {
-        Some(Vec::from_iter(durable.version(KEY).value))
     }
 }
 

@@ -288,11 +288,6 @@ impl AnyWorld {
         }
     }
 
-    /// The cuts that the adversary may choose from.
-    pub fn listed_cuts(&self) -> &[Cut] {
-        &self.faults.cuts
-    }
-
     /// Every message that the Byzantine node `from` could send next, after it has received `seen`.
     pub(crate) fn forge(&self, from: NodeId, seen: &[&AnyEnvelope]) -> Vec<Shared<AnyEnvelope>> {
         let Some(forge) = &self.faults.forge else {

@@ -1,10 +1,10 @@
 //! The CAP matrix: the guarantees of a store, by the number of nodes that its gets and puts reach
 //! and by the fault. The checker computes every cell.
 //!
-//! Three nodes run [`quorate_storage::cap`] without a leader, and clients change nodes
-//! as they like. A cell is a combination of a read level, a write level and a fault. A property
-//! holds in a cell if no reachable state of its worlds violates it; otherwise it is *refuted*, and
-//! [`protocol`] has the trace.
+//! Three nodes run [`quorate_papers::cap`], and clients change nodes as they like. A cell is a
+//! combination of a read level, a write level and a fault. A property holds in a cell if no
+//! reachable state of its worlds violates it; otherwise it is *refuted*, and [`protocol`] has the
+//! trace.
 //!
 //! | property | it holds if |
 //! |---|---|
@@ -24,17 +24,22 @@ use std::fmt::{self, Write as _};
 use std::num::NonZero;
 use std::thread;
 
-use quorate_storage::cap::{Cap, Level, Setting, Timer};
+use quorate_checker::calls::{LINEARIZABLE, RETURNS_ONCE};
+use quorate_checker::check::{Check, Suite};
+use quorate_checker::engine::{Options, ignore_progress, search};
+use quorate_checker::scope::observed;
+use quorate_papers::cap::{Call, Cap, Level};
 
 use crate::cap::during_faults::all_answer;
-use crate::cap::script::Op::{Get, Put};
-use crate::cap::{History, Scripts, all_are_equal, of_sessions};
-use crate::prelude::*;
-use quorate_checker::engine::{Options, ignore_progress, search};
+use crate::cap::properties::{ONE_VALUE, PATIENCE, READ_YOUR_WRITES, all_are_equal, linearizable};
+use crate::cap::{self, Store, get, isolations, put, without_timeouts};
 
 mod refuted;
+mod sequential;
 
+pub use crate::cap::properties::Sessions;
 pub use refuted::{REFUTED, Refutation};
+pub use sequential::is_sequential;
 
 /// A fault besides those of the network, which loses and delays messages in every cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -73,9 +78,9 @@ const PROPERTIES: [Property; 5] = [
 impl Property {
     fn name(self) -> &'static str {
         match self {
-            Self::Linearizable => "linearizable",
+            Self::Linearizable => LINEARIZABLE,
             Self::Sequential => "sequential",
-            Self::ReadYourWrites => "read your writes",
+            Self::ReadYourWrites => READ_YOUR_WRITES,
             Self::Available => "available",
             Self::Convergent => "convergent",
         }
@@ -108,6 +113,7 @@ pub struct Place {
     pub reads: Level,
     /// The number of nodes that a put reaches.
     pub writes: Level,
+    /// The fault that may happen.
     pub fault: Fault,
 }
 
@@ -137,80 +143,73 @@ impl fmt::Display for Place {
     }
 }
 
-/// Disables timeouts in the correct machine. Timeouts would only add refusals, and no property
-/// concerns refusals.
-#[derive(Debug)]
-struct NoTimeouts;
-
-impl Modification<Cap> for NoTimeouts {
-    fn modify_output(
-        &self,
-        _: &Cap,
-        _: &State<Cap>,
-        _: &mut State<Cap>,
-        mut outputs: Vec<Output<Cap>>,
-    ) -> Vec<Output<Cap>> {
-        outputs.retain(|output| !matches!(output, Output::SetTimer(Timer::GiveUp(_))));
-        outputs
-    }
+/// One world of each cell.
+struct Workload {
+    /// The calls of each client.
+    scripts: Vec<Vec<Call>>,
+    /// The properties that are checked with these calls.
+    properties: &'static [Property],
 }
 
-type Model = World<Variant<Cap>, History>;
+fn workloads() -> [Workload; 4] {
+    let of_sessions = &[
+        Property::Linearizable,
+        Property::Sequential,
+        Property::ReadYourWrites,
+    ];
+    [
+        Workload {
+            scripts: vec![vec![put("A")], vec![get(), get()]],
+            properties: of_sessions,
+        },
+        Workload {
+            scripts: vec![vec![put("A"), put("B"), get()]],
+            properties: of_sessions,
+        },
+        Workload {
+            scripts: vec![vec![put("A"), get()]],
+            properties: &[Property::Available],
+        },
+        Workload {
+            scripts: vec![vec![put("A")], vec![put("B")]],
+            properties: &[Property::Convergent],
+        },
+    ]
+}
 
-/// The clients' scripts for each world of a cell, and the properties that are checked in that
-/// world.
-const SCRIPTS: [(Scripts, &[Property]); 4] = [
-    (&[&[Put("A")], &[Get, Get]], OF_SESSIONS),
-    (&[&[Put("A"), Put("B"), Get]], OF_SESSIONS),
-    (&[&[Put("A"), Get]], &[Property::Available]),
-    (&[&[Put("A")], &[Put("B")]], &[Property::Convergent]),
-];
-
-const OF_SESSIONS: &[Property] = &[
-    Property::Linearizable,
-    Property::Sequential,
-    Property::ReadYourWrites,
-];
-
-/// The maximum number of timers that may fire between the last fault and convergence. It lets each
-/// node send its copy to every other node a few times.
-const ROUNDS: u32 = 40;
-
-fn world(place: Place, scripts: Scripts, properties: &[Property]) -> Model {
+fn world(place: Place, scripts: &[Vec<Call>], properties: &[Property]) -> Store {
     let Place {
         reads,
         writes,
         fault,
     } = place;
+    let scripts: Vec<&[Call]> = scripts.iter().map(Vec::as_slice).collect();
     let make = || {
-        let setting = Setting::Leaderless { reads, writes };
-        let without_timeouts =
-            |correct| Variant::correct(correct).bounded("no call times out", NoTimeouts);
-        let world = of_sessions(setting, scripts, &without_timeouts);
+        // Timeouts would only add refusals, and no property concerns refusals.
+        let world = without_timeouts(cap::world("", 3, Cap { reads, writes }, &scripts));
+        let world = world.only(&[ONE_VALUE, RETURNS_ONCE]);
         match fault {
             Fault::None => world,
-            Fault::Crash => world.crashes(NodeSet::first(3), 1),
-            Fault::Cut => {
-                let cuts = NodeSet::first(3).iter().map(Cut::Isolate);
-                world.cuts(cuts.collect(), 1)
-            }
+            Fault::Crash => world.crashes(0..3, 1),
+            Fault::Cut => world.cuts(isolations(), 1),
         }
     };
-    let add = |world: Model, property: &Property| {
+    let add = |world: Store, property: &Property| {
         let name = property.name();
+        let sessions = Sessions::of(&world);
         match property {
-            Property::Linearizable => {
-                world.always(observed(name), |seen| seen.ghost.is_linearizable)
-            }
-            Property::Sequential => world.always(observed(name), |seen| seen.ghost.is_sequential),
-            Property::ReadYourWrites => {
-                world.always(observed(name), |seen| seen.ghost.has_read_your_writes())
-            }
+            Property::Linearizable => linearizable(world),
+            Property::Sequential => world.always(observed(name), move |seen| {
+                is_sequential(seen.ghost, &sessions)
+            }),
+            Property::ReadYourWrites => world.always(observed(name), move |seen| {
+                sessions.read_their_writes(seen.ghost)
+            }),
             Property::Available => {
-                let fair = make();
-                world.always(name, move |state| all_answer(&fair, state))
+                let same = make();
+                world.always(name, move |state| all_answer(&same, state))
             }
-            Property::Convergent => world.recovers(name, ROUNDS, all_are_equal),
+            Property::Convergent => world.recovers(name, PATIENCE, all_are_equal),
         }
     };
     properties.iter().fold(make(), add)
@@ -244,8 +243,8 @@ impl Cell {
             property,
             refuted: None,
         });
-        for (script, (scripts, properties)) in SCRIPTS.into_iter().enumerate() {
-            let world = world(place, scripts, properties);
+        for (script, workload) in workloads().into_iter().enumerate() {
+            let world = world(place, &workload.scripts, workload.properties);
             let outcome = search(&world, Options::default(), &mut ignore_progress);
             assert_eq!(outcome.waiting, 0, "{place} is exhausted");
             for finding in outcome.findings {
@@ -329,9 +328,9 @@ pub fn protocol() -> Suite {
     let bugs = all.filter_map(|(place, property)| {
         let name = bug_name(place, property);
         let Refutation { script, .. } = REFUTED.iter().find(|row| row.name == name)?;
-        let (scripts, _) = SCRIPTS.get(*script)?;
+        let Workload { scripts, .. } = workloads().into_iter().nth(*script)?;
         Some(Check::violates(property.name(), move || {
-            world(place, scripts, &[property])
+            world(place, &scripts, &[property])
                 .named(&name)
                 .describe(&describe(place))
         }))

@@ -1,0 +1,1 @@
+../../storage/register/register.spec

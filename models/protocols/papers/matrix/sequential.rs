@@ -1,0 +1,40 @@
+//! Sequential consistency: Lamport, *How to Make a Multiprocessor Computer That Correctly Executes
+//! Multiprocess Programs*, IEEE Transactions on Computers C-28(9), 1979.
+
+use std::collections::BTreeMap;
+
+use quorate_checker::calls::{Calls, OperationOf};
+use quorate_papers::cap::{Cap, Key};
+
+use crate::cap::properties::{Sessions, apply};
+
+/// True if there is one order of the calls in which every get returns the latest put, and the calls
+/// of each client keep their order. The order must contain every call that has returned. A call
+/// without a reply may take effect at any time, or never.
+pub fn is_sequential(calls: &Calls<Cap>, sessions: &Sessions) -> bool {
+    can_follow(&BTreeMap::new(), &calls.operations(), sessions)
+}
+
+/// True if the calls in `rest` have such an order, on a store that begins with `values`. Tries all
+/// orders, which is quick enough for the few calls of a world.
+fn can_follow(
+    values: &BTreeMap<Key, String>,
+    rest: &[OperationOf<'_, Cap>],
+    sessions: &Sessions,
+) -> bool {
+    let returned = || rest.iter().filter(|one| one.reply.is_some());
+    if returned().next().is_none() {
+        return true;
+    }
+    rest.iter().any(|next| {
+        let mut values = values.clone();
+        let value = apply(&mut values, next.call);
+        let fits = next.reply.is_none_or(|record| {
+            let mut own = returned().filter(|it| sessions.client(it) == sessions.client(next));
+            record.value == value && own.all(|it| next.id <= it.id)
+        });
+        let mut others = rest.to_vec();
+        others.retain(|it| it.id != next.id);
+        fits && can_follow(&values, &others, sessions)
+    })
+}
