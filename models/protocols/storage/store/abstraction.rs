@@ -1,8 +1,7 @@
 //! The meaning of a machine that runs Paxos for each key, in the terms of `store.spec`.
 //!
-//! The strong store and the CP setting of the CAP store have different types for the same things.
-//! Each describes itself in the common terms of [`KeyPaxos`], and this file turns those into local
-//! state and facts. Every key is an instance of the specification of its own.
+//! The strong store describes itself in the terms of [`KeyPaxos`], and this file turns those into
+//! local state and facts. Every key is an instance of the specification of its own.
 
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
@@ -31,8 +30,8 @@ pub fn refinement<M: KeyPaxos>() -> Refinement<Key<M>> {
 
 /// A machine that runs Paxos for each key.
 pub trait KeyPaxos: Machine {
-    /// The configuration on which the specification depends.
-    fn rules(&self) -> Rules;
+    /// All members of the cluster.
+    fn members(&self) -> NodeSet;
 
     /// The keys whose versions or rounds a step changes, and those that its messages name.
     fn keys(step: &Step<'_, Self>) -> BTreeSet<String>;
@@ -52,35 +51,6 @@ pub trait KeyPaxos: Machine {
 
     /// A call that is in no round before a step, but that the node may execute in that step.
     fn new_request(step: &Step<'_, Self>, call_id: CallId) -> Option<Request>;
-}
-
-/// The configuration of a cluster.
-#[derive(Clone, Copy, Debug, Hash)]
-pub struct Rules {
-    /// All members.
-    pub members: NodeSet,
-    /// The way in which a term gets its leader.
-    pub owner: Owner,
-    /// True if a leader puts and deletes without reading the key.
-    pub writes_blindly: bool,
-}
-
-/// The way in which a term gets its leader.
-#[derive(Clone, Copy, Debug, Hash)]
-pub enum Owner {
-    /// Any member may campaign for any term.
-    Elected,
-    /// The term names its leader: see [`owned_term`].
-    InTerm,
-}
-
-/// More than the largest id in a [`NodeSet`].
-const NODES: u64 = 256;
-
-/// Packs a number and a leader into one term of the specification, so that no two nodes can lead
-/// the same term. The results are ordered by the number, and then by the leader's id.
-pub fn owned_term(number: u64, leader: NodeId) -> u64 {
-    number.saturating_mul(NODES).saturating_add(leader.0)
 }
 
 /// The state of a node for one key.
@@ -213,7 +183,7 @@ pub struct Key<M> {
 /// The views hold all else that a verdict depends on, so keys can share their verdicts.
 impl<M: KeyPaxos> Hash for Key<M> {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        self.machine.rules().hash(hasher);
+        self.machine.members().hash(hasher);
     }
 }
 
@@ -394,12 +364,11 @@ impl<M: KeyPaxos> Key<M> {
             suggestions.action("copy", (base.stamp(), version.stamp(), hashed(&base.value)));
             return suggestions.action("confirm", (id, command));
         };
-        self.suggest_offer((id, command, hashed(replies)), base, version, suggestions);
+        Self::suggest_offer((id, command, hashed(replies)), base, version, suggestions);
     }
 
     /// Suggests the action by which a round offers `new` in the place of `old`.
     fn suggest_offer(
-        &self,
         (round, command, replies): (Value, Value, Value),
         old: &Version,
         new: &Version,
@@ -409,15 +378,9 @@ impl<M: KeyPaxos> Key<M> {
         let (s, z) = (new.stamp(), hashed(&new.value));
         if a == s {
             suggestions.action("confirm", (round, command));
-        } else if self.sets(command, z, replies) {
-            suggestions.action("overwrite", (round, command, s, z, replies));
         } else {
             suggestions.action("write", (round, command, a, s, x, z, replies));
         }
-    }
-
-    fn sets(&self, command: Value, new: Value, replies: Value) -> bool {
-        self.machine.rules().writes_blindly && self.dictionary.sets(command, new, replies)
     }
 }
 
@@ -458,20 +421,15 @@ impl<M: KeyPaxos> Abstraction for Key<M> {
     }
 
     fn quorum(&self, name: &str, _: &[Value]) -> Option<Quorum> {
-        let members = self.machine.rules().members;
+        let members = self.machine.members();
         (name == "majority").then(|| Quorum::at_least(members.majority(), members))
     }
 
     fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool> {
         match (name, arguments) {
-            ("eligible", &[node, term]) => Some(match self.machine.rules().owner {
-                Owner::Elected => true,
-                Owner::InTerm => term % Value::from(NODES) == node,
-            }),
             ("does", &[command, old, new, replies]) => {
                 Some(self.dictionary.does(command, old, new, replies))
             }
-            ("sets", &[command, new, replies]) => Some(self.sets(command, new, replies)),
             _ => None,
         }
     }
@@ -507,7 +465,7 @@ impl<M: KeyPaxos> Abstraction for Key<M> {
         {
             suggestions.action("begin", (round, *command));
             if let Some(written) = written {
-                self.suggest_offer((round, *command, *replies), held, written, suggestions);
+                Self::suggest_offer((round, *command, *replies), held, written, suggestions);
                 held = written;
             } else {
                 suggestions.action("abandon", (round, *command));

@@ -16,10 +16,8 @@ ordered sort round                            # tells the requests of one node a
 
 quorum majority
 immutable function term_of(stamp): term
-immutable relation eligible(node, term)       # may lead this term
 immutable constant absent: value
 immutable relation does(command, value, value, reply)     # turns the first value into the second
-immutable relation sets(command, value, reply)            # does so whatever the old value is
 axiom [majorities_meet] any majority meets any majority
 axiom [terms_order_stamps] term_of(0) = 0 & (A <= S -> term_of(A) <= term_of(S))
 
@@ -53,20 +51,20 @@ init { emit version(0, absent);  emit chosen(0) }
 safety [one_value] version(S, X) & version(S, Z) -> X = Z
 safety [one_chain] made(S, A) -> A < S & (chosen(B) -> B <= A | S <= B)
 safety [writes_follow] wrote(C, Y, S) & version(S, Z)
-    -> sets(C, Z, Y) | exists A, X. made(S, A) & version(A, X) & does(C, X, Z, Y)
+    -> exists A, X. made(S, A) & version(A, X) & does(C, X, Z, Y)
 safety [copies_follow] made(S, A) & version(S, Z) -> version(A, Z) | exists C, Y. wrote(C, Y, S)
 safety [writes_are_timely] wrote(C, Y, S) & chosen(S) -> timely(C, S)
 safety [replies_are_current] told(C, Y) -> exists S. chosen(S) & timely(C, S)
     & (wrote(C, Y, S) | exists X. version(S, X) & does(C, X, X, Y))
 
-# Terms. A node needs no votes for a term that no other node may lead.
+# Terms. The votes of a majority make a node the leader of its term.
 action restart(n: node) { candidate(n) := false;  leader(n) := false;  open(n, R, C) := false }
 action advance(n: node, t: term) {
     require term(n) < t
     term(n) := t;  voted(n, M) := false;  candidate(n) := false;  leader(n) := false
 }
 action campaign(n: node, t: term) {
-    require term(n) < t & eligible(n, t)
+    require term(n) < t
     term(n) := t;  voted(n, M) := M = n;  candidate(n) := true;  leader(n) := false
     emit vote(n, t, n)
 }
@@ -76,7 +74,7 @@ action grant(n, m: node) {
 }
 action win(n: node) {
     require candidate(n)
-    require (forall M. eligible(M, term(n)) -> M = n) | majority M. vote(M, term(n), n)
+    require majority M. vote(M, term(n), n)
     candidate(n) := false;  leader(n) := true
 }
 
@@ -118,11 +116,6 @@ definition is_base(n: node, a: stamp) = held(n) <= a
 action write(n: node, r: round, c: command, a, s: stamp, x, z: value, y: reply) {
     require open(n, r, c) & version(a, x) & is_base(n, a) & is_new(n, s) & a < s & does(c, x, z, y)
     held(n) := s;  open(n, r, c) := false;  emit version(s, z);  emit made(s, a)
-    emit wrote(c, y, s);  emit offers(n, r, s);  emit outcome(n, r, c, y)
-}
-action overwrite(n: node, r: round, c: command, s: stamp, z: value, y: reply) {
-    require open(n, r, c) & is_new(n, s) & sets(c, z, y)
-    held(n) := s;  open(n, r, c) := false;  emit version(s, z)
     emit wrote(c, y, s);  emit offers(n, r, s);  emit outcome(n, r, c, y)
 }
 action copy(n: node, a, s: stamp, x: value) {             # finishes an earlier leader's write

@@ -1,4 +1,4 @@
-//! The meaning of commands: the relations `does` and `sets` of `store.spec`.
+//! The meaning of commands: the relation `does` of `store.spec`.
 
 use std::collections::BTreeMap;
 
@@ -69,16 +69,5 @@ impl Dictionary {
             possible.extend(executed);
         }
         command.len() == replies.len() && possible.contains(new)
-    }
-
-    /// True if a command is one put or delete, which leaves `new` and gets these replies.
-    pub(super) fn sets(&self, command: Value, new: Value, replies: Value) -> bool {
-        let Some([Request { operation, .. }]) = self.commands.get(&command).map(Vec::as_slice)
-        else {
-            return false;
-        };
-        let (value, reply) = operation.apply(None);
-        matches!(operation, Operation::Put { .. } | Operation::Delete { .. })
-            && (hashed(&value), hashed([reply].as_slice())) == (new, replies)
     }
 }

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use quorate_checker::refinement::{StateRef, Step};
-use quorate_machine::{CallId, Machine, Map};
+use quorate_machine::{CallId, Machine, Map, NodeSet};
 use quorate_proofs::{Value, pair};
 use quorate_storage::store::server::{self, Server};
 use quorate_storage::store::{
@@ -14,7 +14,7 @@ use quorate_storage::store::{
     Term, Work, Write,
 };
 
-use super::{Answer, KeyPaxos, Member, Owner, Phase, Request, Role, Round, Rules, Said, Version};
+use super::{Answer, KeyPaxos, Member, Phase, Request, Role, Round, Said, Version};
 
 /// A [`Store`], or the [`Server`] that contains it.
 pub trait HasStore:
@@ -54,12 +54,8 @@ impl HasStore for Server {
 }
 
 impl<M: HasStore> KeyPaxos for M {
-    fn rules(&self) -> Rules {
-        Rules {
-            members: self.store().members,
-            owner: Owner::Elected,
-            writes_blindly: false,
-        }
+    fn members(&self) -> NodeSet {
+        self.store().members
     }
 
     fn keys(step: &Step<'_, M>) -> BTreeSet<String> {
