@@ -186,7 +186,7 @@ impl ClientSession {
 
 /// A client of a store that remembers request ids per key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct KeyedSession {
+pub(super) struct KeyedSession {
     client: ClientSession,
     /// The key whose next command has an assigned id.
     key: Option<String>,
