@@ -1,4 +1,5 @@
-//! The configuration of a cluster and of one member, from a TOML file, flags, or both.
+//! The configuration of a cluster and of one member, from a TOML file. Flags can override some
+//! of the settings.
 //!
 //! ```toml
 //! cluster = 20260101         # a number unique among your clusters
@@ -8,9 +9,6 @@
 //! listen = "0.0.0.0:7000"    # if not the address in `members`
 //! listen_clients = "0.0.0.0:6379"  # if not `clients` in `members`
 //! admin = "127.0.0.1:9100"   # metrics and health over HTTP (optional)
-//! read_quorum = 2            # default: a majority
-//! write_quorum = 2
-//! reads = "atomic"           # or "regular": faster and weaker
 //! key = "/etc/quorate/n0"    # this node's secret key, made by `quorate keygen`
 //! # The public keys, as `quorate keygen` printed them, of all members:
 //! public_keys = [
@@ -77,15 +75,6 @@ pub mod profile;
 pub mod timeouts;
 pub mod tls;
 
-/// The consistency of the reads of a protocol that obeys the setting `reads`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub enum Reads {
-    /// A read never returns an older value than an earlier read did.
-    Atomic,
-    /// A read is faster, but may return an older value after a newer one.
-    Regular,
-}
-
 /// The security of the network between members.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum Network {
@@ -148,13 +137,6 @@ pub struct Settings {
     /// and `LOCAL_QUORUM` counts only those in the rack of the member that takes the command. By
     /// default, all members share one rack. Only the names can change after the first start.
     pub racks: Option<BTreeMap<String, Vec<u64>>>,
-    /// The number of members that a read needs. The default is a majority.
-    pub read_quorum: Option<usize>,
-    /// The number of members that a write needs. The default is a majority.
-    pub write_quorum: Option<usize>,
-    /// The consistency of the register's reads: `atomic`, which is the default, or `regular`. A
-    /// regular read is faster, but may return an older value after a newer one.
-    pub reads: Option<String>,
     /// The file of this node's secret key.
     pub key: Option<PathBuf>,
     /// The public keys of all members.
@@ -236,15 +218,13 @@ pub struct Cluster {
     pub members: BTreeMap<NodeId, SocketAddr>,
     /// The members' addresses for Redis clients.
     pub clients: BTreeMap<NodeId, SocketAddr>,
-    /// The quorums of the initial members. In a [large](Self::is_large) cluster, they cover only
+    /// The majorities of the initial members. In a [large](Self::is_large) cluster, they cover only
     /// the first 64 members.
     pub quorums: Quorums,
     /// The nodes that can become members later.
     pub spares: NodeSet,
     /// The replication factor and the racks, which only a protocol with a hash ring obeys.
     pub placement: Placement,
-    /// The consistency of reads.
-    pub reads: Reads,
     /// The members' public keys, as far as they are configured.
     pub public_keys: BTreeMap<NodeId, PublicKey>,
     /// The file of the clients' password, if they need one.
@@ -375,10 +355,7 @@ pub enum ConfigurationError {
         why: String,
     },
     /// A required setting is missing.
-    #[error(
-        "`{setting}` is not set: give {give}, in the configuration file or with --{}",
-        setting.strip_suffix('s').unwrap_or(setting).replace('_', "-")
-    )]
+    #[error("`{setting}` is not set: give {give}, in the configuration file that --config names")]
     Missing {
         /// The setting's name in the file.
         setting: &'static str,
@@ -388,12 +365,6 @@ pub enum ConfigurationError {
     /// The protocol does not exist; the text names those that do.
     #[error("{0}")]
     UnknownProtocol(ParseError),
-    /// `reads` is neither `atomic` nor `regular`.
-    #[error(
-        "`reads` is `{0}`: choose `atomic`, or `regular` for reads that may return an \
-         older value after a newer one"
-    )]
-    UnknownReads(String),
     /// An address is not valid, or cannot receive datagrams.
     #[error(
         "the address of {whose} is `{address}`: give a host and a port, such as \
@@ -496,8 +467,8 @@ pub enum ConfigurationError {
         /// The number of members.
         count: usize,
     },
-    /// The quorum sizes are not valid.
-    #[error("{0} (set `members`, `read_quorum` and `write_quorum`)")]
+    /// The members have no quorum.
+    #[error("{0}: correct `members`")]
     Quorum(QuorumError),
     /// A key is missing or not valid.
     #[error("{0}")]
@@ -535,8 +506,7 @@ pub enum ConfigurationError {
     /// A member has no public key.
     #[error(
         "{0} has no public key: give the one that `quorate keygen` printed for it, in \
-         `public_keys` or with --public-key {id}=...",
-        id = .0.0
+         `public_keys`"
     )]
     MissingPublicKey(NodeId),
     /// Two members have the same public key.
@@ -633,9 +603,6 @@ impl Settings {
             added: self.added.or(others.added),
             replication_factor: self.replication_factor.or(others.replication_factor),
             racks: self.racks.or(others.racks),
-            read_quorum: self.read_quorum.or(others.read_quorum),
-            write_quorum: self.write_quorum.or(others.write_quorum),
-            reads: self.reads.or(others.reads),
             key: self.key.or(others.key),
             public_keys: self.public_keys.or(others.public_keys),
             password: self.password.or(others.password),
@@ -684,14 +651,7 @@ impl Settings {
                 count: names.len(),
             });
         }
-        let read = self.read_quorum.unwrap_or(names.majority());
-        let write = self.write_quorum.unwrap_or(names.majority());
-        let quorums = Quorums::new(names, read, write).map_err(ConfigurationError::Quorum)?;
-        let reads = match self.reads.as_deref() {
-            None | Some("atomic") => Reads::Atomic,
-            Some("regular") => Reads::Regular,
-            Some(other) => return Err(ConfigurationError::UnknownReads(other.into())),
-        };
+        let quorums = Quorums::majority(names).map_err(ConfigurationError::Quorum)?;
         let public_keys = self.public_keys(&members)?;
         let racks = self.racks.as_ref();
         let placement = Placement::new(protocol, names, spares, self.replication_factor, racks)?;
@@ -703,7 +663,6 @@ impl Settings {
             quorums,
             spares,
             placement,
-            reads,
             public_keys,
             password: self.password.clone(),
             operator_password: self.operator_password.clone(),

@@ -11,8 +11,10 @@ const DAY_MS: i64 = 86_400_000;
 const THIRTY_DAYS_MS: i64 = 30 * DAY_MS;
 
 /// A cluster whose members have compared their clocks, with a key and a lock that live for 14 days.
-fn with_expiring_keys(protocol: &str, count: usize, options: &str) -> Members {
-    let members = Members::start(protocol, count, &format!("--chaos {options}"));
+fn with_expiring_keys(protocol: &str, count: usize, settings: &str) -> Members {
+    let members = Members::prepare(protocol, count, "--chaos")
+        .with_settings(settings)
+        .bootstrapped();
     for id in 0..count {
         await_ready(&members, id);
     }
@@ -231,7 +233,7 @@ fn keys_expire_when_all_clocks_have_moved() {
 
 #[test]
 fn the_tolerance_is_a_setting() {
-    let members = with_expiring_keys("raft", 3, "--clock-tolerance-ms 60000");
+    let members = with_expiring_keys("raft", 3, "clock_tolerance_ms = 60000");
     set_clock(&members, 1, 30_000);
     assert_eq!(members.ask(1, "GET session"), "alice");
     set_clock(&members, 1, 90_000);
@@ -245,7 +247,8 @@ fn replicas_of_pbft_ignore_a_member_that_signs_times_from_the_future() {
     for faulty in [3, 0] {
         let mut members = with_expiring_keys("pbft", 4, "");
         members.kill(faulty);
-        members.serve(faulty, "--clock-tolerance-ms 4000000000");
+        members.add_settings(faulty, "clock_tolerance_ms = 4000000000");
+        members.serve(faulty, "");
         await_ready(&members, faulty);
         set_clock(&members, faulty, THIRTY_DAYS_MS);
         let reply = members.ask(faulty, "SET lock second NX EX 60");

@@ -33,8 +33,7 @@ fn assert_fails(command: &mut Command, expected_status: i32, expected: &str) {
 }
 
 /// Settings, and the errors that they cause.
-const INVALID_SETTINGS: &str = concat!(
-    r#"
+const INVALID_SETTINGS: &str = r#"
 cluster =
 => node.toml, line 1: 
 
@@ -49,15 +48,14 @@ cluster = 2
 => line 2: duplicate key
 
 cluster = 1
-reads = 7
+protocol = 7
 => line 2: invalid type
 
 id = 0
 => `cluster` is not set: give a number
 
 cluster = 1
-=> `members` is not set: give each member's id and address, in the configuration file "#,
-    r#"or with --member
+=> `members` is not set: give each member's id and address, in the configuration file
 
 cluster = 1
 members = []
@@ -70,11 +68,6 @@ THREE_MEMBERS
 protocol = "cap-cp"
 THREE_MEMBERS
 => unknown protocol `cap-cp`: choose one of register, raft, pbft, store, gossip
-
-id = 0
-reads = "fresh"
-THREE_MEMBERS
-=> `reads` is `fresh`: choose `atomic`
 
 THREE_MEMBERS
 => `id` is not set: give which of the members this node is
@@ -101,18 +94,6 @@ id = 0
 listen = "[::1]:7000"
 THREE_MEMBERS
 => use one kind for all
-
-read_quorum = 1
-THREE_MEMBERS
-=> a read quorum of 1 and a write quorum of 2 need not meet
-
-read_quorum = 4
-THREE_MEMBERS
-=> a quorum of 4 can never answer among 3 members
-
-write_quorum = 0
-THREE_MEMBERS
-=> a quorum of 0 asks nobody
 
 cluster = 1
 members = [{ id = 0, address = "127.0.0.1:1" }, { id = 0, address = "127.0.0.1:2" }]
@@ -171,8 +152,7 @@ id = 1
 address = "127.0.0.1:2"
 clients = "127.0.0.1:3"
 => n0 and n1 both have the address 127.0.0.1:3
-"#
-);
+"#;
 
 const THREE_MEMBERS: &str = r#"cluster = 1
 members = [
@@ -202,10 +182,8 @@ sreve
 => unrecognized subcommand 'sreve'
 serve --confg
 => unexpected argument '--confg' found tip: a similar argument exists: '--config'
-serve --id x
-=> invalid value 'x' for '--id <NUMBER>'
-serve --member 0
-=> use ID=ADDRESS, such as 0=10.0.0.1:7000
+serve --buffer-bytes x
+=> invalid value 'x' for '--buffer-bytes <BYTES>'
 client --timeout soon get key
 => use a number of seconds
 client --timeout=-1 get key
@@ -214,10 +192,6 @@ client put key
 => required arguments were not provided: <VALUE>
 client get key
 => `cluster` is not set
-client --cluster=1 --member=0=127.0.0.1:7000,127.0.0.1:6379 --insecure get key --allow-stale
-=> register has no stale reads: leave out --allow-stale
-client --cluster=1 --member=0=127.0.0.1:7000 --protocol=raft get key
-=> no member has an address for clients
 demo paxos
 => invalid value 'paxos' for '[NAME]' [possible values: raft, cap]
 ";
@@ -232,6 +206,15 @@ fn invalid_arguments_are_refused_with_one_line() {
 }
 
 #[test]
+fn a_client_needs_a_member_with_an_address_for_clients() {
+    let directory = TempDir::new().unwrap();
+    let file = directory.path().join("node.toml");
+    fs::write(&file, THREE_MEMBERS).unwrap();
+    let expected = "no member has an address for clients";
+    assert_refused(quorate("client get key --config").arg(&file), expected);
+}
+
+#[test]
 fn the_completions_of_each_shell_know_commands_and_flags() {
     for shell in ["bash", "elvish", "fish", "powershell", "zsh"] {
         let Finished {
@@ -240,7 +223,7 @@ fn the_completions_of_each_shell_know_commands_and_flags() {
             errors,
         } = run(quorate("completions").arg(shell));
         assert_eq!((status, errors.as_str()), (0, ""), "{shell}");
-        for word in ["serve", "bootstrap", "allow-stale"] {
+        for word in ["serve", "bootstrap", "check-config"] {
             assert!(script.contains(word), "{shell} does not complete {word}");
         }
     }
@@ -302,25 +285,33 @@ fn an_unusable_journal_is_refused_and_unchanged() {
     let whole = fs::read(&file).unwrap();
     let mut damaged = whole.clone();
     damaged[60] ^= 1;
-    let [one, two] = [0, 1].map(|id| format!("--member={id}={}", free_address()));
-    for (bytes, options, status, expected) in [
+    let settings_file = &single.members.settings[0];
+    let same = fs::read_to_string(settings_file).unwrap();
+    let other_cluster = same.replace("cluster = 7", "cluster = 8");
+    // The second member has no key.
+    let two_members = format!(
+        "insecure = true\n{same}\n[[members]]\nid = 1\naddress = '{}'",
+        free_address()
+    );
+    for (bytes, settings, status, expected) in [
         (
             &whole[..],
-            "--cluster=8",
+            &other_cluster,
             2,
             "whose `cluster` is 7: set that, or set `data`",
         ),
         (
             &whole,
-            &format!("--insecure {one} {two}"),
+            &two_members,
             2,
             "written when the members or the quorum sizes were others",
         ),
-        (&damaged, "", 1, "is damaged at byte"),
-        (b"something else", "", 2, "is no journal of quorate"),
+        (&damaged, &same, 1, "is damaged at byte"),
+        (b"something else", &same, 2, "is no journal of quorate"),
     ] {
         fs::write(&file, bytes).unwrap();
-        assert_fails(&mut single.serve(options), status, expected);
+        fs::write(settings_file, settings).unwrap();
+        assert_fails(&mut single.serve(""), status, expected);
         assert_eq!(fs::read(&file).unwrap(), bytes);
     }
 }
@@ -368,10 +359,8 @@ fn flags_override_the_settings_file() {
     assert!(ready.contains(&address.to_string()), "{ready}");
     let other = free_address();
     let expected = format!("n0 serves register at {other}, ");
-    for options in [format!("--member=0={other}"), format!("--listen={other}")] {
-        let ready = single.run(&options);
-        assert!(ready.starts_with(&expected), "{ready}");
-    }
+    let ready = single.run(&format!("--listen={other}"));
+    assert!(ready.starts_with(&expected), "{ready}");
 }
 
 #[test]
@@ -379,47 +368,45 @@ fn missing_and_wrong_keys_are_refused() {
     let directory = TempDir::new().unwrap();
     let file = |name: &str| directory.path().join(name);
     let keygen = |id| run(quorate("keygen").arg(file(&format!("{id}.key"))));
-    let data = file("data");
-    let serve = "serve --protocol=pbft --cluster=7 --id=0 --data=";
-    let mut serve = format!("{serve}{}", data.display());
+    let mut members = Vec::new();
     let mut public = Vec::new();
     for (id, (address, _)) in free_addresses(4).unwrap().iter().enumerate() {
-        let Finished {
-            status,
-            output: key,
-            ..
-        } = keygen(id);
+        let Finished { status, output, .. } = keygen(id);
         assert_eq!(status, 0);
-        serve += &format!(" --member={id}={address} --public-key={id}={}", key.trim());
-        public.push(key);
+        members.push(format!("{{ id = {id}, address = '{address}' }}"));
+        public.push(output.trim().to_owned());
     }
     assert_eq!(keygen(0).status, 2, "no key is replaced");
-    let refused = |arguments: &str, expected: &str| {
-        assert_refused(&mut quorate(arguments), expected);
-        assert!(!data.exists(), "nothing was created");
+    let refused = |key: &str, count: usize, public_keys: &[(u64, &str)], expected: &str| {
+        let members = members[..count].join(", ");
+        let entry = |(id, key): &(u64, &str)| format!("{{ id = {id}, key = '{key}' }}");
+        let public_keys: Vec<String> = public_keys.iter().map(entry).collect();
+        let settings = format!(
+            "protocol = 'pbft'\ncluster = 7\nid = 0\ndata = 'data'\n{key}\n\
+             members = [{members}]\npublic_keys = [{}]",
+            public_keys.join(", ")
+        );
+        fs::write(file("n0.toml"), settings).unwrap();
+        assert_refused(quorate("serve --config").arg(file("n0.toml")), expected);
+        assert!(!file("data").exists(), "nothing was created");
     };
-    let key = |id| format!(" --key={}", file(&format!("{id}.key")).display());
+    let [n0, n1, n2, n3] = [0, 1, 2, 3].map(|id| (id as u64, public[id].as_str()));
+    let all = [n0, n1, n2, n3];
     let expected = "`key` is not set: give the file of this node's secret";
-    refused(&serve, expected);
-    refused(&(serve.clone() + &key(9)), "`quorate keygen` makes keys");
+    refused("", 4, &all, expected);
+    refused("key = '9.key'", 4, &all, "`quorate keygen` makes keys");
     let expected = "is not that of n0: its public key is ";
-    refused(&(serve.clone() + &key(1)), expected);
+    refused("key = '1.key'", 4, &all, expected);
 
-    let valid = serve.clone() + &key(0);
-    let without = |removed: &[&str]| {
-        let is_kept = |word: &&str| !removed.iter().any(|removed| word.starts_with(removed));
-        let kept: Vec<&str> = valid.split(' ').filter(is_kept).collect();
-        kept.join(" ")
-    };
-    refused(&without(&["--public-key=2"]), "n2 has no public key");
-    let three = without(&["--member=3", "--public-key=3"]);
-    refused(&three, "there are 3 members, and pbft supports 4 to 25");
-    let duplicate = without(&["--public-key=3"]) + " --public-key=3=" + &public[2];
-    refused(&duplicate, "n2 and n3 have the same public key");
-    let invalid = valid.clone() + " --public-key=3=12";
-    refused(&invalid, "`12` is no public key");
-    let unknown = valid.clone() + " --public-key=9=12";
-    refused(&unknown, "the id 9 is not among the members");
+    let key = "key = '0.key'";
+    refused(key, 4, &[n0, n1, n3], "n2 has no public key");
+    let expected = "there are 3 members, and pbft supports 4 to 25";
+    refused(key, 3, &[n0, n1, n2], expected);
+    let duplicate = [n0, n1, n2, (3, public[2].as_str())];
+    refused(key, 4, &duplicate, "n2 and n3 have the same public key");
+    refused(key, 4, &[n0, n1, n2, (3, "12")], "`12` is no public key");
+    let unknown = [n0, n1, n2, n3, (9, "12")];
+    refused(key, 4, &unknown, "the id 9 is not among the members");
 }
 
 /// Creates a cluster, and starts, stops, backs up and restores its members.

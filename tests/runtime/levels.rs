@@ -148,7 +148,9 @@ fn a_retry_at_serial_takes_effect_once_after_an_export_and_an_import() {
     };
     assert_eq!(increment(&old), "1");
     succeeds(&old, "export all");
-    let new = Members::start("database", 1, &format!("{LONG_DEADLINE} --cluster=8"));
+    let mut new = Members::prepare("database", 1, LONG_DEADLINE);
+    new.edit_settings(0, "cluster = 7", "cluster = 8");
+    new.serve_all("");
     let file = old.directory.path().join("all");
     succeeds(&new, &format!("import {}", file.display()));
     assert_eq!(increment(&new), "1");

@@ -1,5 +1,6 @@
 //! Processes of the `quorate` command: single commands, and the members of a cluster.
 
+use std::fs;
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpStream};
 use std::ops::{Deref, DerefMut};
@@ -141,6 +142,26 @@ impl Members {
             wrapper: Vec::new(),
             options: options.into(),
         }
+    }
+
+    /// Adds these lines to the settings file of every member.
+    pub(crate) fn with_settings(self, lines: &str) -> Self {
+        (0..self.settings.len()).for_each(|id| self.add_settings(id, lines));
+        self
+    }
+
+    /// Adds these lines to a member's settings file.
+    pub(crate) fn add_settings(&self, id: usize, lines: &str) {
+        let text = fs::read_to_string(&self.settings[id]).unwrap();
+        // At the end of the file, the lines would belong to its last table.
+        fs::write(&self.settings[id], format!("{lines}\n{text}")).unwrap();
+    }
+
+    /// Replaces a part of a member's settings file.
+    pub(crate) fn edit_settings(&self, id: usize, old: &str, new: &str) {
+        let text = fs::read_to_string(&self.settings[id]).unwrap();
+        assert!(text.contains(old), "{text}");
+        fs::write(&self.settings[id], text.replace(old, new)).unwrap();
     }
 
     /// Records every start from now on.

@@ -109,7 +109,12 @@ pub(crate) fn get(members: &Members, key: &str) -> String {
 /// Starts a cluster, and waits until all members have met. Options may follow the protocol.
 pub(crate) fn acquainted(protocol: &str, count: usize) -> Members {
     let (protocol, options) = protocol.split_once(' ').unwrap_or((protocol, ""));
-    let members = Members::start(protocol, count, options);
+    await_acquaintance(Members::start(protocol, count, options))
+}
+
+/// Waits until each of these running members reaches all others.
+pub(crate) fn await_acquaintance(members: Members) -> Members {
+    let count = members.settings.len();
     let knows_all = |id| members.info(id, "reachable").matches('n').count() == count;
     eventually("all reports", || (0..count).all(knows_all));
     members
@@ -206,12 +211,7 @@ fn a_member_with_an_older_copy_of_its_files_is_rejected() {
 
 /// Prepares three members and two spares.
 fn with_spares(protocol: &str) -> Members {
-    let members = Members::prepare(protocol, 5, "");
-    for file in &members.settings {
-        let text = fs::read_to_string(file).unwrap();
-        fs::write(file, format!("spares = [3, 4]\n{text}")).unwrap();
-    }
-    members
+    Members::prepare(protocol, 5, "").with_settings("spares = [3, 4]")
 }
 
 #[test]
@@ -667,7 +667,7 @@ fn members_have_host_names_and_reload_only_what_may_change() {
     assert!(members.log(0).contains("a host name of n2 has no address"));
     let text = fs::read_to_string(&members.settings[1]).unwrap();
     let changes = [
-        format!("read_quorum = 3\n{text}"),
+        text.replace("cluster = 7", "cluster = 8"),
         text.replace("\"register\"", "\"store\""),
     ];
     for (refusals, changed) in (1..).zip(changes) {

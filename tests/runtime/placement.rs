@@ -27,19 +27,7 @@ fn cluster(protocol: &str, lines: &str) -> Result<Cluster, ConfigurationError> {
 
 /// Prepares a cluster whose settings files have these further lines.
 fn prepare(count: usize, lines: &str) -> Members {
-    let members = Members::prepare("database", count, LONG_DEADLINE);
-    for file in &members.settings {
-        let text = fs::read_to_string(file).unwrap();
-        fs::write(file, format!("{lines}\n{text}")).unwrap();
-    }
-    members
-}
-
-/// Replaces a part of a member's settings file.
-fn edit(members: &Members, id: usize, old: &str, new: &str) {
-    let text = fs::read_to_string(&members.settings[id]).unwrap();
-    assert!(text.contains(old), "{text}");
-    fs::write(&members.settings[id], text.replace(old, new)).unwrap();
+    Members::prepare("database", count, LONG_DEADLINE).with_settings(lines)
 }
 
 /// Stores [`KEYS`] keys at all their replicas.
@@ -184,7 +172,7 @@ fn a_reload_or_a_restart_with_another_placement_is_refused_and_loses_nothing() {
         ("[0, 1], west = [2, 3]", "[0, 2], west = [1, 3]"),
     ];
     for (earlier, (old, new)) in changes.into_iter().enumerate() {
-        edit(&members, 0, old, new);
+        members.edit_settings(0, old, new);
         members.signal(0, "HUP");
         eventually("a refused reload", || {
             let log = members.log(0);
@@ -197,7 +185,7 @@ fn a_reload_or_a_restart_with_another_placement_is_refused_and_loses_nothing() {
         assert_eq!(refused.status, 2);
         let advice = "`replication_factor` and `racks`";
         assert!(refused.errors.contains(advice), "{refused:?}");
-        edit(&members, 0, new, old);
+        members.edit_settings(0, new, old);
         members.serve(0, "");
         assert_eq!(stored(&members, &[0]), before);
     }

@@ -55,13 +55,15 @@ fn the_status_command_reports_each_member() {
 /// Repeats a client command until it succeeds: a leader may have to be elected first, or a learner
 /// to receive the log.
 fn succeeds(members: &Members, command: &str) {
-    let arguments = format!("--spare=3 --timeout=1 {command}");
+    let arguments = format!("--timeout=1 {command}");
     eventually(command, || members.client(&arguments).status == 0);
 }
 
 #[test]
 fn the_membership_changes_while_members_serve() {
-    let mut members = Members::start("raft", 4, "--spare=3");
+    let mut members = Members::prepare("raft", 4, "")
+        .with_settings("spares = [3]")
+        .bootstrapped();
     let first = members.leader();
     assert_eq!(members.ask(first, "SET colour green"), "OK");
     let refusal = members.ask(first, "MEMBERS PROMOTE 3");
@@ -73,7 +75,7 @@ fn the_membership_changes_while_members_serve() {
         status,
         errors: early,
         ..
-    } = members.client("--spare=3 members promote 3");
+    } = members.client("members promote 3");
     assert!(status == 2 && early.contains("n3 has 0 of "), "{early}");
     members.serve(3, "");
     succeeds(&members, "members promote 3");
@@ -99,7 +101,9 @@ fn the_membership_changes_while_members_serve() {
 fn a_learner_that_always_lacks_the_latest_writes_is_promoted() {
     // The long timeouts keep a busy machine from making the learner slow.
     let timeouts = "--timeout=quorum_check_ms=3000 --timeout=poll_ms=2000";
-    let members = Members::start("raft", 2, &format!("--spare=1 --chaos {timeouts}"));
+    let members = Members::prepare("raft", 2, &format!("--chaos {timeouts}"))
+        .with_settings("spares = [1]")
+        .bootstrapped();
     let leader = members.leader();
     assert_eq!(members.ask(leader, "MEMBERS ADD 1"), "OK");
     eventually("a learner", || members.info(1, "learners") == "{n1}");
@@ -131,7 +135,9 @@ fn a_learner_that_always_lacks_the_latest_writes_is_promoted() {
 
 #[test]
 fn a_member_that_lags_behind_the_log_recovers_from_a_snapshot() {
-    let mut members = Members::start("raft", 3, "--snapshot-entries=8");
+    let mut members = Members::prepare("raft", 3, "")
+        .with_settings("snapshot_entries = 8")
+        .bootstrapped();
     let leader = members.leader();
     let late = (leader + 1) % 3;
     members.kill(late);

@@ -233,8 +233,8 @@ fn the_database_loses_no_quorum_write_in_ten_thousand_operations() {
 #[test]
 fn the_database_loses_no_quorum_write_while_its_ring_changes() {
     let mut rng = Rng::with_seed(6);
-    let members = Members::prepare("database", 6, "--chaos --spare=5").recorded();
-    let mut members = members.bootstrapped();
+    let members = Members::prepare("database", 6, "--chaos").with_settings("spares = [5]");
+    let mut members = members.recorded().bootstrapped();
     run_clients(&mut members, 5, 500, |members| {
         inject_fault(members, &mut rng, 5);
     });

@@ -6,7 +6,7 @@ use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::thread;
 
-use crate::members::{Members, TIMEOUT, ask};
+use crate::members::{Members, TIMEOUT, ask, quorate, run};
 
 fn stream(members: &Members) -> TcpStream {
     let stream = TcpStream::connect(members.addresses()[0]).unwrap();
@@ -67,8 +67,10 @@ fn a_client_without_the_password_is_refused() {
     let file = members.directory.path().join("password");
     fs::write(&file, "open-sesame\n").unwrap();
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
-    let password = format!("--password={}", file.display());
-    members.serve(0, &password);
+    let without_password = members.settings[0].with_file_name("anonymous.toml");
+    fs::copy(&members.settings[0], &without_password).unwrap();
+    members.add_settings(0, &format!("password = '{}'", file.display()));
+    members.serve(0, "");
     let mut client = members.connect_anonymously(0);
     for (command, expected) in [
         ("GET colour", "NOAUTH Authentication required."),
@@ -89,8 +91,9 @@ fn a_client_without_the_password_is_refused() {
         "HELLO 3 AUTH default open-sesame SETNAME me",
     );
     assert!(hello.contains("server quorate"), "{hello}");
-    assert_eq!(members.client("--timeout=1 put colour green").status, 2);
-    let put = members.client(&format!("--timeout=60 {password} put colour green"));
+    let mut anonymous = quorate("client --timeout=1 put colour green --config");
+    assert_eq!(run(anonymous.arg(&without_password)).status, 2);
+    let put = members.client("--timeout=60 put colour green");
     assert_eq!(put.status, 0);
     let silent = stream(&members).read(&mut [0]);
     assert_eq!(silent.unwrap(), 0, "the time to authenticate is limited");
@@ -103,7 +106,8 @@ fn a_client_without_the_password_gets_only_a_few_short_replies() {
     let file = members.directory.path().join("password");
     fs::write(&file, "open-sesame\n").unwrap();
     fs::set_permissions(&file, fs::Permissions::from_mode(0o600)).unwrap();
-    members.serve(0, &format!("--password={}", file.display()));
+    members.add_settings(0, &format!("password = '{}'", file.display()));
+    members.serve(0, "");
     let mut client = stream(&members);
     // The member takes all of this in one read, so it closes the connection without a reset.
     client.write_all(&b"a \xff\n".repeat(200)).unwrap();

@@ -10,16 +10,14 @@ use fastrand::Rng;
 use quorate_checker::histories::{
     CasCall, CasReply, History, KeyValue, KeyValueCall, OperationId, linearizable,
 };
-use quorate_machine::NodeId;
+use quorate_machine::{NodeId, Quorums};
 use quorate_protocols::clients::service::Tenant;
 use quorate_protocols::storage::register::Register;
 use quorate_runtime::net::{Refusal, Wire};
 use quorate_server::caller::{CallError, Caller, Client, Policy};
 use quorate_server::member::Value;
 use quorate_server::ports::redis::remote::display;
-use quorate_server::served::{BuiltIn, FromSettings as _};
-use quorate_server::settings::Reads;
-use quorate_server::settings::Settings;
+use quorate_server::served::FromSettings as _;
 
 use crate::members::{Finished, Members, TIMEOUT, eventually};
 use crate::plain::Plain as _;
@@ -253,12 +251,9 @@ fn invalid_datagrams_are_counted_and_dropped() {
 #[test]
 fn nodes_with_other_quorum_sizes_are_ignored() {
     let members = start();
-    let settings = Settings {
-        read_quorum: Some(1),
-        write_quorum: Some(3),
-        ..Settings::read(&members.settings[1]).unwrap()
-    };
-    let other = Register::identity(&settings.cluster(&BuiltIn::profiles()).unwrap(), NodeId(1));
+    let mut cluster = members.cluster.clone();
+    cluster.quorums = Quorums::new(cluster.quorums.members(), 1, 3).unwrap();
+    let other = Register::identity(&cluster, NodeId(1));
     let datagram = Wire::new(&other).seal(NodeId(0), &store(1, "key", "value"));
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let address = members.cluster.members[&NodeId(0)];
@@ -267,11 +262,6 @@ fn nodes_with_other_quorum_sizes_are_ignored() {
         members.log(0).contains("other members, quorum sizes")
     });
     assert_eq!(members.info(0, "keys"), "0");
-    // The consistency of reads is each node's own choice.
-    let mut regular = members.cluster.clone();
-    regular.reads = Reads::Regular;
-    let identity = |cluster| Register::identity(cluster, NodeId(70_000));
-    assert_eq!(identity(&regular), identity(&members.cluster));
 }
 
 #[test]

@@ -11,7 +11,7 @@ use quorate_server::settings::Settings;
 use tempfile::TempDir;
 
 use crate::members::{Finished, Members, ask, eventually, quorate, run};
-use crate::operations::{acquainted, get, journal, operate, put, succeeds};
+use crate::operations::{await_acquaintance, get, journal, operate, put, succeeds};
 
 /// The content of each file in a directory, and the time of its last change.
 fn files(directory: &Path) -> BTreeMap<PathBuf, (Vec<u8>, SystemTime)> {
@@ -49,8 +49,9 @@ fn assert_refused(members: &Members, arguments: &str, advice: &str) {
 }
 
 /// n1 is the only survivor. With Raft, a snapshot holds the first writes, and the log the last.
-fn survives(protocol: &str, count: usize) {
-    let mut old = acquainted(protocol, count);
+fn survives(prepared: Members) {
+    let count = prepared.settings.len();
+    let mut old = await_acquaintance(prepared.bootstrapped());
     for key in 0..6 {
         put(&old, &format!("{key} green"));
     }
@@ -129,12 +130,12 @@ fn survives(protocol: &str, count: usize) {
 
 #[test]
 fn one_disk_of_raft_becomes_a_new_cluster_that_keeps_old_members_out() {
-    survives("raft --snapshot-entries=6", 3);
+    survives(Members::prepare("raft", 3, "").with_settings("snapshot_entries = 6"));
 }
 
 #[test]
 fn one_disk_of_pbft_becomes_a_new_cluster_that_keeps_old_members_out() {
-    survives("pbft", 4);
+    survives(Members::prepare("pbft", 4, ""));
 }
 
 /// The election is so far off that nobody becomes ready.

@@ -43,29 +43,12 @@ fn a_cache_reports_the_age_of_values() {
         "n1: GET colour@CURRENT -> UNANSWERED
          n1: SET colour red -> UNKNOWN",
     );
-    let Finished {
-        status,
-        output,
-        errors: remark,
-    } = members.client("get colour --allow-stale --timeout=10");
-    assert_eq!((status, output.as_str()), (0, "green\n"));
-    let expected = "quorate: this value was current less than ";
-    assert!(remark.starts_with(expected), "{remark}");
 }
 
 #[test]
 fn the_database_reads_from_one_replica_only_on_request() {
     let mut members = Members::start("database", 3, "");
     assert_eq!(members.ask(0, "SET colour@ALL green"), "OK");
-    let stale = "get colour --allow-stale --timeout=2";
-    assert_eq!(
-        members.client(stale),
-        Finished {
-            status: 0,
-            output: "green\n".into(),
-            errors: String::new()
-        }
-    );
     members.kill(1);
     members.kill(2);
     let mut client = members.connect(0);
@@ -75,39 +58,26 @@ fn the_database_reads_from_one_replica_only_on_request() {
     assert!(refusal.starts_with("ERR "), "{refusal}");
     let Finished { status, output, .. } = members.client("get colour --timeout=2");
     assert_eq!((status, output.as_str()), (3, ""));
-    let mut remark = String::new();
-    eventually("a stale read", || {
-        let Finished {
-            status,
-            output,
-            errors,
-        } = members.client(stale);
-        remark = errors;
-        (status, output.as_str()) == (0, "green\n")
-    });
-    let expected = "quorate: no quorum answered: ";
-    assert!(remark.starts_with(expected), "{remark}");
 }
 
 #[test]
 fn the_ring_changes_without_the_first_member_and_the_exit_status_is_true() {
-    let mut members = Members::start("database", 4, "--spare=3");
+    let mut members = Members::prepare("database", 4, "")
+        .with_settings("spares = [3]")
+        .bootstrapped();
     members.kill(3);
     assert_eq!(members.ask(1, "MEMBERS ADD 3"), "OK");
     members.kill(0);
     eventually("the announcement", || {
         members.ask(2, "INFO").contains("ring:e1 announced")
     });
-    assert_eq!(members.client("--spare=3 members remove 3").status, 0);
+    assert_eq!(members.client("members remove 3").status, 0);
     eventually("the abort", || {
         members.ask(1, "INFO").contains("ring:e2 settled")
     });
     assert_eq!(members.ask(1, "SET colour green"), "OK");
     members.kill(2);
-    assert_ne!(
-        members.client("--spare=3 --timeout=1 members add 3").status,
-        0
-    );
+    assert_ne!(members.client("--timeout=1 members add 3").status, 0);
 }
 
 #[test]

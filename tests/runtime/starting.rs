@@ -106,19 +106,21 @@ fn a_member_waits_for_its_name_and_its_address() {
 #[test]
 fn a_member_waits_while_two_names_have_one_address_and_obeys_sigterm() {
     let members = Members::prepare("register", 2, "");
-    let options = "--member=0=localhost:7000 --member=1=LOCALHOST:7000";
-    Waiting::start(&members, 0, options, "that the host names have now").terminate();
+    for (id, name) in [(0, "localhost"), (1, "LOCALHOST")] {
+        let old = format!("address = \"{}\"", members.cluster.members[&NodeId(id)]);
+        members.edit_settings(0, &old, &format!("address = '{name}:7000'"));
+    }
+    Waiting::start(&members, 0, "", "that the host names have now").terminate();
 }
 
 #[test]
 fn a_member_that_listens_on_all_addresses_needs_no_name_of_its_own() {
     let mut members = Members::prepare("register", 1, "");
     let (address, clients) = free_addresses(1).unwrap()[0];
+    let host = members.cluster.members[&NodeId(0)].ip();
+    members.edit_settings(0, &format!("\"{host}:"), "\"nowhere.invalid:");
     // Other tests have the same ports on other addresses, so this one names a single address.
-    let options = format!(
-        "--member=0=nowhere.invalid:7000,nowhere.invalid:6379 --listen={address} \
-         --listen-clients={clients}"
-    );
+    let options = format!("--listen={address} --listen-clients={clients}");
     members.serve(0, &options);
     let mut client = Remote::connect(clients, TIMEOUT).unwrap();
     assert_eq!(ask(&mut client, "SET colour green"), "OK");
@@ -145,7 +147,7 @@ fn a_member_on_another_host_needs_a_permit_for_its_first_start() {
     let settings = vec![directory.path().join("far/n0.toml")];
     let members = Members::configured(directory, settings, "");
     let (address, clients) = free_addresses(1).unwrap()[0];
-    let here = format!("--member=0={address},{clients}");
+    let here = format!("--listen={address} --listen-clients={clients}");
     let advice = format!(
         "run `quorate bootstrap --data {}`",
         journal(&members, 0).display()

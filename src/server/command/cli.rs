@@ -33,7 +33,7 @@ use crate::settings::credentials::Credentials;
 use crate::settings::keys::create_key;
 use crate::settings::profile::Profile;
 use crate::settings::tls::TlsFiles;
-use crate::settings::{Cluster, ConfigurationError, Member, PublicKeyOf, Settings};
+use crate::settings::{Cluster, ConfigurationError, Settings};
 
 /// Exit status: a member had to stop, or a command did not succeed.
 pub(super) const FAILURE: u8 = 1;
@@ -48,15 +48,7 @@ Example: three members on this machine:
   quorate serve --config try/n0.toml      # likewise n1 and n2
 
 The command line is the same at every start. A member without a journal waits until \
-`quorate bootstrap` permits its first start; `init` does that for members on this machine.
-
-Without a file, and without keys on a trusted network (give `bootstrap` the same flags):
-  quorate serve --cluster 1 --member 0=127.0.0.1:7000 --member 1=127.0.0.1:7001 \\
-      --member 2=127.0.0.1:7002 --id 0 --data n0 --insecure
-
-Keys authenticate the members and encrypt their messages:
-  quorate keygen n0.key      # once for each member; prints the public key for all members
-  quorate serve --key n0.key --public-key 0=8f40... --public-key 1=... --public-key 2=... ...";
+`quorate bootstrap` permits its first start; `init` does that for members on this machine.";
 
 const INIT_EXAMPLE: &str = "\
 Examples:
@@ -380,41 +372,11 @@ pub(super) struct ClusterArguments {
     /// Read settings from this TOML file
     #[arg(global = true, long, value_name = "FILE")]
     config: Option<PathBuf>,
-    /// The cluster id: a number that is unique among your clusters
-    #[arg(global = true, long, value_name = "NUMBER")]
-    cluster: Option<u64>,
     /// The protocol [default: register]
     #[arg(global = true, long, value_name = "NAME")]
     protocol: Option<String>,
-    /// A member's id and address, such as 0=10.0.0.1:7000, optionally with its address for Redis
-    /// clients, such as 0=10.0.0.1:7000,10.0.0.1:6379; repeat for each member
-    #[arg(
-        global = true,
-        long = "member",
-        value_name = "ID=ADDRESS[,CLIENTS]",
-        value_parser = member
-    )]
-    members: Vec<Member>,
-    /// For raft and database: a listed member that joins the cluster later; repeat for each
-    #[arg(global = true, long = "spare", value_name = "ID")]
-    spares: Vec<u64>,
     #[command(flatten)]
     placement: PlacementArguments,
-    /// Number of members that a read needs [default: a majority]
-    #[arg(global = true, long, value_name = "COUNT")]
-    read_quorum: Option<usize>,
-    /// Number of members that a write needs [default: a majority]
-    #[arg(global = true, long, value_name = "COUNT")]
-    write_quorum: Option<usize>,
-    /// Consistency of the register's reads: atomic or regular [default: atomic]
-    #[arg(global = true, long, value_name = "CONSISTENCY")]
-    reads: Option<String>,
-    /// A member's public key, as printed by keygen, such as 0=8f40...; repeat for each member
-    #[arg(global = true, long = "public-key", value_name = "ID=KEY", value_parser = public_key)]
-    public_keys: Vec<PublicKeyOf>,
-    /// File with the password for clients
-    #[arg(global = true, long, value_name = "FILE")]
-    password: Option<PathBuf>,
     /// File with the password for operators, who alone may change the members
     #[arg(global = true, long, value_name = "FILE")]
     operator_password: Option<PathBuf>,
@@ -423,9 +385,6 @@ pub(super) struct ClusterArguments {
     /// Run without keys: anyone who can reach the network can act as any member
     #[arg(global = true, long)]
     insecure: bool,
-    /// Number of log entries between raft's snapshots [default: 10000]
-    #[arg(global = true, long, value_name = "COUNT")]
-    snapshot_entries: Option<u32>,
     /// Stored bytes beyond which raft and pbft refuse writes; the leader's setting applies
     /// [default: 2147483648]
     #[arg(global = true, long, value_name = "BYTES")]
@@ -434,10 +393,6 @@ pub(super) struct ClusterArguments {
     /// than this during `election_ms` [default: each read contacts a majority]
     #[arg(global = true, long, value_name = "MILLISECONDS")]
     lease_drift_ms: Option<u32>,
-    /// Let a member of raft or pbft refuse commands while its clock differs from the clocks of the
-    /// others by more than this [default: 1000]
-    #[arg(global = true, long, value_name = "MILLISECONDS")]
-    clock_tolerance_ms: Option<u32>,
 }
 
 impl ClusterArguments {
@@ -453,24 +408,14 @@ impl ClusterArguments {
     /// If the file cannot be read.
     pub(super) fn settings(self) -> Result<Settings, ConfigurationError> {
         let flags = Settings {
-            cluster: self.cluster,
             protocol: self.protocol,
-            members: (!self.members.is_empty()).then_some(self.members),
-            spares: (!self.spares.is_empty()).then_some(self.spares),
             replication_factor: self.placement.replication_factor,
             racks: self.placement.racks(),
-            read_quorum: self.read_quorum,
-            write_quorum: self.write_quorum,
-            reads: self.reads,
-            public_keys: (!self.public_keys.is_empty()).then_some(self.public_keys),
-            password: self.password,
             operator_password: self.operator_password,
             tls: self.tls.files(),
             insecure: self.insecure.then_some(true),
-            snapshot_entries: self.snapshot_entries,
             quota_bytes: self.quota_bytes,
             lease_drift_ms: self.lease_drift_ms,
-            clock_tolerance_ms: self.clock_tolerance_ms,
             ..Settings::default()
         };
         match self.config {
@@ -485,9 +430,6 @@ impl ClusterArguments {
 pub(super) struct MemberArguments {
     #[command(flatten)]
     cluster: ClusterArguments,
-    /// Which of the cluster's members this process is
-    #[arg(long, value_name = "NUMBER")]
-    id: Option<u64>,
     /// Directory of the member's journal
     #[arg(long, value_name = "DIRECTORY")]
     data: Option<PathBuf>,
@@ -501,7 +443,6 @@ impl MemberArguments {
     /// If the file cannot be read.
     pub(super) fn settings(self) -> Result<Settings, ConfigurationError> {
         let of_flags = Settings {
-            id: self.id,
             data: self.data,
             ..Settings::default()
         };
@@ -520,9 +461,6 @@ struct Serve {
     /// Address to listen on for Redis clients [default: the member's address for clients]
     #[arg(long, value_name = "ADDRESS")]
     listen_clients: Option<String>,
-    /// File of the member's secret key, made by keygen
-    #[arg(long, value_name = "FILE")]
-    key: Option<PathBuf>,
     /// Address for /metrics, /healthz and /readyz over HTTP
     #[arg(long, value_name = "ADDRESS")]
     admin: Option<String>,
@@ -653,7 +591,6 @@ fn run_serve(arguments: Serve, registry: &Registry) -> ExitCode {
     let flags = Settings {
         listen: arguments.listen,
         listen_clients: arguments.listen_clients,
-        key: arguments.key,
         admin: arguments.admin,
         timeouts: (!arguments.timeouts.is_empty())
             .then(|| arguments.timeouts.into_iter().collect()),
@@ -792,34 +729,11 @@ pub(super) fn print(line: &str) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-fn member(text: &str) -> Result<Member, String> {
-    let wrong = || "use ID=ADDRESS, such as 0=10.0.0.1:7000".to_owned();
-    let (id, address) = text.split_once('=').ok_or_else(wrong)?;
-    let (address, clients) = match address.split_once(',') {
-        None => (address, None),
-        Some((address, clients)) => (address, Some(clients.to_owned())),
-    };
-    Ok(Member {
-        id: id.parse().map_err(|_| wrong())?,
-        address: address.to_owned(),
-        clients,
-    })
-}
-
 fn rack(text: &str) -> Result<(String, Vec<u64>), String> {
     let wrong = || "use NAME=IDS, such as east=0,1,2".to_owned();
     let (name, ids) = text.split_once('=').ok_or_else(wrong)?;
     let ids: Result<_, _> = ids.split(',').map(str::parse).collect();
     Ok((name.to_owned(), ids.map_err(|_| wrong())?))
-}
-
-fn public_key(text: &str) -> Result<PublicKeyOf, String> {
-    let wrong = || "use ID=KEY, with the 64 digits printed by keygen".to_owned();
-    let (id, key) = text.split_once('=').ok_or_else(wrong)?;
-    Ok(PublicKeyOf {
-        id: id.parse().map_err(|_| wrong())?,
-        key: key.to_owned(),
-    })
 }
 
 fn named_timeout(text: &str) -> Result<(String, u32), String> {

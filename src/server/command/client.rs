@@ -9,11 +9,11 @@ use quorate_protocols::clients::service::Tenant;
 use super::cli::{
     ClusterArguments, FAILURE, INVALID, UNAVAILABLE, fail, fail_with, print, print_error, seconds,
 };
-use crate::caller::{CallError, Caller, Client, Policy};
+use crate::caller::{CallError, Caller, Policy};
 use crate::member::Value;
 use crate::ports::redis::remote::display;
 use crate::settings::Cluster;
-use crate::settings::profile::{Profile, StaleReads};
+use crate::settings::profile::Profile;
 
 #[derive(Debug, Args)]
 pub(super) struct ClientArguments {
@@ -33,10 +33,6 @@ enum Operation {
     Get {
         /// The key to read; the command fails if the key has no value
         key: String,
-        /// If the current value is not available, print an older one and say so; for database and
-        /// cache
-        #[arg(long)]
-        allow_stale: bool,
     },
     /// Write a key
     #[command(after_help = "Example:\n  quorate client put colour green --config n0.toml")]
@@ -141,7 +137,7 @@ fn call_members(cluster: &Cluster, operation: &Operation, timeout: Duration) -> 
         | Operation::Cas { .. } => String::new(),
     };
     let words: Vec<&str> = match operation {
-        Operation::Get { key, .. } => vec!["GET", key],
+        Operation::Get { key } => vec!["GET", key],
         Operation::Put { key, value } => vec!["SET", key, value],
         Operation::Delete { key } => vec!["DEL", key],
         Operation::Cas { key, old, new } => vec!["CAS", key, old, new],
@@ -152,8 +148,7 @@ fn call_members(cluster: &Cluster, operation: &Operation, timeout: Duration) -> 
     if cluster.clients.is_empty() {
         return fail(
             INVALID,
-            "no member has an address for clients: add one to each, such as --member \
-             0=10.0.0.1:7000,10.0.0.1:6379",
+            "no member has an address for clients: set `clients` for each of `members`",
         );
     }
     let caller = match Caller::start(cluster, Policy::of(cluster.protocol, timeout)) {
@@ -164,23 +159,7 @@ fn call_members(cluster: &Cluster, operation: &Operation, timeout: Duration) -> 
         Ok(client) => client,
         Err(error) => return fail_with(UNAVAILABLE, &error),
     };
-    let result = match operation {
-        Operation::Get {
-            key,
-            allow_stale: true,
-        } => match read_stale(cluster.protocol, &mut client, key, timeout) {
-            Some(result) => result,
-            None => return no_stale_reads(cluster.protocol),
-        },
-        Operation::Get { .. }
-        | Operation::Put { .. }
-        | Operation::Delete { .. }
-        | Operation::Cas { .. }
-        | Operation::Incr { .. }
-        | Operation::Members { .. }
-        | Operation::Transfer { .. } => client.call(&words, timeout),
-    };
-    match result {
+    match client.call(&words, timeout) {
         Ok(value) => print_reply(operation, &value),
         Err(error) => match error {
             CallError::Server(_) | CallError::Unsupported(_) => fail(INVALID, &error.to_string()),
@@ -195,51 +174,10 @@ fn call_members(cluster: &Cluster, operation: &Operation, timeout: Duration) -> 
     }
 }
 
-fn no_stale_reads(protocol: Profile) -> ExitCode {
-    let name = protocol.name;
-    fail(
-        INVALID,
-        &format!(
-            "{name} has no stale reads: leave out --allow-stale, which only database and cache \
-             support"
-        ),
-    )
-}
-
-/// Reads the current value, or an older value if the current one is not available. Returns `None`
-/// if the protocol has no stale reads.
-fn read_stale(
-    protocol: Profile,
-    client: &mut Client<'_>,
-    key: &str,
-    timeout: Duration,
-) -> Option<Result<Value, CallError>> {
-    match protocol.suffixes.stale {
-        StaleReads::Never => None,
-        StaleReads::WithAge(suffix) => {
-            Some(client.call(&["GET", &format!("{key}{suffix}")], timeout))
-        }
-        StaleReads::OneReplica(suffix) => {
-            let current = client.call(&["GET", key], timeout / 2);
-            if matches!(current, Ok(_) | Err(CallError::Server(_))) {
-                return Some(current);
-            }
-            let one = client.call(&["GET", &format!("{key}{suffix}")], timeout / 2);
-            if one.is_ok() {
-                print_error(
-                    "no quorum answered: this value is from one replica, and may be older than an \
-                     acknowledged write",
-                );
-            }
-            Some(one)
-        }
-    }
-}
-
 fn print_reply(operation: &Operation, value: &Value) -> ExitCode {
     match (operation, value) {
-        (Operation::Get { key, .. }, Value::Nil) => no_value(key),
-        (Operation::Get { key, .. }, Value::Array(parts)) => match parts.as_slice() {
+        (Operation::Get { key }, Value::Nil) => no_value(key),
+        (Operation::Get { key }, Value::Array(parts)) => match parts.as_slice() {
             // A value, and its maximum age.
             [value, Value::Number(age_ms)] => {
                 if *age_ms > 0 {

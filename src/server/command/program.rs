@@ -28,7 +28,7 @@ use crate::settings::credentials::Credentials;
 use crate::settings::profile::Profile;
 
 const CLIENT_EXAMPLE: &str = "\
-Example, with the settings of any member (or the same flags):
+Example, with the settings of any member:
   quorate client put colour green --config n0.toml
   quorate client get colour --config n0.toml
 

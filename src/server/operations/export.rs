@@ -223,10 +223,7 @@ fn requests(
     let quorum = match operator.cluster.protocol.replication {
         Replication::LeaderLog => 1,
         Replication::Ring => operator.cluster.placement.quorum(),
-        Replication::Majority
-        | Replication::Quorums
-        | Replication::Byzantine
-        | Replication::Local => majority,
+        Replication::Majority | Replication::Byzantine | Replication::Local => majority,
     };
     holders.retain(|_, nodes| quorum <= nodes.len());
     Ok(holders
@@ -387,9 +384,6 @@ fn list_all(
         // The missing members must not be all the replicas that stored some write.
         Replication::Ring => missing < cluster.placement.quorum(),
         Replication::Byzantine => 3 * missing < members.len(),
-        Replication::Quorums => cluster
-            .quorums
-            .can_read(sources.ids().iter().copied().collect()),
         Replication::Majority | Replication::LeaderLog | Replication::Local => {
             members.len() / 2 < sources.ids().len()
         }

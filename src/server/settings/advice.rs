@@ -60,9 +60,9 @@ impl Display for ForOperators<'_, JournalError> {
             Problem::OtherParameters => write!(
                 f,
                 "the journal {path} was written when the members or the quorum sizes were others: \
-                 set `members`, `spares`, `read_quorum`, `write_quorum`, `replication_factor` and \
-                 `racks` (or the settings of leases, or the fields of your protocol) back, for \
-                 what was acknowledged under those may be missed under these"
+                 set `members`, `spares`, `replication_factor` and `racks` (or the settings of \
+                 leases, or the fields of your protocol) back, for what was acknowledged under \
+                 those may be missed under these"
             ),
             Problem::Damaged { offset, how } => write!(
                 f,

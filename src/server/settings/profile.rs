@@ -114,8 +114,6 @@ pub enum Data {
 pub enum Replication {
     /// A majority of the members stores the write.
     Majority,
-    /// A write quorum of the settings stores the write, so every read quorum has it.
-    Quorums,
     /// The leader has every acknowledged write, so its state alone is a full copy.
     LeaderLog,
     /// Of 3f + 1 replicas, at least f + 1 have executed the write, and up to f may be faulty.
@@ -164,8 +162,6 @@ pub struct KeySuffixes {
     pub quorum: &'static str,
     /// The suffix that makes a read or a write linearizable.
     pub linearizable: &'static str,
-    /// The way to read an older value if the current one is not available.
-    pub stale: StaleReads,
 }
 
 impl KeySuffixes {
@@ -173,17 +169,5 @@ impl KeySuffixes {
     pub const NONE: Self = Self {
         quorum: "",
         linearizable: "",
-        stale: StaleReads::Never,
     };
-}
-
-/// The way to read an older value if the current one is not available.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StaleReads {
-    /// The protocol has no such reads.
-    Never,
-    /// With this suffix, the member itself falls back to an older value, and returns its age.
-    WithAge(&'static str),
-    /// With this suffix, a single replica answers. A client tries that after an ordinary read.
-    OneReplica(&'static str),
 }

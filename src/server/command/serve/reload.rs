@@ -204,8 +204,8 @@ impl Reloader {
         // Both identities are those of the running protocol, so they do not show a change of it.
         if new.protocol != old.protocol || (self.identity)(&new) != (self.identity)(&old) {
             return Err(
-                "the cluster, its protocol, its first members, its quorums, its replication factor \
-                 or its racks differ"
+                "the cluster, its protocol, its first members, its replication factor or its racks \
+                 differ"
                     .into(),
             );
         }

@@ -17,7 +17,7 @@ use crate::ParseError;
 use crate::served::calls::unsupported;
 use crate::served::{Answer, Calls, Command, FromSettings, Health, Members, Served, Stored};
 use crate::settings::Cluster;
-use crate::settings::profile::{KeySuffixes, Profile, StaleReads};
+use crate::settings::profile::Profile;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 use quorate_protocols::clients::cache::{
     Age, Cache, Call, Event, Fallback, KEPT_TICKS, LIFETIME_TICKS, Need, Reach, TICK_MS,
@@ -106,13 +106,7 @@ pub struct ClusterParameters {
 }
 
 /// The protocol needs a store and at least one cache.
-pub(super) const PROFILE: Profile = Profile {
-    suffixes: KeySuffixes {
-        stale: StaleReads::WithAge("@STALE"),
-        ..KeySuffixes::NONE
-    },
-    ..Profile::new("cache", 2..=64)
-};
+pub(super) const PROFILE: Profile = Profile::new("cache", 2..=64);
 
 impl FromSettings for Cache {
     const VERSION: &'static str = "cache/2";

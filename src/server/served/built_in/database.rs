@@ -30,9 +30,7 @@ use crate::served::{
 };
 use crate::settings::Cluster;
 use crate::settings::placement::Placement;
-use crate::settings::profile::{
-    Deduplication, KeySuffixes, MemberChanges, Profile, Replication, StaleReads,
-};
+use crate::settings::profile::{Deduplication, KeySuffixes, MemberChanges, Profile, Replication};
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::MemberChange;
 use quorate_protocols::storage::database::{
@@ -192,7 +190,6 @@ pub(super) const PROFILE: Profile = Profile {
     suffixes: KeySuffixes {
         quorum: "@QUORUM",
         linearizable: SERIAL,
-        stale: StaleReads::OneReplica("@ONE"),
     },
     ..Profile::new("database", 1..=64)
 };

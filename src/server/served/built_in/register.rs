@@ -7,8 +7,8 @@ use crate::served::export::page_of_keys;
 use crate::served::{
     Answer, Calls, Command, Export, FromSettings, Health, Rebuilder, Served, Stored,
 };
-use crate::settings::profile::{Profile, Replication};
-use crate::settings::{self, Cluster};
+use crate::settings::Cluster;
+use crate::settings::profile::Profile;
 use quorate_machine::{CallId, NodeId, NodeSet, Quorums, State};
 use quorate_protocols::storage::register::{
     Call, Event, KEY_BYTES_MAX, Reads, Refusal, Register, Timeouts, VALUE_BYTES_MAX,
@@ -16,10 +16,7 @@ use quorate_protocols::storage::register::{
 use quorate_protocols::storage::replace::Rebuild as _;
 use quorate_protocols::timeouts::Timeout;
 
-pub(super) const PROFILE: Profile = Profile {
-    replication: Replication::Quorums,
-    ..Profile::new("register", 1..=64)
-};
+pub(super) const PROFILE: Profile = Profile::new("register", 1..=64);
 
 impl FromSettings for Register {
     const VERSION: &'static str = "register/1";
@@ -34,10 +31,7 @@ impl FromSettings for Register {
         Self {
             me: node,
             quorums: cluster.quorums,
-            reads: match cluster.reads {
-                settings::Reads::Atomic => Reads::Atomic,
-                settings::Reads::Regular => Reads::Regular,
-            },
+            reads: Reads::Atomic,
             timeouts: Timeouts::DEFAULT,
         }
     }
