@@ -44,9 +44,6 @@ pub enum Command {
         /// The scenarios [default: all]
         #[arg(value_enum)]
         scenarios: Vec<cluster::Scenario>,
-        /// The seed of delays and timers.
-        #[arg(long, default_value_t = 0)]
-        seed: u64,
         /// Print the log of each run.
         #[arg(long)]
         log: bool,
@@ -75,8 +72,11 @@ pub enum Command {
     /// first member that the cluster can do without. More than five seconds without service is a
     /// violation.
     #[cfg(feature = "built-in")]
-    #[command(after_help = "Example: cargo simulator lasting-cuts store --cut 0 --rounds 20")]
-    LastingCuts(CutArguments),
+    #[command(after_help = "Example: cargo simulator lasting-cuts store")]
+    LastingCuts {
+        /// The protocol, as in `quorate serve --protocol`.
+        protocol: String,
+    },
     /// Replay the recordings of a cluster, and check the history of its clients.
     ///
     /// The exit status is 2 for a violation or an unusable recording, and 3 if no reply could have
@@ -154,38 +154,9 @@ pub struct NemesisArguments {
     /// The seed of the first round's faults.
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Let killed members lose their journals. The check is then expected to find a violation.
-    #[arg(long)]
-    lose_journals: bool,
     /// Run each member in a network namespace. Needs root, `ip` and `nft`.
     #[arg(long)]
     namespaces: bool,
-    /// The members' program [default: the `quorate` beside this program; for a protocol of your
-    /// own, this program]
-    #[arg(long)]
-    program: Option<PathBuf>,
-}
-
-#[cfg(feature = "built-in")]
-#[derive(Args)]
-pub struct CutArguments {
-    /// The protocol, as in `quorate serve --protocol`.
-    protocol: String,
-    /// The number of members [default: 3; for pbft 4; for membership 5]
-    #[arg(long, value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(..=64))]
-    members: Option<usize>,
-    /// Try only this cut, by the number that the report gives it [default: all]
-    #[arg(long)]
-    cut: Option<usize>,
-    /// The number of times that each cut is tried.
-    #[arg(long, default_value = "1")]
-    rounds: std::num::NonZeroU64,
-    /// Run each member in a network namespace. Needs root, `ip` and `nft`.
-    #[arg(long)]
-    namespaces: bool,
-    /// The members' program [default: the `quorate` beside this program]
-    #[arg(long)]
-    program: Option<PathBuf>,
 }
 
 impl Command {
@@ -233,7 +204,7 @@ impl Command {
 
     fn kills_members(&self) -> bool {
         #[cfg(feature = "built-in")]
-        if matches!(self, Self::LastingCuts(_)) {
+        if matches!(self, Self::LastingCuts { .. }) {
             return true;
         }
         matches!(self, Self::Nemesis(_))
@@ -248,16 +219,12 @@ fn run(
     match command {
         Command::SimulateCluster(arguments) => return run_simulation(arguments, protocols),
         #[cfg(feature = "built-in")]
-        Command::Scenario {
-            scenarios,
-            seed,
-            log,
-        } => return Ok(run_scenarios(scenarios, seed, log)),
+        Command::Scenario { scenarios, log } => return Ok(run_scenarios(scenarios, log)),
         #[cfg(feature = "built-in")]
         Command::Walk(arguments) => return arguments.run(),
         Command::Nemesis(arguments) => return run_nemesis(arguments, protocols),
         #[cfg(feature = "built-in")]
-        Command::LastingCuts(arguments) => return run_lasting_cuts(arguments, protocols),
+        Command::LastingCuts { protocol } => return run_lasting_cuts(&protocol, protocols),
         Command::Replay { files, live: true } => {
             files
                 .iter()
@@ -433,13 +400,13 @@ fn simulate_protocol(protocol: &Subject, budget: Budget, arguments: &SimulateArg
 }
 
 #[cfg(feature = "built-in")]
-fn run_scenarios(mut scenarios: Vec<cluster::Scenario>, seed: u64, log: bool) -> ExitCode {
+fn run_scenarios(mut scenarios: Vec<cluster::Scenario>, log: bool) -> ExitCode {
     if scenarios.is_empty() {
         scenarios.extend(<cluster::Scenario as clap::ValueEnum>::value_variants());
     }
     let mut status = ExitCode::SUCCESS;
     for scenario in scenarios {
-        let outcome = scenario.run(seed, log);
+        let outcome = scenario.run(log);
         outcome.log.iter().for_each(|line| println!("{line}"));
         if let Some(violation) = outcome.violation {
             println!("{scenario}: {violation}");
@@ -451,9 +418,9 @@ fn run_scenarios(mut scenarios: Vec<cluster::Scenario>, seed: u64, log: bool) ->
     status
 }
 
-/// The program that the members run. Unless one is given, this is the `quorate` beside the running
-/// program for a built-in protocol, and the running program itself for any other.
-fn members_program(protocol: &Subject, given: Option<PathBuf>) -> Result<PathBuf, String> {
+/// The program that the members run: the `quorate` beside the running program for a built-in
+/// protocol, and the running program itself for any other.
+fn members_program(protocol: &Subject) -> Result<PathBuf, String> {
     let here = std::env::current_exe().map_err(|error| error.to_string())?;
     let beside = if protocol.built_in().is_some() {
         here.with_file_name("quorate")
@@ -461,48 +428,33 @@ fn members_program(protocol: &Subject, given: Option<PathBuf>) -> Result<PathBuf
         here
     };
     let beside = Some(beside).filter(|path| path.exists());
-    let missing = "the members' program is missing: run `cargo build`, or give --program";
-    given.or(beside).ok_or_else(|| missing.to_owned())
+    let missing = "the members' program is missing: run `cargo build`";
+    beside.ok_or_else(|| missing.to_owned())
 }
 
 #[cfg(feature = "built-in")]
-fn run_lasting_cuts(arguments: CutArguments, protocols: &Protocols) -> Result<ExitCode, String> {
-    let protocol = &subject(protocols, Some(&arguments.protocol))?;
-    let cut = arguments.cut;
-    let program = members_program(protocol, arguments.program)?;
-    let mut plan = nemesis::Plan {
-        protocol: protocol.clone(),
-        members: arguments.members.unwrap_or(protocol.usual_members()),
+fn run_lasting_cuts(name: &str, protocols: &Protocols) -> Result<ExitCode, String> {
+    let protocol = subject(protocols, Some(name))?;
+    let program = members_program(&protocol)?;
+    let plan = nemesis::Plan {
+        members: protocol.usual_members(),
+        protocol,
         clients: 1,
         pause: Duration::ZERO,
         seed: 0,
         fault_phase: Duration::ZERO,
-        lose_journals: false,
-        namespaces: arguments.namespaces,
+        namespaces: false,
     };
-    let least = crate::lasting_cuts::members_min(protocol.built_in());
-    if plan.members < least {
-        let name = protocol.name();
-        return Err(format!(
-            "--members must be at least {least} for {name} to tolerate a cut"
-        ));
-    }
     let count = nemesis::cuts(&plan).map_err(|it| it.to_string())?.len();
-    if cut.is_some_and(|cut| cut >= count) {
-        return Err(format!("--cut takes a number below {count}"));
-    }
     let mut status = ExitCode::SUCCESS;
-    for number in cut.map_or(0..count, |cut| cut..cut + 1) {
-        for seed in 0..arguments.rounds.get() {
-            plan.seed = seed;
-            match nemesis::outage(&program, &plan, number) {
-                Ok((cut, time)) => println!("cut {number}: {time:.2?} without service while {cut}"),
-                Err(nemesis::Failure::Violation(why)) => {
-                    println!("cut {number}: violation: {why}");
-                    status = ExitCode::from(1);
-                }
-                Err(error @ nemesis::Failure::Environment(_)) => return Err(error.to_string()),
+    for number in 0..count {
+        match nemesis::outage(&program, &plan, number) {
+            Ok((cut, time)) => println!("cut {number}: {time:.2?} without service while {cut}"),
+            Err(nemesis::Failure::Violation(why)) => {
+                println!("cut {number}: violation: {why}");
+                status = ExitCode::from(1);
             }
+            Err(error @ nemesis::Failure::Environment(_)) => return Err(error.to_string()),
         }
     }
     Ok(status)
@@ -515,7 +467,7 @@ fn run_nemesis(arguments: NemesisArguments, protocols: &Protocols) -> Result<Exi
     let time = Duration::try_from_secs_f64(arguments.minutes * 60.0)
         .map_err(|_| "--minutes takes a number such as 10 or 0.5".to_owned())?;
     let protocol = subject(protocols, arguments.protocol.as_deref())?;
-    let program = members_program(&protocol, arguments.program)?;
+    let program = members_program(&protocol)?;
     // The first Ctrl-C ends after the current round, the second one at once.
     let stopped = Arc::new(AtomicBool::new(false));
     flag::register_conditional_shutdown(SIGINT, 130, Arc::clone(&stopped))
@@ -532,7 +484,6 @@ fn run_nemesis(arguments: NemesisArguments, protocols: &Protocols) -> Result<Exi
             clients: arguments.clients.get(),
             pause: Duration::from_millis(arguments.pause_ms),
             fault_phase: FAULT_PHASE,
-            lose_journals: arguments.lose_journals,
             namespaces: arguments.namespaces,
         };
         match nemesis::round(&program, &plan, protocols) {

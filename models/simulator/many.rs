@@ -43,20 +43,13 @@ pub(crate) struct Arguments {
         value_parser = value_parser!(u32).range(1..=4_000_000)
     )]
     seconds: u32,
-    /// For gossip, the writes per second [default: 10]. For membership, the forced false suspicions
-    /// per second [default: 0]
-    #[arg(long, requires = "members", value_parser = value_parser!(u32).range(..=1_000))]
-    rate: Option<u32>,
     /// The number of members that die: for gossip at the start [default: 0], for membership at the
     /// end [default: 1]
     #[arg(long, requires = "members")]
     deaths: Option<usize>,
-    /// Cut half of the members off for the time given by --seconds.
-    #[arg(long, requires = "members")]
-    cut: bool,
     /// For membership: whenever all members agree, skip ahead to the next failed probe, whose time
     /// is drawn at random.
-    #[arg(long, requires = "members", conflicts_with_all = ["rate", "cut"])]
+    #[arg(long, requires = "members")]
     skip: bool,
     /// Draw the spread of gossip's writes into this SVG file.
     #[arg(long, requires = "members", value_name = "FILE")]
@@ -77,9 +70,9 @@ impl Arguments {
                 members,
                 loss,
                 seconds: self.seconds,
-                rate: self.rate.unwrap_or(rate),
+                rate,
                 deaths: self.deaths.unwrap_or(deaths),
-                is_cut: self.cut,
+                is_cut: false,
                 skips: self.skip,
             })
         };

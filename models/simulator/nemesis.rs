@@ -78,9 +78,6 @@ pub struct Plan {
     pub seed: u64,
     /// The length of the fault phase.
     pub fault_phase: Duration,
-    /// Every killed member loses its journal, and no operator replaces the member. The round is
-    /// then expected to find a violation.
-    pub lose_journals: bool,
     /// Each member runs in a network namespace of its own, and the kernel's packet filter drops
     /// datagrams. This needs root, `ip` and `nft`.
     pub namespaces: bool,
@@ -451,12 +448,10 @@ impl<'a> Members<'a> {
     }
 
     fn restart(&mut self, id: usize, tally: &mut Tally) -> Result<(), String> {
-        if self.plan.lose_journals {
-            let _ = std::fs::remove_dir_all(self.journal(id));
-        } else if self.rng.u32(..3) == 0 {
+        if self.rng.u32(..3) == 0 {
             self.damage_journal(id, tally)?;
         }
-        self.start(id, self.plan.lose_journals)
+        self.start(id, false)
     }
 
     /// Fails if a member has exited by itself.

@@ -18,7 +18,6 @@ const PLAN: Plan = Plan {
     pause: Duration::from_millis(2),
     seed: 7,
     fault_phase: Duration::from_secs(4),
-    lose_journals: false,
     namespaces: false,
 };
 

@@ -73,7 +73,7 @@ survive_faults! {
 #[test]
 fn every_scenario_ends_in_service() {
     for scenario in Scenario::value_variants() {
-        let violation = scenario.run(0, false).violation;
+        let violation = scenario.run(false).violation;
         assert_eq!(violation, None, "cargo simulator scenario {scenario} --log");
     }
 }

@@ -72,11 +72,11 @@ impl fmt::Display for Scenario {
 }
 
 impl Scenario {
-    /// Runs the scenario. `seed` and `log` are as in [`Plan`].
-    pub fn run(self, seed: u64, log: bool) -> Outcome {
+    /// Runs the scenario. `log` is as in [`Plan`].
+    pub fn run(self, log: bool) -> Outcome {
         let plan = |protocol| Plan {
             protocol: Subject::BuiltIn(protocol),
-            seed,
+            seed: 0,
             bug: None,
             log,
         };

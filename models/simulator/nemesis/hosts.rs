@@ -90,7 +90,7 @@ impl Members<'_> {
     pub(super) fn lose_disk(&mut self, tally: &mut Tally) -> Result<Option<usize>, String> {
         let id = self.rng.usize(..self.plan.members);
         let is_drawn = self.rng.u32(..4) == 0 && !tally.faults.contains_key(LOST_DISKS);
-        let is_tolerated = self.plan.members >= 3 && !self.plan.lose_journals;
+        let is_tolerated = self.plan.members >= 3;
         if !(is_drawn && is_tolerated && self.reaches_all(id)) {
             return Ok(None);
         }
