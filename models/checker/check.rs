@@ -877,7 +877,7 @@ fn uncovered(world: &AnyWorld, outcome: &Outcome) -> Option<String> {
 }
 
 /// The number of states of a world with its reductions and without.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Reductions {
     /// The name of the world.
     pub world: String,
@@ -902,8 +902,7 @@ pub struct Reductions {
 }
 
 /// A number of states.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]
-#[serde(rename_all = "snake_case")]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Count {
     /// The search finished with this number of states.
     Exactly(usize),

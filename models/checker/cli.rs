@@ -173,11 +173,9 @@ fn run(registry: &[Suite], command: Command, atlas: Atlas) -> Result<ExitCode, S
             let walks = Walks { seed, walks, steps };
             random_walk::walk(selected(target)?, walks, format)
         }
-        Command::Reductions {
-            protocols,
-            states,
-            format,
-        } => reductions::reductions(&chosen(registry, &protocols)?, states, format),
+        Command::Reductions { protocols, states } => {
+            reductions::reductions(&chosen(registry, &protocols)?, states)
+        }
         Command::Audit {
             protocols,
             world,

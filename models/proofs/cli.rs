@@ -19,16 +19,13 @@ pub struct Prove {
     /// or protocols that this program has built in [default: all that it has]
     #[arg(value_name = "NAME|FILE")]
     targets: Vec<String>,
-    /// Print every counterexample, and not only the first.
-    #[arg(long)]
-    all: bool,
     /// After the proof, remove each guard in turn. Fail unless the proof then breaks, or lists the
     /// guard as `unneeded`.
     #[arg(long)]
     guards: bool,
     /// Print the proof obligations in SMT-LIB instead. Another solver, such as `z3 -in`, must
     /// answer `unsat` to each.
-    #[arg(long, conflicts_with_all = ["all", "guards"])]
+    #[arg(long, conflicts_with = "guards")]
     smtlib: bool,
 }
 
@@ -110,9 +107,6 @@ impl Prove {
             out,
             "{name:width$}  {count:>4} obligations  {seconds:>5.2} s  {report}"
         )?;
-        for failure in report.failures.iter().skip(1).filter(|_| self.all) {
-            writeln!(out, "\n-- {}\n\n{failure}", failure.headline())?;
-        }
         if !self.guards || report.verdict() != Verdict::Proved {
             return Ok(report.verdict());
         }

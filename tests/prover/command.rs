@@ -61,8 +61,6 @@ fn the_exit_status_tells_the_verdicts_apart() {
 }
 
 #[test]
-fn only_the_first_counterexample_is_printed_unless_all_are_asked_for() {
-    let count = |arguments| run(arguments).1.matches(") is false").count();
-    assert_eq!(count("careless"), 1);
-    assert_eq!(count("careless --all"), 3);
+fn only_the_first_counterexample_is_printed() {
+    assert_eq!(run("careless").1.matches(") is false").count(), 1);
 }

@@ -90,9 +90,6 @@ pub(super) enum Command {
         /// Stop each count at this many states.
         #[arg(long, default_value_t = 2_000_000)]
         states: usize,
-        /// The output format.
-        #[arg(long, value_enum, default_value_t = Format::Text)]
-        format: Format,
     },
     /// Test that steps are deterministic and that reductions are sound, more thoroughly than
     /// `check` does.

@@ -2,44 +2,28 @@
 
 use std::process::ExitCode;
 
-use super::arguments::Format;
 use crate::check::{Count, Depth, Reductions, Suite};
-use crate::report::export::json;
 
-pub(super) fn reductions(
-    protocols: &[&Suite],
-    states_max: usize,
-    format: Format,
-) -> Result<ExitCode, String> {
-    let mut all = Vec::new();
+pub(super) fn reductions(protocols: &[&Suite], states_max: usize) -> Result<ExitCode, String> {
     for protocol in protocols {
-        if format == Format::Text {
-            println!("\n{}", protocol.name);
-            let titles = [
-                "",
-                "states",
-                "maximal",
-                "no symmetry",
-                "keep obsolete",
-                "neither",
-                "fused steps",
-            ];
-            print_reductions(titles.map(String::from));
-        }
+        println!("\n{}", protocol.name);
+        let titles = [
+            "",
+            "states",
+            "maximal",
+            "no symmetry",
+            "keep obsolete",
+            "neither",
+            "fused steps",
+        ];
+        print_reductions(titles.map(String::from));
         for check in &protocol.worlds {
             if check.depth == Depth::Deep {
                 continue;
             }
             check.world().validate()?;
-            let counts = check.reductions(states_max);
-            if format == Format::Text {
-                print_reductions(cells(&counts));
-            }
-            all.push(counts);
+            print_reductions(cells(&check.reductions(states_max)));
         }
-    }
-    if format == Format::Json {
-        println!("{}", json(&all));
     }
     Ok(ExitCode::SUCCESS)
 }

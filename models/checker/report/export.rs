@@ -10,7 +10,7 @@ use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde::Serialize;
 
-use crate::check::{Check, Depth, Expected, Reductions, Report, Settings, Suite};
+use crate::check::{Check, Depth, Expected, Report, Settings, Suite};
 use crate::engine::ignore_progress;
 use crate::error::CheckError;
 use crate::oracles::random_walk::Walked;
@@ -35,8 +35,6 @@ enum Output {
     Trace(Counterexample),
     /// The output of `random-walk`.
     Walk(WalkReport),
-    /// The output of `reductions`.
-    Reductions(Vec<Reductions>),
 }
 
 /// The JSON Schema of everything that the command line prints as JSON. The descriptions are the doc
