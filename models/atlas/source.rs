@@ -18,7 +18,7 @@ use crate::outline::{Definition, Lines, Name, Outline, Qualifier};
 const ENUMS: [&str; 5] = ["Regression", "Bug", "Rule", "Early", "Encoding"];
 
 /// The file with the bugs that can be seeded into any machine.
-const SHARED_BUGS: &str = "models/protocols/common/trials.rs";
+const SHARED_BUGS: &str = "models/protocols/common/probes.rs";
 
 #[derive(Default)]
 pub(crate) struct Sources(Vec<Rc<File>>);

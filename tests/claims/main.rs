@@ -53,24 +53,24 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     let registry = Arc::new(suites());
-    let mut trials = served::trials();
-    trials.extend(proofs::trials(&registry));
+    let mut tests = served::tests();
+    tests.extend(proofs::tests(&registry));
     for at in 0..registry.len() {
-        trials.extend(trials_of(&registry, at));
+        tests.extend(tests_of(&registry, at));
     }
     if is_set("BLESS") {
-        return bless(&arguments, trials);
+        return bless(&arguments, tests);
     }
     // stateright replays the stored traces, so its tests cannot run while `BLESS` writes those.
-    let first = [documents(&registry), second_opinion::trials(&registry)];
-    let trials: Vec<Trial> = first.into_iter().flatten().chain(trials).collect();
+    let first = [documents(&registry), second_opinion::tests(&registry)];
+    let tests: Vec<Trial> = first.into_iter().flatten().chain(tests).collect();
     let runs = |it: &&Trial| !arguments.is_filtered_out(it) && !arguments.is_ignored(it);
-    let names = trials
+    let names = tests
         .iter()
         .filter(runs)
         .map(|it| it.name().to_owned())
         .collect();
-    let conclusion = libtest_mimic::run(&arguments, trials);
+    let conclusion = libtest_mimic::run(&arguments, tests);
     if !arguments.list && !conclusion.has_failed() {
         print!("{}", summary::of(&registry, &names));
         if conclusion.num_ignored > 0 {
@@ -136,9 +136,9 @@ fn compare(path: &Path, expected: &str) -> Result<(), Failed> {
 }
 
 /// The tests of one protocol.
-fn trials_of(registry: &Arc<Vec<Suite>>, at: usize) -> Vec<Trial> {
+fn tests_of(registry: &Arc<Vec<Suite>>, at: usize) -> Vec<Trial> {
     let protocol = &registry[at];
-    let mut trials = Vec::new();
+    let mut tests = Vec::new();
     for (place, check) in protocol.checks().enumerate() {
         if check.depth == Depth::Deep && !is_set("DEEP") {
             continue;
@@ -155,22 +155,22 @@ fn trials_of(registry: &Arc<Vec<Suite>>, at: usize) -> Vec<Trial> {
                 shared[at].worlds[place].audit(states)?;
                 Ok(())
             });
-            trials.push(audit.with_ignored_flag(!is_set("DEEP")));
+            tests.push(audit.with_ignored_flag(!is_set("DEEP")));
         }
         let name = format!("{}::{}", protocol.name, check.name());
         let shared = Arc::clone(registry);
-        trials.push(Trial::test(name, move || run(&shared[at], place)));
+        tests.push(Trial::test(name, move || run(&shared[at], place)));
     }
     for (place, obligation) in protocol.obligations.iter().enumerate() {
         let name = format!("{}::obligation: {}", protocol.name, obligation.name);
         let shared = Arc::clone(registry);
-        trials.push(Trial::test(name, move || {
+        tests.push(Trial::test(name, move || {
             shared[at].obligations[place]
                 .discharge()
                 .map_err(Failed::from)
         }));
     }
-    trials
+    tests
 }
 
 fn run(protocol: &Suite, place: usize) -> Result<(), Failed> {
@@ -208,29 +208,29 @@ fn trace_of(protocol: &Suite, bug: &str) -> PathBuf {
 
 /// The tests of what is written of the registry.
 fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
-    let mut trials = Vec::new();
+    let mut tests = Vec::new();
     let shared = Arc::clone(registry);
-    trials.push(Trial::test(
+    tests.push(Trial::test(
         "documents::every check has counts, and all counts have a check",
         move || counts::match_the_checks(&shared),
     ));
     let shared = Arc::clone(registry);
-    trials.push(Trial::test(
+    tests.push(Trial::test(
         "documents::every trace has a seeded bug",
         move || every_trace_has_a_bug(&shared),
     ));
     let shared = Arc::clone(registry);
-    trials.push(Trial::test(
+    tests.push(Trial::test(
         "documents::every world recovers, or says why not",
         move || every_world_recovers(&shared),
     ));
     let shared = Arc::clone(registry);
-    trials.push(Trial::test(
+    tests.push(Trial::test(
         "documents::every protocol tolerates lasting cuts, or says why not",
         move || between(&root().join(CUTS_PAGE), &cuts::table(&shared)?),
     ));
     let shared = Arc::clone(registry);
-    trials.push(Trial::test(
+    tests.push(Trial::test(
         "documents::the seeded bugs that refinement catches",
         move || {
             between(
@@ -240,24 +240,24 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
         },
     ));
     let shared = Arc::clone(registry);
-    trials.push(Trial::test("documents::README.md", move || {
+    tests.push(Trial::test("documents::README.md", move || {
         between(&root().join("README.md"), &overview::protocols(&shared)?)
     }));
-    trials.extend(pages_of_protocols(registry));
+    tests.extend(pages_of_protocols(registry));
     let shared = Arc::clone(registry);
-    trials.push(Trial::test("documents::tests/deep/README.md", move || {
+    tests.push(Trial::test("documents::tests/deep/README.md", move || {
         let folder = root().join("tests/deep");
         let runs = record::read(&folder.join("runs.json"))?;
         tables::require_commits(&runs)?;
         between(&folder.join("README.md"), &tables::deep(&shared, &runs))
     }));
-    trials
+    tests
 }
 
 /// The tests of the pages that describe the checks of each protocol.
 fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let shared = Arc::clone(registry);
-    let mut trials = vec![Trial::test(
+    let mut tests = vec![Trial::test(
         format!("documents::{COUNTS_PAGE}"),
         move || between(&root().join(COUNTS_PAGE), &tables::summary(&shared)),
     )];
@@ -265,19 +265,19 @@ fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
         if overview::has_list(protocol) {
             let page = format!("models/book/protocols/{}.md", protocol.name);
             let shared = Arc::clone(registry);
-            trials.push(Trial::test(format!("documents::{page}"), move || {
+            tests.push(Trial::test(format!("documents::{page}"), move || {
                 between(&root().join(page), &overview::properties(&shared[at]))
             }));
         }
         let name = format!("documents::tests/traces/{}/README.md", protocol.name);
         let shared = Arc::clone(registry);
-        trials.push(Trial::test(name, move || {
+        tests.push(Trial::test(name, move || {
             let protocol = &shared[at];
             let folder = root().join("tests/traces").join(protocol.name);
             compare(&folder.join("README.md"), &tables::page(protocol))
         }));
     }
-    trials
+    tests
 }
 
 fn every_trace_has_a_bug(registry: &[Suite]) -> Result<(), Failed> {

@@ -26,11 +26,11 @@ const LIES: [&str; 1] = ["lie"];
 /// The most states of one world in which an action is looked for.
 const STATES_MAX: usize = 100_000;
 
-pub(super) fn trials(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
-    let mut trials = Vec::new();
+pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
+    let mut tests = Vec::new();
     for built_in in specifications() {
         let name = built_in.specification.name();
-        trials.push(Trial::test(
+        tests.push(Trial::test(
             format!("proofs::{name} is proved"),
             move || {
                 let report = built_in.specification.prove()?;
@@ -42,21 +42,21 @@ pub(super) fn trials(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
             },
         ));
         let shared = Arc::clone(registry);
-        trials.push(Trial::test(
+        tests.push(Trial::test(
             format!("proofs::each action of {name} is taken"),
             move || each_action_is_taken(&shared, built_in),
         ));
     }
     let shared = Arc::clone(registry);
-    trials.push(Trial::test(
+    tests.push(Trial::test(
         "proofs::every world refines, or says why not",
         move || every_world_refines(&shared),
     ));
-    trials.push(Trial::test(
+    tests.push(Trial::test(
         "proofs::the quorums of neighbouring members of raft meet",
         quorums_of_raft_meet,
     ));
-    trials
+    tests
 }
 
 /// The protocols that have a specification.

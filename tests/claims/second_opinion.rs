@@ -30,10 +30,10 @@ pub(super) fn is_verified(check: &Check) -> bool {
     check.depth == Depth::Default && (is_small || check.is_cross_checked)
 }
 
-pub(super) fn trials(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
+pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let shared = Arc::clone(registry);
     let name = "stateright::every protocol and every kind of fault is among the verified worlds";
-    let mut trials = vec![Trial::test(name, move || covers_everything(&shared))];
+    let mut tests = vec![Trial::test(name, move || covers_everything(&shared))];
     for (at, protocol) in registry.iter().enumerate() {
         for (place, check) in protocol.checks().enumerate() {
             let test = if is_verified(check) {
@@ -45,13 +45,13 @@ pub(super) fn trials(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
             };
             let name = format!("stateright::{}::{}", protocol.name, check.name());
             let shared = Arc::clone(registry);
-            trials.push(Trial::test(name, move || {
+            tests.push(Trial::test(name, move || {
                 let protocol = &shared[at];
                 test(protocol, protocol.checks().nth(place).ok_or("a check")?)
             }));
         }
     }
-    trials
+    tests
 }
 
 /// True for a seeded bug that violates an `always` property.

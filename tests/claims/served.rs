@@ -18,7 +18,7 @@ use quorate_models::raft::served::{DURING_CHANGE, Feature, REELECTED};
 
 use super::{between, is_set, root};
 
-pub(super) fn trials() -> Vec<Trial> {
+pub(super) fn tests() -> Vec<Trial> {
     vec![
         Trial::test("documents::models/book/concepts/served.md", || {
             between(&root().join("models/book/concepts/served.md"), &pairs()?)

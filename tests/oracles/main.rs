@@ -22,13 +22,13 @@ fn main() -> ExitCode {
     let mut registry = quorate_models::registry();
     registry.push(quorate_models::cap_matrix());
     let registry = Arc::new(registry);
-    let mut trials = subsumption::trials(&registry);
+    let mut tests = subsumption::tests(&registry);
     for (suite_index, suite) in registry.iter().enumerate() {
         for (world_index, check) in suite.worlds.iter().enumerate() {
             if check.depth == Depth::Deep {
                 let name = format!("deep::{}::{} audited", suite.name, check.name());
                 let registry = Arc::clone(&registry);
-                trials.push(Trial::test(name, move || {
+                tests.push(Trial::test(name, move || {
                     registry[suite_index].worlds[world_index].audit(AUDITED_STATES)?;
                     Ok(())
                 }));
@@ -38,12 +38,12 @@ fn main() -> ExitCode {
             if check.is_cross_checked {
                 let name = format!("brute_force::{}::{}", suite.name, check.name());
                 let registry = Arc::clone(&registry);
-                trials.push(Trial::test(name, move || {
+                tests.push(Trial::test(name, move || {
                     let check = registry[suite_index].checks().nth(check_index);
                     Ok(check.ok_or("a check")?.cross_check()?)
                 }));
             }
         }
     }
-    libtest_mimic::run(&arguments, trials).exit_code()
+    libtest_mimic::run(&arguments, tests).exit_code()
 }

@@ -41,7 +41,7 @@ fn names(list: &str) -> BTreeSet<&str> {
     list.lines().filter(|line| !line.starts_with('#')).collect()
 }
 
-pub(super) fn trials(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
+pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let transitions_max = if is_deep() {
         DEEP_TRANSITIONS_MAX
     } else {
@@ -50,7 +50,7 @@ pub(super) fn trials(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     // Each name is removed when its check is met, so that only the stale names remain.
     let mut costly_bugs = names(COSTLY_BUGS);
     let mut obstacles = names(OBSTACLES);
-    let mut trials = Vec::new();
+    let mut tests = Vec::new();
     for (at, protocol) in registry.iter().enumerate() {
         for (place, check) in protocol.checks().enumerate() {
             let listed = format!("{}/{}", protocol.name, check.name());
@@ -71,17 +71,17 @@ pub(super) fn trials(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
             };
             let name = format!("subsumption::{kind}::{}::{}", protocol.name, check.name());
             let shared = Arc::clone(registry);
-            trials.push(Trial::test(name, move || {
+            tests.push(Trial::test(name, move || {
                 test(shared[at].checks().nth(place).ok_or("a check")?)
             }));
         }
     }
     let stale: Vec<&str> = costly_bugs.into_iter().chain(obstacles).collect();
-    trials.push(Trial::test("subsumption::listed checks exist", move || {
+    tests.push(Trial::test("subsumption::listed checks exist", move || {
         assert!(stale.is_empty(), "remove {stale:?} from the lists");
         Ok(())
     }));
-    trials
+    tests
 }
 
 fn agrees(check: &Check) -> Result<(), Failed> {

@@ -35,13 +35,13 @@ struct Tally {
     missed: usize,
 }
 
-struct Trial<'a> {
+struct Run<'a> {
     tree: &'a Tree,
     space: Space<'a>,
     rng: Rng,
 }
 
-impl Trial<'_> {
+impl Run<'_> {
     fn symbol(&self, cell: usize) -> &Symbol {
         &self.tree.symbols[self.space.cells[cell].0]
     }
@@ -183,26 +183,24 @@ fn each_accepted_step_is_a_sequence_of_actions() {
         if specification.untaken_actions().is_err() {
             continue;
         }
-        let mut trial = Trial {
+        let mut run = Run {
             tree: &tree,
             space: Space::new(&tree, SIZES, usize::MAX).expect("there is no limit"),
             rng: Rng::with_seed(seed),
         };
         for _ in 0..20 {
-            let (before, after, is_action) = trial.step();
+            let (before, after, is_action) = run.step();
             if before == after {
                 continue;
             }
-            let [old, new] = [&before, &after].map(|state| trial.rows(state));
-            let verdict = trial
-                .literal(&before)
-                .judge(specification, [&old, &new], &[]);
+            let [old, new] = [&before, &after].map(|state| run.rows(state));
+            let verdict = run.literal(&before).judge(specification, [&old, &new], &[]);
             if verdict.is_err() {
                 tally.refused += 1;
                 tally.missed += usize::from(is_action);
                 continue;
             }
-            match trial.reaches(&before, &after) {
+            match run.reaches(&before, &after) {
                 Some(true) => tally.confirmed += 1,
                 Some(false) => panic!("seed {seed}:\n{text}\n\naccepts {old:?}\nto {new:?}"),
                 None => tally.open += 1,

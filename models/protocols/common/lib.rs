@@ -7,4 +7,4 @@
 pub mod kv;
 pub mod picture;
 pub mod prelude;
-pub mod trials;
+pub mod probes;

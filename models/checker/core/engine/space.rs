@@ -52,7 +52,7 @@ use orbits::Orbits;
 
 use crate::reductions::permutation::Permutation;
 use crate::world::AnyWorld;
-use crate::world::property::Probe;
+use crate::world::property::NewCall;
 use crate::world::state::{Adversary, Client, Parts, nobody_waits};
 use crate::world::value::fingerprint;
 
@@ -893,14 +893,14 @@ impl<'w> Space<'w> {
         self.clients.put(fingerprint(&next), next)
     }
 
-    /// The number of the call of `probe`, which a recovery makes after it has reached its goal.
-    pub(crate) fn probe_number(&self, probe: &Probe) -> u32 {
-        self.rules.scripts.iter().sum::<u32>() + short(probe.call)
+    /// The number of `new_call`, which a recovery makes after it has reached its goal.
+    pub(crate) fn new_call_number(&self, new_call: &NewCall) -> u32 {
+        self.rules.scripts.iter().sum::<u32>() + short(new_call.call)
     }
 
     /// The number of the call with this index in a [rerun](crate::world::rerun).
     pub(crate) fn rerun_number(&self, call: usize) -> u32 {
-        self.rules.scripts.iter().sum::<u32>() + short(self.interner.world.probes.len() + call)
+        self.rules.scripts.iter().sum::<u32>() + short(self.interner.world.new_calls.len() + call)
     }
 
     /// The clients after a node crashed.

@@ -68,7 +68,7 @@ pub(crate) fn compare(
     // For a `recovers` property, compare its goal, its `when` condition, and the second goal that
     // `then_reaches` sets.
     let values = |case: &Property, state: &WorldState| {
-        let second_goal = case.plan.probe.as_ref().and_then(|it| it.until.as_ref());
+        let second_goal = case.plan.new_call.as_ref().and_then(|it| it.until.as_ref());
         [Some(&case.condition), case.plan.when.as_ref(), second_goal]
             .map(|condition| condition.map(|it| it.holds(&state.parts())))
     };

@@ -69,7 +69,7 @@ pub struct AnyWorld {
     pub(crate) memo: Memo,
     /// The extra calls that recoveries make after reaching their goals, to test that the cluster
     /// still answers: see [`Recovery::then_serves`].
-    pub(crate) probes: Vec<AnyValue>,
+    pub(crate) new_calls: Vec<AnyValue>,
     /// The scripted calls with new ids, for a [rerun](crate::world::rerun).
     pub(crate) reruns: Vec<AnyValue>,
     /// The names of the properties about failures of nodes, such as [`NO_PANIC`].
@@ -143,7 +143,7 @@ impl Clone for AnyWorld {
             beginning: self.beginning.clone(),
             boundary_words: self.boundary_words.clone(),
             assumption: self.assumption.clone(),
-            probes: self.probes.clone(),
+            new_calls: self.new_calls.clone(),
             reruns: self.reruns.clone(),
             about_failures: self.about_failures.clone(),
             promised: self.promised.clone(),
@@ -192,7 +192,7 @@ impl AnyWorld {
             never: Vec::new(),
             prefix: Vec::new(),
             assumption: None,
-            probes: Vec::new(),
+            new_calls: Vec::new(),
             reruns: Vec::new(),
             about_failures: Vec::new(),
             promised: Vec::new(),

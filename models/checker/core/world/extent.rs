@@ -102,7 +102,7 @@ impl AnyWorld {
 
     /// True if a recovery may take a step that the search does not take.
     pub(super) fn withholds_steps(&self) -> bool {
-        let adds_steps = |plan: &Plan| plan.restarts || plan.probe.is_some();
+        let adds_steps = |plan: &Plan| plan.restarts || plan.new_call.is_some();
         // A client of a recovery may retry a refused call more than once.
         !self.reruns.is_empty()
             || self.plans().any(adds_steps)
@@ -143,7 +143,7 @@ impl AnyWorld {
         }
         if self
             .plans()
-            .any(|plan| plan.probe.is_some() || plan.rerun.is_some())
+            .any(|plan| plan.new_call.is_some() || plan.rerun.is_some())
         {
             unjudged.push("the values that new calls return".to_owned());
         }

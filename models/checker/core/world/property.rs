@@ -248,11 +248,11 @@ impl Property {
 
     /// Splits a recovery that asks for several new calls into one case for each call.
     pub(crate) fn into_cases(mut self) -> Vec<Self> {
-        let further_probes = std::mem::take(&mut self.plan.further_probes);
+        let further_new_calls = std::mem::take(&mut self.plan.further_new_calls);
         let mut cases = vec![self];
-        for probe in further_probes {
+        for new_call in further_new_calls {
             let mut case = cases[0].clone();
-            case.plan.probe = Some(probe);
+            case.plan.new_call = Some(new_call);
             cases.push(case);
         }
         cases
@@ -267,7 +267,7 @@ impl Property {
                     .find_cut(other.plan.cut.as_slice(), cut)
                     .is_some()
             });
-            let probes_match = match (&case.plan.probe, &other.plan.probe) {
+            let new_calls_match = match (&case.plan.new_call, &other.plan.new_call) {
                 // Under another cut, the call may name other nodes.
                 (Some(ours), Some(theirs)) => {
                     permutation.set(ours.contacts) == theirs.contacts
@@ -277,7 +277,7 @@ impl Property {
                 (None, None) => true,
                 (Some(_), None) | (None, Some(_)) => false,
             };
-            cuts_match && probes_match
+            cuts_match && new_calls_match
         };
         self.recoveries().iter().filter(is_image).collect()
     }
@@ -337,9 +337,9 @@ pub struct Plan {
     /// The cut that lasts throughout the recovery.
     pub(crate) cut: Option<Cut>,
     pub(crate) steadiness: Option<Steadiness>,
-    pub(crate) probe: Option<Probe>,
+    pub(crate) new_call: Option<NewCall>,
     /// The new calls after the first, which [`Property::into_cases`] turns into cases of their own.
-    pub(crate) further_probes: Vec<Probe>,
+    pub(crate) further_new_calls: Vec<NewCall>,
     /// Set if the recovery ends with a [rerun](crate::world::rerun) of the scripted calls.
     pub(crate) rerun: Option<Answers>,
     /// A misuse of the builder, which the validation of the world reports.
@@ -357,8 +357,8 @@ impl Default for Plan {
             failures: Vec::new(),
             cut: None,
             steadiness: None,
-            probe: None,
-            further_probes: Vec::new(),
+            new_call: None,
+            further_new_calls: Vec::new(),
             rerun: None,
             mistake: None,
             has_history: true,
@@ -389,9 +389,9 @@ impl Steadiness {
 /// answers. The call succeeds when a node emits an event for which `serves` is true, or when the
 /// condition `until` holds.
 #[derive(Clone)]
-pub(crate) struct Probe {
+pub(crate) struct NewCall {
     pub(crate) contacts: NodeSet,
-    /// The index of the call in the world's list `probes`.
+    /// The index of the call in the world's list `new_calls`.
     pub(crate) call: usize,
     pub(crate) serves: Arc<dyn Fn(&AnyValue) -> bool + Send + Sync>,
     pub(crate) until: Option<Condition>,
@@ -403,7 +403,7 @@ pub(crate) struct Probe {
 pub struct Recovery<M, G> {
     pub(crate) plan: Plan,
     /// The calls that the world's recoveries make after reaching their goals, without duplicates.
-    pub(crate) probes: Vec<AnyValue>,
+    pub(crate) new_calls: Vec<AnyValue>,
     pub(crate) types: PhantomData<fn(M, G)>,
 }
 
@@ -524,7 +524,7 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         call: M::Call,
         serves: impl Fn(&M::Event) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.probe(
+        self.new_call(
             contacts,
             call,
             Arc::new(move |event| serves(event.typed())),
@@ -561,7 +561,7 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         call: M::Call,
         goal: impl Fn(&[&NodeState<M>]) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.probe(
+        self.new_call(
             contacts,
             call,
             Arc::new(|_| false),
@@ -569,7 +569,7 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         )
     }
 
-    fn probe(
+    fn new_call(
         mut self,
         contacts: NodeSet,
         call: M::Call,
@@ -577,21 +577,21 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         until: Option<Condition>,
     ) -> Self {
         let call = AnyValue::new(call);
-        let known = self.probes.iter().position(|other| *other == call);
+        let known = self.new_calls.iter().position(|other| *other == call);
         let call = known.unwrap_or_else(|| {
-            self.probes.push(call);
-            self.probes.len() - 1
+            self.new_calls.push(call);
+            self.new_calls.len() - 1
         });
-        let probe = Probe {
+        let new_call = NewCall {
             contacts,
             call,
             serves,
             until,
         };
-        if self.plan.probe.is_none() {
-            self.plan.probe = Some(probe);
+        if self.plan.new_call.is_none() {
+            self.plan.new_call = Some(new_call);
         } else {
-            self.plan.further_probes.push(probe);
+            self.plan.further_new_calls.push(new_call);
         }
         self
     }

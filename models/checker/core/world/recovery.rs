@@ -58,7 +58,7 @@ use crate::world::action::{Action, Cut};
 use crate::world::input::NodeInput;
 use crate::world::narration::failure;
 use crate::world::node::Status;
-use crate::world::property::{Condition, Kind, Plan, Probe, Property, Steadiness, Within};
+use crate::world::property::{Condition, Kind, NewCall, Plan, Property, Steadiness, Within};
 use crate::world::refinement::REFINES;
 use crate::world::rerun::Rerun;
 use crate::world::state::{AnyEnvelope, Client, FailureKind, WorldState};
@@ -375,7 +375,7 @@ struct Schedule<'a> {
     due: Vec<DueTimer>,
     in_flight: VecDeque<Shared<AnyEnvelope>>,
     /// The new call that must be served after the goal is reached. `None` until that phase begins.
-    probe: Option<&'a Probe>,
+    new_call: Option<&'a NewCall>,
     is_served: bool,
     /// The client that makes the scripted calls again. `None` until that phase begins.
     rerun: Option<Rerun>,
@@ -415,7 +415,7 @@ impl<'a> Schedule<'a> {
             now: Duration::ZERO,
             due: Vec::new(),
             in_flight: in_flight.into(),
-            probe: None,
+            new_call: None,
             is_served: false,
             rerun: None,
             has_history: world.recovering().tracks_history(plan),
@@ -462,13 +462,16 @@ impl<'a> Schedule<'a> {
                     .is_some_and(|it| it.is_done(at.world, at.state.running().collect()))
             });
         }
-        let Some(probe) = &self.plan.probe else {
+        let Some(new_call) = &self.plan.new_call else {
             return true;
         };
-        self.probe = Some(probe);
+        self.new_call = Some(new_call);
         self.restart_timers();
-        let call = &self.world.probes[probe.call];
-        for node in probe.contacts.intersection(self.state.running().collect()) {
+        let call = &self.world.new_calls[new_call.call];
+        for node in new_call
+            .contacts
+            .intersection(self.state.running().collect())
+        {
             if !self.is_served {
                 self.new_call(node, call);
                 if !self.settle() {
@@ -477,7 +480,7 @@ impl<'a> Schedule<'a> {
             }
         }
         self.run(limit, None, |at| {
-            let until = probe.until.as_ref();
+            let until = new_call.until.as_ref();
             at.is_served || until.is_some_and(|until| until.holds(&at.state.parts()))
         })
     }
@@ -501,7 +504,7 @@ impl<'a> Schedule<'a> {
 
     /// False during the calls of a new client, which the ghost does not see.
     fn sees_ghost(&self) -> bool {
-        self.probe.is_none() && self.rerun.is_none()
+        self.new_call.is_none() && self.rerun.is_none()
     }
 
     /// Notes whether the present state breaks the world's assumption. A new client's call counts as
@@ -686,8 +689,8 @@ impl<'a> Schedule<'a> {
                 continue;
             }
             let environment = &mut self.state.environment;
-            match self.probe {
-                Some(probe) => self.is_served |= (probe.serves)(event),
+            match self.new_call {
+                Some(new_call) => self.is_served |= (new_call.serves)(event),
                 None if self.has_history => {
                     self.world
                         .observe(environment, id, std::slice::from_ref(event), None);
@@ -762,7 +765,7 @@ impl<'a> Schedule<'a> {
 
     /// The next call of the first idle client that has a running contact.
     fn next_call(&mut self) -> Option<Action> {
-        if !self.plan.has_calls || self.probe.is_some() || self.rerun.is_some() {
+        if !self.plan.has_calls || self.new_call.is_some() || self.rerun.is_some() {
             return None;
         }
         let running: NodeSet = self.state.running().collect();

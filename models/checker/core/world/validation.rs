@@ -165,7 +165,7 @@ impl AnyWorld {
             if let Some(mistake) = plan.mistake {
                 return Err(format!("{name:?} {mistake}"));
             }
-            let contacts = plan.probe.iter().map(|probe| &probe.contacts);
+            let contacts = plan.new_call.iter().map(|new_call| &new_call.contacts);
             for nodes in plan.failures.iter().chain(contacts) {
                 self.require_nodes(&format!("{name:?} names"), *nodes)?;
             }

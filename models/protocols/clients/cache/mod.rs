@@ -15,7 +15,7 @@ use bugs::Bug;
 use history::{History, Reached};
 
 use crate::prelude::*;
-use crate::trials;
+use crate::probes;
 
 /// A value with age `a` was the store's current value less than `a + 1` ticks ago.
 const AGE: &str = "reported age is an upper bound";
@@ -242,7 +242,7 @@ fn obsolete_at_receiver(sent: &Envelope<'_, Message>, to: &NodeState<Variant<Cac
 /// Adds [`OVERTAKEN`]. In each state, a copy of the store gets puts of a new incarnation in reverse
 /// order, and then again after the window has moved past them.
 fn with_overtaking(world: Model) -> Model {
-    trials::always(world, OVERTAKEN, |node| {
+    probes::always(world, OVERTAKEN, |node| {
         let window = node.machine().waiting_max as u64;
         let mut store = node.clone();
         let mut executes = |number| {

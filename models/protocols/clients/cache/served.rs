@@ -13,7 +13,7 @@ use super::{
     value_of, world_of,
 };
 use crate::prelude::*;
-use crate::trials::{self, CALL_ID, Trial};
+use crate::probes::{self, CALL_ID, Probe};
 
 /// While a cut lasts, all calls end, and each cache that reaches the store can put.
 const SERVES: &str = "serves while a cut lasts";
@@ -123,7 +123,7 @@ fn stranger() -> Model {
         .never(TransitionKind::FORGE)
 }
 
-fn keeps_its_tick(node: &Trial<Cache>) -> bool {
+fn keeps_its_tick(node: &Probe<Cache>) -> bool {
     let volatile = &node.state.volatile;
     let miss = Call::Get {
         call_id: CALL_ID,
@@ -158,7 +158,7 @@ fn under_cuts(name: &str, make: Make<'_, Cache>) -> Model {
         .client_at(NodeId(1), [put(0)])
         .client_at(NodeId(2), [get]);
     let within = Duration::from_secs(2);
-    trials::always(world, STEADY_TICKS, keeps_its_tick)
+    probes::always(world, STEADY_TICKS, keeps_its_tick)
         .tolerates_cuts(
             SERVES,
             within,

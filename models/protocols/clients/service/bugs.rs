@@ -28,8 +28,7 @@ pub(super) enum Bug {
     NewIdPerAttempt,
     /// A half-open breaker admits every call.
     UnlimitedProbes,
-    /// If the trial attempt (probe) of a half-open breaker is lost, it counts as in progress
-    /// forever.
+    /// If the probe of a half-open breaker is lost, it counts as in progress forever.
     LostProbe,
     /// The answer to an attempt from before the breaker opened closes the breaker.
     StaleReplyCloses,

@@ -17,7 +17,7 @@ use super::{
     TWO_TOKENS, world,
 };
 use crate::prelude::*;
-use crate::trials::{self, PROMPT};
+use crate::probes::{self, PROMPT};
 
 /// A world with all properties but those of [`under_cuts`].
 fn served(nodes: usize, clients: &[Script], make: Make<'_, Causal>) -> Model {
@@ -115,7 +115,7 @@ pub(super) fn worlds() -> Vec<Check> {
 pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(PROMPT, || {
-            let bug = trials::Bug::SentOnlyByTimers;
+            let bug = probes::Bug::SentOnlyByTimers;
             bug.label(served(2, &[&[Put("x", "A")]], &with(bug)))
         }),
         Check::violates(FREED, || {

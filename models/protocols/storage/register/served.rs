@@ -7,7 +7,7 @@ use super::script::Op::{Get, Put};
 use super::script::Script;
 use super::{Bug, Cluster, FAIR_RUNS, Model, world};
 use crate::prelude::*;
-use crate::trials::{self, PROMPT};
+use crate::probes::{self, PROMPT};
 
 /// Under every cut of one node or one link, each node that is connected to a majority completes its
 /// operations, and serves a new put.
@@ -122,7 +122,7 @@ pub(super) fn worlds() -> Vec<Check> {
 pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(PROMPT, || {
-            let bug = trials::Bug::SentOnlyByTimers;
+            let bug = probes::Bug::SentOnlyByTimers;
             bug.label(served(2, &[&[Put("A")]], &with(bug)))
         }),
         Check::violates(UNDER_CUTS, || {

@@ -19,7 +19,7 @@ use super::script;
 use super::script::Op::{Get, Increment, Put, Retry, Swap};
 use crate::kv::RETRIED;
 use crate::prelude::*;
-use crate::trials::{self, PROMPT};
+use crate::probes::{self, PROMPT};
 
 /// A member keeps a call until it has answered it, and no longer. So no call is answered twice.
 const OPEN_CALLS: &str = "a member holds exactly its unanswered calls";
@@ -164,7 +164,7 @@ fn holds_open_calls(state: &Seen<'_>) -> bool {
 
 /// Commands of every kind and with every outcome, followed by a retry of the last command.
 fn every_command() -> Vec<Call> {
-    trials::every_command(|call_id, request_id, operation| Call::Command {
+    probes::every_command(|call_id, request_id, operation| Call::Command {
         call_id,
         request_id,
         operation,
@@ -293,7 +293,7 @@ pub(super) fn bugs() -> Vec<Check> {
     };
     vec![
         Check::violates(PROMPT, move || {
-            let bug = trials::Bug::SentOnlyByTimers;
+            let bug = probes::Bug::SentOnlyByTimers;
             bug.label(with_a_put(&with(bug)))
         }),
         Check::violates(OPEN_CALLS, move || {

@@ -2,8 +2,8 @@
 //!
 //! A *recovery* is one fair run that starts in a reachable state once faults end, and that must
 //! reach a *goal* within a limit. Its *plan* may ask for more: that it succeeds with some nodes
-//! permanently down, that the goal then stays true, or that a new call, the *probe*, then succeeds.
-//! The *history* is the part of the environment that a recovery tracks.
+//! permanently down, that the goal then stays true, or that a new call then succeeds. The *history*
+//! is the part of the environment that a recovery tracks.
 //!
 //! [`crate::world::recovery`] defines the schedule, and tests compare this implementation with it.
 //! A recovery is deterministic, so its result is cached at its start and before each timer fires,
@@ -31,7 +31,7 @@ use crate::engine::storage::numbers::{
     select, short,
 };
 use crate::world::AnyWorld;
-use crate::world::property::{Condition, Plan, Probe, Property, Scope, Steadiness, Within};
+use crate::world::property::{Condition, NewCall, Plan, Property, Scope, Steadiness, Within};
 use crate::world::recovery::{Attempt, Attempts, DELIVERIES_MAX, Watched, arriving_in_order};
 use crate::world::rerun::Rerun;
 use crate::world::state::{Client, Parts};
@@ -224,7 +224,7 @@ const ARRIVALS: usize = 1 << 14;
 pub(crate) struct Recoveries<'w> {
     limit: Within,
     property: &'w Property,
-    /// The hashes of the cases known to succeed: starts, starts with failed nodes, and probe calls.
+    /// The hashes of the cases known to succeed: starts, starts with failed nodes, and new calls.
     good: Cache,
     /// Maps the hash of an intermediate state of a recovery to the remaining cost of reaching the
     /// goal: a number of timers or of nanoseconds, depending on `limit`.
@@ -255,8 +255,8 @@ enum History {
     Clients(u32),
     /// The whole environment, with its remaining fault budget removed.
     Environment(u32),
-    /// Only whether the probe has succeeded.
-    Probe { is_served: bool },
+    /// Only whether the new call has succeeded.
+    NewCall { is_served: bool },
     /// Only the progress of the client that makes the scripted calls again.
     Rerun(Rerun),
 }
@@ -266,14 +266,14 @@ impl History {
     fn word(self) -> u64 {
         match self {
             Self::Clients(number) | Self::Environment(number) => pair(0, number),
-            Self::Probe { is_served } => pair(1, is_served.into()),
+            Self::NewCall { is_served } => pair(1, is_served.into()),
             Self::Rerun(rerun) => pair(2, rerun.word()),
         }
     }
 
     /// True once the goal has been reached, and a new client has taken over.
     fn is_of_new_client(self) -> bool {
-        matches!(self, Self::Probe { .. } | Self::Rerun(_))
+        matches!(self, Self::NewCall { .. } | Self::Rerun(_))
     }
 }
 
@@ -342,7 +342,7 @@ struct DueTimer {
     timer: u32,
 }
 
-const WAITING: History = History::Probe { is_served: false };
+const WAITING: History = History::NewCall { is_served: false };
 
 impl<'w> Recoveries<'w> {
     pub(crate) fn new(limit: Within, property: &'w Property, world: &'w AnyWorld) -> Self {
@@ -559,7 +559,7 @@ impl<'w> Recoveries<'w> {
     }
 
     /// Runs the schedule from its current state. Returns true if it reaches the goal within the
-    /// limit and, where the plan asks for it, the goal stays true and the probe succeeds.
+    /// limit and, where the plan asks for it, the goal stays true and the new call succeeds.
     fn follow(&mut self, space: &mut Space<'_>) -> bool {
         // `serves` calls this function again. The entries before `first` belong to the outer call.
         let first = self.path.len();
@@ -602,8 +602,8 @@ impl<'w> Recoveries<'w> {
                         Watched::Failed => return false,
                     }
                 }
-                if let Some(probe) = &self.plan().probe
-                    && !self.serves(space, probe)
+                if let Some(new_call) = &self.plan().new_call
+                    && !self.serves(space, new_call)
                 {
                     return false;
                 }
@@ -677,17 +677,17 @@ impl<'w> Recoveries<'w> {
         })
     }
 
-    /// Makes the probe's call at each of its contacts in turn. Returns true if the call succeeds
+    /// Makes the new call at each of its contacts in turn. Returns true if the call succeeds
     /// within the limit.
-    fn serves(&mut self, space: &mut Space<'_>, probe: &Probe) -> bool {
+    fn serves(&mut self, space: &mut Space<'_>, new_call: &NewCall) -> bool {
         self.schedule.history = WAITING;
         // The key needs no timers, because `begin` starts them all afresh.
         self.remembering(self.schedule.hash(), |this| {
             let schedule = &mut this.schedule;
-            let call = space.probe_number(probe);
+            let call = space.new_call_number(new_call);
             // Naming all nodes crashes none. It only keeps those that are down from restarting.
             schedule.begin(space, NodeSet::first(schedule.nodes.len()));
-            for place in places(probe.contacts, space.node_count) {
+            for place in places(new_call.contacts, space.node_count) {
                 if schedule.history == WAITING {
                     schedule.step(space, place, Input::Call(call));
                     if !schedule.settle(space) {
@@ -739,7 +739,7 @@ impl Schedule<'_> {
                 History::Environment(environment) => {
                     *environment = space.after_failure(*environment, place);
                 }
-                History::Probe { .. } | History::Rerun(_) => {}
+                History::NewCall { .. } | History::Rerun(_) => {}
             }
         }
     }
@@ -780,18 +780,18 @@ impl Schedule<'_> {
             }
             History::Clients(_)
             | History::Environment(_)
-            | History::Probe { .. }
+            | History::NewCall { .. }
             | History::Rerun(_) => &[],
         }
     }
 
     fn reaches(&mut self, space: &Space<'_>, goal: &Condition) -> bool {
-        let probe = self.plan.probe.as_ref();
-        let until = probe.and_then(|probe| probe.until.as_ref());
+        let new_call = self.plan.new_call.as_ref();
+        let until = new_call.and_then(|new_call| new_call.until.as_ref());
         let goal = match (self.history, until) {
             (History::Clients(_) | History::Environment(_), _) => goal,
             (WAITING, Some(until)) => until,
-            (History::Probe { is_served }, _) => return is_served,
+            (History::NewCall { is_served }, _) => return is_served,
             (History::Rerun(rerun), _) => {
                 return rerun.is_done(space.interner.world, self.running(space));
             }
@@ -806,7 +806,7 @@ impl Schedule<'_> {
         let environment = match self.history {
             History::Clients(clients) => &interner.without_history(space.clients(clients)),
             History::Environment(environment) => interner.environment_content(environment),
-            History::Probe { .. } | History::Rerun(_) => &interner.without_history(&[]),
+            History::NewCall { .. } | History::Rerun(_) => &interner.without_history(&[]),
         };
         let parts = Parts::new(interner.node_contents(&self.nodes), [], environment);
         let result = function(&parts);
@@ -871,10 +871,10 @@ impl Schedule<'_> {
                 History::Environment(environment) => {
                     *environment = space.after_observation(*environment, observation);
                 }
-                History::Probe { is_served } => {
+                History::NewCall { is_served } => {
                     let mut events = space.interner.events(observation).iter();
-                    let probe = self.plan.probe.as_ref();
-                    *is_served |= probe.is_some_and(|probe| events.any(&*probe.serves));
+                    let new_call = self.plan.new_call.as_ref();
+                    *is_served |= new_call.is_some_and(|new_call| events.any(&*new_call.serves));
                 }
                 History::Rerun(rerun) => {
                     let events = space.interner.events(observation).iter();
@@ -929,7 +929,7 @@ impl Schedule<'_> {
                 History::Environment(environment) => {
                     !(assumption.holds)(&interner.environment_content(environment).ghost)
                 }
-                History::Clients(_) | History::Probe { .. } | History::Rerun(_) => true,
+                History::Clients(_) | History::NewCall { .. } | History::Rerun(_) => true,
             };
         }
     }
@@ -1011,7 +1011,7 @@ impl Schedule<'_> {
         let clients = match self.history {
             History::Clients(clients) => clients,
             History::Environment(environment) => space.clients_of(environment),
-            History::Probe { .. } => return None,
+            History::NewCall { .. } => return None,
             History::Rerun(mut rerun) => {
                 let (call, node) = rerun.call(space.interner.world, self.running(space))?;
                 self.history = History::Rerun(rerun);

@@ -238,7 +238,7 @@ impl<'w> Interner<'w> {
     }
 
     /// Returns the call with this number. The calls of the clients' scripts are numbered first,
-    /// script by script. The probes follow: the calls that recoveries make after reaching their
+    /// script by script. The new calls follow: the calls that recoveries make after reaching their
     /// goals. Last come the copies of the scripted calls for a [rerun](crate::world::rerun).
     fn call(&self, call: u32) -> &'w AnyValue {
         let mut calls = self
@@ -246,7 +246,7 @@ impl<'w> Interner<'w> {
             .scripts
             .iter()
             .flatten()
-            .chain(&self.world.probes)
+            .chain(&self.world.new_calls)
             .chain(&self.world.reruns);
         calls.nth(call as usize).expect("a call of this world")
     }

@@ -68,11 +68,11 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     ) -> Self {
         let recovery = options(Recovery {
             plan: Plan::default(),
-            probes: self.probes.clone(),
+            new_calls: self.new_calls.clone(),
             types: PhantomData,
         });
         self.recovers(name, within, goal)
-            .with(|world| world.set_plan(recovery.plan, recovery.probes))
+            .with(|world| world.set_plan(recovery.plan, recovery.new_calls))
     }
 
     /// Adds a progress property: from every reachable state, a fair schedule must reach `goal`
@@ -116,16 +116,22 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         options: impl Fn(Recovery<M, G>, &Cut) -> Recovery<M, G>,
     ) -> Self {
         let goal = Arc::new(goal);
-        let case = |cut: Cut, plan, probes| {
+        let case = |cut: Cut, plan, new_calls| {
             let recovery = Recovery {
                 plan,
-                probes,
+                new_calls,
                 types: PhantomData,
             };
-            let Recovery { plan, probes, .. } = options(recovery, &cut);
+            let Recovery {
+                plan, new_calls, ..
+            } = options(recovery, &cut);
             let goal = Arc::clone(&goal);
             let goal = Condition::whole(move |state| goal(state, &cut));
-            CutRecovery { goal, plan, probes }
+            CutRecovery {
+                goal,
+                plan,
+                new_calls,
+            }
         };
         let within = within.into();
         self.with(|world| world.add_lasting_cuts(name, within, cuts, &case))
@@ -179,15 +185,15 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 }
 
 /// A function that builds the recovery for one cut, by applying the user's options. Its arguments
-/// are the cut, the default options, and the world's `probes` so far.
+/// are the cut, the default options, and the world's `new_calls` so far.
 type UnderCut<'a> = dyn Fn(Cut, Plan, Vec<AnyValue>) -> CutRecovery + 'a;
 
 /// The recovery that [`World::tolerates_cuts`] requires under one cut.
 struct CutRecovery {
     goal: Condition,
     plan: Plan,
-    /// The new value of the world's `probes`, including any call that this recovery has added.
-    probes: Vec<AnyValue>,
+    /// The new value of the world's `new_calls`, including any call that this recovery has added.
+    new_calls: Vec<AnyValue>,
 }
 
 impl AnyWorld {
@@ -218,9 +224,12 @@ impl AnyWorld {
                 ..common.clone()
             };
             let precondition = precondition_of(name, Some(&cut));
-            let CutRecovery { goal, plan, probes } =
-                case(cut, plan, std::mem::take(&mut self.probes));
-            self.probes = probes;
+            let CutRecovery {
+                goal,
+                plan,
+                new_calls,
+            } = case(cut, plan, std::mem::take(&mut self.new_calls));
+            self.new_calls = new_calls;
             // A list may name a cut twice.
             if preconditions
                 .iter()
@@ -253,8 +262,8 @@ impl AnyWorld {
     }
 
     /// Sets the options of the `recovers` property that was added last.
-    fn set_plan(&mut self, plan: Plan, probes: Vec<AnyValue>) {
-        self.probes = probes;
+    fn set_plan(&mut self, plan: Plan, new_calls: Vec<AnyValue>) {
+        self.new_calls = new_calls;
         let when = plan.when.clone();
         let property = self.properties.last_mut().expect("a recovery");
         property.plan = plan;

@@ -1,6 +1,6 @@
 //! Messages that no correct member sends. Raft does not tolerate Byzantine members, but a
 //! misconfigured node or a member of another version must not corrupt the others with nonsense.
-//! A [trial](crate::trials) gives each such message to a copy of each running member.
+//! A [probe](crate::probes) gives each such message to a copy of each running member.
 
 use quorate_consensus::raft::server::{Message, Server};
 use quorate_consensus::raft::{Chunk, Command, Entry, Index, Position, Rest, Term};
@@ -9,8 +9,8 @@ use quorate_machine::NodeId;
 use super::super::NEW_CLIENT;
 use super::super::properties::is_leader;
 use super::{Model, calls, transfer};
+use crate::probes::{self, OUTSIDER, Probe};
 use crate::raft::script::Op::Put;
-use crate::trials::{self, OUTSIDER, Trial};
 
 /// A member ignores unknown senders, and messages that contradict themselves or its own leadership.
 /// No message makes a member drop an entry that it knows to be committed.
@@ -18,16 +18,16 @@ pub(super) const IGNORED: &str = "impossible messages are ignored";
 
 /// Adds [`IGNORED`] to a world of at least two nodes.
 pub(super) fn with_impossible_messages(world: Model) -> Model {
-    trials::always(world, IGNORED, |trial| {
+    probes::always(world, IGNORED, |probe| {
         // Any input makes a leader write to disk the entries that it has sent but not yet written.
         // Such a leader changes its state even if it ignores the input, so it is skipped.
-        trial.state.volatile.unwritten.is_some() || ignores_messages(trial)
+        probe.state.volatile.unwritten.is_some() || ignores_messages(probe)
     })
 }
 
-fn ignores_messages(trial: &Trial<Server>) -> bool {
-    let me = trial.machine().raft.me;
-    let state = &trial.state;
+fn ignores_messages(probe: &Probe<Server>) -> bool {
+    let me = probe.machine().raft.me;
+    let state = &probe.state;
     let peer = NodeId(u64::from(me.0 == 0));
     let term = state.durable.term;
     let last = state.durable.log.last();
@@ -53,13 +53,13 @@ fn ignores_messages(trial: &Trial<Server>) -> bool {
     }
     let possible = append(next, last, &[next]);
     let command = calls(NEW_CLIENT, &[Put("Z")]).remove(0);
-    let mut overwritten = trial.clone();
+    let mut overwritten = probe.clone();
     overwritten.receive(peer, append(next, base, &[next]));
     let commit = state.volatile.raft.commit;
-    impossible.into_iter().all(|it| trial.ignores(peer, it))
-        && trial.ignores(OUTSIDER, Message::Forward(command))
-        && trial.ignores(OUTSIDER, possible.clone())
-        && trial.ignores(me, possible)
+    impossible.into_iter().all(|it| probe.ignores(peer, it))
+        && probe.ignores(OUTSIDER, Message::Forward(command))
+        && probe.ignores(OUTSIDER, possible.clone())
+        && probe.ignores(me, possible)
         && overwritten.state.durable.log.position(commit) == state.durable.log.position(commit)
 }
 

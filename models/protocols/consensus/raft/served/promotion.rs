@@ -1,6 +1,6 @@
 //! The promotion of a learner while clients keep writing (thesis §4.2.1).
 //!
-//! Steady load has no end, so no script can hold it. A [trial](crate::trials) continues each state
+//! Steady load has no end, so no script can hold it. A [probe](crate::probes) continues each state
 //! of a lone voter instead, whose writes commit before the learner can have them.
 
 use quorate_checker::prefix::N1;
@@ -9,8 +9,8 @@ use quorate_consensus::raft::{self, MemberChange, Refusal, Role};
 
 use super::super::NEW_CLIENT;
 use super::{Model, calls, changes};
+use crate::probes::{self, Probe};
 use crate::raft::script::Op::Put;
-use crate::trials::{self, Trial};
 
 /// A learner that acknowledges each write before the next one is committed can be promoted at any
 /// moment, although it never has all committed entries.
@@ -23,7 +23,7 @@ const QUORUM_CHECK: Timer = Timer::Raft(raft::Timer::Quorum);
 
 /// Adds [`KEEPS_PACE`] and [`FALLS_BEHIND`] to a world in which n1 joins a lone voter.
 pub(super) fn with_steady_writes(world: Model) -> Model {
-    let world = trials::always(world, KEEPS_PACE, |leader| {
+    let world = probes::always(world, KEEPS_PACE, |leader| {
         let mut leader = leader.clone();
         !has_learner(&leader)
             || (0..4).all(|number| {
@@ -34,7 +34,7 @@ pub(super) fn with_steady_writes(world: Model) -> Model {
                 is_accepted && refusal_of_promotion(&leader).is_none()
             })
     });
-    trials::always(world, FALLS_BEHIND, |leader| {
+    probes::always(world, FALLS_BEHIND, |leader| {
         if !has_learner(leader) {
             return true;
         }
@@ -50,7 +50,7 @@ pub(super) fn with_steady_writes(world: Model) -> Model {
 }
 
 /// True if the node leads, and n1 is a learner that nobody has asked to promote yet.
-fn has_learner(node: &Trial<Server>) -> bool {
+fn has_learner(node: &Probe<Server>) -> bool {
     let volatile = &node.state.volatile;
     matches!(volatile.raft.role, Role::Leader(_))
         && volatile.raft.members.membership.learners.contains(N1)
@@ -58,11 +58,11 @@ fn has_learner(node: &Trial<Server>) -> bool {
         && volatile.poll.is_none()
 }
 
-fn write(leader: &mut Trial<Server>, number: u64) {
+fn write(leader: &mut Probe<Server>, number: u64) {
     leader.call(calls(NEW_CLIENT + number, &[Put("Z")]).remove(0));
 }
 
-fn acknowledge_log(leader: &mut Trial<Server>) {
+fn acknowledge_log(leader: &mut Probe<Server>) {
     let appended = Message::Appended {
         term: leader.state.durable.term,
         matching: leader.state.durable.log.last().index,
@@ -71,7 +71,7 @@ fn acknowledge_log(leader: &mut Trial<Server>) {
     leader.receive(N1, appended);
 }
 
-fn refusal_of_promotion(leader: &Trial<Server>) -> Option<Refusal> {
+fn refusal_of_promotion(leader: &Probe<Server>) -> Option<Refusal> {
     let call = changes(&[MemberChange::Promote(N1)]).remove(0);
     leader.clone().call(call).events.iter().find_map(|event| {
         let Event::Refused { refusal, .. } = event else {

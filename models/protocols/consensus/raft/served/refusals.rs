@@ -1,6 +1,6 @@
 //! The requests of an operator that a member must refuse.
 //!
-//! A script with every such call would multiply the states. So a [trial](crate::trials) makes each
+//! A script with every such call would multiply the states. So a [probe](crate::probes) makes each
 //! call at a copy of each running member.
 
 use quorate_consensus::raft::MemberChange::{AddLearner, Promote, Remove, Replace};
@@ -9,7 +9,7 @@ use quorate_consensus::raft::server::{Call, Event, Server};
 use quorate_machine::NodeSet;
 
 use super::{Model, changes, transfer};
-use crate::trials::{self, OUTSIDER, Trial};
+use crate::probes::{self, OUTSIDER, Probe};
 
 /// A request that makes no sense for the current members is refused, and changes no member. Such
 /// requests are the removal of the last voter, the addition of a member or of an unknown node, the
@@ -19,7 +19,7 @@ pub(super) const REFUSALS: &str = "invalid changes are refused";
 
 /// Adds [`REFUSALS`].
 pub(super) fn with_refusals(world: Model) -> Model {
-    trials::always(world, REFUSALS, |member| {
+    probes::always(world, REFUSALS, |member| {
         invalid_calls(member).into_iter().all(|call| {
             let mut after = member.clone();
             let reaction = after.call(call);
@@ -29,7 +29,7 @@ pub(super) fn with_refusals(world: Model) -> Model {
     })
 }
 
-fn invalid_calls(member: &Trial<Server>) -> Vec<Call> {
+fn invalid_calls(member: &Probe<Server>) -> Vec<Call> {
     let raft = &member.machine().raft;
     let members = member.state.volatile.raft.members.membership;
     let known = raft.members.union(raft.spares);

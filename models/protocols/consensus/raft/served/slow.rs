@@ -14,7 +14,7 @@ use super::super::NEW_CLIENT;
 use super::super::script::Op::Put;
 use super::properties::encoded;
 use super::{Member, Model, calls};
-use crate::trials::{self, Reaction, Trial};
+use crate::probes::{self, Probe, Reaction};
 
 /// The entries or the snapshot chunks that a leader has sent to a follower, and that the follower
 /// has not acknowledged, exceed the window by no more than the latest message. For a snapshot, the
@@ -27,9 +27,9 @@ const ELECTED_LATE: &str = "a leader is elected with a longer timeout";
 /// Adds [`WINDOW`] to a world that n0 leads.
 ///
 /// The network of a world keeps every message, so it cannot tell which are still in flight. A
-/// [trial](crate::trials) plays a slow follower instead, and measures the messages that it gets.
+/// [probe](crate::probes) plays a slow follower instead, and measures the messages that it gets.
 pub(super) fn with_window(world: Model) -> Model {
-    trials::always(world, WINDOW, |leader| {
+    probes::always(world, WINDOW, |leader| {
         let fits = |follower| entries_fit(leader, follower) && chunks_fit(leader, follower);
         leader.machine().raft.me != N0 || [N1, N2].into_iter().all(fits)
     })
@@ -41,13 +41,13 @@ fn sent_to(follower: NodeId, reaction: Reaction<Server>) -> impl Iterator<Item =
 }
 
 /// True if messages of these sizes fit the window, not counting the last.
-fn fit(leader: &Trial<Server>, mut sizes: Vec<usize>) -> bool {
+fn fit(leader: &Probe<Server>, mut sizes: Vec<usize>) -> bool {
     sizes.pop();
     sizes.iter().sum::<usize>() < leader.machine().raft.window_bytes_max as usize
 }
 
 /// Clients write, and the follower acknowledges one message for every three writes.
-fn entries_fit(leader: &Trial<Server>, follower: NodeId) -> bool {
+fn entries_fit(leader: &Probe<Server>, follower: NodeId) -> bool {
     let mut leader = leader.clone();
     let term = leader.state.durable.term;
     // The last index and the size of each message with entries that is not acknowledged.
@@ -89,7 +89,7 @@ fn entries_fit(leader: &Trial<Server>, follower: NodeId) -> bool {
 
 /// The follower acknowledges the first piece of the leader's snapshot. After the next heartbeat it
 /// has no piece, as if it had restarted.
-fn chunks_fit(leader: &Trial<Server>, follower: NodeId) -> bool {
+fn chunks_fit(leader: &Probe<Server>, follower: NodeId) -> bool {
     let mut leader = leader.clone();
     [1, 0].into_iter().all(|offset| {
         let received = Message::Received {

@@ -1,14 +1,14 @@
-//! Trials: properties that give an input to a copy of a node, and judge the reaction.
+//! Probes: properties that give an input to a copy of a node, and check the reaction.
 //!
 //! Correct members never send an invalid message, and no world (finite model) is large enough for a
 //! thousand pending calls. So the search alone would never run the code that refuses such inputs. A
-//! trial runs that code in every state that a node reaches in a world. The copy is then discarded,
-//! so a trial adds no states to the search.
+//! probe runs that code in every state that a node reaches in a world. The copy is then discarded,
+//! so a probe adds no states to the search.
 //!
-//! The trace of a violation ends in the state in which the trial fails, and then shows the last
-//! steps of that trial.
+//! The trace of a violation ends in the state in which the probe fails, and then shows the last
+//! steps of that probe.
 //!
-//! A trial states a promise, such as a documented refusal. It never computes the step a second
+//! A probe states a promise, such as a documented refusal. It never computes the step a second
 //! time.
 
 use std::cell::RefCell;
@@ -28,21 +28,21 @@ pub const PROMPT: &str = "a healthy cluster needs no timer";
 
 /// A node that is not a member in any world.
 pub const OUTSIDER: NodeId = NodeId(9);
-/// The id of a call in a trial. The scripted calls of clients all have smaller ids.
+/// The id of a call in a probe. The scripted calls of clients all have smaller ids.
 pub const CALL_ID: CallId = 1000;
 
-/// The number of a trial's last steps that a trace shows.
+/// The number of a probe's last steps that a trace shows.
 const SHOWN_STEPS: usize = 3;
 
 thread_local! {
-    /// The steps of the present trial on this thread, as sentences, if a trace wants them.
+    /// The steps of the present probe on this thread, as sentences, if a trace wants them.
     static STEPS: RefCell<Vec<String>> = const { RefCell::new(Vec::new()) };
 }
 
 /// A copy of a running node, to which a property can give inputs. The bounds that keep the world
 /// finite do not apply to the copy.
 #[derive(Clone)]
-pub struct Trial<M: Machine> {
+pub struct Probe<M: Machine> {
     machine: Variant<M>,
     pub state: State<Variant<M>>,
     /// The timers that are set.
@@ -57,7 +57,7 @@ pub struct Reaction<M: Machine> {
     pub started: Vec<M::Timer>,
 }
 
-impl<M: Machine> Trial<M> {
+impl<M: Machine> Probe<M> {
     pub fn new(machine: &Variant<M>, state: State<Variant<M>>, timers: &[M::Timer]) -> Self {
         Self {
             machine: machine.seeded_in(machine.machine().clone()),
@@ -161,9 +161,9 @@ fn of_each_node<M: Machine>(
             known
                 .filter(|_| !explanation::is_wanted())
                 .unwrap_or_else(|| {
-                    // A machine that panics fails its trial.
-                    let trial = AssertUnwindSafe(|| rule(index, state, node.timers()));
-                    let holds = catch_unwind(trial).unwrap_or(false);
+                    // A machine that panics fails its probe.
+                    let probe = AssertUnwindSafe(|| rule(index, state, node.timers()));
+                    let holds = catch_unwind(probe).unwrap_or(false);
                     let steps = STEPS.take();
                     if !holds {
                         explain_failure(index, &steps);
@@ -176,12 +176,12 @@ fn of_each_node<M: Machine>(
     }
 }
 
-/// Ends a trace with the last `steps` of the trial that a node has failed.
+/// Ends a trace with the last `steps` of the probe that a node has failed.
 fn explain_failure(node: usize, steps: &[String]) {
     let skipped = steps.len().saturating_sub(SHOWN_STEPS);
     explain(|| {
         let failure =
-            format!("The property gives inputs to a copy of n{node}, which fails that trial.");
+            format!("The property gives inputs to a copy of n{node}, which fails that probe.");
         match skipped {
             0 => failure,
             _ => format!("{failure} These are the last of its {} steps.", steps.len()),
@@ -197,11 +197,11 @@ fn explain_failure(node: usize, steps: &[String]) {
 pub fn always<M: Machine, G: Ghost<Variant<M>>>(
     world: World<Variant<M>, G>,
     name: &'static str,
-    passes: fn(&Trial<M>) -> bool,
+    passes: fn(&Probe<M>) -> bool,
 ) -> World<Variant<M>, G> {
     let machines: Vec<Variant<M>> = world.machines().cloned().collect();
     let condition = of_each_node(world.len(), move |index, state, timers| {
-        passes(&Trial::new(&machines[index], state.clone(), timers))
+        passes(&Probe::new(&machines[index], state.clone(), timers))
     });
     world.always(of_nodes(name), condition)
 }
