@@ -296,7 +296,7 @@ impl File {
             };
             is_in_signature("Check")
                 || outline.mentions(&function.lines, "violates")
-                || outline.mentions(&function.lines, "Obligation")
+                || outline.mentions(&function.lines, "SoundnessCheck")
         };
         let functions: Vec<_> = outline
             .functions

@@ -24,7 +24,7 @@ use crate::engine::{
     Finding, Obstacle, Options, Outcome, SMALL, Stop, Subsumed, Subsumption, TransitionCount,
     Verdict, Watch, Workers, check_dropped, collision, ignore_progress, search, search_with,
 };
-use crate::error::{CheckError, ObligationError};
+use crate::error::{CheckError, SoundnessError};
 use crate::oracles::brute_force;
 use crate::oracles::random_walk::{Walked, Walks, shrink, walk};
 use crate::reductions::fusion;
@@ -928,62 +928,62 @@ impl Count {
     }
 }
 
-/// A named claim that is checked by running a function, rather than by searching a world for
-/// violations. Most such claims say that a reduction is sound in some small world.
-pub struct Obligation {
+/// A check that a reduction, or another shortcut of a model, is sound in some small world. It runs
+/// a function, and does not search the world for violations.
+pub struct SoundnessCheck {
     /// The name, unique within a protocol.
     pub name: &'static str,
-    discharge: Box<dyn Fn() -> Result<(), ObligationError> + Send + Sync>,
+    run: Box<dyn Fn() -> Result<(), SoundnessError> + Send + Sync>,
 }
 
-impl Obligation {
-    /// Creates an obligation that the function `discharge` checks. Any error that the function
-    /// returns counts as a refutation. The function should also fail if its claim holds vacuously.
+impl SoundnessCheck {
+    /// Creates a check that calls the function `run`. Any error that the function returns counts as
+    /// a refutation. The function should also fail if it has checked nothing.
     ///
     /// ```
-    /// # use quorate_checker::check::Obligation;
+    /// # use quorate_checker::check::SoundnessCheck;
     /// # use quorate_checker::prelude::*;
-    /// let obligation = Obligation::new("two majorities intersect", || {
+    /// let check = SoundnessCheck::new("two majorities intersect", || {
     ///     let nodes = NodeSet::first(5);
     ///     if 2 * nodes.majority() <= nodes.len() {
     ///         return Err(format!("{nodes} has two disjoint majorities").into());
     ///     }
     ///     Ok(())
     /// });
-    /// assert!(obligation.discharge().is_ok());
+    /// assert!(check.run().is_ok());
     /// ```
     pub fn new(
         name: &'static str,
-        discharge: impl Fn() -> Result<(), Box<dyn Error>> + Send + Sync + 'static,
+        run: impl Fn() -> Result<(), Box<dyn Error>> + Send + Sync + 'static,
     ) -> Self {
         Self::of(name, move || {
-            discharge().map_err(|error| ObligationError::Refuted(error.to_string()))
+            run().map_err(|error| SoundnessError::Refuted(error.to_string()))
         })
     }
 
     fn of(
         name: &'static str,
-        discharge: impl Fn() -> Result<(), ObligationError> + Send + Sync + 'static,
+        run: impl Fn() -> Result<(), SoundnessError> + Send + Sync + 'static,
     ) -> Self {
-        let discharge = Box::new(discharge);
-        Self { name, discharge }
+        let run = Box::new(run);
+        Self { name, run }
     }
 
-    /// Checks by [`obsolete::obligations`] that dropping obsolete messages is sound in this world.
+    /// Checks by [`obsolete::check_soundness`] that dropping obsolete messages is sound in this
+    /// world.
     ///
-    /// Large worlds rely on the cheaper [audit](Check::audit) instead, so the obligation also
-    /// requires the audit to agree with that check. The audit is stricter in one case: it fails if
-    /// a dropped message would have let a Byzantine node forge some message, even one that has no
-    /// effect.
+    /// Large worlds rely on the cheaper [audit](Check::audit) instead, so this also requires the
+    /// audit to agree with that check. The audit is stricter in one case: it fails if a dropped
+    /// message would have let a Byzantine node forge some message, even one that has no effect.
     pub fn obsolete<W: Into<AnyWorld>>(
         name: &'static str,
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
         Self::of(name, move || {
-            let done = obsolete::obligations(&make);
+            let done = obsolete::check_soundness(&make);
             let audited = check_dropped(&make().into(), usize::MAX);
             if done.is_ok() != audited.is_ok() {
-                return Err(ObligationError::Vacuous(format!(
+                return Err(SoundnessError::Vacuous(format!(
                     "brute force finds {done:?}, the audit {audited:?}"
                 )));
             }
@@ -993,52 +993,52 @@ impl Obligation {
         })
     }
 
-    /// Checks by [`symmetry::obligations`] that the symmetry reduction is sound in this world.
+    /// Checks by [`symmetry::check_soundness`] that the symmetry reduction is sound in this world.
     pub fn symmetric<W: Into<AnyWorld>>(
         name: &'static str,
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
         Self::of(name, move || {
-            let done = symmetry::obligations(&make)?;
+            let done = symmetry::check_soundness(&make)?;
             unless_vacuous(0 < done.permuted && done.reduced < done.states, &done)
         })
     }
 
-    /// Checks by [`fusion::obligations`] that fusing invisible steps is sound in this world.
+    /// Checks by [`fusion::check_soundness`] that fusing invisible steps is sound in this world.
     pub fn fused<W: Into<AnyWorld>>(
         name: &'static str,
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
         Self::of(name, move || {
-            let done = fusion::obligations(&make)?;
+            let done = fusion::check_soundness(&make)?;
             unless_vacuous(0 < done.deferred && done.reduced < done.states, &done)
         })
     }
 
-    /// Inverts the obligation, so that it passes only if the original one is refuted. Use this with
+    /// Inverts the check, so that it passes only if the original one is refuted. Use this with
     /// a reduction that is wrong on purpose, to show that the check can fail.
     #[must_use]
     pub fn refuted(self) -> Self {
-        let Self { name, discharge } = self;
-        Self::new(name, move || match discharge() {
+        let Self { name, run } = self;
+        Self::new(name, move || match run() {
             Ok(()) => Err("the wrong reduction was not refuted".into()),
-            Err(ObligationError::Vacuous(reason)) => Err(reason.into()),
-            Err(ObligationError::Refuted(_)) => Ok(()),
+            Err(SoundnessError::Vacuous(reason)) => Err(reason.into()),
+            Err(SoundnessError::Refuted(_)) => Ok(()),
         })
     }
 
-    /// Checks the obligation.
+    /// Runs the check.
     ///
     /// # Errors
     ///
-    /// If the obligation is refuted, or holds only vacuously.
-    pub fn discharge(&self) -> Result<(), ObligationError> {
-        (self.discharge)()
+    /// If the reduction is refuted, or the check is vacuous.
+    pub fn run(&self) -> Result<(), SoundnessError> {
+        (self.run)()
     }
 }
 
-fn unless_vacuous(is_meaningful: bool, done: &dyn fmt::Debug) -> Result<(), ObligationError> {
-    let vacuous = || ObligationError::Vacuous(format!("nothing was checked: {done:?}"));
+fn unless_vacuous(is_meaningful: bool, done: &dyn fmt::Debug) -> Result<(), SoundnessError> {
+    let vacuous = || SoundnessError::Vacuous(format!("nothing was checked: {done:?}"));
     is_meaningful.then_some(()).ok_or_else(vacuous)
 }
 
@@ -1069,7 +1069,7 @@ pub struct Suite {
     /// protocol is false.
     pub bugs: Vec<Check>,
     /// The checks that the reductions which the worlds use are sound.
-    pub obligations: Vec<Obligation>,
+    pub soundness_checks: Vec<SoundnessCheck>,
 }
 
 impl Suite {
@@ -1088,7 +1088,7 @@ impl Suite {
             summary,
             worlds,
             bugs,
-            obligations: Vec::new(),
+            soundness_checks: Vec::new(),
         }
     }
 

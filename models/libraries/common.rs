@@ -40,7 +40,7 @@ pub fn protocol(
         summary,
         worlds,
         bugs,
-        obligations: Vec::new(),
+        soundness_checks: Vec::new(),
     }
 }
 

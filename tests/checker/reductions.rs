@@ -1,4 +1,5 @@
-//! The reductions that skip states: their obligations on random worlds, and their gain on Paxos.
+//! The reductions that skip states: their soundness checks on random worlds, and their gain on
+//! Paxos.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -45,8 +46,8 @@ proptest! {
     fn fused_steps_keep_every_environment(plan in plan()) {
         prop_assume!(is_within(&plan.observed(), 1_500));
         let fused = || plan.observed().fuse_invisible_steps();
-        let discharged = fusion::obligations(fused)?;
-        prop_assert!(discharged.reduced <= discharged.states);
+        let checked = fusion::check_soundness(fused)?;
+        prop_assert!(checked.reduced <= checked.states);
         let reduced = search_all(&fused());
         prop_assert_eq!(decided(&reduced), decided(&search_all(&plan.observed())));
         // Traces show single steps.
@@ -76,7 +77,7 @@ fn the_audit_refutes_what_brute_force_refutes() {
             plan.observed()
                 .drop_obsolete(is_chosen, |_, node| !fingerprint(node).is_multiple_of(4))
         };
-        let oracle = obsolete::obligations(world);
+        let oracle = obsolete::check_soundness(world);
         let audit = check_dropped(&world(), usize::MAX);
         // The audit is stricter in one case: it objects to a lost forgery even if that has no
         // effect.
@@ -173,20 +174,20 @@ fn a_step_with_an_event_is_visible() {
         has_assumption: false,
         messages_max: 2,
     };
-    let discharged = fusion::obligations(|| plan.observed().fuse_invisible_steps());
-    assert!(discharged.expect("visible steps are not deferred").deferred > 0);
+    let checked = fusion::check_soundness(|| plan.observed().fuse_invisible_steps());
+    assert!(checked.expect("visible steps are not deferred").deferred > 0);
 }
 
 #[test]
 fn fusion_despite_cuts_is_refuted() {
     let world = || paxos(1, 3, Proposers::Correct).cuts(Cut::all(4), 1);
-    let refusal = fusion::obligations(|| world().fuse_invisible_steps_despite_cuts());
+    let refusal = fusion::check_soundness(|| world().fuse_invisible_steps_despite_cuts());
     let refusal = refusal.expect_err("a cut may come between the fused steps");
     assert!(refusal.to_string().contains("cannot wait"), "{refusal}");
     // Sound fusion defers nothing before the last cut, which is possible in every state: no gain.
-    let discharged = fusion::obligations(|| world().fuse_invisible_steps());
-    let discharged = discharged.expect("fusion waits for the last cut");
-    assert_eq!(discharged.reduced, discharged.states);
+    let checked = fusion::check_soundness(|| world().fuse_invisible_steps());
+    let checked = checked.expect("fusion waits for the last cut");
+    assert_eq!(checked.reduced, checked.states);
 }
 
 const PROPOSERS: NodeSet = NodeSet::first(2);
@@ -206,11 +207,11 @@ fn with_symmetry(world: PaxosWorld) -> PaxosWorld {
 fn every_reduction_of_paxos_is_sound() {
     let relevant = || relevant(Proposers::Correct);
     let symmetric = || with_symmetry(relevant());
-    let dropped = obsolete::obligations(relevant).expect("dropped messages are obsolete");
+    let dropped = obsolete::check_soundness(relevant).expect("dropped messages are obsolete");
     assert_eq!((dropped.states, dropped.reduced), (14_032, 3_646));
-    let permuted = symmetry::obligations(symmetric).expect("acceptors are symmetric");
+    let permuted = symmetry::check_soundness(symmetric).expect("acceptors are symmetric");
     assert_eq!((permuted.states, permuted.reduced), (3_646, 748));
-    let fused = fusion::obligations(|| symmetric().fuse_invisible_steps());
+    let fused = fusion::check_soundness(|| symmetric().fuse_invisible_steps());
     let fused = fused.expect("votes can wait");
     assert_eq!((fused.states, fused.reduced), (3_646, 832));
     assert!(0 < dropped.inert && 0 < permuted.permuted);

@@ -1,4 +1,4 @@
-//! Symmetry: the engine's reduction against brute force, and its obligations on random worlds.
+//! Symmetry: the engine's reduction against brute force, and its soundness check on random worlds.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use quorate_checker::ghost::{Ghost, NoGhost};
 use quorate_checker::property::Kind;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::NodeState;
-use quorate_checker::symmetry::{Permutation, obligations};
+use quorate_checker::symmetry::{Permutation, check_soundness};
 use quorate_checker::trace::replay;
 use quorate_checker::value::fingerprint;
 use quorate_checker::world::{AnyWorld, World};
@@ -254,8 +254,8 @@ proptest! {
         let whole = search(&plan.whole(), as_brute_force(), &mut ignore_progress);
         prop_assert!(expected.unique <= whole.unique);
         prop_assert_eq!(&Counts::from(&whole).decided, &expected.decided);
-        let discharged = obligations(|| plan.world());
-        prop_assert_eq!(discharged.map(|done| done.states), Ok(whole.unique));
+        let checked = check_soundness(|| plan.world());
+        prop_assert_eq!(checked.map(|done| done.states), Ok(whole.unique));
     }
 
     #[test]
@@ -287,7 +287,7 @@ fn a_machine_that_prefers_a_node_is_refuted() {
         cuts: 0,
         messages_max: 4,
     };
-    let refusals = (0..40).filter_map(|seed| obligations(|| biased(seed).world()).err());
+    let refusals = (0..40).filter_map(|seed| check_soundness(|| biased(seed).world()).err());
     let refusals: Vec<String> = refusals.map(String::from).collect();
     assert!(!refusals.is_empty());
     let names_image = |refusal: &String| refusal.contains("image");
@@ -332,7 +332,7 @@ fn a_ghost_that_does_not_permute_its_nodes_is_refuted() {
         outcome.sizes.environments > 2
     };
     let checked = (0..20).filter(emits);
-    let refusals = checked.filter_map(|seed| obligations(|| world(seed)).err());
+    let refusals = checked.filter_map(|seed| check_soundness(|| world(seed)).err());
     assert!(refusals.count() > 0);
 }
 
@@ -346,10 +346,10 @@ fn two_phase_commit_has_as_many_states_as_classes_of_resource_managers() {
         assert_eq!(outcome.unique, reduced, "{resources} resource managers");
         assert_eq!(outcome.verdict.to_string(), "EXHAUSTED");
     }
-    let discharged = obligations(|| two_phase(4).symmetric(NodeSet::first(4)));
-    let discharged = discharged.expect("resource managers are symmetric");
-    assert_eq!((discharged.states, discharged.reduced), (1_568, 166));
-    let manager = obligations(|| two_phase(3).symmetric(NodeSet::first(4)));
+    let checked = check_soundness(|| two_phase(4).symmetric(NodeSet::first(4)));
+    let checked = checked.expect("resource managers are symmetric");
+    assert_eq!((checked.states, checked.reduced), (1_568, 166));
+    let manager = check_soundness(|| two_phase(3).symmetric(NodeSet::first(4)));
     assert!(
         manager.is_err(),
         "the transaction manager differs from them"

@@ -4,7 +4,7 @@
 //!   `models/protocols/counts.json` gives.
 //! - A seeded bug must violate its property in exactly the number of steps given there, and its
 //!   file in `traces/` must be such a trace.
-//! - The reductions that the worlds use must discharge their obligations, and pass an audit in each
+//! - The reductions that the worlds use must pass their soundness checks, and an audit in each
 //!   world.
 //! - stateright must verify the small worlds and confirm the seeded bugs: see [`second_opinion`].
 //! - Each pair of features of served Raft must share a world, and random walks must pass: see
@@ -161,12 +161,12 @@ fn tests_of(registry: &Arc<Vec<Suite>>, at: usize) -> Vec<Trial> {
         let shared = Arc::clone(registry);
         tests.push(Trial::test(name, move || run(&shared[at], place)));
     }
-    for (place, obligation) in protocol.obligations.iter().enumerate() {
-        let name = format!("{}::obligation: {}", protocol.name, obligation.name);
+    for (place, check) in protocol.soundness_checks.iter().enumerate() {
+        let name = format!("{}::soundness check: {}", protocol.name, check.name);
         let shared = Arc::clone(registry);
         tests.push(Trial::test(name, move || {
-            shared[at].obligations[place]
-                .discharge()
+            shared[at].soundness_checks[place]
+                .run()
                 .map_err(Failed::from)
         }));
     }

@@ -36,7 +36,7 @@ fn medium() -> Suite {
             transitions: 77_616_642,
         })],
         bugs: Vec::new(),
-        obligations: Vec::new(),
+        soundness_checks: Vec::new(),
     }
 }
 
@@ -50,7 +50,7 @@ fn large() -> Suite {
             transitions: 512_802_818,
         })],
         bugs: Vec::new(),
-        obligations: Vec::new(),
+        soundness_checks: Vec::new(),
     }
 }
 

@@ -267,7 +267,7 @@ fn of_two_certificates_the_one_of_the_later_view_wins() {
             view_change(other, 2, &[(1, late)]),
             view_change(nobody, 2, &[]),
         ];
-        let (_, obliged) = machine.obligations(&changes.into_iter().collect());
+        let (_, obliged) = machine.carried_over(&changes.into_iter().collect());
         assert_eq!(obliged, [(Sequence(1), late)]);
     }
 }

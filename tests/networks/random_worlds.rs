@@ -282,10 +282,10 @@ fn byzantine_nodes_and_assumptions_agree_with_brute_force() {
 }
 
 #[test]
-fn symmetry_meets_its_obligations() {
+fn symmetry_passes_its_soundness_check() {
     for case in cases(&NETWORKS[1..], 15, Case::with_safety) {
         let make = || case.with_safety().symmetric(case.nodes);
-        let done = symmetry::obligations(make).unwrap();
+        let done = symmetry::check_soundness(make).unwrap();
         assert!(done.reduced < done.states);
         let exact = Options {
             exact: true,
@@ -383,6 +383,6 @@ fn subsumption_and_fused_steps_keep_every_outcome() {
     for case in varied_cases(&NETWORKS[..1], 20, Case::with_safety, tosses) {
         let counts = subsumption::compare(&case.with_safety(), Subsumption::Always, 1).unwrap();
         assert!(counts.is_some(), "{case:?}");
-        fusion::obligations(|| case.with_client().fuse_invisible_steps()).unwrap();
+        fusion::check_soundness(|| case.with_client().fuse_invisible_steps()).unwrap();
     }
 }

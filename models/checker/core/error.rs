@@ -175,9 +175,9 @@ impl From<CheckError> for String {
     }
 }
 
-/// The reason why a proof obligation of a reduction was not discharged.
+/// The reason why the soundness check of a reduction failed.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum ObligationError {
+pub enum SoundnessError {
     /// The reduction is unsound in this world. The text describes the state or the counts that show
     /// the mistake.
     #[error("{0}")]
@@ -188,8 +188,8 @@ pub enum ObligationError {
 }
 
 /// Lets a function that returns `Result<_, String>` use `?` on this error.
-impl From<ObligationError> for String {
-    fn from(error: ObligationError) -> Self {
+impl From<SoundnessError> for String {
+    fn from(error: SoundnessError) -> Self {
         error.to_string()
     }
 }

@@ -1,4 +1,4 @@
-//! The reductions, which make a search smaller, and the tests of their proof obligations.
+//! The reductions, which make a search smaller, and their soundness checks.
 
 pub(crate) mod alike;
 pub mod fusion;

@@ -94,7 +94,7 @@ fn each_property_is_violated_by_some_mistake() {
     assert!(error.to_string().contains("is_marked` differs"), "{error}");
     let seeded = run(Check::violates(RESTORES, move || world(1, &[Mark])));
     assert_eq!(seeded.unwrap().refuted, Some(RESTORES));
-    obsolete::obligations(|| world(1, &[a()]).crashes(0..3, 1)).unwrap();
+    obsolete::check_soundness(|| world(1, &[a()]).crashes(0..3, 1)).unwrap();
 }
 
 /// Three members with the settings of a deployment.

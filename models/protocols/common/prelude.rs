@@ -6,7 +6,7 @@ pub use std::ops::Range;
 pub use std::time::Duration;
 
 pub use quorate_checker::action::Cut;
-pub use quorate_checker::check::{Check, Obligation, Suite};
+pub use quorate_checker::check::{Check, SoundnessCheck, Suite};
 pub use quorate_checker::ghost::{Ghost, Violations};
 pub use quorate_checker::scope::{observed, of_clients, of_nodes};
 pub use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};

@@ -81,7 +81,7 @@
 //! | **§4.4, view changes:** run a timer while waiting | [`Pbft::update_timers`] | `timers.rs` |
 //! | on a timeout, multicast a view change | [`Pbft::start_view_change`] | `view_change.rs` |
 //! | with 2f + 1 of them, multicast the new view | [`Pbft::try_begin_view`] | `view_change.rs` |
-//! | compute O from V | [`Pbft::obligations`] | `view_change.rs` |
+//! | compute O from V | [`Pbft::carried_over`] | `view_change.rs` |
 //! | a backup checks the new view | [`Pbft::on_new_view`] | `view_change.rs` |
 //! | enter the view, and prepare all of O | [`Pbft::enter_view`] | `view_change.rs` |
 //! | **§4.5.2, liveness:** time a new view once 2f + 1 ask for it | [`Pbft::waits_for_primary`] | `timers.rs` |

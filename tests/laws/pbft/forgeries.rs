@@ -162,7 +162,7 @@ fn false_new_views(receiver: &Replica, primary: NodeId, start: &NewView) -> Vec<
     };
     // These have the orders that follow from their view changes, so only the latter are wrong.
     let from_changes = |changes| {
-        let (_, obligations) = receiver.obligations(&changes);
+        let (_, obligations) = receiver.carried_over(&changes);
         let view = start.view;
         let assignments = obligations
             .into_iter()

@@ -1,4 +1,4 @@
-//! The reduction that fuses invisible steps, and a test of its proof obligations.
+//! The reduction that fuses invisible steps, and its soundness check.
 //!
 //! A step is *invisible* if it changes only its own node, and sends and emits nothing new. A node
 //! that counts votes takes many such steps, and each intermediate state combines with the states of
@@ -12,15 +12,15 @@
 //! The *environment* of a state is its clients, its history variables (the *ghost*) and its faults.
 
 use crate::engine::environments;
-use crate::error::ObligationError;
+use crate::error::SoundnessError;
 use crate::oracles::brute_force::visit;
 use crate::world::action::Action;
 use crate::world::state::WorldState;
 use crate::world::{AnyWorld, Steps};
 
-/// The number of cases in which each proof obligation was checked.
+/// The number of cases in which each condition of soundness was checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Discharged {
+pub struct Checked {
     /// The number of states without fusion.
     pub states: usize,
     /// The number of times that an invisible step and a step elsewhere had the same effect in
@@ -32,20 +32,20 @@ pub struct Discharged {
     pub reduced: usize,
 }
 
-/// Checks the proof obligations of
+/// Checks the soundness of
 /// [`World::fuse_invisible_steps`](crate::world::World::fuse_invisible_steps) in every state of the
 /// world without fusion. `make` builds the world.
 ///
 /// # Errors
 ///
-/// Describes the obligation that fails, with the state or the counts that show it.
-pub fn obligations<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Discharged, ObligationError> {
+/// Describes the condition that fails, with the state or the counts that show it.
+pub fn check_soundness<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Checked, SoundnessError> {
     let world = || make().into().without_symmetry();
-    check(&world(), &world().without_fusion()).map_err(ObligationError::Refuted)
+    check(&world(), &world().without_fusion()).map_err(SoundnessError::Refuted)
 }
 
-fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
-    let mut done = Discharged::default();
+fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Checked, String> {
+    let mut done = Checked::default();
     visit(world, |state, successors| {
         done.states += 1;
         if reduced.steps == Steps::Fused && state.environment.adversary.cuts > 0 {

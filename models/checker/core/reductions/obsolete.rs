@@ -1,4 +1,4 @@
-//! The reduction that drops obsolete messages, and a test of its proof obligations.
+//! The reduction that drops obsolete messages, and its soundness check.
 //!
 //! The network of a world keeps every message, so the answer to a request that was settled long ago
 //! stays in the state forever. States that differ only in such answers multiply the size of the
@@ -12,16 +12,16 @@
 
 use std::convert::Infallible;
 
-use crate::error::ObligationError;
+use crate::error::SoundnessError;
 use crate::oracles::brute_force::{States, visit};
 use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::state::WorldState;
 use crate::world::value::Shared;
 
-/// The number of cases in which each proof obligation was checked.
+/// The number of cases in which each condition of soundness was checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Discharged {
+pub struct Checked {
     /// The number of states with every message kept.
     pub states: usize,
     /// The number of deliveries of an obsolete message. Each changed nothing, except that it may
@@ -33,18 +33,18 @@ pub struct Discharged {
     pub reduced: usize,
 }
 
-/// Checks the obligations of [`World::drop_obsolete`](crate::world::World::drop_obsolete), in every
+/// Checks the soundness of [`World::drop_obsolete`](crate::world::World::drop_obsolete), in every
 /// state of the world with every message kept.
 ///
 /// # Errors
 ///
-/// Describes the obligation that fails, with the state or the counts that show it.
-pub fn obligations<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Discharged, ObligationError> {
-    check(&make().into(), &make().into().with_obsolete()).map_err(ObligationError::Refuted)
+/// Describes the condition that fails, with the state or the counts that show it.
+pub fn check_soundness<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Checked, SoundnessError> {
+    check(&make().into(), &make().into().with_obsolete()).map_err(SoundnessError::Refuted)
 }
 
-fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
-    let mut done = Discharged::default();
+fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Checked, String> {
+    let mut done = Checked::default();
     let seen = visit(world, |last, successors| {
         let obsolete: Vec<_> = last
             .network

@@ -3,7 +3,7 @@
 //! If a world treats some nodes alike, renaming those nodes in a state gives an equivalent state,
 //! called its *image*. It is enough to visit one state of each equivalence class. A world declares
 //! its interchangeable nodes with [`World::symmetric`](crate::world::World::symmetric). The
-//! reduction is sound if renaming commutes with every action, which [`obligations`] checks
+//! reduction is sound if renaming commutes with every action, which [`check_soundness`] checks
 //! exhaustively, in the same world without the reduction.
 //!
 //! The idea is Ip and Dill's, *Better Verification Through Symmetry* (CHDL 1993), with node ids in
@@ -14,7 +14,7 @@ use std::collections::HashSet;
 use fastrand::Rng;
 
 use crate::engine::{Options, ignore_progress, search};
-use crate::error::ObligationError;
+use crate::error::SoundnessError;
 use crate::oracles::brute_force::{successors, visit};
 use crate::oracles::random_walk::WALK;
 use crate::reductions::alike;
@@ -25,9 +25,9 @@ use crate::world::action::Action;
 use crate::world::property::Kind;
 use crate::world::state::WorldState;
 
-/// The number of cases in which each proof obligation was checked.
+/// The number of cases in which each condition of soundness was checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Discharged {
+pub struct Checked {
     /// The number of states without the reduction.
     pub states: usize,
     /// The number of times that a transition from a state had a matching transition from the
@@ -39,7 +39,7 @@ pub struct Discharged {
     pub reduced: usize,
 }
 
-/// Checks the obligations of [`World::symmetric`](crate::world::World::symmetric) in every state of
+/// Checks the soundness of [`World::symmetric`](crate::world::World::symmetric) in every state of
 /// the world without the reduction: swapping two symmetric nodes commutes with every action, and
 /// changes the value of no property. Swaps of neighbours are enough, since all permutations are
 /// made of them.
@@ -52,15 +52,15 @@ pub struct Discharged {
 ///
 /// # Errors
 ///
-/// Describes the obligation that fails, with the state or the counts that show it.
-pub fn obligations<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Discharged, ObligationError> {
-    check(&make().into(), &make().into().without_symmetry()).map_err(ObligationError::Refuted)
+/// Describes the condition that fails, with the state or the counts that show it.
+pub fn check_soundness<W: Into<AnyWorld>>(make: impl Fn() -> W) -> Result<Checked, SoundnessError> {
+    check(&make().into(), &make().into().without_symmetry()).map_err(SoundnessError::Refuted)
 }
 
-fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
+fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Checked, String> {
     let swaps = swaps(world.len(), &reduced.symmetric);
     let mut images = Images::all(world, &swaps);
-    let mut done = Discharged::default();
+    let mut done = Checked::default();
     begins_alike(world, &mut images)?;
     let seen = visit::<String>(world, |state, successors| {
         for image in &mut images {
@@ -87,8 +87,8 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Discharged, String> {
     }
 }
 
-/// Checks the same obligations as [`obligations`] in `states` states of random walks. This works in
-/// a world of any size.
+/// Checks the same conditions as [`check_soundness`] in `states` states of random walks. This works
+/// in a world of any size.
 #[doc(hidden)]
 pub fn check_on_walks(world: &AnyWorld, states: usize) -> Result<(), String> {
     let swaps = swaps(world.len(), &world.symmetric);
@@ -99,7 +99,7 @@ pub fn check_on_walks(world: &AnyWorld, states: usize) -> Result<(), String> {
     for _ in 0..states {
         let mut next = successors(world, &state);
         for image in &mut images {
-            commutes(image, &state, &next, &mut Discharged::default())?;
+            commutes(image, &state, &next, &mut Checked::default())?;
         }
         next.retain(|(_, next)| world.is_within_boundary(next));
         let next = rng.choice(next).filter(|_| rng.usize(..WALK) != 0);
@@ -124,7 +124,7 @@ fn commutes(
     images: &mut Images<'_>,
     state: &WorldState,
     transitions: &[(Action, WorldState)],
-    done: &mut Discharged,
+    done: &mut Checked,
 ) -> Result<(), String> {
     let world = images.world;
     let image = images.state(state);

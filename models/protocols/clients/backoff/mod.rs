@@ -182,7 +182,7 @@ pub fn protocol() -> Suite {
         summary: "exponential back-off with jitter: clients that collided retry at random times",
         worlds: worlds(),
         bugs: [bugs(), weakened()].into_iter().flatten().collect(),
-        obligations: Vec::new(),
+        soundness_checks: Vec::new(),
     }
 }
 

@@ -182,9 +182,9 @@ pub fn protocol() -> Suite {
             .into_iter()
             .flatten()
             .collect(),
-        obligations: vec![
-            Obligation::obsolete("obsolete partial batches", || correct("", 1, 1, TWO)),
-            Obligation::obsolete("obsolete with a crash", || {
+        soundness_checks: vec![
+            SoundnessCheck::obsolete("obsolete partial batches", || correct("", 1, 1, TWO)),
+            SoundnessCheck::obsolete("obsolete with a crash", || {
                 correct("", 1, 9, ONE).crashes(NodeSet::first(2), 1)
             }),
         ],

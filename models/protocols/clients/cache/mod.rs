@@ -281,9 +281,9 @@ pub fn protocol() -> Suite {
             .into_iter()
             .flatten()
             .collect(),
-        obligations: vec![
-            Obligation::obsolete("obsolete put and get", || correct("", 1, PUT_AND_GET)),
-            Obligation::obsolete("obsolete with a crash", || {
+        soundness_checks: vec![
+            SoundnessCheck::obsolete("obsolete put and get", || correct("", 1, PUT_AND_GET)),
+            SoundnessCheck::obsolete("obsolete with a crash", || {
                 correct("", 1, PUT_ALONE).crashes(NodeSet::first(2), 1)
             }),
         ],

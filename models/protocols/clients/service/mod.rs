@@ -370,7 +370,7 @@ pub fn protocol() -> Suite {
             .into_iter()
             .flatten()
             .collect(),
-        obligations: obligations(),
+        soundness_checks: soundness_checks(),
     }
 }
 
@@ -566,23 +566,23 @@ fn weakened() -> Vec<Check> {
     ]
 }
 
-fn obligations() -> Vec<Obligation> {
+fn soundness_checks() -> Vec<SoundnessCheck> {
     vec![
-        Obligation::obsolete("obsolete with a crash", || {
+        SoundnessCheck::obsolete("obsolete with a crash", || {
             correct("", ONE_CALLER, TWO).crashes(NodeSet::first(2), 1)
         }),
-        Obligation::obsolete("obsolete collected request", || {
+        SoundnessCheck::obsolete("obsolete collected request", || {
             correct("", ONE_CALLER, COLLECTED)
         }),
-        Obligation::obsolete("obsolete conflict", || correct("", ONE_CALLER, ONE_NAME)),
-        Obligation::obsolete("obsolete with a breaker", || {
+        SoundnessCheck::obsolete("obsolete conflict", || correct("", ONE_CALLER, ONE_NAME)),
+        SoundnessCheck::obsolete("obsolete with a breaker", || {
             let setup = Setup {
                 failures_max: 2,
                 ..ONE_CALLER
             };
             correct("", setup, TWO)
         }),
-        Obligation::obsolete("requests are obsolete without records", || {
+        SoundnessCheck::obsolete("requests are obsolete without records", || {
             buggy(Bug::NoDeduplication, SESSIONS, TWO)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })

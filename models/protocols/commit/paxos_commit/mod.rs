@@ -105,7 +105,7 @@ pub fn protocol() -> Suite {
             .flatten()
             .collect(),
         bugs: bugs.into_iter().flatten().collect(),
-        obligations: obligations(),
+        soundness_checks: soundness_checks(),
     }
 }
 
@@ -451,9 +451,9 @@ fn one_leader(correct: PaxosCommit) -> Participant {
     Variant::buggy(correct, Bug::OneLeader)
 }
 
-fn obligations() -> Vec<Obligation> {
+fn soundness_checks() -> Vec<SoundnessCheck> {
     let obsolete = |name, cluster, clients: &'static [Script]| {
-        Obligation::obsolete(name, move || correct("", cluster, clients))
+        SoundnessCheck::obsolete(name, move || correct("", cluster, clients))
     };
     vec![
         obsolete(
@@ -477,10 +477,10 @@ fn obligations() -> Vec<Obligation> {
             PAIR.with_rounds(0),
             &[&[Transact("A"), Transact("B")]],
         ),
-        Obligation::obsolete("obsolete with a permanent crash", || {
+        SoundnessCheck::obsolete("obsolete with a permanent crash", || {
             stopped("", TRIO.with_crashes(1), 1)
         }),
-        Obligation::obsolete(
+        SoundnessCheck::obsolete(
             "late acceptances are obsolete to a leader that counts them",
             || {
                 reduced(
@@ -490,10 +490,10 @@ fn obligations() -> Vec<Obligation> {
             },
         )
         .refuted(),
-        Obligation::symmetric("symmetric acceptors", || {
+        SoundnessCheck::symmetric("symmetric acceptors", || {
             correct("", TWO_ACCEPTORS, &[&[Transact("A")]])
         }),
-        Obligation::new("refines the problem of atomic commit", || {
+        SoundnessCheck::new("refines the problem of atomic commit", || {
             let world = QUARTET.world("", &[&[Transact("A")]], &Variant::correct);
             let world = reduced(world, QUARTET);
             refines(&world, |state| {

@@ -303,7 +303,7 @@ pub fn protocol() -> Suite {
             .into_iter()
             .flatten()
             .collect(),
-        obligations: obligations(),
+        soundness_checks: soundness_checks(),
     }
 }
 
@@ -510,23 +510,23 @@ fn weakened() -> Vec<Check> {
     ]
 }
 
-fn obligations() -> Vec<Obligation> {
+fn soundness_checks() -> Vec<SoundnessCheck> {
     vec![
-        Obligation::obsolete("obsolete with a crash", || {
+        SoundnessCheck::obsolete("obsolete with a crash", || {
             correct("", TWO, &[&[Transact("A")]], 1)
         }),
-        Obligation::obsolete("obsolete with a participating coordinator", || {
+        SoundnessCheck::obsolete("obsolete with a participating coordinator", || {
             correct("", THREE_OF_THREE, &[&[Transact("A")]], 0)
         }),
-        Obligation::obsolete("obsolete with two transactions", || {
+        SoundnessCheck::obsolete("obsolete with two transactions", || {
             correct("", TWO_OF_TWO, &[&[Transact("A")], &[Transact("B")]], 0)
         }),
-        Obligation::obsolete("requests to prepare are obsolete after an abort", || {
+        SoundnessCheck::obsolete("requests to prepare are obsolete after an abort", || {
             buggy(Bug::PreparesAgain, TWO, &[&[Transact("A")]], 0)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
         .refuted(),
-        Obligation::new("refines the problem of atomic commit", || {
+        SoundnessCheck::new("refines the problem of atomic commit", || {
             let world = world(
                 "",
                 THREE_OF_THREE,

@@ -621,7 +621,7 @@ pub fn protocol() -> Suite {
                     .describe("the same while a cut lasts")
             }),
         ],
-        obligations: Vec::new(),
+        soundness_checks: Vec::new(),
     };
     protocol.worlds.extend(commands::worlds());
     protocol.worlds.extend(memory::worlds());

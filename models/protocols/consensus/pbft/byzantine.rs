@@ -368,7 +368,7 @@ impl Forger {
         quorums.retain(|quorum| quorum.len() == self.correct.sizes.view_changes);
         let mut new_views = BTreeMap::new();
         for changes in quorums {
-            let obliged = self.correct.obligations(&changes);
+            let obliged = self.correct.carried_over(&changes);
             let orders = if self.forges {
                 self.any_orders()
             } else {

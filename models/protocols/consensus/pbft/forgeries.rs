@@ -370,7 +370,7 @@ fn false_view_changes(replica: &Replica, checkpoint: Checkpoint) -> Vec<Message>
 
 /// A new-view message with the orders that follow from these view changes.
 fn new_view(replica: &Replica, view: View, changes: Map<NodeId, Signed<ViewChange>>) -> NewView {
-    let (_, obligations) = replica.obligations(&changes);
+    let (_, carried) = replica.carried_over(&changes);
     let order = |(sequence, digest)| {
         let order = Assignment {
             view,
@@ -385,7 +385,7 @@ fn new_view(replica: &Replica, view: View, changes: Map<NodeId, Signed<ViewChang
     NewView {
         view,
         changes,
-        pre_prepares: obligations.into_iter().map(order).collect(),
+        pre_prepares: carried.into_iter().map(order).collect(),
     }
 }
 

@@ -20,7 +20,7 @@
 //! progress.
 
 use quorate_checker::action::Cut;
-use quorate_checker::check::{Check, Obligation, Suite};
+use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::obsolete as reduction;
 use quorate_checker::scope::{observed, of_clients};
@@ -440,7 +440,7 @@ pub fn protocol() -> Suite {
             .into_iter()
             .chain(served::bugs())
             .collect(),
-        obligations: obligations(),
+        soundness_checks: soundness_checks(),
     }
 }
 
@@ -699,14 +699,14 @@ fn large_worlds() -> Vec<Check> {
 }
 
 /// Checks that dropping obsolete messages is sound in a world with one view. Unlike
-/// `Obligation::obsolete`, this does not require that dropping saves states. It saves none in such
-/// a world, where the messages in flight follow from the states of the replicas.
+/// `SoundnessCheck::obsolete`, this does not require that dropping saves states. It saves none in
+/// such a world, where the messages in flight follow from the states of the replicas.
 fn obsolete_in_one_view<W: Into<AnyWorld>>(
     name: &'static str,
     make: impl Fn() -> W + Send + Sync + 'static,
-) -> Obligation {
-    Obligation::new(name, move || {
-        let done = reduction::obligations(&make)?;
+) -> SoundnessCheck {
+    SoundnessCheck::new(name, move || {
+        let done = reduction::check_soundness(&make)?;
         if 0 < done.inert && 0 < done.stays {
             return Ok(());
         }
@@ -714,15 +714,15 @@ fn obsolete_in_one_view<W: Into<AnyWorld>>(
     })
 }
 
-fn obligations() -> Vec<Obligation> {
+fn soundness_checks() -> Vec<SoundnessCheck> {
     let one_view =
         |name, cluster: Cluster| obsolete_in_one_view(name, move || reduced(name, &cluster));
     let obsolete =
-        |name, cluster: Cluster| Obligation::obsolete(name, move || reduced(name, &cluster));
+        |name, cluster: Cluster| SoundnessCheck::obsolete(name, move || reduced(name, &cluster));
     let symmetric =
-        |name, cluster: Cluster| Obligation::symmetric(name, move || reduced(name, &cluster));
+        |name, cluster: Cluster| SoundnessCheck::symmetric(name, move || reduced(name, &cluster));
     let fused = |name, cluster: Cluster| {
-        Obligation::fused(name, move || {
+        SoundnessCheck::fused(name, move || {
             reduced(name, &cluster)
                 .only_observed()
                 .fuse_invisible_steps()
@@ -736,7 +736,7 @@ fn obligations() -> Vec<Obligation> {
         obsolete("obsolete before a Byzantine primary", three(1, 2)),
         one_view("obsolete with a checkpoint", three(0, 1).checkpoints(1)),
         one_view("obsolete with a crash", crash()),
-        Obligation::obsolete("obsolete with a client", silent),
+        SoundnessCheck::obsolete("obsolete with a client", silent),
         obsolete_in_one_view("obsolete with one request id", || {
             let cluster = Cluster {
                 request_ids: RequestIds::Shared,
@@ -744,7 +744,7 @@ fn obligations() -> Vec<Obligation> {
             };
             clients("shared", &cluster, &[&[Increment, Put("A")]])
         }),
-        Obligation::new("counted votes are obsolete despite a crash", || {
+        SoundnessCheck::new("counted votes are obsolete despite a crash", || {
             let obsolete = Obsolete {
                 keeps_votes: true,
                 ..crash().obsolete(Scope::Safety)
@@ -755,23 +755,23 @@ fn obligations() -> Vec<Obligation> {
                     move |envelope, to| obsolete.holds(envelope, to),
                 )
             };
-            reduction::obligations(world)?;
+            reduction::check_soundness(world)?;
             Ok(())
         })
         .refuted(),
         symmetric("symmetric backups", Cluster::four(0, 1)),
         symmetric("symmetric correct backups", Cluster::four(3, 1)),
         symmetric("symmetric with a checkpoint", three(0, 1).checkpoints(1)),
-        Obligation::symmetric("symmetric with a client", silent),
+        SoundnessCheck::symmetric("symmetric with a client", silent),
         fused("fused with a Byzantine primary", Cluster::four(0, 1)),
         fused("fused after a Byzantine primary", three(0, 2)),
         fused("fused before a Byzantine primary", three(1, 2)),
         fused("fused with a checkpoint", three(0, 1).checkpoints(1)),
         fused("fused with a crash", crash()),
-        Obligation::new("fused steps hide no seeded bug", || {
+        SoundnessCheck::new("fused steps hide no seeded bug", || {
             Ok(violations::are_found_fused()?)
         }),
-        Obligation::new("every pair of served features shares a world", || {
+        SoundnessCheck::new("every pair of served features shares a world", || {
             Ok(served::has_every_pair()?)
         }),
     ]

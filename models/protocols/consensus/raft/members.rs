@@ -1,6 +1,6 @@
 //! Membership changes (§6; thesis chapter 4).
 
-use quorate_checker::check::{Check, Obligation};
+use quorate_checker::check::{Check, SoundnessCheck};
 use quorate_checker::prefix::{N0, N1, client_calls, crash, restart};
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::variant::{Make, Modification, Variant};
@@ -387,12 +387,12 @@ pub(super) fn bugs() -> Vec<Check> {
     ]
 }
 
-pub(super) fn obligations() -> Vec<Obligation> {
+pub(super) fn soundness_checks() -> Vec<SoundnessCheck> {
     vec![
-        Obligation::obsolete("obsolete with a learner", || {
+        SoundnessCheck::obsolete("obsolete with a learner", || {
             correct("", Cluster { terms: 1, ..SPARE }, &[&ADD])
         }),
-        Obligation::obsolete("obsolete with joint consensus", || {
+        SoundnessCheck::obsolete("obsolete with joint consensus", || {
             correct("", Cluster { terms: 1, ..JOINT }, &[&replace()])
         }),
     ]

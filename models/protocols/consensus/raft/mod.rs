@@ -12,7 +12,7 @@ use std::ops::RangeInclusive;
 
 use quorate_checker::action::Cut;
 use quorate_checker::bounded::Bound;
-use quorate_checker::check::{Check, Obligation, Suite};
+use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_checker::scope::observed;
@@ -411,12 +411,12 @@ pub fn protocol() -> Suite {
         .into_iter()
         .flatten()
         .collect(),
-        obligations: [
-            obligations(),
-            pipelining::obligations(),
-            snapshots::obligations(),
-            transfer::obligations(),
-            members::obligations(),
+        soundness_checks: [
+            soundness_checks(),
+            pipelining::soundness_checks(),
+            snapshots::soundness_checks(),
+            transfer::soundness_checks(),
+            members::soundness_checks(),
         ]
         .into_iter()
         .flatten()
@@ -625,17 +625,17 @@ fn option_worlds() -> Vec<Check> {
     ]
 }
 
-fn obsolete(name: &'static str, cluster: Cluster, clients: &'static [Script]) -> Obligation {
-    Obligation::obsolete(name, move || correct(name, cluster, clients))
+fn obsolete(name: &'static str, cluster: Cluster, clients: &'static [Script]) -> SoundnessCheck {
+    SoundnessCheck::obsolete(name, move || correct(name, cluster, clients))
 }
 
-fn symmetric(name: &'static str, cluster: Cluster, clients: &'static [Script]) -> Obligation {
-    Obligation::symmetric(name, move || correct(name, cluster, clients))
+fn symmetric(name: &'static str, cluster: Cluster, clients: &'static [Script]) -> SoundnessCheck {
+    SoundnessCheck::symmetric(name, move || correct(name, cluster, clients))
 }
 
 /// Checks that the reductions (dropping obsolete messages, and symmetry) are sound. There is one
 /// small world for each option that the reductions depend on.
-fn obligations() -> Vec<Obligation> {
+fn soundness_checks() -> Vec<SoundnessCheck> {
     let crash = Cluster { crashes: 1, ..TWO };
     let pre_vote = Cluster {
         elections: Elections::PreVote,
@@ -673,12 +673,12 @@ fn obligations() -> Vec<Obligation> {
             check_quorum,
             &[],
         ),
-        Obligation::obsolete("obsolete with reads", move || {
+        SoundnessCheck::obsolete("obsolete with reads", move || {
             correct_serving("", one_term(TWO_READ), &[&[Get]])
         }),
         // A crash loses the commit index, so messages that advance the commit index are not
-        // obsolete. This world drops them anyway, and its obligation must be refuted.
-        Obligation::obsolete("obsolete despite a crash", move || {
+        // obsolete. This world drops them anyway, and its soundness check must be refuted.
+        SoundnessCheck::obsolete("obsolete despite a crash", move || {
             let world: Model = world("", one_term(crash), &[&[Put("A")]], &Variant::correct);
             drop_obsolete(world, PAIR)
         })
@@ -691,7 +691,7 @@ fn obligations() -> Vec<Obligation> {
             both,
             &[&[Put("A")]],
         ),
-        Obligation::symmetric("symmetric with reads", || {
+        SoundnessCheck::symmetric("symmetric with reads", || {
             correct_serving("", TWO_READ, &[&[Put("A"), Get]])
         }),
     ]

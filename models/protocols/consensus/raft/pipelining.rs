@@ -1,6 +1,6 @@
 //! Pipelining: a leader sends entries before earlier ones are acknowledged (thesis §10.2.2).
 
-use quorate_checker::check::{Check, Obligation};
+use quorate_checker::check::{Check, SoundnessCheck};
 use quorate_checker::variant::Modification;
 use quorate_consensus::raft::{FirstEntry, Flow, Message, Raft};
 use quorate_machine::{Input, Outbox, State};
@@ -43,7 +43,7 @@ pub(super) fn bugs() -> Vec<Check> {
     })]
 }
 
-pub(super) fn obligations() -> Vec<Obligation> {
+pub(super) fn soundness_checks() -> Vec<SoundnessCheck> {
     vec![
         obsolete(
             "obsolete with pipelining",

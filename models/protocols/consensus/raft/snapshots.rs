@@ -1,7 +1,7 @@
 //! Snapshots (§7): the store equals the result of the committed entries, whether they were applied
 //! one by one or installed as a snapshot.
 
-use quorate_checker::check::{Check, Obligation};
+use quorate_checker::check::{Check, SoundnessCheck};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::prefix::{N0, N1, client_calls, deliver, pattern};
 use quorate_checker::scope::observed;
@@ -200,7 +200,7 @@ pub(super) fn bugs() -> Vec<Check> {
     ]
 }
 
-pub(super) fn obligations() -> Vec<Obligation> {
+pub(super) fn soundness_checks() -> Vec<SoundnessCheck> {
     let crash = Cluster {
         terms: 1,
         ..TWO_AND_CRASH

@@ -1,6 +1,6 @@
 //! Transfers of the leadership (thesis §3.10). The transferee is always node 2.
 
-use quorate_checker::check::{Check, Obligation};
+use quorate_checker::check::{Check, SoundnessCheck};
 use quorate_checker::scope::observed;
 use quorate_checker::variant::{Make, Modification, Variant};
 use quorate_consensus::raft::{Call, Message, Raft, Timer};
@@ -60,10 +60,11 @@ pub(super) fn bugs() -> Vec<Check> {
     })]
 }
 
-pub(super) fn obligations() -> Vec<Obligation> {
-    vec![Obligation::symmetric("symmetric with a transfer", || {
-        correct("", ONE_TERM, &[])
-    })]
+pub(super) fn soundness_checks() -> Vec<SoundnessCheck> {
+    vec![SoundnessCheck::symmetric(
+        "symmetric with a transfer",
+        || correct("", ONE_TERM, &[]),
+    )]
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -4,7 +4,7 @@ mod bugs;
 pub mod model;
 
 use quorate_checker::calls::{LINEARIZABLE, RETURNS, RETURNS_ONCE};
-use quorate_checker::check::{Check, Obligation, Suite};
+use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::prefix::{
     N0, N1, N2, N3, N4, PrefixStep, client_calls, crash, deliver, fire, pattern, restart,
 };
@@ -383,9 +383,9 @@ pub fn protocol() -> Suite {
                     )
             }),
         ],
-        obligations: vec![
-            Obligation::obsolete("obsolete after a crash", move || restart.world("restart")),
-            Obligation::obsolete("obsolete after a view change", move || {
+        soundness_checks: vec![
+            SoundnessCheck::obsolete("obsolete after a crash", move || restart.world("restart")),
+            SoundnessCheck::obsolete("obsolete after a view change", move || {
                 Bounds {
                     clients: &[(2, 1)],
                     ..view_change

@@ -161,7 +161,7 @@ pub fn protocol() -> Suite {
         summary: "failure detectors: heartbeats, and timeouts that adapt",
         worlds: worlds(),
         bugs: bugs(),
-        obligations: Vec::new(),
+        soundness_checks: Vec::new(),
     }
 }
 

@@ -289,7 +289,7 @@ pub fn protocol() -> Suite {
             .into_iter()
             .flatten()
             .collect(),
-        obligations: Vec::new(),
+        soundness_checks: Vec::new(),
     }
 }
 

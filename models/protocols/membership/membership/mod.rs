@@ -401,7 +401,7 @@ pub fn protocol() -> Suite {
         summary: "membership: SWIM detects failures, and one of the live workers runs the service",
         worlds: worlds().into_iter().chain(served::worlds()).collect(),
         bugs: bugs().into_iter().chain(served::bugs()).collect(),
-        obligations: Vec::new(),
+        soundness_checks: Vec::new(),
     }
 }
 

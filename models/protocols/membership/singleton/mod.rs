@@ -263,7 +263,7 @@ pub fn protocol() -> Suite {
         summary: "a singleton service: one writer per epoch, whatever its detectors believe",
         worlds: worlds(),
         bugs: bugs(),
-        obligations: Vec::new(),
+        soundness_checks: Vec::new(),
     }
 }
 

@@ -244,7 +244,7 @@ pub fn protocol() -> Suite {
             active",
         worlds: worlds(),
         bugs: bugs.into_iter().flatten().collect(),
-        obligations: Vec::new(),
+        soundness_checks: Vec::new(),
     }
 }
 

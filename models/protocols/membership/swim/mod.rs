@@ -4,7 +4,7 @@
 //! state, to check progress.
 
 use quorate_checker::action::Cut;
-use quorate_checker::check::{Check, Obligation, Suite};
+use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::prefix::{N0, N1, N2, crash, deliver, fire, pattern};
 use quorate_checker::scope::observed;
 use quorate_checker::variant::{Make, Variant};
@@ -249,7 +249,7 @@ pub fn protocol() -> Suite {
             .into_iter()
             .flatten()
             .collect(),
-        obligations: obligations(),
+        soundness_checks: soundness_checks(),
     }
 }
 
@@ -510,12 +510,12 @@ fn bugs() -> Vec<Check> {
 
 /// Tests, in small worlds, of the conditions under which the reductions that the worlds use are
 /// sound.
-fn obligations() -> Vec<Obligation> {
+fn soundness_checks() -> Vec<SoundnessCheck> {
     let one_of_two = Setting {
         members: 2,
         ..ONE_PROBES
     };
-    let obsolete = |name, setting| Obligation::obsolete(name, move || correct("", setting));
+    let obsolete = |name, setting| SoundnessCheck::obsolete(name, move || correct("", setting));
     let crash = |crash| Setting {
         can_crash: [NodeId(1)].into_iter().collect(),
         crash,
@@ -526,7 +526,7 @@ fn obligations() -> Vec<Obligation> {
         obsolete("obsolete, three members", ONE_PROBES),
         obsolete("obsolete, a permanent crash", crash(Crash::Stop)),
         obsolete("obsolete, a restart", crash(Crash::Restart)),
-        Obligation::obsolete("obsolete, partial views", || {
+        SoundnessCheck::obsolete("obsolete, partial views", || {
             correct(
                 "",
                 Setting {
@@ -537,11 +537,11 @@ fn obligations() -> Vec<Obligation> {
         }),
         // If a bug makes a member accept old states, messages with such states are not obsolete, so
         // this test must fail.
-        Obligation::obsolete("obsolete, old states accepted", || {
+        SoundnessCheck::obsolete("obsolete, old states accepted", || {
             drop_obsolete(buggy(Bug::SameIncarnationRefutes, "", TWO), TWO)
         })
         .refuted(),
-        Obligation::symmetric("symmetric members", || {
+        SoundnessCheck::symmetric("symmetric members", || {
             let setting = Setting {
                 updates_max: 0,
                 ..ONE_PROBES

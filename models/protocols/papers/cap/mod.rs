@@ -13,7 +13,7 @@ use quorate_checker::action::Cut;
 use quorate_checker::calls::{
     Calls, LINEARIZABLE, RETURNS, RETURNS_ONCE, SERVES_WHILE_CUT, TOLERATES, WorldOf,
 };
-use quorate_checker::check::{Check, Obligation, Suite};
+use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::prefix::{N0, N1, N2};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::scope::observed;
@@ -257,14 +257,14 @@ pub fn protocol() -> Suite {
             Check::holds(ap_lasting_cuts),
         ],
         bugs: bugs.into_iter().flatten().collect(),
-        obligations: vec![
-            Obligation::obsolete("obsolete in the consistent mode", || {
+        soundness_checks: vec![
+            SoundnessCheck::obsolete("obsolete in the consistent mode", || {
                 impatient("", 2, &[&[put("A"), get()]]).crashes(0..1, 1)
             }),
-            Obligation::obsolete("obsolete among three nodes", || {
+            SoundnessCheck::obsolete("obsolete among three nodes", || {
                 consistent("", 3, &[&[put("A")]])
             }),
-            Obligation::obsolete("obsolete in the available mode", ap_two_nodes),
+            SoundnessCheck::obsolete("obsolete in the available mode", ap_two_nodes),
         ],
     }
 }

@@ -152,7 +152,7 @@ pub fn protocol() -> Suite {
             Check::holds_by_subsumption(three_sites),
         ],
         bugs: seeded_bugs(),
-        obligations: Vec::new(),
+        soundness_checks: Vec::new(),
     }
 }
 

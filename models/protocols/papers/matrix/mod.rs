@@ -340,7 +340,7 @@ pub fn protocol() -> Suite {
         summary: "the CAP matrix: what a store lacks, by the nodes that gets and puts need",
         worlds: Vec::new(),
         bugs: bugs.collect(),
-        obligations: Vec::new(),
+        soundness_checks: Vec::new(),
     }
 }
 

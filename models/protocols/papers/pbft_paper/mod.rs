@@ -62,7 +62,7 @@ pub fn protocol() -> Suite {
         summary: "PBFT as in the paper of 1999: the normal case and the view change, in one file",
         worlds: worlds(),
         bugs: bugs(),
-        obligations: Vec::new(),
+        soundness_checks: Vec::new(),
     }
 }
 

@@ -179,7 +179,7 @@ pub fn protocol() -> Suite {
         summary: "the causal store: no effect is seen before its cause, and no node blocks another",
         worlds: worlds.into_iter().flatten().collect(),
         bugs: bugs.into_iter().flatten().collect(),
-        obligations: obligations(),
+        soundness_checks: soundness_checks(),
     }
 }
 
@@ -433,43 +433,43 @@ fn weakened() -> Vec<Check> {
     ]
 }
 
-fn obligations() -> Vec<Obligation> {
+fn soundness_checks() -> Vec<SoundnessCheck> {
     vec![
-        Obligation::obsolete("obsolete put", || correct("", THREE, &[&[Put("x", "A")]])),
-        Obligation::obsolete("obsolete series", || {
+        SoundnessCheck::obsolete("obsolete put", || correct("", THREE, &[&[Put("x", "A")]])),
+        SoundnessCheck::obsolete("obsolete series", || {
             correct(
                 "",
                 TWO,
                 &[&[Put("x", "A"), Put("x", "B")], &[Put("x", "C")]],
             )
         }),
-        Obligation::obsolete("obsolete with a crash", || {
+        SoundnessCheck::obsolete("obsolete with a crash", || {
             correct("", TWO, &[&[Put("x", "A")], &[Put("y", "B")]]).crashes(TWO.all(), 1)
         }),
-        Obligation::obsolete("obsolete with a cut", || {
+        SoundnessCheck::obsolete("obsolete with a cut", || {
             correct("", TWO, &[&[Put("x", "A")], &[Put("y", "B")]]).cuts(Cut::all(2), 1)
         }),
-        Obligation::obsolete("obsolete with tokens", || {
+        SoundnessCheck::obsolete("obsolete with tokens", || {
             correct_sessions(
                 "",
                 TWO_TOKENS,
                 &[&[Put("x", "A")], &[Get("x"), Put("y", "B")]],
             )
         }),
-        Obligation::obsolete("obsolete with a lying disk", || {
+        SoundnessCheck::obsolete("obsolete with a lying disk", || {
             let world = correct("", TWO, &[&[Put("x", "A")]]).crashes(TWO.all(), 1);
             world.disk(DiskModel::Lying)
         })
         .refuted(),
-        Obligation::symmetric("symmetric nodes", || {
+        SoundnessCheck::symmetric("symmetric nodes", || {
             correct("", THREE, &[&[Put("x", "A")]]).symmetric(THREE.all())
         }),
-        Obligation::symmetric("symmetric nodes with a crash", || {
+        SoundnessCheck::symmetric("symmetric nodes with a crash", || {
             let world =
                 correct("", TWO, &[&[Put("x", "A")], &[Put("y", "B")]]).crashes(TWO.all(), 1);
             world.symmetric(TWO.all())
         }),
-        Obligation::symmetric("symmetric nodes with tokens", || {
+        SoundnessCheck::symmetric("symmetric nodes with tokens", || {
             correct_sessions(
                 "",
                 TWO_TOKENS,
@@ -478,7 +478,7 @@ fn obligations() -> Vec<Obligation> {
             .symmetric(TWO.all())
         }),
         // Node ids order concurrent puts to one key.
-        Obligation::symmetric("symmetric writers of one key", || {
+        SoundnessCheck::symmetric("symmetric writers of one key", || {
             correct("", TWO, &[&[Put("x", "A")], &[Put("x", "B")]]).symmetric(TWO.all())
         })
         .refuted(),

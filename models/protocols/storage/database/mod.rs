@@ -477,18 +477,18 @@ pub fn protocol() -> Suite {
         sessions::bugs(),
         request_ids::bugs(),
     ];
-    let obligations = [
-        obligations(),
-        repair::obligations(),
-        transactions::obligations(),
-        request_ids::obligations(),
+    let soundness_checks = [
+        soundness_checks(),
+        repair::soundness_checks(),
+        transactions::soundness_checks(),
+        request_ids::soundness_checks(),
     ];
     Suite {
         name: "database",
         summary: "Dynamo and Cassandra: quorums, repair, hints, tombstones, transactions, sessions",
         worlds: worlds.into_iter().flatten().collect(),
         bugs: bugs.into_iter().flatten().collect(),
-        obligations: obligations.into_iter().flatten().collect(),
+        soundness_checks: soundness_checks.into_iter().flatten().collect(),
     }
 }
 
@@ -755,32 +755,32 @@ fn weakened() -> Vec<Check> {
 /// Checks, in small worlds, that the reductions used above (dropping obsolete messages, and
 /// symmetry) are sound. A stamp names its writer and breaks ties by node id, so nodes that clients
 /// call are not symmetric.
-fn obligations() -> Vec<Obligation> {
+fn soundness_checks() -> Vec<SoundnessCheck> {
     let two = |cluster: Cluster| Cluster {
         replicas: 2,
         coordinators: 1,
         ..cluster
     };
     let symmetric = |name, cluster: Cluster, ops: &'static [Script]| {
-        Obligation::symmetric(name, move || {
+        SoundnessCheck::symmetric(name, move || {
             correct("", cluster, ops).symmetric(cluster.replicas())
         })
     };
     let obsolete = |name, ops: &'static [Script], bug| {
-        Obligation::obsolete(name, move || {
+        SoundnessCheck::obsolete(name, move || {
             buggy(two(QUORUM), ops, bug)
                 .except(REFINES)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
     };
     vec![
-        Obligation::obsolete("obsolete reads and writes", move || {
+        SoundnessCheck::obsolete("obsolete reads and writes", move || {
             correct("", two(QUORUM), &[&[Write("A")], &[Read]])
         }),
-        Obligation::obsolete("obsolete without read repair", move || {
+        SoundnessCheck::obsolete("obsolete without read repair", move || {
             correct("", two(NO_READ_REPAIR), &[&[Write("A")], &[Read]])
         }),
-        Obligation::obsolete("obsolete with a crash", move || {
+        SoundnessCheck::obsolete("obsolete with a crash", move || {
             correct("", two(LEVEL_ONE), &[&[Write("A")], &[Read]]).crashes(NodeSet::first(3), 1)
         }),
         obsolete(

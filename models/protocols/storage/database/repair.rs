@@ -384,8 +384,8 @@ pub(super) fn bugs() -> Vec<Check> {
     ]
 }
 
-pub(super) fn obligations() -> Vec<Obligation> {
-    vec![Obligation::obsolete(
+pub(super) fn soundness_checks() -> Vec<SoundnessCheck> {
+    vec![SoundnessCheck::obsolete(
         "obsolete with collected tombstones",
         || collecting("", COLLECTED_ALONE, &[&[Write("A"), Delete]]),
     )]

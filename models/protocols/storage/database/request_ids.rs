@@ -603,12 +603,12 @@ fn retry_bugs() -> Vec<Check> {
     ]
 }
 
-pub(super) fn obligations() -> Vec<Obligation> {
+pub(super) fn soundness_checks() -> Vec<SoundnessCheck> {
     vec![
-        Obligation::obsolete("obsolete with request ids", || {
+        SoundnessCheck::obsolete("obsolete with request ids", || {
             correct("", TWO, &[&[Increment, Retry]])
         }),
-        Obligation::obsolete("obsolete with a tombstone and request ids", || {
+        SoundnessCheck::obsolete("obsolete with a tombstone and request ids", || {
             correct("", SWEEPING, &[&[DeleteAsOtherClient]])
         }),
     ]

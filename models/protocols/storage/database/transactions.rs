@@ -487,8 +487,8 @@ pub(super) fn bugs() -> Vec<Check> {
     ]
 }
 
-pub(super) fn obligations() -> Vec<Obligation> {
-    vec![Obligation::obsolete("obsolete in transactions", || {
+pub(super) fn soundness_checks() -> Vec<SoundnessCheck> {
+    vec![SoundnessCheck::obsolete("obsolete in transactions", || {
         let two = Cluster {
             replicas: 2,
             ..ONE_BALLOT

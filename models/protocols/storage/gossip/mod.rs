@@ -16,7 +16,7 @@ use quorate_values::clock::Vector;
 
 use quorate_checker::action::Cut;
 use quorate_checker::bounded::Bound;
-use quorate_checker::check::{Check, Obligation, Suite};
+use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::scope::of_nodes;
 use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::{DiskModel, World};
@@ -278,7 +278,7 @@ pub fn protocol() -> Suite {
             .into_iter()
             .flatten()
             .collect(),
-        obligations: obligations(),
+        soundness_checks: soundness_checks(),
     }
 }
 
@@ -541,23 +541,23 @@ fn weakened() -> Vec<Check> {
     ]
 }
 
-fn obligations() -> Vec<Obligation> {
+fn soundness_checks() -> Vec<SoundnessCheck> {
     vec![
-        Obligation::obsolete("obsolete put and delete", || {
+        SoundnessCheck::obsolete("obsolete put and delete", || {
             correct(TWO, &[&[Put("A"), Delete]], 0)
                 .fires_only_in_recovery("sweeps", |timer| *timer == Timer::Sweep)
         }),
-        Obligation::obsolete("obsolete sweeps", || {
+        SoundnessCheck::obsolete("obsolete sweeps", || {
             one_contact(correct(TWO, &[&[Delete]], 0))
         }),
-        Obligation::obsolete("obsolete with a crash", || correct(TWO, &[&[Put("A")]], 1)),
-        Obligation::obsolete("obsolete push and pull", || {
+        SoundnessCheck::obsolete("obsolete with a crash", || correct(TWO, &[&[Put("A")]], 1)),
+        SoundnessCheck::obsolete("obsolete push and pull", || {
             correct(PUSH_PULL, &[&[Put("A")]], 0)
         }),
-        Obligation::obsolete("obsolete pushes", || {
+        SoundnessCheck::obsolete("obsolete pushes", || {
             one_contact(correct(TREE, &[&[Put("A")]], 0))
         }),
-        Obligation::obsolete("obsolete batches and strays", || {
+        SoundnessCheck::obsolete("obsolete batches and strays", || {
             one_contact(correct(
                 SMALL_BATCHES,
                 &[&[PutOwnKey("1"), BlindPut("a")]],
@@ -566,7 +566,7 @@ fn obligations() -> Vec<Obligation> {
         }),
         // A node with this bug can learn from any answer, however late, so this test of the rules
         // for obsolete messages must fail.
-        Obligation::obsolete("late copies are obsolete", || {
+        SoundnessCheck::obsolete("late copies are obsolete", || {
             let world = one_contact(buggy(Bug::TakesLateCopies, TWO, &[&[Delete]]));
             world.drop_obsolete(obsolete_at_sender, |sent, to| {
                 obsolete_at_receiver(sent, to, &TWO.machine(sent.to), 0)

@@ -318,8 +318,8 @@ pub(super) fn bugs() -> Vec<Check> {
     ]
 }
 
-pub(super) fn obligation() -> Obligation {
-    Obligation::obsolete("obsolete in the replicated log", || {
+pub(super) fn soundness_check() -> SoundnessCheck {
+    SoundnessCheck::obsolete("obsolete in the replicated log", || {
         let two = Scenario {
             factor: 2,
             ..replicated(Change::JoinAndLeave, &[&[]])

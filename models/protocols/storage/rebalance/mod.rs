@@ -457,11 +457,11 @@ pub fn protocol() -> Suite {
         .flatten()
         .collect(),
         bugs: bugs.into_iter().flatten().collect(),
-        obligations: vec![
-            worlds::obligation(),
-            transactions::obligation(),
-            log::obligation(),
-            served::obligation(),
+        soundness_checks: vec![
+            worlds::soundness_check(),
+            transactions::soundness_check(),
+            log::soundness_check(),
+            served::soundness_check(),
         ],
     }
 }

@@ -41,7 +41,7 @@ mod sizes;
 use bugs::Bug;
 use calls::numbered;
 use deployment::{Deployment, Timers, nodes};
-pub(super) use grid::obligation;
+pub(super) use grid::soundness_check;
 use one_map::OneMap;
 use properties::{AS_ONE_MAP, KEPT, PROMPT, RESTS};
 use regressions::Described;

@@ -273,8 +273,8 @@ pub(super) fn bugs() -> Vec<Check> {
     ]
 }
 
-pub(super) fn obligation() -> Obligation {
-    Obligation::obsolete("obsolete in transactions", || {
+pub(super) fn soundness_check() -> SoundnessCheck {
+    SoundnessCheck::obsolete("obsolete in transactions", || {
         let join = Scenario {
             factor: 2,
             log: Some(Log::Node(NodeId(0))),

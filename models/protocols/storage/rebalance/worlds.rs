@@ -333,8 +333,8 @@ fn cleanup() -> Vec<Check> {
     ]
 }
 
-pub(super) fn obligation() -> Obligation {
-    Obligation::obsolete("obsolete reads and writes", || {
+pub(super) fn soundness_check() -> SoundnessCheck {
+    SoundnessCheck::obsolete("obsolete reads and writes", || {
         correct("", two_replicas(WRITE_AND_READ).at(0))
     })
 }

@@ -228,7 +228,7 @@ pub fn protocol() -> Suite {
             .into_iter()
             .flatten()
             .collect(),
-        obligations: obligations(),
+        soundness_checks: soundness_checks(),
     }
 }
 
@@ -436,9 +436,9 @@ pub fn with_cuts(cuts: u32) -> World<Variant<Register>, History> {
 
 /// Checks that the reductions used above (dropping obsolete messages, and symmetry) are sound.
 /// Nodes that write are not symmetric, because the writer's id breaks ties between tags.
-fn obligations() -> Vec<Obligation> {
-    let mut all = obsolescence_obligations();
-    all.extend(symmetry_obligations());
+fn soundness_checks() -> Vec<SoundnessCheck> {
+    let mut all = checks_of_obsolescence();
+    all.extend(checks_of_symmetry());
     all
 }
 
@@ -447,18 +447,18 @@ fn unjudged(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {
     buggy(bug, cluster, clients).except(REFINES)
 }
 
-fn obsolescence_obligations() -> Vec<Obligation> {
+fn checks_of_obsolescence() -> Vec<SoundnessCheck> {
     let obsolete = |name, bug, clients: &'static [Script]| {
-        Obligation::obsolete(name, move || {
+        SoundnessCheck::obsolete(name, move || {
             unjudged(bug, TWO, clients).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
     };
     vec![
-        Obligation::obsolete("obsolete put", || correct("", THREE, &[&[Put("A")]])),
-        Obligation::obsolete("obsolete with a crash", || {
+        SoundnessCheck::obsolete("obsolete put", || correct("", THREE, &[&[Put("A")]])),
+        SoundnessCheck::obsolete("obsolete with a crash", || {
             correct("", TWO, &[&[Put("A")], &[Get]]).crashes(everyone(TWO), 1)
         }),
-        Obligation::obsolete("obsolete regular get", || {
+        SoundnessCheck::obsolete("obsolete regular get", || {
             correct("", REGULAR_READS, &[&[Get]])
         }),
         obsolete(
@@ -471,35 +471,35 @@ fn obsolescence_obligations() -> Vec<Obligation> {
             Bug::CoordinatorSkipsStore,
             &[&[Put("A")], &[Put("B")]],
         ),
-        Obligation::obsolete("obsolete unconditional store", || {
+        SoundnessCheck::obsolete("obsolete unconditional store", || {
             unjudged(Bug::StoreUnconditionally, TWO, &[&[Put("A")], &[Put("B")]])
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver_except_stores)
         }),
         // If a replica stores every version that it receives, no store message is obsolete.
-        Obligation::new("unconditional stores are obsolete", || {
+        SoundnessCheck::new("unconditional stores are obsolete", || {
             let world = || {
                 unjudged(Bug::StoreUnconditionally, TWO, &[&[Put("A")], &[Put("B")]])
                     .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
             };
-            reduction::obligations(world)?;
+            reduction::check_soundness(world)?;
             Ok(())
         })
         .refuted(),
     ]
 }
 
-fn symmetry_obligations() -> Vec<Obligation> {
+fn checks_of_symmetry() -> Vec<SoundnessCheck> {
     vec![
-        Obligation::symmetric("symmetric replicas", || {
+        SoundnessCheck::symmetric("symmetric replicas", || {
             let cluster = Cluster {
                 coordinators: 1,
                 ..THREE
             };
             correct("", cluster, &[&[Put("A")], &[Get]]).symmetric(everyone(THREE))
         }),
-        Obligation::new("symmetric writers", || {
+        SoundnessCheck::new("symmetric writers", || {
             let world = || correct("", TWO, &[&[Put("A")], &[Put("B")]]).symmetric(everyone(TWO));
-            symmetry::obligations(world)?;
+            symmetry::check_soundness(world)?;
             Ok(())
         })
         .refuted(),

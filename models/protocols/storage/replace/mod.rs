@@ -8,7 +8,7 @@
 use std::collections::BTreeSet;
 
 use quorate_checker::bounded::Bound;
-use quorate_checker::check::{Check, Obligation, Suite};
+use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{Snapshot, nobody_waits};
 use quorate_checker::variant::Variant;
@@ -716,7 +716,7 @@ pub fn protocol() -> Suite {
                     .describe("new commits make up for lost ones")
             }),
         ],
-        obligations: vec![Obligation::obsolete("ended sessions", || {
+        soundness_checks: vec![SoundnessCheck::obsolete("ended sessions", || {
             let plan = Plan::new("").client_at(&[1], &[Put("A")]).cut(1, 2);
             register(plan)
         })],

@@ -269,7 +269,7 @@ pub fn protocol() -> Suite {
         summary: "the strong store: two phases, a majority, and terms that fence off old leaders",
         worlds: worlds.collect(),
         bugs: bugs.collect(),
-        obligations: obligations(),
+        soundness_checks: soundness_checks(),
     }
 }
 
@@ -531,30 +531,30 @@ fn bugs_of_members() -> Vec<Check> {
 
 /// Checks that the reductions are sound. The rules of `obsolete.rs` depend on terms, gets, keys,
 /// crashes and cuts, so there is a small world for each of these.
-fn obligations() -> Vec<Obligation> {
+fn soundness_checks() -> Vec<SoundnessCheck> {
     let cut_of_two = Cluster { cuts: 1, ..TWO };
     let cut_in_one_term = Cluster {
         cuts: 1,
         ..ONE_TERM
     };
     vec![
-        Obligation::obsolete("obsolete get", || correct(TWO, &[&[Put("A"), Get]])),
-        Obligation::obsolete("obsolete with two keys", || {
+        SoundnessCheck::obsolete("obsolete get", || correct(TWO, &[&[Put("A"), Get]])),
+        SoundnessCheck::obsolete("obsolete with two keys", || {
             correct(TWO, &[&[Put("A"), SwitchKey, Put("B")]])
         }),
-        Obligation::obsolete("obsolete retry", || correct(TWO, &[&[Increment, Retry]])),
-        Obligation::obsolete("obsolete with three members", || {
+        SoundnessCheck::obsolete("obsolete retry", || correct(TWO, &[&[Increment, Retry]])),
+        SoundnessCheck::obsolete("obsolete with three members", || {
             correct(ONE_TERM, &[&[Put("A")]])
         }),
-        Obligation::obsolete("obsolete with a crash", || {
+        SoundnessCheck::obsolete("obsolete with a crash", || {
             correct(CRASH_OF_TWO, &[&[Put("A")]])
         }),
-        Obligation::obsolete("obsolete with a cut", move || {
+        SoundnessCheck::obsolete("obsolete with a cut", move || {
             correct(cut_of_two, &[&[Put("A")]])
         }),
         // A restart forgets the leader, so even a heartbeat from the known leader may still matter.
-        // This world drops such heartbeats anyway, and its obligation must be refuted.
-        Obligation::obsolete("known heartbeats are obsolete in spite of crashes", || {
+        // This world drops such heartbeats anyway, and its soundness check must be refuted.
+        SoundnessCheck::obsolete("known heartbeats are obsolete in spite of crashes", || {
             let crash = Cluster {
                 terms: 1,
                 ..CRASH_OF_TWO
@@ -565,19 +565,19 @@ fn obligations() -> Vec<Obligation> {
                 })
         })
         .refuted(),
-        Obligation::symmetric("symmetric put", || correct(ONE_TERM, &[&[Put("A")]])),
-        Obligation::symmetric("symmetric elections", || correct(THREE, &[])),
-        Obligation::symmetric("symmetric swap and get", || {
+        SoundnessCheck::symmetric("symmetric put", || correct(ONE_TERM, &[&[Put("A")]])),
+        SoundnessCheck::symmetric("symmetric elections", || correct(THREE, &[])),
+        SoundnessCheck::symmetric("symmetric swap and get", || {
             correct(TWO, &[&[Swap(None, "A"), Get]])
         }),
-        Obligation::symmetric("symmetric retry", || correct(TWO, &[&[Increment, Retry]])),
-        Obligation::symmetric("symmetric with a crash", || {
+        SoundnessCheck::symmetric("symmetric retry", || correct(TWO, &[&[Increment, Retry]])),
+        SoundnessCheck::symmetric("symmetric with a crash", || {
             correct(CRASH_OF_TWO, &[&[Put("A")]])
         }),
-        Obligation::symmetric("symmetric with a cut", move || {
+        SoundnessCheck::symmetric("symmetric with a cut", move || {
             correct(cut_in_one_term, &[])
         }),
-        Obligation::symmetric("symmetric without fencing", || {
+        SoundnessCheck::symmetric("symmetric without fencing", || {
             buggy(Bug::NoFencing, TWO, &[&[Put("A")]])
                 .except(REFINES)
                 .symmetric(TWO.all())

@@ -196,7 +196,7 @@ pub fn protocol() -> Suite {
         summary: "data synchronization: replicas find their differences by a tree of digests",
         worlds: worlds(),
         bugs: bugs(),
-        obligations: Vec::new(),
+        soundness_checks: Vec::new(),
     }
 }
 

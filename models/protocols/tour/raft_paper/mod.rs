@@ -11,7 +11,7 @@ mod picture;
 pub mod properties;
 
 use quorate_checker::calls::{REPLIES, SERVES_WHILE_CUT, TOLERATES};
-use quorate_checker::check::{Obligation, Suite};
+use quorate_checker::check::{SoundnessCheck, Suite};
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_checker::prelude::*;
 use quorate_checker::world::AnyWorld;
@@ -257,18 +257,18 @@ pub fn protocol() -> Suite {
             .into_iter()
             .flatten()
             .collect(),
-        obligations: vec![
-            Obligation::obsolete("obsolete after a crash", || {
+        soundness_checks: vec![
+            SoundnessCheck::obsolete("obsolete after a crash", || {
                 ONE_CALL_AND_CRASH.world("crash")
             }),
-            Obligation::obsolete("obsolete in a later term", || {
+            SoundnessCheck::obsolete("obsolete in a later term", || {
                 Bounds {
                     servers: 2,
                     ..TWO_TERMS
                 }
                 .world("two-terms")
             }),
-            Obligation::symmetric("servers are symmetric", || ONE_CALL.world("one-call")),
+            SoundnessCheck::symmetric("servers are symmetric", || ONE_CALL.world("one-call")),
         ],
     }
 }

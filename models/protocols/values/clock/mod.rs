@@ -293,7 +293,7 @@ pub fn protocol() -> Suite {
         summary: "logical clocks: Lamport clocks, vector clocks, hybrid clocks and dotted versions",
         worlds: worlds.into_iter().flatten().collect(),
         bugs: bugs.into_iter().flatten().collect(),
-        obligations: Vec::new(),
+        soundness_checks: Vec::new(),
     }
 }
 

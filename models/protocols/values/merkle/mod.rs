@@ -237,7 +237,7 @@ pub fn protocol() -> Suite {
         summary: "Merkle trees: a log that only grows, and proofs for those who know its root",
         worlds: worlds(),
         bugs: bugs.into_iter().flatten().collect(),
-        obligations: Vec::new(),
+        soundness_checks: Vec::new(),
     }
 }
 

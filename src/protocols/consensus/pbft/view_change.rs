@@ -128,8 +128,8 @@ impl<K: Keys> Pbft<K> {
         if changes.len() < self.sizes.view_changes {
             return;
         }
-        let (_, obligations) = self.obligations(&changes);
-        let pre_prepares: Vec<(Assignment, Signature)> = obligations
+        let (_, carried) = self.carried_over(&changes);
+        let pre_prepares: Vec<(Assignment, Signature)> = carried
             .into_iter()
             .map(|(sequence, digest)| {
                 let assignment = Assignment {
@@ -157,7 +157,7 @@ impl<K: Keys> Pbft<K> {
     /// each later sequence number up to max-s, the highest one that was prepared. Each digest is
     /// that "of the request … in the pre-prepare message … with the highest view number", or that
     /// of the null request if there is no such message.
-    pub fn obligations(
+    pub fn carried_over(
         &self,
         changes: &Map<NodeId, Signed<ViewChange>>,
     ) -> (Option<Stable>, Vec<(Sequence, Digest)>) {
@@ -172,15 +172,15 @@ impl<K: Keys> Pbft<K> {
         let prepared: Vec<Assignment> = prepared.map(|proof| proof.assignment).collect();
         let max = prepared.iter().map(|assignment| assignment.sequence).max();
         let max = max.unwrap_or_default();
-        let mut obligations = Vec::new();
+        let mut carried = Vec::new();
         for sequence in (min.next().0..=max.0).map(Sequence) {
             let here = prepared.iter().filter(|one| one.sequence == sequence);
             // A batch that may have been executed has the certificate with the highest view.
             let latest = here.max_by_key(|one| one.view);
             let digest = latest.map_or_else(|| self.null(), |one| one.digest);
-            obligations.push((sequence, digest));
+            carried.push((sequence, digest));
         }
-        (stable, obligations)
+        (stable, carried)
     }
 
     /// §4.4: "a backup accepts a new-view message … if it is signed properly, if the view-change
@@ -232,7 +232,7 @@ impl<K: Keys> Pbft<K> {
         // A checkpoint that is stable at another replica is stable here too (§4.4). A replica that
         // has not reached the checkpoint requests a state transfer, and executes nothing until it
         // has that state.
-        let (stable, _) = self.obligations(&changes);
+        let (stable, _) = self.carried_over(&changes);
         if let Some(stable) = stable
             && stable.checkpoint.sequence > state.durable.low()
         {
@@ -321,10 +321,10 @@ impl<K: Keys> Pbft<K> {
     /// True if `new_view` has exactly the pre-prepares that follow from its view changes, each
     /// signed by the new primary.
     fn is_obliged(&self, new_view: &NewView) -> bool {
-        let (_, obligations) = self.obligations(&new_view.changes);
+        let (_, carried) = self.carried_over(&new_view.changes);
         let primary = self.sizes.primary(new_view.view);
-        obligations.len() == new_view.pre_prepares.len()
-            && new_view.pre_prepares.iter().zip(&obligations).all(
+        carried.len() == new_view.pre_prepares.len()
+            && new_view.pre_prepares.iter().zip(&carried).all(
                 |((assignment, signature), (sequence, digest))| {
                     let obliged = Assignment {
                         view: new_view.view,

@@ -1,7 +1,7 @@
 //! Checks that dropping obsolete messages is sound, by searching the reduced world that drops them.
 //!
 //! Searching with every message kept would be simpler, but all but the smallest worlds then have
-//! too many states. Soundness needs only two *obligations* in each state: every message that *may
+//! too many states. Soundness needs only two conditions in each state: every message that *may
 //! have been dropped on the way to it* is still obsolete, and would change nothing if it were
 //! delivered. So each state of the reduced world gets the union of those messages over all paths,
 //! as in a data-flow analysis, and is expanded again when its set grows. By induction on paths, the
@@ -19,7 +19,7 @@ use crate::engine::storage::numbers::{
 };
 use crate::engine::storage::state_vectors::StateVectors;
 use crate::engine::successors::Successors;
-use crate::error::ObligationError;
+use crate::error::SoundnessError;
 use crate::oracles::random_walk::WALK;
 use crate::world::AnyWorld;
 use crate::world::state::{AnyEnvelope, WorldState};
@@ -90,8 +90,8 @@ impl Reached {
 ///
 /// # Errors
 ///
-/// Describes a message that breaks an obligation, and a state in which it does so.
-pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, ObligationError> {
+/// Describes a message that breaks a condition, and a state in which it does so.
+pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, SoundnessError> {
     let mut space = Space::new(world);
     let mut reached = Reached::default();
     let (initial, fingerprint) = space.initial();
@@ -107,7 +107,7 @@ pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, Obliga
         let mut dropped = reached.dropped[at].clone();
         let (next, steps) = space
             .advance(&vector, &mut dropped, &mut successors)
-            .map_err(ObligationError::Refuted)?;
+            .map_err(SoundnessError::Refuted)?;
         for (index, step) in steps {
             let dropped = space.dropped_after(&vector, &dropped, step, next.get(index).0);
             reached.add(next.get(index), &dropped);
@@ -122,7 +122,7 @@ pub fn check_dropped(world: &AnyWorld, states_max: usize) -> Result<bool, Obliga
     for _ in 0..states_max / 4 {
         let (next, steps) = space
             .advance(&vector, &mut dropped, &mut successors)
-            .map_err(ObligationError::Refuted)?;
+            .map_err(SoundnessError::Refuted)?;
         if let Some((index, step)) = rng.choice(steps).filter(|_| rng.usize(..WALK) != 0) {
             let (successor, _) = next.get(index);
             dropped = space.dropped_after(&vector, &dropped, step, successor);
@@ -194,7 +194,7 @@ impl Space<'_> {
         dropped
     }
 
-    /// Checks the obligations for the `dropped` messages in `vector`, which must be the state that
+    /// Checks the conditions for the `dropped` messages in `vector`, which must be the state that
     /// was expanded last. A step whose only effect is to send obsolete messages has no successor,
     /// so its messages are added to `dropped` here.
     fn audit(
@@ -234,7 +234,7 @@ impl Space<'_> {
                     }
                     let sent = self.sent(step).iter().filter(|it| !envelopes.contains(it));
                     // A world that keeps all messages would also have the replies to a dropped
-                    // message, so those replies must meet the obligations too.
+                    // message, so those replies must meet the conditions too.
                     open.extend(sent.filter(|it| dropped.insert(**it)));
                 }
             }

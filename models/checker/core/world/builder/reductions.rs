@@ -21,9 +21,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// which it is addressed.
     ///
     /// This reduction is sound only if the two conditions are right. The command `audit` checks
-    /// them in this world. For a small world, [`crate::obsolete::obligations`] checks them in every
-    /// state of the world without the reduction. Properties and boundaries see only the messages
-    /// that are kept.
+    /// them in this world. For a small world, [`crate::obsolete::check_soundness`] checks them in
+    /// every state of the world without the reduction. Properties and boundaries see only the
+    /// messages that are kept.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -58,8 +58,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// therefore refused: see [`World::only_observed`].
     ///
     /// This reduction assumes that the network and the Byzantine nodes forget nothing;
-    /// [`crate::fusion::obligations`] checks it. stateright's checkers ignore the reduction, and
-    /// traces show every step.
+    /// [`crate::fusion::check_soundness`] checks it. stateright's checkers ignore the reduction,
+    /// and traces show every step.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -84,7 +84,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// Fuses invisible steps even while the network may still be cut. This is unsound: a deferred
     /// message may be blocked by a cut, although it could have arrived earlier. The method exists
-    /// so that a test can show that the proof obligations detect this.
+    /// so that a test can show that the soundness check detects this.
     #[doc(hidden)]
     #[must_use]
     pub fn fuse_invisible_steps_despite_cuts(self) -> Self {
@@ -94,8 +94,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Declares `nodes` interchangeable. Among states that differ only by a renaming of these
     /// nodes, the engine then visits one. Call this once for each set of interchangeable nodes.
     ///
-    /// [`crate::symmetry::obligations`] checks that this reduction is sound, in every state of the
-    /// unreduced world. stateright's checkers ignore the reduction.
+    /// [`crate::symmetry::check_soundness`] checks that this reduction is sound, in every state of
+    /// the unreduced world. stateright's checkers ignore the reduction.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;

@@ -19,7 +19,7 @@ use crate::prelude::*;
 
 mod rows;
 
-pub(in crate::rebalance) use rows::obligation;
+pub(in crate::rebalance) use rows::soundness_check;
 pub(super) use rows::{bugs, worlds};
 
 /// A mechanism, fault or setting of the served database.

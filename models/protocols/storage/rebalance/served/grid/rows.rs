@@ -110,8 +110,8 @@ pub(in crate::rebalance::served) fn worlds() -> Vec<Check> {
 
 /// The check that each pair of features shares a row. That row must have three replicas, unless the
 /// pair is about the replication factor: a quorum of two replicas is both, and hides most mistakes.
-pub(in crate::rebalance) fn obligation() -> Obligation {
-    Obligation::new("each pair of features shares a served world", || {
+pub(in crate::rebalance) fn soundness_check() -> SoundnessCheck {
+    SoundnessCheck::new("each pair of features shares a served world", || {
         let all = row(&Feature::ALL, &[]);
         for pair in all.pairs() {
             let has_both = |(_, row): &(&str, Row)| {
