@@ -61,9 +61,9 @@ mod report;
 pub use cli::main;
 #[doc(inline)]
 pub use quorate_checker_core::{
-    Network, action, bounded, brute_force, calls, causality, engine, error, explanation, fusion,
-    ghost, histories, laws, obsolete, picture, prefix, property, random_walk, recovery, reference,
-    refinement, scope, state, subsumption, symmetry, timed, value, variant, world,
+    Network, action, bounded, brute_force, calls, causality, contract, engine, error, explanation,
+    fusion, ghost, histories, obsolete, picture, prefix, property, random_walk, recovery,
+    reference, refinement, scope, state, subsumption, symmetry, timed, value, variant, world,
 };
 use quorate_checker_core::{oracles, reductions, rules};
 pub use report::{counterexample, stored, trace};

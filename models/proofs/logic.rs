@@ -193,7 +193,7 @@ pub(crate) struct Uses {
 #[derive(Debug)]
 pub(crate) struct Lemma {
     pub(crate) claim: Claim,
-    /// An instance of the law that every nonempty subset of an ordered sort has a least element.
+    /// An instance of the axiom that every nonempty subset of an ordered sort has a least element.
     pub(crate) induction: Formula,
     pub(crate) uses: Uses,
 }

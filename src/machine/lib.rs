@@ -101,12 +101,12 @@ impl<T> Value for T where
 
 /// State that survives a crash. The [`Default`] value stands for the empty disk of a first boot.
 ///
-/// An implementation must obey two laws, which the checker tests at every step that it explores:
+/// An implementation must obey two rules, which the checker tests at every step that it explores:
 ///
 /// 1. If a node's durable state is `old` and later `new`, then applying the changes of
 ///    `new.changes_since(&old)` to `old`, in order, gives `new`.
 /// 2. Applying the changes of `new.changes_since(&Self::default())` to the default value also gives
-///    `new`. The runtime relies on this law to compact its journal (write-ahead log).
+///    `new`. The runtime relies on this rule to compact its journal (write-ahead log).
 #[diagnostic::on_unimplemented(message = "declare `{Self}` inside `state! {{ .. }}` with \
     `#[derive(Default)]`, or implement `Durable` for it")]
 pub trait Durable: Value + Default {

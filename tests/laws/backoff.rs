@@ -177,6 +177,6 @@ fn one_move() -> impl Strategy<Value = Move<Backoff>> {
 proptest! {
     #[test]
     fn the_laws_of_every_machine_hold(me in 0_u64..2, moves in vec(one_move(), 0..80)) {
-        laws::check(&node(me), moves);
+        contract::check(&node(me), moves);
     }
 }

@@ -180,6 +180,6 @@ fn one_move() -> impl Strategy<Value = Move<Cache>> {
 proptest! {
     #[test]
     fn the_laws_of_every_machine_hold(me in 0_u64..4, moves in vec(one_move(), 0..80)) {
-        laws::check(&node(me), moves);
+        contract::check(&node(me), moves);
     }
 }

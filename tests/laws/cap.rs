@@ -2,7 +2,7 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quorate_checker::laws;
+use quorate_checker::contract;
 use quorate_machine::protocol::{Member, Numbered};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_papers::cap::{Call, Cap, Key, Level, Message, Record, Timer};
@@ -90,6 +90,6 @@ proptest! {
         ),
     ) {
         let mode = Cap { reads, writes };
-        laws::check(&Member::new(mode, NodeId(id), NodeSet::first(count)), moves);
+        contract::check(&Member::new(mode, NodeId(id), NodeSet::first(count)), moves);
     }
 }

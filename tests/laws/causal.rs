@@ -510,7 +510,7 @@ proptest! {
     ) {
         let members = NodeSet::first(members);
         let machine = Causal { held_max, ..Causal::new(NodeId(me), members) };
-        laws::check(&machine, moves);
+        contract::check(&machine, moves);
     }
 
     #[test]

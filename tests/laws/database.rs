@@ -110,6 +110,6 @@ proptest! {
             limits: Limits::default(),
             timeouts: Timeouts::DEFAULT,
         };
-        laws::check(&machine, moves);
+        contract::check(&machine, moves);
     }
 }

@@ -179,7 +179,7 @@ proptest! {
         moves in vec(one_move(), 0..80),
     ) {
         let machine = Detector { me: NodeId(me), members: NodeSet::first(members), ..node() };
-        laws::check(&machine, moves);
+        contract::check(&machine, moves);
     }
 
     #[test]

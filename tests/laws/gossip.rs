@@ -9,7 +9,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
+use quorate_checker::contract::{self, Move};
 use quorate_machine::{CallId, Input, Machine as _, NodeId, Output, State, boot};
 use quorate_protocols::storage::gossip::{
     Batch, Call, Cell, Conflicts, Cursor, Digest, Durable, Event, Exchange, Gossip, KEY_BYTES_MAX,
@@ -709,6 +709,6 @@ proptest! {
     ) {
         let conflicts = if siblings { Conflicts::Siblings } else { Conflicts::LastWriterWins };
         let machine = Gossip { me: NodeId(me), is_partial, ..machine(members, conflicts) };
-        laws::check(&machine, moves);
+        contract::check(&machine, moves);
     }
 }

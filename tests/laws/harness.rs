@@ -3,7 +3,7 @@
 use std::convert::Infallible;
 
 use proptest::prelude::*;
-use quorate_checker::laws::Move;
+use quorate_checker::contract::Move;
 use quorate_machine::{Input, Machine, NodeId, Output, Sealed, State, boot, step};
 
 /// The outputs of a step, on a disk that never fails.

@@ -51,7 +51,7 @@ use quorate_tests as _;
 /// The names that most laws need.
 mod prelude {
     pub(crate) use proptest::{collection::vec, option, prelude::*};
-    pub(crate) use quorate_checker::laws::{self, Move};
+    pub(crate) use quorate_checker::contract::{self, Move};
 
     pub(crate) use crate::harness::*;
 }

@@ -4,7 +4,7 @@ mod promises;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
+use quorate_checker::contract::{self, Move};
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Output, State, Step, boot, step};
 use quorate_protocols::membership::lease::{self, Epoch, Lease, Outcome, RequestId};
 use quorate_protocols::membership::singleton::{self, Role, Singleton};
@@ -328,6 +328,6 @@ fn one_move() -> impl Strategy<Value = Move<Membership>> {
 proptest! {
     #[test]
     fn the_laws_of_every_machine_hold(me in 0..5_u64, moves in vec(one_move(), 0..80)) {
-        laws::check(&machine(me), moves);
+        contract::check(&machine(me), moves);
     }
 }

@@ -653,6 +653,6 @@ proptest! {
             Role::Client { peers: NodeSet::first(4) }
         };
         let rules = FollowerRules::Correct;
-        laws::check(&Follower { role, rules }, moves);
+        contract::check(&Follower { role, rules }, moves);
     }
 }

@@ -136,7 +136,7 @@ proptest! {
             acceptors: Quorums::majority(acceptors).expect("there are acceptors"),
             timeouts: Timeouts::DEFAULT,
         };
-        laws::check(&machine, moves);
+        contract::check(&machine, moves);
     }
 
     /// Promises only rise, and within one ballot values are only added.

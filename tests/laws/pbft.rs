@@ -2,7 +2,7 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
+use quorate_checker::contract::{self, Move};
 use quorate_checker::value::fingerprint;
 use quorate_machine::{
     Input, Machine as _, NodeId, NodeSet, Outbox, Output, State, Step, boot, step,
@@ -568,7 +568,7 @@ proptest! {
             reads: if me % 2 == 0 { Reads::Ordered } else { Reads::Optimistic },
             ..Pbft::new(NodeId(me), Sizes::of(4), watermarks, Symbolic::Checked)
         };
-        laws::check(&machine, moves);
+        contract::check(&machine, moves);
     }
 
     #[test]

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
+use quorate_checker::contract::{self, Move};
 use quorate_machine::{CallId, Input, Machine, NodeId, NodeSet, Output, State, Step};
 use quorate_protocols::consensus::raft::{
     Application, Call, Chunk, Command, CurrentMembership, Durable, ELECTION_MIN_MS, Elections,
@@ -285,7 +285,7 @@ election_doublings_max: 0,
             changes,
             spares: NodeSet::from_iter([NodeId(4)]),
         };
-        laws::check(&machine, moves);
+        contract::check(&machine, moves);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quorate_checker::laws;
+use quorate_checker::contract;
 use quorate_machine::protocol::{Member, Numbered};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_papers::raft::{Command, Entry, Index, Message, Raft, Term, Timer};
@@ -63,6 +63,6 @@ proptest! {
             0..80,
         ),
     ) {
-        laws::check(&Member::new(Raft, NodeId(id), NodeSet::first(count)), moves);
+        contract::check(&Member::new(Raft, NodeId(id), NodeSet::first(count)), moves);
     }
 }

@@ -697,7 +697,7 @@ fn one_move() -> impl Strategy<Value = Move<Rebalance>> {
 proptest! {
     #[test]
     fn the_laws_of_every_machine_hold(me in 0..6_u64, moves in vec(one_move(), 0..80)) {
-        laws::check(&node(me), moves.clone());
-        laws::check(&replicated(me), moves);
+        contract::check(&node(me), moves.clone());
+        contract::check(&replicated(me), moves);
     }
 }

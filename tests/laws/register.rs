@@ -214,6 +214,6 @@ proptest! {
     ) {
         let quorums = Quorums::majority(NodeSet::first(members)).expect("there are members");
         let machine = Register { me: NodeId(me), quorums, reads, timeouts: Timeouts::DEFAULT };
-        laws::check(&machine, moves);
+        contract::check(&machine, moves);
     }
 }

@@ -299,6 +299,6 @@ fn one_move() -> impl Strategy<Value = Move<Service>> {
 proptest! {
     #[test]
     fn the_laws_of_every_machine_hold(me in 0_u64..2, moves in vec(one_move(), 0..80)) {
-        laws::check(&machine(me), moves);
+        contract::check(&machine(me), moves);
     }
 }

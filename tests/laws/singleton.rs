@@ -211,6 +211,6 @@ fn one_move() -> impl Strategy<Value = Move<Singleton>> {
 proptest! {
     #[test]
     fn the_laws_of_every_machine_hold(me in 0..5_u64, moves in vec(one_move(), 0..80)) {
-        laws::check(&node(me, Rules::LeaseMajority), moves);
+        contract::check(&node(me, Rules::LeaseMajority), moves);
     }
 }

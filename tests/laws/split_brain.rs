@@ -528,7 +528,7 @@ proptest! {
             strategy,
             timing: TIMING,
         };
-        laws::check(&machine, moves);
+        contract::check(&machine, moves);
     }
 
     /// No resolver panics, whatever the view.

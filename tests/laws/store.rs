@@ -570,7 +570,7 @@ proptest! {
         members in 1..4_usize,
         moves in vec(one_move(), 0..80),
     ) {
-        laws::check(&machine(me, members), moves);
+        contract::check(&machine(me, members), moves);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quorate_checker::laws::{self, Move};
+use quorate_checker::contract::{self, Move};
 use quorate_machine::{Input, Machine, NodeId, NodeSet, Output, State, Step, boot, step};
 use quorate_protocols::membership::swim::{
     Call, Durable, Event, MemberState, MemberStates, Message, RELAYS_MAX, Status, Swim, Timer,
@@ -576,6 +576,6 @@ proptest! {
         moves in vec(one_move(), 0..80),
     ) {
         let machine = Swim { seeds: NodeSet::first(seeds), neighbours_max, ..machine(me, members) };
-        laws::check(&machine, moves);
+        contract::check(&machine, moves);
     }
 }

@@ -347,6 +347,6 @@ proptest! {
             hasher: SymbolicHash(Encoding::Fields),
             timeouts: Timeouts::DEFAULT,
         };
-        laws::check(&machine, moves);
+        contract::check(&machine, moves);
     }
 }

@@ -78,6 +78,6 @@ proptest! {
     ) {
         let members = NodeSet::first(members);
         let machine = Commit { me: NodeId(me), members, timeouts: Timeouts::DEFAULT };
-        laws::check(&machine, moves);
+        contract::check(&machine, moves);
     }
 }

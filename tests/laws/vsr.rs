@@ -2,7 +2,7 @@
 
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
-use quorate_checker::laws;
+use quorate_checker::contract;
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_machine::{Input, NodeId, NodeSet};
 use quorate_protocols::consensus::vsr::{Log, Message, Request, Timer, Vsr};
@@ -70,6 +70,6 @@ proptest! {
             0..80,
         ),
     ) {
-        laws::check(&member(id, count), moves);
+        contract::check(&member(id, count), moves);
     }
 }

@@ -154,7 +154,7 @@ impl<'a> Space<'a> {
                     })
             }
             Goal::Lemma { action, lemma } => {
-                // `least` adds a law that is true in every finite order, so it is ignored here.
+                // `least` adds an axiom that is true in every finite order, so it is ignored here.
                 let own = &tree.actions[action].lemmas[lemma];
                 self.is_assumable(&own.uses, state)
                     && self.has_step(action, lemma, state, &|values, _| {

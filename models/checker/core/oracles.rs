@@ -2,6 +2,6 @@
 //! that search with them.
 
 pub mod brute_force;
-pub mod laws;
+pub mod contract;
 pub mod random_walk;
 pub mod reference;

@@ -325,7 +325,7 @@ impl Context<'_> {
         })
     }
 
-    /// The law that, if some value satisfies the formula, a least one does.
+    /// The axiom that, if some value satisfies the formula, a least one does.
     fn least(
         &mut self,
         bound: &Bound<'_>,

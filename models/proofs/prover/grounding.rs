@@ -10,8 +10,8 @@
 //! The elements of an "exists" name some witnesses if it is true, and any members if it is false. A
 //! literal is true exactly if the atom, comparison or formula for which it was made is true.
 //!
-//! Leaving out a clause is always sound. So instances, and the law that equal arguments give equal
-//! atoms, are left out until the SAT solver proposes a structure that violates them.
+//! Leaving out a clause is always sound. So instances, and the axiom that equal arguments give
+//! equal atoms, are left out until the SAT solver proposes a structure that violates them.
 
 use std::collections::HashMap;
 
@@ -199,7 +199,7 @@ impl<'a> Grounding<'a> {
         self.solver.add_clause_reuse(&mut literals.to_vec());
     }
 
-    /// Adds an element, with the laws of equality and of order that relate it to the others.
+    /// Adds an element, with the axioms of equality and of order that relate it to the others.
     fn new_element(&mut self, sort: SortId, depth: usize) -> Element {
         let new = Element::try_from(self.sorts.len()).expect("the search gives up long before");
         let old = self.elements[sort].clone();

@@ -19,7 +19,7 @@ use crate::logic::{
     Symbol, SymbolId, System, Term, Update, VariableId, Vocabulary,
 };
 
-/// The vocabulary of flat formulas, and the laws that the translation adds.
+/// The vocabulary of flat formulas, and the built-in axioms that the translation adds.
 #[derive(Clone)]
 pub(super) struct Theory {
     /// The vocabulary of the specification, with further sorts, symbols and variables at the end.
@@ -28,7 +28,7 @@ pub(super) struct Theory {
     pub(super) zeros: Vec<Option<VariableId>>,
     pub(super) quorums: Vec<QuorumSymbols>,
     /// A function has at most one result, and a fact with `..` holds for its whole range.
-    pub(super) laws: Vec<Rc<Flat>>,
+    pub(super) axioms: Vec<Rc<Flat>>,
     /// A function has at least one result.
     pub(super) totality: Vec<Rc<Flat>>,
 }
@@ -48,7 +48,7 @@ impl Theory {
             vocabulary: system.vocabulary.clone(),
             zeros: Vec::new(),
             quorums: Vec::new(),
-            laws: Vec::new(),
+            axioms: Vec::new(),
             totality: Vec::new(),
         };
         for kind in &system.quorums {
@@ -60,15 +60,15 @@ impl Theory {
             theory.zeros.push(zero);
         }
         for (id, symbol) in system.vocabulary.symbols.iter().enumerate() {
-            theory.add_laws(id, symbol);
+            theory.add_axioms(id, symbol);
         }
         theory
     }
 
     fn add_quorum(&mut self, name: &str, parameters: &[SortId]) {
         let Vocabulary { sorts, symbols, .. } = &mut self.vocabulary;
-        // Read the new sort as all sets of nodes, of which `of` picks the quorums. No law says that
-        // two sets with the same members are equal, or that any set is a quorum.
+        // Read the new sort as all sets of nodes, of which `of` picks the quorums. No built-in
+        // axiom says that two sets with the same members are equal, or that any set is a quorum.
         let sort = sorts.len();
         sorts.push(Sort {
             name: name.into(),
@@ -100,7 +100,7 @@ impl Theory {
         variables.collect()
     }
 
-    fn add_laws(&mut self, id: SymbolId, symbol: &Symbol) {
+    fn add_axioms(&mut self, id: SymbolId, symbol: &Symbol) {
         for (place, column) in symbol.columns.iter().enumerate() {
             let is_result = symbol.is_function && place + 1 == symbol.columns.len();
             if column.extent == Extent::Exact && !is_result {
@@ -111,13 +111,14 @@ impl Theory {
             let (one, other) = (row[place], self.vocabulary.new_variable("y", column.sort));
             let atom = Flat::Atom(id, row.clone());
             let second = atom.renamed(&[(one, other)]);
-            // Every obligation assumes these laws, and none proves them, so they must hold in all
-            // reachable states by construction. A function begins with one result, and an
-            // assignment replaces it by one. A fact begins false, and only `emit` changes it, for a
-            // whole range at once.
-            let law = if is_result {
+            // Every obligation assumes these built-in axioms, and none proves them, so they must
+            // hold in all reachable states by construction. A function begins with one result, and
+            // an assignment replaces it by one. A fact begins false, and only `emit` changes it,
+            // for a whole range at once.
+            let axiom = if is_result {
                 // This "for all, exists" asks for a result for each element, and the result may be
-                // a new element that needs results in turn. So it is kept apart from the laws.
+                // a new element that needs results in turn. So it is kept apart from the built-in
+                // axioms.
                 let has_result = atom.clone().for_some(vec![one]);
                 self.totality
                     .push(Rc::new(has_result.for_all(row[..place].to_vec())));
@@ -125,8 +126,8 @@ impl Theory {
             } else {
                 atom.and(covers(column.extent, one, other)).implies(second)
             };
-            self.laws
-                .push(Rc::new(law.for_all([row, vec![other]].concat())));
+            self.axioms
+                .push(Rc::new(axiom.for_all([row, vec![other]].concat())));
         }
     }
 }

@@ -198,7 +198,7 @@ fn add_results(lowering: &mut Lowering<'_>, system: &System, actor: Option<Varia
 
 impl<'a, 't> Builder<'a, 't> {
     fn new(system: &'a System, theory: &'t mut Theory) -> Self {
-        let mut axioms = theory.laws.clone();
+        let mut axioms = theory.axioms.clone();
         axioms.extend(
             system
                 .axioms

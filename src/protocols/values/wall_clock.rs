@@ -44,7 +44,7 @@
 //!   passed, if no other member's batch has removed the key.
 //! - **Limits of the check.** In the worlds `keyspace/clocks-*`, a clock is either right or far
 //!   off, and real time passes only while a member is frozen. Round trips and the aging of readings
-//!   are covered only by the laws in `tests/laws/wall_clock.rs`.
+//!   are covered only by the tests in `tests/laws/wall_clock.rs`.
 //!
 //! All times are in milliseconds. A *clock* counts from 1970 and may jump. An *uptime* is
 //! monotonic, and counts from the member's start.

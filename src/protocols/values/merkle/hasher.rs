@@ -9,8 +9,8 @@ use quorate_machine::Value;
 /// A hash function for Merkle trees, with domain separation between the empty tree, leaves and
 /// inner nodes.
 ///
-/// All guarantees of a tree rest on one law: different inputs have different digests. A
-/// cryptographic hash function is assumed to obey the law because it is collision-resistant. The
+/// All guarantees of a tree rest on one assumption: different inputs have different digests. A
+/// cryptographic hash function is taken to meet it because it is collision-resistant. The
 /// checker's symbolic hashes obey it exactly.
 ///
 /// The hasher belongs to a machine's configuration. Trees are built with one and do not store it.

@@ -1,4 +1,4 @@
-//! The laws that every machine must obey, for property tests. They can be checked on any machine
+//! The contract that every machine must obey, for property tests. It can be checked on any machine
 //! and any sequence of inputs.
 
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ pub enum Move<M: Machine> {
     Restart,
 }
 
-/// Runs `moves` through `machine`, and asserts the laws of every machine:
+/// Runs `moves` through `machine`, and asserts the rules of the contract:
 ///
 /// - Equal states and inputs give equal results, and nothing panics.
 /// - [`Machine::holds`] is true of every state, and [`Machine::still_holds`] after every step.
@@ -26,7 +26,7 @@ pub enum Move<M: Machine> {
 ///
 /// # Panics
 ///
-/// If a law is violated.
+/// If a rule is violated.
 pub fn check<M: Machine>(machine: &M, moves: Vec<Move<M>>) {
     let mut journal = M::Durable::default();
     let mut timers = BTreeSet::new();
