@@ -25,7 +25,7 @@ pub(crate) const COLUMNS_MAX: usize = 7;
 pub(crate) struct System {
     pub(crate) vocabulary: Vocabulary,
     pub(crate) quorums: Vec<QuorumKind>,
-    pub(crate) axioms: Vec<Claim>,
+    pub(crate) axioms: Vec<NamedFormula>,
     /// The updates that lead to the initial state from the state in which every relation is false
     /// and every function is 0.
     pub(crate) init: Vec<Update>,
@@ -163,7 +163,7 @@ pub(crate) enum Formula {
 
 /// A formula with a name: an axiom, an invariant or a lemma.
 #[derive(Debug)]
-pub(crate) struct Claim {
+pub(crate) struct NamedFormula {
     pub(crate) name: String,
     pub(crate) span: Span,
     /// The formula holds for all values of these variables.
@@ -173,7 +173,7 @@ pub(crate) struct Claim {
 
 #[derive(Debug)]
 pub(crate) struct Invariant {
-    pub(crate) claim: Claim,
+    pub(crate) formula: NamedFormula,
     pub(crate) is_safety: bool,
     /// True if other proofs may use the invariant only by naming it. This keeps an invariant that
     /// asks for many new elements out of the proofs that do not need it.
@@ -189,10 +189,10 @@ pub(crate) struct Uses {
     pub(crate) names: Vec<String>,
 }
 
-/// A claim that is true whenever its action is possible. The proofs after it may assume it.
+/// A formula that is true whenever its action is possible. The proofs after it may assume it.
 #[derive(Debug)]
 pub(crate) struct Lemma {
-    pub(crate) claim: Claim,
+    pub(crate) formula: NamedFormula,
     /// An instance of the axiom that every nonempty subset of an ordered sort has a least element.
     pub(crate) induction: Formula,
     pub(crate) uses: Uses,

@@ -76,7 +76,7 @@ pub struct Failure {
     /// The name of an action, `init` for the initial state, or `axioms`.
     pub step: String,
     /// The name of the invariant or the lemma, or `satisfiable` for the axioms.
-    pub claim: String,
+    pub formula: String,
     /// The reason why there is no proof.
     pub cause: Cause,
 }
@@ -112,11 +112,15 @@ impl Failure {
 
     /// The failure in one clause.
     pub fn headline(&self) -> String {
-        let Self { step, claim, cause } = self;
+        let Self {
+            step,
+            formula,
+            cause,
+        } = self;
         match cause {
-            Cause::Counterexample(_) => format!("`{step}` breaks `{claim}`"),
+            Cause::Counterexample(_) => format!("`{step}` breaks `{formula}`"),
             Cause::Contradiction => "the axioms contradict each other".into(),
-            Cause::GaveUp(_) => format!("undecided: `{claim}` for `{step}`"),
+            Cause::GaveUp(_) => format!("undecided: `{formula}` for `{step}`"),
         }
     }
 }
@@ -201,7 +205,7 @@ impl<'a> Prover<'a> {
         }
         let safety = self.system.invariants.iter().filter(|it| it.is_safety);
         Report {
-            safety: safety.map(|it| it.claim.name.clone()).collect(),
+            safety: safety.map(|it| it.formula.name.clone()).collect(),
             obligations: obligations.len(),
             failures,
         }
@@ -238,7 +242,7 @@ impl<'a> Prover<'a> {
             if !solver::is_contradictory_without_totality(&self.theory, &formulas) {
                 formulas.extend(self.theory.totality.iter().cloned());
             }
-            let title = format!("{} {}", obligation.step_name(), obligation.claim.name);
+            let title = format!("{} {}", obligation.step_name(), obligation.formula.name);
             smtlib::script(&self.theory, &title, &formulas)
         });
         scripts.collect()
@@ -258,7 +262,7 @@ impl<'a> Prover<'a> {
         };
         Some(Failure {
             step: "axioms".into(),
-            claim: "satisfiable".into(),
+            formula: "satisfiable".into(),
             cause,
         })
     }
@@ -280,7 +284,7 @@ impl<'a> Prover<'a> {
         };
         Some(Failure {
             step: obligation.step_name().into(),
-            claim: obligation.claim.name.clone(),
+            formula: obligation.formula.name.clone(),
             cause,
         })
     }

@@ -1,4 +1,4 @@
-//! The claims about specifications: each is proved, the worlds of its protocols refine it, each of
+//! The checks of specifications: each is proved, the worlds of its protocols refine it, each of
 //! its actions is taken, and seeded bugs leave it.
 //!
 //! `.ci/run` also removes each guard, and has z3 confirm each obligation.

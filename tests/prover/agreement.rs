@@ -38,7 +38,7 @@ struct Tally {
     missed: usize,
 }
 
-/// Every goal, with the names of its step and of its claim.
+/// Every goal, with the names of its step and of its formula.
 fn goals(tree: &Tree) -> Vec<(Goal, String, String)> {
     let mut goals = vec![(Goal::Contradiction, "axioms".into(), "satisfiable".into())];
     for invariant in 0..tree.invariants.len() {
@@ -63,9 +63,9 @@ fn compare(tree: &Tree, report: &Report, tally: &mut Tally) -> Result<(), String
     let sizes = (1..=3).flat_map(|nodes| (1..=3).map(move |terms| Sizes { nodes, terms }));
     let spaces = sizes.filter_map(|it| Some((it, Space::new(tree, it, STATES_MAX)?)));
     let spaces: Vec<_> = spaces.collect();
-    for (goal, step, claim) in goals(tree) {
+    for (goal, step, formula) in goals(tree) {
         let mut failures = report.failures.iter();
-        let failure = failures.find(|it| it.step == step && it.claim == claim);
+        let failure = failures.find(|it| it.step == step && it.formula == formula);
         match (failure.map(|it| &it.cause), goal) {
             // The report does not say how large the model of the axioms is.
             (None, Goal::Contradiction) => {}
@@ -83,7 +83,7 @@ fn compare(tree: &Tree, report: &Report, tally: &mut Tally) -> Result<(), String
             (Some(Cause::GaveUp(_)), _) => tally.open += 1,
             (None | Some(Cause::Contradiction), _) => {
                 if let Some((sizes, _)) = spaces.iter().find(|(_, space)| space.refutes(goal)) {
-                    return Err(format!("{step} and {claim} have a model with {sizes:?}"));
+                    return Err(format!("{step} and {formula} have a model with {sizes:?}"));
                 }
             }
         }

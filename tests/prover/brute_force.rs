@@ -28,10 +28,10 @@ impl Sizes {
     }
 }
 
-/// A claim to refute. The numbers are indices.
+/// A formula to refute. The numbers are indices.
 #[derive(Clone, Copy)]
 pub(crate) enum Goal {
-    /// The claim that the axioms contradict each other, or exclude every quorum of some kind.
+    /// The formula that the axioms contradict each other, or exclude every quorum of some kind.
     Contradiction,
     Initially {
         invariant: usize,
@@ -143,14 +143,14 @@ impl<'a> Space<'a> {
             Goal::Initially { invariant } => {
                 let mut state = state.clone();
                 self.run(&tree.init, &mut state, none);
-                !self.is_valid(&tree.invariants[invariant].claim, &state, none)
+                !self.is_valid(&tree.invariants[invariant].formula, &state, none)
             }
             Goal::Kept { action, invariant } => {
                 let (own, lemmas) = (&tree.invariants[invariant], &tree.actions[action].lemmas);
-                self.is_valid(&own.claim, state, none)
+                self.is_valid(&own.formula, state, none)
                     && self.is_assumable(&own.uses, state)
                     && self.has_step(action, lemmas.len(), state, &|_, after| {
-                        !self.is_valid(&own.claim, after, none)
+                        !self.is_valid(&own.formula, after, none)
                     })
             }
             Goal::Lemma { action, lemma } => {
@@ -158,7 +158,7 @@ impl<'a> Space<'a> {
                 let own = &tree.actions[action].lemmas[lemma];
                 self.is_assumable(&own.uses, state)
                     && self.has_step(action, lemma, state, &|values, _| {
-                        !self.is_valid(&own.claim, state, values)
+                        !self.is_valid(&own.formula, state, values)
                     })
             }
         }
@@ -186,7 +186,7 @@ impl<'a> Space<'a> {
             && invariants.all(|(index, it)| {
                 let is_assumed =
                     uses.named.contains(&index) || !(uses.is_exclusive || it.is_hidden);
-                !is_assumed || self.is_valid(&it.claim, state, Values::default())
+                !is_assumed || self.is_valid(&it.formula, state, Values::default())
             })
     }
 
@@ -203,7 +203,7 @@ impl<'a> Space<'a> {
         self.for_some(&action.parameters, Values::default(), &mut |values| {
             let mut lemmas = action.lemmas[..lemmas].iter();
             let mut after = state.clone();
-            lemmas.all(|lemma| self.is_valid(&lemma.claim, state, values))
+            lemmas.all(|lemma| self.is_valid(&lemma.formula, state, values))
                 && self.run(&action.before, &mut after, values)
                 && self.run(&action.body, &mut after, values)
                 && wanted(values, &after)
@@ -283,9 +283,9 @@ impl<'a> Space<'a> {
         }
     }
 
-    fn is_valid(&self, claim: &Open, state: &State, values: Values) -> bool {
-        let mut is_false = |values| !self.holds(&claim.body, state, values);
-        !self.for_some(&claim.variables, values, &mut is_false)
+    fn is_valid(&self, formula: &Open, state: &State, values: Values) -> bool {
+        let mut is_false = |values| !self.holds(&formula.body, state, values);
+        !self.for_some(&formula.variables, values, &mut is_false)
     }
 
     fn holds(&self, formula: &Formula, state: &State, values: Values) -> bool {

@@ -89,7 +89,7 @@ pub(crate) fn generate(seed: u64) -> Tree {
     }
     for index in 0..2 {
         let invariant = Invariant {
-            claim: generator.open(Reader::Observer, 2),
+            formula: generator.open(Reader::Observer, 2),
             is_hidden: index > 0 && generator.one_in(4),
             uses: generator.uses(),
         };
@@ -213,7 +213,7 @@ impl Generator {
         self.bind_parameters();
         let mut lemmas = Vec::new();
         for _ in 0..self.one_of([0, 0, 0, 0, 1, 2]) {
-            let claim = self.open(Reader::Observer, 1);
+            let formula = self.open(Reader::Observer, 1);
             let least = self.rng.bool().then(|| {
                 let variable = self.bind(Sort::Term, false);
                 let body = self.formula(Reader::Observer.place(), 1);
@@ -221,7 +221,11 @@ impl Generator {
                 (variable, body)
             });
             let uses = self.uses();
-            lemmas.push(Lemma { claim, least, uses });
+            lemmas.push(Lemma {
+                formula,
+                least,
+                uses,
+            });
         }
         let before = self.statements(Reader::Observer, &[Kind::Ghost], 1);
         let mut body = Vec::new();

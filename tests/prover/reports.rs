@@ -66,8 +66,8 @@ facts
   led      (n0,0)
 
 The state before the step satisfies all invariants that this proof may use. If the
-protocol can reach it, the action or the claim is wrong. Otherwise, add an invariant
-that rules it out.";
+protocol can reach it, the action or the formula is wrong. Otherwise, add an
+invariant that rules it out.";
     assert_eq!(prove(text, "").to_string(), expected);
 }
 

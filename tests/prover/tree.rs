@@ -129,13 +129,13 @@ pub(crate) struct Uses {
 }
 
 pub(crate) struct Invariant {
-    pub(crate) claim: Open,
+    pub(crate) formula: Open,
     pub(crate) is_hidden: bool,
     pub(crate) uses: Uses,
 }
 
 pub(crate) struct Lemma {
-    pub(crate) claim: Open,
+    pub(crate) formula: Open,
     pub(crate) least: Option<(Variable, Formula)>,
     pub(crate) uses: Uses,
 }
@@ -338,8 +338,8 @@ impl Lemma {
     fn text(&self, index: usize) -> String {
         let least = self.least.as_ref();
         let least = least.map(|(it, body)| format!(" least {}. {body}", it.declaration()));
-        let (claim, least) = (&self.claim, least.unwrap_or_default());
-        format!("lemma [l{index}] {claim}{least}{}", self.uses)
+        let (formula, least) = (&self.formula, least.unwrap_or_default());
+        format!("lemma [l{index}] {formula}{least}{}", self.uses)
     }
 }
 
@@ -374,11 +374,11 @@ impl Tree {
         }
         let mut proof = Vec::new();
         for (index, invariant) in self.invariants.iter().enumerate() {
-            let claim = format!("[i{index}] {}{}", invariant.claim, invariant.uses);
+            let formula = format!("[i{index}] {}{}", invariant.formula, invariant.uses);
             match (index, invariant.is_hidden) {
-                (0, _) => lines.push(format!("safety {claim}")),
-                (_, true) => proof.push(format!("hidden invariant {claim}")),
-                (_, false) => proof.push(format!("invariant {claim}")),
+                (0, _) => lines.push(format!("safety {formula}")),
+                (_, true) => proof.push(format!("hidden invariant {formula}")),
+                (_, false) => proof.push(format!("invariant {formula}")),
             }
         }
         [lines.join("\n"), proof.join("\n")]

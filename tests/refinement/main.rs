@@ -6,7 +6,7 @@
 //! - `quorums.rs` does the same for the test whether quorums meet.
 
 mod agreement;
-#[expect(dead_code, reason = "only the prover's tests refute claims")]
+#[expect(dead_code, reason = "only the prover's tests refute formulas")]
 #[path = "../prover/brute_force.rs"]
 mod brute_force;
 mod election;

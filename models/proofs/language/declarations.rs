@@ -36,23 +36,23 @@ impl Context<'_> {
                 self.definitions.push(Definition { parameters, body });
                 self.define(name, Meaning::Definition(self.definitions.len() - 1))
             }
-            Declaration::Axiom(claim) => self.declare_axiom(claim),
-            Declaration::Safety(claim, uses) => {
+            Declaration::Axiom(formula) => self.declare_axiom(formula),
+            Declaration::Safety(formula, uses) => {
                 let invariant = Invariant {
                     is_safety: true,
-                    ..self.invariant(claim, uses)?
+                    ..self.invariant(formula, uses)?
                 };
                 self.system.invariants.push(invariant);
                 Ok(())
             }
             Declaration::Invariant {
-                claim,
+                formula,
                 is_hidden,
                 uses,
             } => {
                 let invariant = Invariant {
                     is_hidden: *is_hidden,
-                    ..self.invariant(claim, uses)?
+                    ..self.invariant(formula, uses)?
                 };
                 self.system.invariants.push(invariant);
                 Ok(())
@@ -163,10 +163,10 @@ impl Context<'_> {
         Ok(())
     }
 
-    fn declare_axiom(&mut self, claim: &syntax::Claim<'_>) -> Result<(), Mistake> {
+    fn declare_axiom(&mut self, formula: &syntax::NamedFormula<'_>) -> Result<(), Mistake> {
         let known = self.system.axioms.iter().map(|axiom| &axiom.name);
-        require_new(&claim.name, "an axiom", known)?;
-        let axiom = self.claim(claim)?;
+        require_new(&formula.name, "an axiom", known)?;
+        let axiom = self.named_formula(formula)?;
         check_meets(&axiom.body, true, axiom.span)?;
         let vocabulary = &self.system.vocabulary;
         check_reads(
@@ -184,15 +184,15 @@ impl Context<'_> {
 
     fn invariant(
         &mut self,
-        claim: &syntax::Claim<'_>,
+        formula: &syntax::NamedFormula<'_>,
         uses: &syntax::Uses<'_>,
     ) -> Result<Invariant, Mistake> {
-        let known = self.system.invariants.iter().map(|it| &it.claim.name);
-        require_new(&claim.name, "an invariant", known)?;
-        let claim = self.claim(claim)?;
-        check_meets(&claim.body, false, claim.span)?;
+        let known = self.system.invariants.iter().map(|it| &it.formula.name);
+        require_new(&formula.name, "an invariant", known)?;
+        let formula = self.named_formula(formula)?;
+        check_meets(&formula.body, false, formula.span)?;
         Ok(Invariant {
-            claim,
+            formula,
             is_safety: false,
             is_hidden: false,
             uses: self.uses(uses),
@@ -262,7 +262,7 @@ impl Context<'_> {
     /// Checks what can be checked only once both files are read.
     pub(super) fn finish(self) -> Result<System, Mistake> {
         let invariants = &self.system.invariants;
-        let names = || invariants.iter().map(|it| it.claim.name.as_str());
+        let names = || invariants.iter().map(|it| it.formula.name.as_str());
         for (name, span) in &self.used {
             if !names().any(|known| known == name) {
                 let name = At {

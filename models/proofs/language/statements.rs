@@ -6,8 +6,8 @@ use super::context::{Context, Meaning};
 use super::rules::{Reader, check_meets, check_reads};
 use super::syntax::{self, Application, At, Bound, Connective, Name, Statement};
 use crate::logic::{
-    Assigned, Binder, Claim, Comparison, Formula, Guard, Kind, Lemma, SymbolId, Term, Update, Uses,
-    VariableId,
+    Assigned, Binder, Comparison, Formula, Guard, Kind, Lemma, NamedFormula, SymbolId, Term,
+    Update, Uses, VariableId,
 };
 use crate::source::{Mistake, Span};
 
@@ -95,8 +95,15 @@ impl Context<'_> {
                 (Statement::Require(_), _) => {
                     return Err(span.mistake("put `require` into an action, outside of any `if`"));
                 }
-                (Statement::Lemma { claim, least, uses }, Place::Before) if is_outermost => {
-                    let lemma = self.lemma(claim, least.as_ref(), uses, block)?;
+                (
+                    Statement::Lemma {
+                        formula,
+                        least,
+                        uses,
+                    },
+                    Place::Before,
+                ) if is_outermost => {
+                    let lemma = self.lemma(formula, least.as_ref(), uses, block)?;
                     block.lemmas.push(lemma);
                 }
                 (Statement::Unneeded { guard, reason }, Place::Before) if is_outermost => {
@@ -281,15 +288,18 @@ impl Context<'_> {
         Ok(Assigned::Term(term))
     }
 
-    pub(super) fn claim(&mut self, claim: &syntax::Claim<'_>) -> Result<Claim, Mistake> {
-        let (mut variables, mut body) = self.open_formula(&claim.formula)?;
+    pub(super) fn named_formula(
+        &mut self,
+        formula: &syntax::NamedFormula<'_>,
+    ) -> Result<NamedFormula, Mistake> {
+        let (mut variables, mut body) = self.open_formula(&formula.body)?;
         while let Formula::Quantified(Binder::Forall, bound, inner) = body {
             variables.extend(bound);
             body = *inner;
         }
-        Ok(Claim {
-            name: claim.name.it.into(),
-            span: claim.formula.span,
+        Ok(NamedFormula {
+            name: formula.name.it.into(),
+            span: formula.body.span,
             variables,
             body,
         })
@@ -306,20 +316,25 @@ impl Context<'_> {
 
     fn lemma(
         &mut self,
-        claim: &syntax::Claim<'_>,
+        formula: &syntax::NamedFormula<'_>,
         least: Option<&(Bound<'_>, syntax::Formula<'_>)>,
         uses: &syntax::Uses<'_>,
         block: &Block,
     ) -> Result<Lemma, Mistake> {
-        let claim = self.claim(claim)?;
-        self.check(&claim.body, Reader::Observer, &block.written, claim.span)?;
+        let formula = self.named_formula(formula)?;
+        self.check(
+            &formula.body,
+            Reader::Observer,
+            &block.written,
+            formula.span,
+        )?;
         let mut induction = Formula::TRUE;
         if let Some((variable, formula)) = least {
             induction = self.least(variable, formula)?;
             self.check(&induction, Reader::Observer, &block.written, formula.span)?;
         }
         Ok(Lemma {
-            claim,
+            formula,
             induction,
             uses: self.uses(uses),
         })

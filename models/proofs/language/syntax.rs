@@ -44,10 +44,10 @@ pub(super) enum Declaration<'a> {
         parameters: Vec<Parameter<'a>>,
         body: Formula<'a>,
     },
-    Axiom(Claim<'a>),
-    Safety(Claim<'a>, Uses<'a>),
+    Axiom(NamedFormula<'a>),
+    Safety(NamedFormula<'a>, Uses<'a>),
     Invariant {
-        claim: Claim<'a>,
+        formula: NamedFormula<'a>,
         is_hidden: bool,
         uses: Uses<'a>,
     },
@@ -70,9 +70,9 @@ pub(super) struct Parameter<'a> {
 }
 
 #[derive(Debug)]
-pub(super) struct Claim<'a> {
+pub(super) struct NamedFormula<'a> {
     pub(super) name: Name<'a>,
-    pub(super) formula: Formula<'a>,
+    pub(super) body: Formula<'a>,
 }
 
 #[derive(Debug, Default)]
@@ -94,7 +94,7 @@ pub(super) enum Statement<'a> {
         otherwise: Vec<At<Statement<'a>>>,
     },
     Lemma {
-        claim: Claim<'a>,
+        formula: NamedFormula<'a>,
         least: Option<(Bound<'a>, Formula<'a>)>,
         uses: Uses<'a>,
     },
@@ -253,10 +253,11 @@ peg::parser! {
                 { Declaration::Quorum { name, parameters } }
             / word("definition") name:name() parameters:parameters() mark("=") body:formula()
                 { Declaration::Definition { name, parameters, body } }
-            / word("axiom") claim:claim() { Declaration::Axiom(claim) }
-            / word("safety") claim:claim() uses:uses() { Declaration::Safety(claim, uses) }
-            / is_hidden:word("hidden")? word("invariant") claim:claim() uses:uses()
-                { Declaration::Invariant { claim, is_hidden: is_hidden.is_some(), uses } }
+            / word("axiom") formula:named_formula() { Declaration::Axiom(formula) }
+            / word("safety") formula:named_formula() uses:uses()
+                { Declaration::Safety(formula, uses) }
+            / is_hidden:word("hidden")? word("invariant") formula:named_formula() uses:uses()
+                { Declaration::Invariant { formula, is_hidden: is_hidden.is_some(), uses } }
             / word("init") body:block() { Declaration::Init(body) }
             / word("action") name:name() parameters:parameters() body:block()
                 { Declaration::Action { name, parameters, body } }
@@ -279,8 +280,8 @@ peg::parser! {
             = names:name() ++ mark(",") mark(":") sort:name()
                 { names.into_iter().map(|name| Parameter { name, sort: sort.clone() }).collect() }
 
-        rule claim() -> Claim<'input>
-            = mark("[") name:name() mark("]") formula:formula() { Claim { name, formula } }
+        rule named_formula() -> NamedFormula<'input>
+            = mark("[") name:name() mark("]") body:formula() { NamedFormula { name, body } }
 
         rule uses() -> Uses<'input>
             = word("using") only:word("only")? names:name() ++ mark(",")
@@ -295,8 +296,8 @@ peg::parser! {
             / word("emit") fact:application() { Statement::Emit(fact) }
             / word("if") condition:formula() then:block() rest:(word("else") it:block() { it })?
                 { Statement::If { condition, then, otherwise: rest.unwrap_or_default() } }
-            / word("lemma") claim:claim() least:least()? uses:uses()
-                { Statement::Lemma { claim, least, uses } }
+            / word("lemma") formula:named_formula() least:least()? uses:uses()
+                { Statement::Lemma { formula, least, uses } }
             / word("unneeded") guard:string() word("because") reason:string()
                 { Statement::Unneeded { guard, reason } }
             / target:application() mark(":=") value:formula() { Statement::Assign(target, value) }

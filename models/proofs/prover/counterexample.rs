@@ -87,8 +87,8 @@ fn advice(obligation: &Obligation<'_>) -> &'static str {
         None => "Correct `init`, or weaken the invariant.",
         Some(_) => {
             "The state before the step satisfies all invariants that this proof may use. If the\n\
-             protocol can reach it, the action or the claim is wrong. Otherwise, add an invariant\n\
-             that rules it out."
+             protocol can reach it, the action or the formula is wrong. Otherwise, add an\n\
+             invariant that rules it out."
         }
     }
 }
@@ -102,10 +102,10 @@ struct Page<'a> {
 
 impl Page<'_> {
     fn heading(&self, source: &Source, obligation: &Obligation<'_>) -> String {
-        let claim = obligation.claim;
+        let formula = obligation.formula;
         // The further witnesses are results of functions, which the user's text does not name.
-        let witnesses = self.bindings(&obligation.witnesses[..claim.variables.len()]);
-        let place = source.place(claim.span);
+        let witnesses = self.bindings(&obligation.witnesses[..formula.variables.len()]);
+        let place = source.place(formula.span);
         let when = match (obligation.action, &obligation.step) {
             (None, _) => "In the initial state".to_owned(),
             (Some(action), step) => {
@@ -120,8 +120,8 @@ impl Page<'_> {
         let values = if witnesses.is_empty() { "" } else { " for " };
         format!(
             "{when},\n`{}` ({place}) is false{values}{witnesses}:\n    {}",
-            claim.name,
-            source.quote(claim.span)
+            formula.name,
+            source.quote(formula.span)
         )
     }
 

@@ -326,7 +326,7 @@ impl<'a> Grounding<'a> {
         let quantifier = &self.problem.quantifiers[id];
         let outer: Vec<Element> = quantifier.free.iter().map(|it| self.values[*it]).collect();
         // The key must contain the values. In "each node has some vote", one witness for all nodes
-        // would claim that they have the same vote, and could prove something false. With the
+        // would say that they have the same vote, and could prove something false. With the
         // values, the witnesses are the terms of a Skolem function, made when first needed.
         let key = (id, outer.clone());
         if let Some(known) = self.quantified.get(&key) {

@@ -8,15 +8,15 @@ use std::rc::Rc;
 
 use super::flat::Flat;
 use super::lowering::{FlatUpdate, Lowering, Theory, covers};
-use crate::logic::{Action, Claim, Invariant, Kind, SymbolId, System, Uses, VariableId};
+use crate::logic::{Action, Invariant, Kind, NamedFormula, SymbolId, System, Uses, VariableId};
 
 pub(super) struct Obligation<'a> {
     /// `None` stands for the initial state.
     pub(super) action: Option<&'a Action>,
-    pub(super) claim: &'a Claim,
-    /// The constants for which the claim is false, one for each of its variables.
+    pub(super) formula: &'a NamedFormula,
+    /// The constants for which the formula is false, one for each of its variables.
     pub(super) witnesses: Vec<VariableId>,
-    /// The step after which the claim must hold. A lemma has none.
+    /// The step after which the formula must hold. A lemma has none.
     pub(super) step: Option<Rc<Step>>,
     pub(super) formulas: Vec<Rc<Flat>>,
 }
@@ -115,13 +115,13 @@ impl Universal {
     }
 
     /// Translates an axiom or an invariant, which shares no constants with any action.
-    fn of_claim(theory: &mut Theory, claim: &Claim) -> Self {
+    fn of_formula(theory: &mut Theory, formula: &NamedFormula) -> Self {
         let mut lowering = Lowering::new(theory);
-        let (mut variables, body) = lowering.universal(&claim.variables, &claim.body);
+        let (mut variables, body) = lowering.universal(&formula.variables, &formula.body);
         let (constants, results) = lowering.finish();
         // A result such as that of `f(0)` must not stay a constant, because an invariant is read in
-        // two states, in which the result may differ. So the claim is made for all values that are
-        // the result. These variables come last: a counterexample shows only the first ones.
+        // two states, in which the result may differ. So the formula is stated for all values that
+        // are the result. These variables come last: a counterexample shows only the first ones.
         variables.extend(constants);
         Self::new((variables, results.implies(body)))
     }
@@ -203,10 +203,10 @@ impl<'a, 't> Builder<'a, 't> {
             system
                 .axioms
                 .iter()
-                .map(|it| Universal::of_claim(theory, it).whole),
+                .map(|it| Universal::of_formula(theory, it).whole),
         );
         let invariants = system.invariants.iter();
-        let invariants = invariants.map(|it| (it, Universal::of_claim(theory, &it.claim)));
+        let invariants = invariants.map(|it| (it, Universal::of_formula(theory, &it.formula)));
         Self {
             system,
             invariants: invariants.collect(),
@@ -248,10 +248,10 @@ impl<'a, 't> Builder<'a, 't> {
         // translation can be finished only after them, since they may add results of their own.
         let mut lemmas = Vec::new();
         for lemma in &action.lemmas {
-            let claim = lowering.universal(&lemma.claim.variables, &lemma.claim.body);
+            let formula = lowering.universal(&lemma.formula.variables, &lemma.formula.body);
             lemmas.push((
                 lemma,
-                Universal::new(claim),
+                Universal::new(formula),
                 lowering.formula(&lemma.induction),
             ));
         }
@@ -259,22 +259,22 @@ impl<'a, 't> Builder<'a, 't> {
         premises.extend(self.axioms.iter().cloned());
 
         let mut obligations = Vec::new();
-        for (lemma, claim, induction) in lemmas {
-            let (witnesses, goal) = claim.instance(self.theory);
+        for (lemma, formula, induction) in lemmas {
+            let (witnesses, goal) = formula.instance(self.theory);
             let mut formulas = [premises.clone(), self.assumed(&lemma.uses, None)].concat();
             // `induction` needs no proof: every ordered sort is well-ordered by definition. The
             // solver knows only that the order is total and begins at 0, so it has to be told.
             formulas.extend([induction, goal.negated()].map(Rc::new));
             obligations.push(Obligation {
                 action: Some(action),
-                claim: &lemma.claim,
+                formula: &lemma.formula,
                 witnesses,
                 step: None,
                 formulas,
             });
             // Only now does the lemma become a premise, so neither its own proof nor that of an
             // earlier lemma can use it. It may rest on the guards, so it serves only this action.
-            premises.push(claim.whole);
+            premises.push(formula.whole);
         }
         obligations.extend(self.of_step(Some(action), step, &premises));
         obligations
@@ -301,12 +301,12 @@ impl<'a, 't> Builder<'a, 't> {
                 if after == before {
                     continue;
                 }
-                formulas.extend(self.assumed(&invariant.uses, Some(&invariant.claim.name)));
+                formulas.extend(self.assumed(&invariant.uses, Some(&invariant.formula.name)));
             }
             formulas.push(Rc::new(after.negated()));
             obligations.push(Obligation {
                 action,
-                claim: &invariant.claim,
+                formula: &invariant.formula,
                 witnesses,
                 step: Some(Rc::clone(&step)),
                 formulas,
@@ -321,7 +321,7 @@ impl<'a, 't> Builder<'a, 't> {
         // step, where the induction gives all invariants. Assuming fewer keeps the search finite or
         // small, at the risk of a counterexample that the others would rule out.
         let assumed = self.invariants.iter().filter(|(invariant, _)| {
-            let name = &invariant.claim.name;
+            let name = &invariant.formula.name;
             let is_named = uses.names.contains(name) || own == Some(name);
             is_named || !(uses.is_exclusive || invariant.is_hidden)
         });

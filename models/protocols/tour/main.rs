@@ -69,7 +69,7 @@ fn prove() -> Outcome {
         "1. Prove the specification",
         "models/protocols/consensus/raft/raft.spec",
     );
-    println!("   Claim: no two servers ever apply different commands at the same log position.");
+    println!("   Safety: no two servers ever apply different commands at the same log position.");
     let report = SPECIFICATION.prove()?;
     if report.verdict() != Verdict::Proved {
         return Err(report.to_string().into());
@@ -85,7 +85,7 @@ fn prove() -> Outcome {
 fn check(suite: &Suite) -> Outcome {
     heading("2. Check the code", "src/papers/raft.rs");
     println!("   Try every order of events in small clusters, with lost and repeated messages.");
-    println!("   The claim must hold, and the specification must allow each step of the code.\n");
+    println!("   Safety must hold, and the specification must allow each step of the code.\n");
     print_row("", "states", "stateright", "our checker");
     for name in SMALL_WORLDS {
         // This runs both searches, and has a mismatch unless they find the same number of states.
