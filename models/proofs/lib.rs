@@ -6,7 +6,8 @@
 //! - [`Specification::prove`] shows by an inductive invariant that the specification is safe for
 //!   any number of nodes, terms and entries. The specification is then *proved*.
 //! - A `Refinement` shows that a step of a machine is a sequence of the specification's actions.
-//!   The code is then *checked*, in the worlds and simulations whose steps were judged.
+//!   The code is then *checked*, in the worlds and simulations whose steps were compared with the
+//!   specification.
 //!
 //! Each node votes once, so two nodes cannot both have the votes of a majority:
 //!

@@ -23,7 +23,7 @@ use std::hash::{BuildHasher, Hash};
 use std::sync::{Mutex, PoisonError};
 
 use foldhash::quality::FixedState;
-use quorate_checker_core::refinement::{Judge, StateRef, Step};
+use quorate_checker_core::refinement::{Oracle, StateRef, Step};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::logic::System;
@@ -47,7 +47,7 @@ const EXPLAINED_MAX: usize = 1 << 20;
 /// symbols. Any other mistake in it can only make a step fail.
 #[expect(unused_variables, reason = "the defaults ignore their arguments")]
 pub trait Abstraction: Hash + 'static {
-    /// The machine whose steps are judged.
+    /// The machine whose steps are checked.
     type Machine: Machine;
 
     /// True if the specification has actions for nodes that lie, and an immutable relation that
@@ -113,10 +113,10 @@ impl<A: Abstraction> Immutables for A {
     }
 }
 
-/// The judge for `World::refines` and for the simulator: a specification with an abstraction.
+/// The oracle for `World::refines` and for the simulator: a specification with an abstraction.
 pub struct Refinement<A: Abstraction> {
     instances: Box<dyn Fn(&Step<'_, A::Machine>) -> Vec<A> + Send + Sync>,
-    referee: Referee,
+    erased: Erased,
 }
 
 impl<A: Abstraction> Refinement<A> {
@@ -132,23 +132,24 @@ impl<A: Abstraction> Refinement<A> {
     ) -> Self {
         Self {
             instances: Box::new(move |step| instances(step).into_iter().collect()),
-            referee: Referee {
+            erased: Erased {
                 specification,
                 explained: Mutex::default(),
             },
         }
     }
 
-    /// A judge that asks this one and then `other`, for a machine that follows two specifications.
-    pub fn and<J: Judge<A::Machine>>(self, other: J) -> impl Judge<A::Machine> {
+    /// An oracle that asks this one and then `other`, for a machine that follows two
+    /// specifications.
+    pub fn and<J: Oracle<A::Machine>>(self, other: J) -> impl Oracle<A::Machine> {
         Both {
             name: format!("{} and {}", self.specification(), other.specification()),
-            judges: (self, other),
+            oracles: (self, other),
         }
     }
 
-    /// Judges a step in every instance. With `names`, also collects the names of its actions.
-    fn judge_step(&self, step: &Step<'_, A::Machine>, mut names: Names<'_>) -> Result<(), String> {
+    /// Checks a step in every instance. With `names`, also collects the names of its actions.
+    fn check_step(&self, step: &Step<'_, A::Machine>, mut names: Names<'_>) -> Result<(), String> {
         if !step.byzantine.is_empty() && !A::MODELS_LIES {
             return Err(format!(
                 "{}.spec assumes that no node lies, but {} may; if that is on purpose, say so with \
@@ -160,16 +161,16 @@ impl<A: Abstraction> Refinement<A> {
         let instances = (self.instances)(step);
         instances
             .iter()
-            .try_for_each(|it| self.judge_instance(it, step, names.as_deref_mut()))
+            .try_for_each(|it| self.check_instance(it, step, names.as_deref_mut()))
     }
 
-    fn judge_instance(
+    fn check_instance(
         &self,
         abstraction: &A,
         step: &Step<'_, A::Machine>,
         names: Names<'_>,
     ) -> Result<(), String> {
-        let instance = self.referee.instance(abstraction, step)?;
+        let instance = self.erased.instance(abstraction, step)?;
         let view_of = |state: &StateRef<'_, A::Machine>| {
             let mut view = View::new(instance.system);
             abstraction.state(state, &mut view);
@@ -180,7 +181,7 @@ impl<A: Abstraction> Refinement<A> {
         if step.before.volatile.is_none() && *step.before.durable == Default::default() {
             instance.check_initial(&mut before)?;
         }
-        // The crash is judged without the step's outputs, since far fewer such crashes differ.
+        // The crash is checked without the step's outputs, since far fewer such crashes differ.
         let mut crash = Ok(());
         if step.may_crash {
             let (durable, volatile) = (step.after.durable, None);
@@ -211,18 +212,18 @@ impl<A: Abstraction> Refinement<A> {
     }
 }
 
-impl<A: Abstraction> Judge<A::Machine> for Refinement<A> {
+impl<A: Abstraction> Oracle<A::Machine> for Refinement<A> {
     fn specification(&self) -> &str {
-        self.referee.specification.name()
+        self.erased.specification.name()
     }
 
-    fn judge(&self, step: &Step<'_, A::Machine>) -> Result<(), String> {
-        self.judge_step(step, None)
+    fn check(&self, step: &Step<'_, A::Machine>) -> Result<(), String> {
+        self.check_step(step, None)
     }
 
     fn explain(&self, step: &Step<'_, A::Machine>) -> Result<Vec<String>, String> {
         let mut names = Vec::new();
-        self.judge_step(step, Some(&mut names))?;
+        self.check_step(step, Some(&mut names))?;
         names.dedup();
         Ok(names)
     }
@@ -234,21 +235,21 @@ type Names<'a> = Option<&'a mut Vec<String>>;
 
 struct Both<J, K> {
     name: String,
-    judges: (J, K),
+    oracles: (J, K),
 }
 
-impl<M: Machine, J: Judge<M>, K: Judge<M>> Judge<M> for Both<J, K> {
+impl<M: Machine, J: Oracle<M>, K: Oracle<M>> Oracle<M> for Both<J, K> {
     fn specification(&self) -> &str {
         &self.name
     }
 
-    fn judge(&self, step: &Step<'_, M>) -> Result<(), String> {
-        self.judges.0.judge(step)?;
-        self.judges.1.judge(step)
+    fn check(&self, step: &Step<'_, M>) -> Result<(), String> {
+        self.oracles.0.check(step)?;
+        self.oracles.1.check(step)
     }
 
     fn explain(&self, step: &Step<'_, M>) -> Result<Vec<String>, String> {
-        Ok([self.judges.0.explain(step)?, self.judges.1.explain(step)?].concat())
+        Ok([self.oracles.0.explain(step)?, self.oracles.1.explain(step)?].concat())
     }
 }
 
@@ -257,7 +258,7 @@ impl Specification {
     /// For example, this shows that the quorums of the real code meet.
     ///
     /// A variable of another sort than `node` takes the values in `samples`, and 0 if the sort is
-    /// ordered. An axiom that needs an `exists` over such a sort is not tested. Every judged step
+    /// ordered. An axiom that needs an `exists` over such a sort is not tested. Every checked step
     /// runs the same test, with the values that the step mentions.
     ///
     /// # Errors
@@ -287,13 +288,13 @@ fn compiled(specification: &Specification) -> Result<(&System, &Program), String
 }
 
 /// The part of a [`Refinement`] that does not depend on the machine, and so is compiled once.
-struct Referee {
+struct Erased {
     specification: &'static Specification,
     /// The hashes of the abstract steps that have been explained. Many real steps share one.
     explained: Mutex<HashSet<u64, FixedState>>,
 }
 
-impl Referee {
+impl Erased {
     fn instance<'a, A: Abstraction>(
         &'a self,
         abstraction: &'a A,
@@ -301,7 +302,7 @@ impl Referee {
     ) -> Result<Instance<'a>, String> {
         let (system, program) = compiled(self.specification)?;
         Ok(Instance {
-            referee: self,
+            erased: self,
             system,
             program,
             immutables: abstraction,
@@ -314,7 +315,7 @@ impl Referee {
 
 /// One instance of the specification, at one node.
 struct Instance<'a> {
-    referee: &'a Referee,
+    erased: &'a Erased,
     system: &'a System,
     program: &'a Program,
     immutables: &'a dyn Immutables,
@@ -333,7 +334,7 @@ impl Instance<'_> {
     /// Checks that the view of an empty disk is the initial state, and tests the axioms.
     fn check_initial(&self, view: &mut View<'_>) -> Result<(), String> {
         view.finish()?;
-        let source = &self.referee.specification.source;
+        let source = &self.erased.specification.source;
         let mut evaluator = self.evaluator(&[view]);
         diagnosis::check_axioms(source, self.program, &mut evaluator)?;
         let search = Search::new(self.program, &mut evaluator, self.node, view.tables());
@@ -356,7 +357,7 @@ impl Instance<'_> {
             return Ok(());
         }
         let key = FixedState::default().hash_one((self.identity, before.tables(), after.tables()));
-        let shared = &self.referee.explained;
+        let shared = &self.erased.explained;
         let explained = || shared.lock().unwrap_or_else(PoisonError::into_inner);
         if names.is_none() && explained().contains(&key) {
             return Ok(());
@@ -383,7 +384,7 @@ impl Instance<'_> {
         suggested: &[view::Call],
         names: Names<'_>,
     ) -> Result<(), String> {
-        let source = &self.referee.specification.source;
+        let source = &self.erased.specification.source;
         let mut evaluator = self.evaluator(&[before, after]);
         diagnosis::check_axioms(source, self.program, &mut evaluator)?;
         let mut search = Search::new(self.program, &mut evaluator, self.node, after.tables());

@@ -54,12 +54,12 @@ mod process;
 mod promises;
 mod rare_events;
 mod recovery;
-mod referee;
 mod report;
 #[cfg(feature = "built-in")]
 mod scenarios;
 mod schedule;
 mod shrink;
+mod step_checker;
 mod subject;
 mod swarm;
 mod tally;
@@ -86,8 +86,8 @@ use load::Loading;
 use network::Links;
 use nodes::{Host, Running};
 use process::Deployment;
-use referee::SharedVerdicts;
 use schedule::{Action, Crash, Damage, Ending, Setup, Time};
+use step_checker::SharedVerdicts;
 
 /// The time after the fault phase by which every client must have been served.
 const RECOVERY_MAX: Duration = Duration::from_secs(30);
@@ -386,7 +386,7 @@ impl Simulation {
         }
         if let steps @ 1.. = self.verdicts.lock().steps {
             self.tally
-                .count_many("steps judged by the specification", steps);
+                .count_many("steps checked against the specification", steps);
         }
         let content =
             |bytes: &Arc<Mutex<Vec<u8>>>| bytes.lock().map_or_else(|_| Vec::new(), |it| it.clone());

@@ -9,7 +9,7 @@
 //!
 //! - `simulate-cluster` simulates whole clusters in one thread, with clock, network and disks drawn
 //!   from a seed. With `--members` it measures gossip and SWIM with up to 1,000 members.
-//! - `walk` judges random steps of up to 64 served machines by their specification.
+//! - `walk` checks random steps of up to 64 served machines against their specification.
 //! - `nemesis` injects faults into clusters of real processes.
 //! - `replay --live` lets real processes replay a counterexample of the model checker.
 //!

@@ -213,7 +213,7 @@ fn main(checks: &[check::Suite], served: &Registry, tested: &Protocols) -> ExitC
         (has_no_calls, matches.subcommand_name())
     {
         let mistake =
-            format!("`{name}` judges the replies to calls: add some with `.client([..])`");
+            format!("`{name}` checks the replies to calls: add some with `.client([..])`");
         return command::fail(command::INVALID, &mistake);
     }
     // The nemesis starts members with `serve`, and would only report that they have ended.

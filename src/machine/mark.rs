@@ -20,7 +20,7 @@ pub struct Mark {
     pub commits: u64,
 }
 
-/// The reason why [`Mark::judge`] rejects a peer.
+/// The reason why [`Mark::check`] rejects a peer.
 ///
 /// The error prints as a noun phrase that completes the sentence "the peer came back with …".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -60,7 +60,7 @@ impl Mark {
     /// # Errors
     ///
     /// Fails if the peer came back with a different journal, or with an older copy of its own.
-    pub fn judge(&mut self, reported: Self, commits_min: u64) -> Result<(), MarkError> {
+    pub fn check(&mut self, reported: Self, commits_min: u64) -> Result<(), MarkError> {
         if self.journal != reported.journal {
             return Err(MarkError::OtherJournal {
                 expected: self.journal,

@@ -360,7 +360,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         self.event_loop.restart(now)
     }
 
-    /// Takes the notes of the other members, exchanges clock probes with them, and judges whether
+    /// Takes the notes of the other members, exchanges clock probes with them, and checks whether
     /// this member's clock can be trusted. Returns false if the member has no clock guard.
     fn exchange_notes(&mut self, uptime: impl Fn() -> Duration) -> bool {
         let witnesses = self.clock_witnesses();
@@ -588,8 +588,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         self.event_loop.io().transport.roster()
     }
 
-    /// The reason why this member must take no part, judging by the other members' reports. Returns
-    /// `None` if it may take part.
+    /// The reason why this member must take no part, according to the other members' reports.
+    /// Returns `None` if it may take part.
     pub(crate) fn exclusion(&self) -> Option<Exclusion> {
         let me = self.event_loop.node_id();
         let roster = self.roster()?;
@@ -1007,7 +1007,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     }
 }
 
-/// The facts by which a member's standing is judged. Returns `None` if the member does not know who
+/// The facts that determine a member's standing. Returns `None` if the member does not know who
 /// is reachable: without a roster, and in a cluster of more than 64.
 fn facts_of<M: Served, F: Flush<M>, S: Socket>(
     event_loop: &EventLoop<M, F, S, Watch>,

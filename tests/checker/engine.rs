@@ -372,7 +372,7 @@ fn recoveries_differ_by_what_a_restart_sends() {
 
 /// With one node, the key of a safe history once equalled that of a safe node with another history.
 #[test]
-fn a_recovery_of_one_node_is_judged_by_its_history() {
+fn a_recovery_of_one_node_is_checked_by_its_history() {
     let plan = Plan {
         seed: 4_808_130_858_430_179_153,
         nodes: 1,

@@ -10,7 +10,7 @@ use quorate_checker::prefix::{N0, N1, N2, client_calls};
 use quorate_checker::prelude::*;
 use quorate_checker::property::Kind;
 use quorate_checker::random_walk::{Walks, walk};
-use quorate_checker::refinement::{Judge, REFINES, Step};
+use quorate_checker::refinement::{Oracle, REFINES, Step};
 use quorate_checker::scope::of_nodes;
 use quorate_checker::world::{AnyWorld, NO_PANIC, TransitionKind, kind};
 use quorate_machine::protocol::{Answer, Numbered};
@@ -194,7 +194,7 @@ fn a_property_that_names_one_symmetric_node_is_refused_however_rarely_it_is_fals
 }
 
 #[test]
-fn safety_is_judged_along_a_recovery() {
+fn safety_is_checked_along_a_recovery() {
     let held_back = |register| remote_read(register).fires_only_in_recovery("retries", |()| true);
     let bounded = |register| remote_read(register).timers_fire_if("no retries", |_, ()| false);
     for world in [held_back, bounded] {
@@ -217,7 +217,7 @@ fn safety_is_judged_along_a_recovery() {
 }
 
 #[test]
-fn safety_is_judged_under_a_lasting_cut() {
+fn safety_is_checked_under_a_lasting_cut() {
     let world = remote_read(Register::Guesses)
         .fires_only_in_recovery("retries", |()| true)
         .except(RETURNS)
@@ -230,12 +230,12 @@ fn safety_is_judged_under_a_lasting_cut() {
 /// Allows every reply but the guess.
 struct NoGuess;
 
-impl Judge<MachineOf<Register>> for NoGuess {
+impl Oracle<MachineOf<Register>> for NoGuess {
     fn specification(&self) -> &'static str {
         "no guess"
     }
 
-    fn judge(&self, step: &Step<'_, MachineOf<Register>>) -> Result<(), String> {
+    fn check(&self, step: &Step<'_, MachineOf<Register>>) -> Result<(), String> {
         let mut events = step.events.iter();
         if events.any(|event| matches!(event, Numbered(_, Answer::Reply(7)))) {
             return Err("the reply is a guess".to_owned());
@@ -464,7 +464,7 @@ fn the_verdict_names_every_bound() {
             "timers held back until faults end: retries",
             "a refused call is retried at most once until faults end",
             "progress is checked on one fair schedule from each state",
-            "not judged along that schedule: the messages in flight",
+            "not checked along that schedule: the messages in flight",
             "not checked here: \"linearizable\"",
         ]
     );

@@ -21,7 +21,7 @@ use quorate_proofs::cli::BuiltIn;
 use quorate_proofs::{Verdict, pair};
 use quorate_protocols::consensus::raft::Raft;
 
-/// The actions that only a Byzantine node takes. The steps of such a node are not judged.
+/// The actions that only a Byzantine node takes. The steps of such a node are not checked.
 const LIES: [&str; 1] = ["lie"];
 /// The most states of one world in which an action is looked for.
 const STATES_MAX: usize = 100_000;

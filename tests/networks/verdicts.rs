@@ -68,7 +68,7 @@ fn heartbeats(network: Network) -> WorldOf<Stream> {
 }
 
 /// A stream of 1 and 2 with a property for each guarantee that a network can give.
-fn judged(nodes: usize, network: Network) -> WorldOf<Stream> {
+fn with_guarantees(nodes: usize, network: Network) -> WorldOf<Stream> {
     stream(nodes, &[1, 2], network)
         .always("once", |it| {
             it.durable_states().all(|(_, log)| *log != [1, 1])
@@ -121,8 +121,8 @@ fn each_network_gives_more_guarantees_than_the_one_before() {
     for (network, kept) in networks.into_iter().zip([0, 1, 2, 4]) {
         // Up to three symmetric nodes have keys of another kind than four have.
         for nodes in [2, 3, 5] {
-            let world =
-                judged(nodes, network).symmetric(NodeSet::first(nodes).iter().skip(1).collect());
+            let world = with_guarantees(nodes, network)
+                .symmetric(NodeSet::first(nodes).iter().skip(1).collect());
             assert_eq!(violated(&world), all[kept..], "{network}");
         }
     }
@@ -130,7 +130,7 @@ fn each_network_gives_more_guarantees_than_the_one_before() {
 
 #[test]
 fn crashes_and_cuts_lose_messages_on_ordered_links_but_keep_their_order() {
-    let world = || judged(2, RELIABLE);
+    let world = || with_guarantees(2, RELIABLE);
     let lossy = [
         world().crashes(0..1, 1),
         world().crashes(1..2, 1),
@@ -187,7 +187,7 @@ fn endless_sending_is_bounded_until_a_capacity_is_declared_and_named() {
 
 #[test]
 fn a_trace_shows_the_network_and_what_a_reset_loses() {
-    let world = || judged(2, RESETTING).only(&["no gap"]);
+    let world = || with_guarantees(2, RESETTING).only(&["no gap"]);
     let report = check(world());
     let text = report.trace.as_ref().unwrap();
     let steps = "
@@ -224,7 +224,7 @@ fn random_walks_respect_the_network() {
             walks: 500,
             steps: 10,
         };
-        let world = judged(2, network).only(&["no gap"]);
+        let world = with_guarantees(2, network).only(&["no gap"]);
         let found = walk(&world, plan, &mut |_| ControlFlow::Continue(()));
         found.violated.map(|(_, path)| path.len())
     };
@@ -306,10 +306,10 @@ fn sending_in_the_order_of_ids_breaks_symmetry_only_on_ordered_links() {
 #[test]
 fn only_a_world_on_the_default_network_allows_serving() {
     let serves = |network, other: Option<Check>| {
-        let protocol = check::Suite::new(judged(2, network).into(), other);
+        let protocol = check::Suite::new(with_guarantees(2, network).into(), other);
         protocol.require_runtime_network().is_ok()
     };
-    let harsh = || judged(2, Network::Repeating);
+    let harsh = || with_guarantees(2, Network::Repeating);
     assert!(serves(Network::Repeating, None));
     assert!(!serves(Network::AtMostOnce, None));
     assert!(!serves(RESETTING, None));

@@ -177,7 +177,7 @@ fn names_and_sorts_are_checked() {
     );
 }
 
-/// Refinement judges one node alone, which is sound only because of these rules.
+/// Refinement checks one node alone, which is sound only because of these rules.
 #[test]
 fn an_action_reads_and_changes_only_what_its_node_can() {
     assert_refused(

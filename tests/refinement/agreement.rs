@@ -194,7 +194,7 @@ fn each_accepted_step_is_a_sequence_of_actions() {
                 continue;
             }
             let [old, new] = [&before, &after].map(|state| run.rows(state));
-            let verdict = run.literal(&before).judge(specification, [&old, &new], &[]);
+            let verdict = run.literal(&before).check(specification, [&old, &new], &[]);
             if verdict.is_err() {
                 tally.refused += 1;
                 tally.missed += usize::from(is_action);

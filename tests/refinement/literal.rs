@@ -1,7 +1,7 @@
 //! A machine whose state is its own view, so that a test can write down any step.
 
 use quorate_checker::prelude::*;
-use quorate_checker::refinement::{Judge, StateRef, Step};
+use quorate_checker::refinement::{Oracle, StateRef, Step};
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_proofs::{Abstraction, Quorum, Refinement, Specification, Suggestions, Value, View};
 
@@ -53,8 +53,8 @@ pub(crate) struct Literal {
 }
 
 impl Literal {
-    /// Judges a step of n0, in a cluster of two nodes.
-    pub(crate) fn judge(
+    /// Checks a step of n0, in a cluster of two nodes.
+    pub(crate) fn check(
         &self,
         specification: &'static Specification,
         [before, after]: [&Vec<Row>; 2],
@@ -66,7 +66,7 @@ impl Literal {
             volatile: Some(volatile),
         };
         let literal = self.clone();
-        Refinement::new(specification, move |_| [literal.clone()]).judge(&Step {
+        Refinement::new(specification, move |_| [literal.clone()]).check(&Step {
             machine: &Member::new(Inert, node, nodes),
             node,
             nodes,

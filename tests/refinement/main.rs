@@ -1,7 +1,7 @@
 //! Reasons to trust the check that a machine refines a specification.
 //!
 //! - `worlds.rs` checks the small protocol of `election.rs`, and seeded bugs in it.
-//! - `steps.rs` judges single steps that are written down as rows, by means of `literal.rs`.
+//! - `steps.rs` checks single steps that are written down as rows, by means of `literal.rs`.
 //! - `agreement.rs` compares verdicts on random steps with a brute-force search.
 //! - `quorums.rs` does the same for the test whether quorums meet.
 

@@ -31,16 +31,16 @@ fn rows(text: &str) -> Vec<Row> {
     rows.collect()
 }
 
-fn judge_by(text: &str, [before, after]: [&str; 2], suggested: &str) -> Result<(), String> {
+fn check_against(text: &str, [before, after]: [&str; 2], suggested: &str) -> Result<(), String> {
     let literal = Literal {
         suggested: rows(suggested),
         ..Literal::default()
     };
-    literal.judge(leaked(text), [&rows(before), &rows(after)], &[])
+    literal.check(leaked(text), [&rows(before), &rows(after)], &[])
 }
 
-fn judge(before: &str, after: &str) -> Result<(), String> {
-    judge_by(TEXT, [before, after], "")
+fn check(before: &str, after: &str) -> Result<(), String> {
+    check_against(TEXT, [before, after], "")
 }
 
 #[track_caller]
@@ -50,28 +50,28 @@ fn assert_fails(verdict: Result<(), String>, expected: &str) {
 
 #[test]
 fn a_step_may_be_any_number_of_actions() {
-    assert_eq!(judge("now 3", "now 3"), Ok(()));
-    assert_eq!(judge("now 3", "now 9, fact reached 0 9"), Ok(()));
+    assert_eq!(check("now 3", "now 3"), Ok(()));
+    assert_eq!(check("now 3", "now 9, fact reached 0 9"), Ok(()));
     // `pay` also emits a fact, which the node need not tell anyone.
-    assert_eq!(judge("now 3, holds 7", "now 4"), Ok(()));
+    assert_eq!(check("now 3, holds 7", "now 4"), Ok(()));
 }
 
 #[test]
 fn a_fact_may_be_forgotten_or_weakened_but_not_invented() {
-    assert_eq!(judge("fact reached 1 5", ""), Ok(()));
-    assert_eq!(judge("fact reached 1 5", "fact reached 1 4"), Ok(()));
+    assert_eq!(check("fact reached 1 5", ""), Ok(()));
+    assert_eq!(check("fact reached 1 5", "fact reached 1 4"), Ok(()));
     let text = TEXT.replace("require next(now(n), t)", "require false");
-    let verdict = judge_by(&text, ["fact reached 1 5", "fact reached 1 6"], "");
+    let verdict = check_against(&text, ["fact reached 1 5", "fact reached 1 6"], "");
     assert_fails(verdict, "no actions of small.spec claim reached(n1, 6).");
 }
 
 #[test]
 fn an_action_that_counts_upward_does_not_make_the_search_endless() {
     assert_fails(
-        judge("now 3", "now 2"),
+        check("now 3", "now 2"),
         "no actions of small.spec set now(n0) = 2.",
     );
-    let verdict = judge("now 3, fact reached 1 1000000", "now 2");
+    let verdict = check("now 3, fact reached 1 1000000", "now 2");
     assert_fails(
         verdict,
         "cut short. If the step is right, `suggest` its actions",
@@ -83,18 +83,21 @@ fn an_action_that_counts_upward_does_not_make_the_search_endless() {
 fn a_suggestion_explains_a_step_but_cannot_hide_a_bug() {
     let text = TEXT.replace("require next(now(n), t)", "require false");
     let right = ["fact reached 1 0", "fact paid 0"];
-    assert_fails(judge_by(&text, right, ""), "claim paid(n0)");
-    assert_eq!(judge_by(&text, right, "earn 7, pay 7"), Ok(()));
-    assert_fails(judge_by(&text, right, "pay 7"), "claim paid(n0)");
+    assert_fails(check_against(&text, right, ""), "claim paid(n0)");
+    assert_eq!(check_against(&text, right, "earn 7, pay 7"), Ok(()));
+    assert_fails(check_against(&text, right, "pay 7"), "claim paid(n0)");
     // Without the fact about n1, the guard of `earn` is false.
     let wrong = ["", "fact paid 0"];
-    assert_fails(judge_by(&text, wrong, "earn 7, pay 7"), "claim paid(n0)");
+    assert_fails(
+        check_against(&text, wrong, "earn 7, pay 7"),
+        "claim paid(n0)",
+    );
 }
 
 #[test]
 fn a_suggestion_that_leads_astray_is_dropped() {
     let step = ["holds 7", "holds 7, now 1"];
-    assert_eq!(judge_by(TEXT, step, "pay 7, tick 5"), Ok(()));
+    assert_eq!(check_against(TEXT, step, "pay 7, tick 5"), Ok(()));
 }
 
 #[test]
@@ -115,11 +118,11 @@ fn a_wrong_name_or_number_of_arguments_is_explained() {
         ("fact reached 1", "but must give it (node, term)"),
         ("now 1, now 2", "gives the function `now` two results"),
     ] {
-        assert_fails(judge("", after), expected);
+        assert_fails(check("", after), expected);
     }
-    let verdict = judge_by(TEXT, ["", "now 1"], "tick 0 1");
+    let verdict = check_against(TEXT, ["", "now 1"], "tick 0 1");
     assert_fails(verdict, "suggests `tick` with 2 arguments after the node");
-    let verdict = Literal::default().judge(leaked(TEXT), [&rows(""); 2], &rows("now 1"));
+    let verdict = Literal::default().check(leaked(TEXT), [&rows(""); 2], &rows("now 1"));
     assert_fails(verdict, "adds the local `now` for a message or an event");
 }
 
@@ -131,7 +134,7 @@ fn an_immutable_symbol_that_the_abstraction_lacks_is_named() {
         ("immutable constant some: term", "some = 0", "function"),
     ] {
         let action = format!("action gift(n: node) {{ require {guard}  emit paid(n) }}");
-        let verdict = judge_by(
+        let verdict = check_against(
             &format!("{TEXT}{declaration} {action}"),
             ["", "fact paid 0"],
             "",
@@ -152,7 +155,7 @@ fn a_statement_about_infinitely_many_values_is_refused_with_its_line() {
         "holds(n, T) := true",
     ] {
         let line = format!("action all(n: node, t: term) {{ {statement} }}");
-        let words = judge_by(&format!("{TEXT}{line}"), ["", ""], "").unwrap_err();
+        let words = check_against(&format!("{TEXT}{line}"), ["", ""], "").unwrap_err();
         assert_says(
             &words,
             "would have to try infinitely many values of `T` here",
@@ -163,6 +166,6 @@ fn a_statement_about_infinitely_many_values_is_refused_with_its_line() {
 
 #[test]
 fn a_mistake_in_the_specification_fails_every_step() {
-    let verdict = judge_by(&format!("{TEXT}sort Coin"), ["", ""], "");
+    let verdict = check_against(&format!("{TEXT}sort Coin"), ["", ""], "");
     assert_fails(verdict, "--> small.spec:13:6");
 }

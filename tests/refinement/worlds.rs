@@ -21,7 +21,7 @@ const BUGS: [Election; 5] = [
 ];
 
 /// Two of three nodes stand for election. No property says that only one may win.
-fn unjudged(election: Election) -> WorldOf<Election> {
+fn without_refinement(election: Election) -> WorldOf<Election> {
     World::of("election", 3, election)
         .client_at(NodeId(0), [()])
         .client_at(NodeId(1), [()])
@@ -29,7 +29,7 @@ fn unjudged(election: Election) -> WorldOf<Election> {
 }
 
 fn world(election: Election) -> WorldOf<Election> {
-    unjudged(election).refines(refinement(&SPECIFICATION, None))
+    without_refinement(election).refines(refinement(&SPECIFICATION, None))
 }
 
 /// Only n1 stands for election.
@@ -69,7 +69,7 @@ fn violation_at_boot(world: impl Into<AnyWorld>) -> String {
 #[test]
 fn the_election_is_proved_and_its_code_refines_it_with_unchanged_counts() {
     assert_eq!(SPECIFICATION.prove().unwrap().verdict(), Verdict::Proved);
-    let without = search(unjudged(Election::Correct).crashes(0..3, 1));
+    let without = search(without_refinement(Election::Correct).crashes(0..3, 1));
     let with = search(world(Election::Correct).crashes(0..3, 1));
     assert_eq!(with.mismatch, None, "{:?}", with.trace);
     assert_eq!(with.properties, without.properties + 1);
@@ -137,11 +137,14 @@ fn a_mistake_in_the_abstraction_fails_a_step() {
     let slipped =
         |world: WorldOf<Election>, slip| world.refines(refinement(&SPECIFICATION, Some(slip)));
     assert_says(
-        &violation(slipped(unjudged(Election::Correct), Slip::Panics)),
+        &violation(slipped(without_refinement(Election::Correct), Slip::Panics)),
         "its abstraction panics: a message is unexpected",
     );
     assert_says(
-        &violation_at_boot(slipped(unjudged(Election::Correct), Slip::StartsWrong)),
+        &violation_at_boot(slipped(
+            without_refinement(Election::Correct),
+            Slip::StartsWrong,
+        )),
         "with an empty disk, it must be in the initial state of election.spec, but `init` does not
          set voted(n0, n0)",
     );
@@ -179,7 +182,8 @@ fn an_action_is_taken_only_if_some_step_needs_it() {
     ));
     let all = specification.actions().unwrap();
     assert_eq!(specification.untaken_actions().unwrap(), all);
-    let report = search(unjudged(Election::Correct).refines(refinement(specification, None)));
+    let report =
+        search(without_refinement(Election::Correct).refines(refinement(specification, None)));
     assert_eq!(report.mismatch, None);
     assert_eq!(specification.untaken_actions().unwrap(), ["gossip", "tire"]);
 }
@@ -189,8 +193,8 @@ fn a_step_must_refine_both_of_two_specifications() {
     let stricter = || refinement(leaked(&TEXT.replace("asks(c) &", "c = n &")), None);
     let usual = || refinement(&SPECIFICATION, None);
     for world in [
-        unjudged(Election::Correct).refines(usual().and(stricter())),
-        unjudged(Election::Correct).refines(stricter().and(usual())),
+        without_refinement(Election::Correct).refines(usual().and(stricter())),
+        without_refinement(Election::Correct).refines(stricter().and(usual())),
     ] {
         assert_says(&violation(world), "`c = n` (small.spec:14) is false");
     }

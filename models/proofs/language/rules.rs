@@ -3,7 +3,7 @@
 //! The rules for actions make refinement sound. An action reads the local state of its own node
 //! alone, and facts only in guards and without a negation. So if an action is possible with what
 //! one node knows, then it is possible, with the same effect, in every global state that includes
-//! this knowledge. That is why a step of a real node can be judged without the other nodes.
+//! this knowledge. That is why a step of a real node can be checked without the other nodes.
 
 use std::collections::BTreeSet;
 

@@ -93,11 +93,11 @@ impl Simulation {
         let calls = &self.history[first..];
         let timeouts = self.setup.settings.timeouts.as_ref();
         let tombstones_ms = timeouts.and_then(|it| it.get("collect_ms").copied());
-        let judged = match troubled {
+        let checked = match troubled {
             Some(_) => is_mostly_served(calls, load),
             None => has_no_errors(calls, load, tombstones_ms).and_then(|()| is_fair(calls, load)),
         };
-        judged.map_err(Violation::Degraded)?;
+        checked.map_err(Violation::Degraded)?;
         growing.map_or(Ok(()), |why| Err(Violation::Uncollected(why)))
     }
 

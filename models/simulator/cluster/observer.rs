@@ -1,5 +1,6 @@
 //! The layer between a member's event loop and its machine. It counts the kinds of inputs, draws
-//! the delays of timers, applies a seeded bug of the protocol, and shows each step to the referee.
+//! the delays of timers, applies a seeded bug of the protocol, and shows each step to the checker
+//! of refinement.
 
 use std::fmt::{self, Debug, Write as _};
 use std::ops::Range;
@@ -11,7 +12,7 @@ use quorate_machine::{Coins, Input, Machine, Outbox, State, Step, handle};
 use quorate_runtime::Interceptor;
 
 use super::chance::about;
-use super::referee::Referee;
+use super::step_checker::StepChecker;
 use super::tally::Tally;
 
 /// The bytes at the start of a value's `Debug` text in which the names of its variants are sought.
@@ -22,7 +23,7 @@ pub(super) struct Observer<M: Machine> {
     seed: u64,
     inputs: Arc<Mutex<Tally>>,
     bug: Option<Arc<dyn Modification<M>>>,
-    referee: Option<Referee<M>>,
+    checker: Option<StepChecker<M>>,
     namer: Namer,
 }
 
@@ -32,14 +33,14 @@ impl<M: Machine> Observer<M> {
         seed: u64,
         inputs: Arc<Mutex<Tally>>,
         bug: Option<Arc<dyn Modification<M>>>,
-        referee: Option<Referee<M>>,
+        checker: Option<StepChecker<M>>,
     ) -> Self {
         let namer = Namer::default();
         Self {
             seed,
             inputs,
             bug,
-            referee,
+            checker,
             namer,
         }
     }
@@ -59,9 +60,9 @@ impl<M: Machine> Interceptor<M> for Observer<M> {
             None => handle(machine, state, input, out),
             Some(bug) => handle_modified(machine, &**bug, state, input, out),
         };
-        coins.step_with(state, |state, out| match &self.referee {
+        coins.step_with(state, |state, out| match &self.checker {
             None => handler(state, input, out),
-            Some(referee) => referee.step(machine, state, input, out, handler),
+            Some(checker) => checker.step(machine, state, input, out, handler),
         })
     }
 

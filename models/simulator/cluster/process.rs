@@ -26,8 +26,8 @@ use super::disk::SimulatedDisk;
 use super::flush::SimulatedFlush;
 use super::network::SimulatedSocket;
 use super::observer::Observer;
-use super::referee::{Referee, SharedVerdicts};
 use super::schedule::Setup;
+use super::step_checker::{SharedVerdicts, StepChecker};
 use super::tally::Tally;
 
 /// A protocol as a program serves it.
@@ -161,11 +161,11 @@ impl<M: Served> Deployment for Factory<M> {
             // With PreVote, an isolated member would never raise its term.
             raft.elections = Elections::Direct;
         }
-        let referee = Referee::new(node, NodeSet::first(boot.setup.nodes()), boot.verdicts);
-        if let Some(referee) = referee.as_ref().filter(|_| boot.verdicts.lock().is_open) {
+        let checker = StepChecker::new(node, NodeSet::first(boot.setup.nodes()), boot.verdicts);
+        if let Some(checker) = checker.as_ref().filter(|_| boot.verdicts.lock().is_open) {
             // The member boots by itself. Booting is a pure function, so this is the same step,
             // except that any random choices in it may have other outcomes.
-            referee.boot(&machine, &durable, &Coins::seeded(boot.seed));
+            checker.boot(&machine, &durable, &Coins::seeded(boot.seed));
         }
         let member = Member::with_machine(machine, node, durable, io, seeds);
         let mut member = member.map_err(StartError::Stopped)?;
@@ -176,7 +176,7 @@ impl<M: Served> Deployment for Factory<M> {
             boot.seed,
             Arc::clone(boot.tally),
             bug.and_then(Bug::modification),
-            referee,
+            checker,
         );
         member.event_loop_mut().intercept(Box::new(observer));
         Ok(Box::new(member))

@@ -1,4 +1,4 @@
-//! Random walks of the served machines, in which every step is judged by its specification.
+//! Random walks of the served machines, in which every step is checked against its specification.
 //!
 //! A walk has no runtime, no sockets and no disks. So it affords large clusters, and a network that
 //! is worse than any real one: a message may arrive again many terms after it was sent, and a timer
@@ -18,8 +18,8 @@ use quorate_server::settings::Cluster;
 use super::bug::Bug;
 use super::commands::{Form, Operation, Repertoire};
 use super::process::Deployment as _;
-use super::referee::{Referee, SharedVerdicts};
 use super::schedule::{Setup, id};
+use super::step_checker::{SharedVerdicts, StepChecker};
 
 /// The number of old messages that are kept for each node.
 const OLD_MESSAGES_MAX: usize = 200;
@@ -46,7 +46,7 @@ pub struct Walk {
 pub struct Walked {
     /// The name of the specification.
     pub specification: String,
-    /// The number of steps that were judged.
+    /// The number of steps that were checked.
     pub steps: u64,
     /// The number of calls that got a reply or a refusal.
     pub answers: u64,
@@ -61,7 +61,7 @@ pub struct Walked {
 /// The reason why a walk cannot begin.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WalkError {
-    /// Nothing could judge the steps.
+    /// Nothing could check the steps.
     #[error("{0} has no specification: name another protocol")]
     NoSpecification(&'static str),
     /// The protocol does not run with this number of members.
@@ -106,7 +106,7 @@ impl Visitor for Walk {
 
 struct Node<M: Served> {
     machine: M,
-    referee: Referee<M>,
+    checker: StepChecker<M>,
     /// `None` only before the first boot.
     state: Option<State<M>>,
     /// The timers that are set, each with the time at which it is due.
@@ -142,7 +142,7 @@ impl<M: Served> Walker<M> {
         let node = |me: NodeId| {
             Some(Node {
                 machine: factory.machine(cluster, me),
-                referee: Referee::new(me, NodeSet::first(plan.members), &verdicts)?,
+                checker: StepChecker::new(me, NodeSet::first(plan.members), &verdicts)?,
                 state: None,
                 timers: BTreeMap::new(),
                 old_messages: Vec::new(),
@@ -157,7 +157,7 @@ impl<M: Served> Walker<M> {
             bug: plan.bug.and_then(Bug::modification),
             repertoire: factory.repertoire(cluster),
             walked: Walked {
-                specification: nodes[0].referee.specification().into(),
+                specification: nodes[0].checker.specification().into(),
                 ..Walked::default()
             },
             nodes,
@@ -214,7 +214,7 @@ impl<M: Served> Walker<M> {
     fn boot(&mut self, at: usize) {
         let node = &mut self.nodes[at];
         let disk = node.state.take().map(|it| it.durable).unwrap_or_default();
-        let (state, outputs) = node.referee.boot(&node.machine, &disk, &self.coins);
+        let (state, outputs) = node.checker.boot(&node.machine, &disk, &self.coins);
         node.state = Some(state);
         node.timers.clear();
         self.perform(at, outputs);
@@ -261,7 +261,7 @@ impl<M: Served> Walker<M> {
     fn step(&mut self, at: usize, input: Input<M>) {
         let Node {
             machine,
-            referee,
+            checker,
             state: Some(state),
             ..
         } = &mut self.nodes[at]
@@ -269,7 +269,7 @@ impl<M: Served> Walker<M> {
             return;
         };
         let mut out = self.coins.outbox();
-        referee.step(
+        checker.step(
             machine,
             state,
             input,

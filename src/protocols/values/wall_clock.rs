@@ -332,8 +332,8 @@ impl Comparison {
         time <= self.agreed(clock, uptime, witnesses).saturating_add(margin)
     }
 
-    /// Returns the time against which proposals are judged. A replica whose own clock is wrong uses
-    /// the median of all clocks instead, if it has enough readings, and so remains a correct
+    /// Returns the time against which proposals are checked. A replica whose own clock is wrong
+    /// uses the median of all clocks instead, if it has enough readings, and so remains a correct
     /// replica.
     fn agreed(&self, clock: u64, uptime: u64, witnesses: Witnesses) -> u64 {
         if self.check(clock, uptime, witnesses).is_ok() {

@@ -396,7 +396,7 @@ impl Roster {
             // once the first process, which has lost nothing, no longer answers.
             let known = self.marks.get(&from).copied().filter(|_| has_rival);
             let is_wrong =
-                known.is_some_and(|mut it| it.judge(mark, admission.commits_min).is_err());
+                known.is_some_and(|mut it| it.check(mark, admission.commits_min).is_err());
             admission.verdict = Some(!is_wrong && self.admits(from, mark, admission.commits_min));
         }
         if admission.verdict != Some(true) {
@@ -441,7 +441,7 @@ impl Roster {
             self.save_due = Some(self.now);
             mark
         });
-        let Err(how) = known.judge(mark, commits_min) else {
+        let Err(how) = known.check(mark, commits_min) else {
             self.rejected.remove(&node);
             return true;
         };

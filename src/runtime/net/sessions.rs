@@ -191,7 +191,7 @@ impl Sessions {
     }
 
     /// True if there is a session with the member, and the roster has admitted or rejected it.
-    pub(super) fn is_judged(&self, node: NodeId) -> bool {
+    pub(super) fn has_verdict(&self, node: NodeId) -> bool {
         self.current(node)
             .is_some_and(|it| it.admission.verdict.is_some())
     }
@@ -594,7 +594,7 @@ impl Sessions {
         Ok(())
     }
 
-    /// Lets the roster judge a report, and decides which process of its sender is heard.
+    /// Lets the roster check a report, and decides which process of its sender is heard.
     fn on_report(&mut self, handle: ConnectionHandle, payload: &[u8]) -> Result<(), Refusal> {
         let (&process, payload) = payload.split_first_chunk().ok_or(Refusal::TooShort)?;
         let from = self.all[&handle].peer;

@@ -219,7 +219,11 @@ impl<S: Socket> Transport<S> {
     /// True if this node has a session with every other member, and the roster has admitted or
     /// rejected each of them. Always true if sessions are opened only on demand.
     pub fn all_connected(&self) -> bool {
-        !self.sessions.is_eager || self.sessions.others().all(|it| self.sessions.is_judged(it))
+        !self.sessions.is_eager
+            || self
+                .sessions
+                .others()
+                .all(|it| self.sessions.has_verdict(it))
     }
 
     /// The roster, if there is one.

@@ -1,6 +1,6 @@
 //! Stamps the batches of `raft` and `pbft` with the times by which keys expire.
 //!
-//! Members probe each other's clocks, and [`Comparison`] judges from the answers whether a stamp
+//! Members probe each other's clocks, and [`Comparison`] decides from the answers whether a stamp
 //! can be trusted. This file sends the probes and answers as *notes*, which are short datagrams
 //! that bypass the machine, and logs the verdicts. Notes need sessions, so members run without the
 //! guard under Maelstrom, and in those runs of the simulator in which they have no keys.
@@ -46,7 +46,7 @@ impl ClockGuard {
         }
     }
 
-    /// Answers the probes of other members, sends its own, and then reads and judges the clock.
+    /// Answers the probes of other members, sends its own, and then reads and checks the clock.
     /// `awaited` is the latest round of probes for which a batch waits, if any does.
     pub(crate) fn advance<S: Socket>(
         &mut self,
@@ -68,7 +68,7 @@ impl ClockGuard {
                 transport.send_note(from, &Note::Clock(answer));
             }
         }
-        self.judge();
+        self.check_clock();
         if self.next_probe(awaited) <= now {
             self.probed_at = Some(now);
             let probe = self.comparison.probe(self.uptime);
@@ -88,7 +88,7 @@ impl ClockGuard {
         self.probed_at.map_or(Duration::ZERO, |at| at + interval)
     }
 
-    fn judge(&mut self) {
+    fn check_clock(&mut self) {
         let node = self.node;
         let verdict = self
             .comparison
@@ -128,7 +128,7 @@ impl ClockGuard {
             .confirm(first_round, self.clock, self.uptime, self.witnesses)
     }
 
-    /// Gives a batch its time. This is the same reading of the clock that is judged, so a step of
+    /// Gives a batch its time. This is the same reading of the clock that is checked, so a step of
     /// the clock after the verdict cannot slip into the log.
     pub(crate) fn stamp(&self, batch: &mut Batch, first_round: u64) {
         batch.now = self.clock;

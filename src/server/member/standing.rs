@@ -1,7 +1,7 @@
 //! The members that can be counted on, from which readiness and `may_stop` follow.
 //!
 //! A member that answers is of no use to a quorum while it lacks much of the log, or is about to
-//! stop. So each member judges itself by its [`Pace`], and reports the verdict to all others. A
+//! stop. So each member checks its own [`Pace`], and reports the verdict to all others. A
 //! follower thus knows as much about the other followers as their leader does.
 
 use std::collections::BTreeMap;
@@ -14,7 +14,7 @@ use super::notes::Report;
 use super::pace::{FALLEN_BEHIND, Pace};
 use crate::served::{Members, Progress, Served};
 
-/// The time between two judgements of a member's pace. Each is reported.
+/// The time between two checks of a member's pace. Each is reported.
 const INTERVAL: Duration = Duration::from_millis(100);
 /// The time between two equal reports, if the protocol has no progress to report.
 const QUIET_INTERVAL: Duration = Duration::from_millis(400);
@@ -26,7 +26,7 @@ const LISTENING: Duration = Duration::from_secs(1);
 /// The time without progress after which a cluster counts as idle.
 const IDLE: Duration = Duration::from_millis(500);
 
-/// The facts by which a member is judged.
+/// The facts that determine a member's standing.
 pub(super) struct Facts<'a, M: Served> {
     pub(super) machine: &'a M,
     pub(super) state: &'a State<M>,
@@ -62,8 +62,8 @@ pub(super) struct Standing {
     /// Each report with the time of its arrival.
     reports: BTreeMap<NodeId, (Duration, Report)>,
     sent: Option<(Duration, Report)>,
-    first_judged: Option<Duration>,
-    judged: Option<Duration>,
+    first_checked: Option<Duration>,
+    checked: Option<Duration>,
     is_available: bool,
     /// The position that this member has reached, and the time at which it did.
     position: (u64, Duration),
@@ -76,8 +76,8 @@ impl Standing {
             pace: has_progress.then(Pace::default),
             reports: BTreeMap::new(),
             sent: None,
-            first_judged: None,
-            judged: None,
+            first_checked: None,
+            checked: None,
             is_available: true,
             position: (0, Duration::ZERO),
         }
@@ -87,12 +87,12 @@ impl Standing {
         self.reports.insert(from, (now, report));
     }
 
-    /// The time of the next judgement.
+    /// The time of the next check.
     pub(super) fn due(&self) -> Duration {
-        self.judged.map_or(Duration::ZERO, |at| at + INTERVAL)
+        self.checked.map_or(Duration::ZERO, |at| at + INTERVAL)
     }
 
-    /// Judges this member if that is due, and returns the report to send to all others, if any.
+    /// Checks this member if that is due, and returns the report to send to all others, if any.
     /// `is_available` is false if the member is excluded, or about to stop.
     pub(super) fn advance<M: Served>(
         &mut self,
@@ -103,13 +103,13 @@ impl Standing {
         if now < self.due() && is_available == self.is_available {
             return None;
         }
-        self.judged = Some(now);
+        self.checked = Some(now);
         self.is_available = is_available;
         self.reports
             .retain(|_, (arrived, _)| now <= *arrived + FALLEN_BEHIND);
         let progress = facts.machine.progress(facts.state);
         if let Some(progress) = progress {
-            self.judge_pace(now, facts, progress);
+            self.check_pace(now, facts, progress);
         }
         let report = Report {
             goal: progress.map_or(0, |it| it.goal),
@@ -123,7 +123,7 @@ impl Standing {
         Some(report)
     }
 
-    fn judge_pace<M: Served>(&mut self, now: Duration, facts: &Facts<'_, M>, own: Progress) {
+    fn check_pace<M: Served>(&mut self, now: Duration, facts: &Facts<'_, M>, own: Progress) {
         if self.position.0 != own.reached {
             self.position = (own.reached, now);
         }
@@ -142,7 +142,7 @@ impl Standing {
         // Those without whom the member could not serve, such as its leader, know the position of
         // the cluster. Any others may be behind themselves.
         let goal = facts.serves_with(heard).then_some(goal);
-        let started = *self.first_judged.get_or_insert(now);
+        let started = *self.first_checked.get_or_insert(now);
         let pace = self.pace.get_or_insert_default();
         if facts.is_quorum(self.me.into()) {
             let has_listened =

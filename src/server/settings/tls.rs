@@ -178,7 +178,7 @@ impl Tls {
             .with_client_cert_verifier(clients)
             .with_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
         // Clients of Redis keep their connections and rarely resume a session. Without resumption,
-        // every connection is judged by the current certificates.
+        // every connection is checked against the current certificates.
         config.send_tls13_tickets = 0;
         config.session_storage = Arc::new(NoServerSessionStorage {});
         Ok((Arc::new(config), rejection))

@@ -8,8 +8,8 @@
 //! ```
 //!
 //! The benchmark needs Linux, root, `ip`, `setpriv`, `unshare`, `mount`, `strace`, `openssl` and
-//! `etcd` (Debian's etcd-server). It prints a Markdown table and then the judged figures, and fails
-//! if quorate misses a wanted value or a run breaks.
+//! `etcd` (Debian's etcd-server). It prints a Markdown table and then the figures that have a
+//! target, and fails if quorate misses a wanted value or a run breaks.
 //!
 //! Each member has a network namespace, and a relay in this process carries the packets between
 //! the namespaces. "20 ms away" means a round trip of 20 ms. Each client runs in the namespace of

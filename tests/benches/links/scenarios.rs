@@ -27,7 +27,7 @@ pub(crate) struct Settings {
 /// The result of one system in one row.
 pub(crate) struct Outcome {
     pub(crate) text: String,
-    /// The number that is judged. A time is infinite if the limit passed first.
+    /// The number that is compared with the target. A time is infinite if the limit passed first.
     pub(crate) figure: f64,
     /// The share of the members' bytes that the link dropped, in the row that has a queue.
     pub(crate) dropped_percent: Option<f64>,

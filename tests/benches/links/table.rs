@@ -200,10 +200,10 @@ impl Row {
         }
     }
 
-    fn judge(&self, systems: &[System], outcomes: &[Option<Outcome>]) -> Verdict {
+    fn verdict(&self, systems: &[System], outcomes: &[Option<Outcome>]) -> Verdict {
         let outcome = |kind| outcomes[systems.iter().position(|it| it.kind == kind)?].as_ref();
         let lacking = |kind: Kind| Verdict {
-            text: format!("not judged without {}", kind.name()),
+            text: format!("not checked without {}", kind.name()),
             is_missed: false,
         };
         let verdict = |is_met: bool, detail: &str| Verdict {
@@ -237,7 +237,7 @@ pub(crate) fn print(rows: &[&Row], systems: &[System], settings: &Settings) -> b
     let mut figures = String::new();
     for row in rows {
         let outcomes = row.measure(systems, settings);
-        let verdict = row.judge(systems, &outcomes);
+        let verdict = row.verdict(systems, &outcomes);
         is_good &= !verdict.is_missed && outcomes.iter().all(Option::is_some);
         let mut cells = vec![row.description];
         for outcome in &outcomes {

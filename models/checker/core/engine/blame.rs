@@ -6,7 +6,7 @@
 //! afterwards what went wrong:
 //!
 //! 1. A recovery from an early state may run into a violation that the search would have reached a
-//!    little later. So the world is searched again, with safety judged only in the states of the
+//!    little later. So the world is searched again, with safety checked only in the states of the
 //!    search. If that finds a violation, it is the result.
 //! 2. If the trace ends in a state whose recovery violates a safety property, the verdict names
 //!    that property.
@@ -43,7 +43,7 @@ pub(super) fn run(
         };
         stages::run(world, options, &workers, watch).inspect(|it| elapsed += it.elapsed)
     };
-    if world.judges_recoveries() && outcome.findings.iter().any(is_failed_recovery) {
+    if world.checks_recoveries() && outcome.findings.iter().any(is_failed_recovery) {
         explain_failed_recovery(&mut outcome, world, options.without_trace, &mut search)?;
     } else if violated(&outcome).is_none() && outcome.waiting == 0 {
         for recovering in world.with_each_spare_recovery() {
@@ -72,8 +72,8 @@ fn explain_failed_recovery(
     if is_lack_of_progress {
         return Ok(());
     }
-    let unjudged = world.clone().without_safety_in_recoveries();
-    let direct = search(&unjudged, without_trace)?;
+    let search_only = world.clone().without_safety_in_recoveries();
+    let direct = search(&search_only, without_trace)?;
     if violated(&direct).is_some() {
         *outcome = direct;
         if let Some(property) = unsafe_recovery(world, outcome) {

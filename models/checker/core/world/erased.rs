@@ -98,7 +98,7 @@ pub struct AnyWorld {
     pub(crate) is_recovering: bool,
     /// The [`Specification`](crate::world::calls::Specification), if there is one.
     pub(crate) specification: Option<Arc<dyn Any + Send + Sync>>,
-    /// The judge of [`World::refines`], or the reason of [`World::outside_specification`].
+    /// The oracle of [`World::refines`], or the reason of [`World::outside_specification`].
     pub(super) tie: Option<Tie>,
     /// True for the world of a seeded bug, whose steps and reductions are not tested against the
     /// [rules](crate::error::Rule). A bug may break those rules on purpose, say by erasing the
@@ -298,15 +298,15 @@ impl AnyWorld {
             || kept.any(|it| !it.condition.is_of_nodes())
     }
 
-    /// True if some safety property is judged along recoveries.
-    pub(crate) fn judges_recoveries(&self) -> bool {
+    /// True if some safety property is checked along recoveries.
+    pub(crate) fn checks_recoveries(&self) -> bool {
         let recovering = self.recovering();
-        let is_judged =
+        let is_checked =
             !recovering.kept_in_recoveries.is_empty() || !recovering.properties.is_empty();
-        is_judged && self.has_recoveries()
+        is_checked && self.has_recoveries()
     }
 
-    /// Judges safety only in the states of the search, so that a recovery fails only if it misses
+    /// Checks safety only in the states of the search, so that a recovery fails only if it misses
     /// its goal.
     #[must_use]
     pub fn without_safety_in_recoveries(mut self) -> Self {

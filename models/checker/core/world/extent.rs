@@ -137,24 +137,24 @@ impl AnyWorld {
         if self.plans().any(|plan| plan.cut.is_some()) {
             progress += ", also under some lasting cuts";
         }
-        let mut unjudged = Vec::new();
+        let mut unchecked = Vec::new();
         if self.withholds_steps() {
-            unjudged.push("the messages in flight".to_owned());
+            unchecked.push("the messages in flight".to_owned());
         }
         if self
             .plans()
             .any(|plan| plan.new_call.is_some() || plan.rerun.is_some())
         {
-            unjudged.push("the values that new calls return".to_owned());
+            unchecked.push("the values that new calls return".to_owned());
         }
-        unjudged.extend(
+        unchecked.extend(
             self.only_within_bounds
                 .iter()
                 .map(|name| format!("{name:?}")),
         );
-        let unjudged = (!unjudged.is_empty())
-            .then(|| format!("not judged along that schedule: {}", unjudged.join(", ")));
-        [progress].into_iter().chain(unjudged).collect()
+        let unchecked = (!unchecked.is_empty())
+            .then(|| format!("not checked along that schedule: {}", unchecked.join(", ")));
+        [progress].into_iter().chain(unchecked).collect()
     }
 
     fn describe_size(&self) -> String {

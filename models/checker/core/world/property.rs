@@ -164,7 +164,7 @@ impl Condition {
     }
 
     /// Evaluates the condition in a state of a recovery, which does not keep the messages that were
-    /// sent. A condition that needs those messages cannot be judged there, and counts as true.
+    /// sent. A condition that needs those messages cannot be evaluated there, and counts as true.
     pub(crate) fn holds_in_recovery(&self, parts: &Parts<'_>) -> bool {
         let holds = self.holds(parts);
         // Further messages would only add pairs, so a conflict between disks is a real one.
@@ -624,7 +624,7 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     }
 
     /// Declares that the goal does not read the ghost. The ghost is then not updated during the
-    /// recovery, which is much cheaper, unless a safety property must be judged along it.
+    /// recovery, which is much cheaper, unless a safety property must be checked along it.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;

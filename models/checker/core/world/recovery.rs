@@ -33,12 +33,12 @@
 //! schedule while a cut lasts: the messages that the cut blocks are lost.
 //!
 //! A recovery takes steps that the search may withhold, such as those of a timer that is held back.
-//! So every safety property is judged after each step of a recovery, too, and the verdict names the
-//! one that is violated. There are four limits. A property that reads the messages in flight is
-//! skipped. Only properties of the nodes alone are judged during a new call, which the ghost does
+//! So every safety property is checked after each step of a recovery, too, and the verdict names
+//! the one that is violated. There are four limits. A property that reads the messages in flight is
+//! skipped. Only properties of the nodes alone are checked during a new call, which the ghost does
 //! not see. [`World::only_within_bounds`](crate::world::World::only_within_bounds) exempts a
 //! property. And in a world with an [assumption](crate::world::World::assuming), only refinement is
-//! judged from the first step that breaks the assumption, or from the first new call.
+//! checked from the first step that breaks the assumption, or from the first new call.
 //!
 //! This is one fair schedule, not all of them. If it succeeds from every state, the goal is always
 //! reachable. If it fails, the cluster misses its goal although no fault remains. stateright's
@@ -516,8 +516,8 @@ impl<'a> Schedule<'a> {
         }
     }
 
-    /// Judges the present state by the safety properties.
-    fn judge(&mut self) {
+    /// Evaluates the safety properties in the present state.
+    fn check_safety(&mut self) {
         let sees_ghost = self.sees_ghost();
         let parts = self.state.parts();
         let mut kept = self.world.kept_in_recoveries.iter();
@@ -704,7 +704,7 @@ impl<'a> Schedule<'a> {
         node.clone_from(&effect.after);
         self.test_assumption();
         if changes && !self.has_failed() && !self.is_beyond_assumption {
-            self.judge();
+            self.check_safety();
         }
         let cut = self.plan.cut.as_ref();
         let passes = |to| !cut.is_some_and(|cut| cut.blocks(id, to));

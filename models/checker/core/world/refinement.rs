@@ -1,11 +1,11 @@
 //! Refinement: the property that each step of each node follows a specification.
 //!
-//! The checker knows no language of specifications. It hands each [`Step`] to a [`Judge`], such as
-//! the `Refinement` of the crate `quorate-proofs`. A step is judged alone, without the run that led
-//! to it. So refinement adds no states to a world, and all reductions still apply.
+//! The checker knows no language of specifications. It hands each [`Step`] to an [`Oracle`], such
+//! as the `Refinement` of the crate `quorate-proofs`. A step is checked alone, without the run that
+//! led to it. So refinement adds no states to a world, and all reductions still apply.
 //!
-//! The judge sees a node as the world does, outside all of its wrappers and seeded bugs. The steps
-//! of [recoveries](crate::world::recovery) are judged too.
+//! The oracle sees a node as the world does, outside all of its wrappers and seeded bugs. The steps
+//! of [recoveries](crate::world::recovery) are checked too.
 
 use std::marker::PhantomData;
 use std::sync::atomic::Ordering;
@@ -58,35 +58,35 @@ pub struct Step<'a, M: Machine> {
     pub sent: Vec<(NodeId, &'a M::Message)>,
     /// The events that the step emitted.
     pub events: Vec<&'a M::Event>,
-    /// True if a crash right after the step is to be judged too. A crash runs no handler, so it is
+    /// True if a crash right after the step is to be checked too. A crash runs no handler, so it is
     /// not a step of its own.
     pub may_crash: bool,
 }
 
 /// Decides whether the steps of the machine `M` follow a specification.
-pub trait Judge<M: Machine>: Send + Sync + 'static {
+pub trait Oracle<M: Machine>: Send + Sync + 'static {
     /// The name of the specification.
     fn specification(&self) -> &str;
 
-    /// Judges one step. The verdict must depend on the step alone.
+    /// Checks one step. The verdict must depend on the step alone.
     ///
     /// # Errors
     ///
     /// Sentences that say what the specification does not allow, for the end of a trace.
-    fn judge(&self, step: &Step<'_, M>) -> Result<(), String>;
+    fn check(&self, step: &Step<'_, M>) -> Result<(), String>;
 
-    /// Judges one step, and returns the names of the specification's actions of which it consists.
+    /// Checks one step, and returns the names of the specification's actions of which it consists.
     /// Only traces ask for those. By default there are none.
     ///
     /// # Errors
     ///
-    /// As [`Judge::judge`].
+    /// As [`Oracle::check`].
     fn explain(&self, step: &Step<'_, M>) -> Result<Vec<String>, String> {
-        self.judge(step).map(|()| Vec::new())
+        self.check(step).map(|()| Vec::new())
     }
 }
 
-/// A machine that is the machine `M`, or wraps it. One [`Judge`] of `M` then serves the worlds of
+/// A machine that is the machine `M`, or wraps it. One [`Oracle`] of `M` then serves the worlds of
 /// all its wrappers. Each method returns the part that belongs to `M`, if there is one.
 #[expect(missing_docs, reason = "the trait's description covers its methods")]
 pub trait Contains<M: Machine>: Machine {
@@ -169,23 +169,23 @@ impl<M: Machine, C: Timing<Variant<M>>> Contains<M> for Timed<Variant<M>, C> {
 
 /// # Refinement
 impl<W: Machine, G: Ghost<W>> World<W, G> {
-    /// Adds the safety property [`REFINES`]: `judge` accepts every step of every node that is not
+    /// Adds the safety property [`REFINES`]: `oracle` accepts every step of every node that is not
     /// Byzantine, and a crash in every state. A step that is refused ends its run.
     ///
     /// The property is violated at the step that makes a mistake, whether or not the world is large
-    /// enough for the mistake to do harm. A second call replaces the judge.
+    /// enough for the mistake to do harm. A second call replaces the oracle.
     #[must_use]
-    pub fn refines<M: Machine>(self, judge: impl Judge<M>) -> Self
+    pub fn refines<M: Machine>(self, oracle: impl Oracle<M>) -> Self
     where
         W: Contains<M>,
     {
-        let judge = Typed::<W, M> {
-            judge: Box::new(judge),
+        let oracle = Typed::<W, M> {
+            oracle: Box::new(oracle),
             crashes: Mutex::default(),
             wrapper: PhantomData,
         };
         self.except(REFINES).with(|world| {
-            world.tie = Some(Tie::Refines(Arc::new(judge)));
+            world.tie = Some(Tie::Refines(Arc::new(oracle)));
             world.forbid_failure(REFINES, |kind| matches!(kind, FailureKind::Refinement(_)));
         })
     }
@@ -203,17 +203,17 @@ impl<W: Machine, G: Ghost<W>> World<W, G> {
 /// The relation of a world to a specification.
 #[derive(Clone)]
 pub(crate) enum Tie {
-    Refines(Arc<dyn AnyJudge>),
+    Refines(Arc<dyn AnyOracle>),
     /// The world breaks an assumption of the specification, for this reason.
     Outside(String),
 }
 
-/// A [`Judge`] with the type of its machine erased.
-pub(crate) trait AnyJudge: Send + Sync {
+/// An [`Oracle`] with the type of its machine erased.
+pub(crate) trait AnyOracle: Send + Sync {
     fn specification(&self) -> &str;
 
     /// Returns the names of the step's actions if `explains` is true, and otherwise none.
-    fn judge(
+    fn check(
         &self,
         world: &AnyWorld,
         node: NodeId,
@@ -224,10 +224,10 @@ pub(crate) trait AnyJudge: Send + Sync {
     ) -> Result<Vec<String>, String>;
 }
 
-/// A judge of `M` in a world of the wrapper `W`.
+/// An oracle of `M` in a world of the wrapper `W`.
 struct Typed<W, M: Machine> {
-    judge: Box<dyn Judge<M>>,
-    /// The hashes of the states of nodes in which a crash was judged and accepted.
+    oracle: Box<dyn Oracle<M>>,
+    /// The hashes of the states of nodes in which a crash was checked and accepted.
     crashes: Mutex<HashSet<(NodeId, u64), FixedState>>,
     wrapper: PhantomData<fn(W)>,
 }
@@ -240,12 +240,12 @@ fn state_of<W: Contains<M>, M: Machine>(node: &AnyNode) -> Option<StateRef<'_, M
     }))
 }
 
-impl<W: Contains<M>, M: Machine> AnyJudge for Typed<W, M> {
+impl<W: Contains<M>, M: Machine> AnyOracle for Typed<W, M> {
     fn specification(&self) -> &str {
-        self.judge.specification()
+        self.oracle.specification()
     }
 
-    fn judge(
+    fn check(
         &self,
         world: &AnyWorld,
         node: NodeId,
@@ -287,9 +287,9 @@ impl<W: Contains<M>, M: Machine> AnyJudge for Typed<W, M> {
             may_crash,
         };
         let actions = if explains {
-            self.judge.explain(&step)?
+            self.oracle.explain(&step)?
         } else {
-            self.judge.judge(&step).map(|()| Vec::new())?
+            self.oracle.check(&step).map(|()| Vec::new())?
         };
         crashes().insert(state);
         Ok(actions)
@@ -297,7 +297,7 @@ impl<W: Contains<M>, M: Machine> AnyJudge for Typed<W, M> {
 }
 
 /// False for a step that has failed already, or that does nothing.
-fn is_judged(before: &AnyNode, effect: &Effect) -> bool {
+fn is_checked(before: &AnyNode, effect: &Effect) -> bool {
     let is_idle = effect.sent.is_empty() && effect.events.is_empty() && effect.after == *before;
     effect.failure.is_none() && !is_idle
 }
@@ -305,7 +305,7 @@ fn is_judged(before: &AnyNode, effect: &Effect) -> bool {
 impl AnyWorld {
     /// The name of the specification that this world's steps must refine, if there is one.
     pub fn refined_specification(&self) -> Option<&str> {
-        self.judge().map(AnyJudge::specification)
+        self.oracle().map(AnyOracle::specification)
     }
 
     /// The reason that [`World::outside_specification`] gave, if it was called.
@@ -316,29 +316,29 @@ impl AnyWorld {
         }
     }
 
-    /// The judge, unless the world has dropped the property. The world of a seeded bug usually has,
-    /// so that its run goes on until the bug does harm.
-    fn judge(&self) -> Option<&dyn AnyJudge> {
-        let Some(Tie::Refines(judge)) = &self.tie else {
+    /// The oracle, unless the world has dropped the property. The world of a seeded bug usually
+    /// has, so that its run goes on until the bug does harm.
+    fn oracle(&self) -> Option<&dyn AnyOracle> {
+        let Some(Tie::Refines(oracle)) = &self.tie else {
             return None;
         };
         let is_kept = self.properties.iter().any(|it| it.name == REFINES);
-        is_kept.then_some(&**judge)
+        is_kept.then_some(&**oracle)
     }
 
-    /// The judge that explains the steps of a trace. The world of a seeded bug has one too.
-    fn explaining_judge(&self) -> Option<&dyn AnyJudge> {
-        let Some(Tie::Refines(judge)) = &self.tie else {
+    /// The oracle that explains the steps of a trace. The world of a seeded bug has one too.
+    fn explaining_oracle(&self) -> Option<&dyn AnyOracle> {
+        let Some(Tie::Refines(oracle)) = &self.tie else {
             return None;
         };
         let mut properties = self.properties.iter().chain(&self.set_aside);
-        properties.any(|it| it.name == REFINES).then_some(&**judge)
+        properties.any(|it| it.name == REFINES).then_some(&**oracle)
     }
 
     /// The name of the specification whose actions a trace names.
     #[doc(hidden)]
     pub fn explained_specification(&self) -> Option<&str> {
-        self.explaining_judge().map(AnyJudge::specification)
+        self.explaining_oracle().map(AnyOracle::specification)
     }
 
     /// The names of the specification's actions of which a step consists, or the reason why the
@@ -351,15 +351,15 @@ impl AnyWorld {
         input: &NodeInput<'_>,
         effect: &Effect,
     ) -> Result<Vec<String>, String> {
-        let judge = self.explaining_judge();
-        let Some(judge) = judge.filter(|_| is_judged(before, effect)) else {
+        let oracle = self.explaining_oracle();
+        let Some(oracle) = oracle.filter(|_| is_checked(before, effect)) else {
             return Ok(Vec::new());
         };
-        quietly(&mut || judge.judge(self, node, before, input, effect, true))
+        quietly(&mut || oracle.check(self, node, before, input, effect, true))
             .unwrap_or_else(|words| Err(format!("its abstraction panics: {words}")))
     }
 
-    /// Computes and judges the step of a node. Returns `None` if the node cannot take the input.
+    /// Computes and checks the step of a node. Returns `None` if the node cannot take the input.
     /// Every search, walk and replay gets its steps from here. The step's first random choices have
     /// the given `outcomes`.
     pub(crate) fn step(
@@ -384,9 +384,9 @@ impl AnyWorld {
                 effect.choices.clear();
             }
         }
-        let judge = self.judge();
-        if let Some(judge) = judge.filter(|_| is_judged(before, &effect)) {
-            let verdict = quietly(&mut || judge.judge(self, node, before, input, &effect, false))
+        let oracle = self.oracle();
+        if let Some(oracle) = oracle.filter(|_| is_checked(before, &effect)) {
+            let verdict = quietly(&mut || oracle.check(self, node, before, input, &effect, false))
                 .unwrap_or_else(|words| Err(format!("its abstraction panics: {words}")));
             effect.failure = verdict.err().map(|words| {
                 Shared::new(Failure {

@@ -24,7 +24,7 @@ pub(crate) struct Session {
     pub(super) world: AnyWorld,
     /// The world with all its properties, even those that a seeded bug has set aside. Here a
     /// recovery fails only if it misses its goal, so that each property has a verdict of its own.
-    judge: AnyWorld,
+    oracle: AnyWorld,
     link: String,
     /// The name of the property that the path `link` violates.
     pub(super) violated: Option<String>,
@@ -64,11 +64,11 @@ impl Session {
         let mut properties = world.properties().iter();
         let ends_with_recovery =
             properties.any(|it| Some(it.name) == violated && world.satisfies(it, &state));
-        let judge = world.clone().with_set_aside();
+        let oracle = world.clone().with_set_aside();
         Self {
             protocol: protocol.to_owned(),
             world,
-            judge: judge.without_safety_in_recoveries(),
+            oracle: oracle.without_safety_in_recoveries(),
             link,
             ends_with_recovery,
             violated: violated.map(str::to_owned),
@@ -116,7 +116,7 @@ impl Session {
                 return Verdict::Violated;
             }
         }
-        match (property.kind, self.judge.satisfies(property, state)) {
+        match (property.kind, self.oracle.satisfies(property, state)) {
             (Kind::Always | Kind::Recovers { .. }, true) => Verdict::Holds,
             (Kind::Always | Kind::Recovers { .. }, false) => Verdict::Violated,
             (Kind::Sometimes | Kind::Eventually, true) => Verdict::Reached,
@@ -127,7 +127,7 @@ impl Session {
     /// Describes a path, as a counterexample if its last state violates a property.
     pub(super) fn run(&self, link: &str) -> Option<Counterexample> {
         let (path, state) = self.follow(link)?;
-        let mut properties: Vec<&Property> = self.judge.properties().iter().collect();
+        let mut properties: Vec<&Property> = self.oracle.properties().iter().collect();
         // The property of the search comes first, and a wrong answer matters more than a late one.
         properties.sort_by_key(|it| {
             let is_known = self.violated.as_deref() == Some(it.name);
@@ -169,7 +169,7 @@ impl Session {
                 self.verdict(property, link, &state)
             }
         };
-        let properties = self.judge.properties().iter();
+        let properties = self.oracle.properties().iter();
         let mut verdicts: Vec<_> = properties.map(|it| (verdict(it), it.name)).collect();
         verdicts.sort_by_key(|(verdict, _)| *verdict);
         let verdicts = verdicts.into_iter();

@@ -25,7 +25,7 @@ const NO: Value = 0;
 /// messages stay readable: round 3 of n2 in its first incarnation prints as `3.2000001`.
 const INCARNATIONS: Value = 1_000_000;
 
-/// Returns the judge that checks each step of [`PaxosCommit`] against [`SPECIFICATION`].
+/// Returns the oracle that checks each step of [`PaxosCommit`] against [`SPECIFICATION`].
 pub fn refinement() -> Refinement<OneTransaction> {
     Refinement::new(&SPECIFICATION, instances)
 }

@@ -16,7 +16,7 @@ use crate::prelude::*;
 /// The specification of two-phase commit, with its proof.
 pub static SPECIFICATION: Specification = specification!("two-phase-commit");
 
-/// Returns the judge that checks each step of [`Commit`] against [`SPECIFICATION`].
+/// Returns the oracle that checks each step of [`Commit`] against [`SPECIFICATION`].
 pub fn refinement() -> Refinement<OneTransaction> {
     Refinement::new(&SPECIFICATION, instances)
 }

@@ -21,7 +21,7 @@ const REAL_TIME: u64 = 1_000;
 const AHEAD: u64 = 2_000;
 const BEHIND: u64 = 0;
 const TOLERANCE: u64 = 100;
-const JUDGE: NodeId = NodeId(0);
+const OBSERVED: NodeId = NodeId(0);
 
 /// A member as the server runs it, without its log. A call sets the member's clock.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -46,7 +46,7 @@ struct Volatile {
 }
 
 impl Member {
-    fn judge(&self, memory: &mut Volatile) {
+    fn check_clock(&self, memory: &mut Volatile) {
         let verdict = memory
             .comparison
             .check(memory.clock, memory.uptime, self.witnesses);
@@ -63,7 +63,7 @@ impl Machine for Member {
     type Volatile = Volatile;
 
     fn boot(&self, (): &mut (), out: &mut Outbox<Self>) -> Volatile {
-        if self.me == JUDGE {
+        if self.me == OBSERVED {
             out.set_timer(Probe);
         }
         Volatile {
@@ -76,7 +76,7 @@ impl Machine for Member {
 
     fn on_call(&self, state: &mut State<Self>, SetClock(clock): SetClock, _: &mut Outbox<Self>) {
         state.volatile.clock = clock;
-        self.judge(&mut state.volatile);
+        self.check_clock(&mut state.volatile);
     }
 
     fn on_message(
@@ -93,7 +93,7 @@ impl Machine for Member {
         if let Some(answer) = answer {
             out.send(from, answer);
         }
-        self.judge(memory);
+        self.check_clock(memory);
     }
 
     fn on_timer(&self, state: &mut State<Self>, _: Probe, out: &mut Outbox<Self>) {
@@ -111,7 +111,7 @@ impl Machine for Member {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Bug {
     TrustsOwnClock,
-    JudgesOnlyAnswers,
+    ChecksOnlyAnswers,
     NeedsEveryClock,
     OneWitnessOutvotesAll,
 }
@@ -135,10 +135,10 @@ impl Modification<Member> for Bug {
         };
         memory.serves = match self {
             Self::TrustsOwnClock => true,
-            Self::JudgesOnlyAnswers if before.volatile.clock != memory.clock => {
+            Self::ChecksOnlyAnswers if before.volatile.clock != memory.clock => {
                 before.volatile.serves
             }
-            Self::JudgesOnlyAnswers => memory.serves,
+            Self::ChecksOnlyAnswers => memory.serves,
             Self::NeedsEveryClock => member.witnesses.others.iter().all(agrees),
             Self::OneWitnessOutvotesAll => member.witnesses.others.iter().any(agrees),
         };
@@ -170,8 +170,8 @@ fn members(count: usize, rounds: u64) -> Model {
             SERVE,
             Duration::from_secs(4),
             |it| {
-                let mut judges = it.running().filter(|(node, _)| *node == JUDGE);
-                judges.all(|(_, it)| it.volatile.serves == (it.volatile.clock == REAL_TIME))
+                let mut observed = it.running().filter(|(node, _)| *node == OBSERVED);
+                observed.all(|(_, it)| it.volatile.serves == (it.volatile.clock == REAL_TIME))
             },
             |it| it.despite(1, NodeId(1).into()),
         )
@@ -195,14 +195,14 @@ fn one_wrong(wrong: NodeId) -> Model {
 /// here, and only `SERVE` is checked.
 fn two_wrong() -> Model {
     members(5, 1)
-        .client_at(JUDGE, [SetClock(AHEAD)])
+        .client_at(OBSERVED, [SetClock(AHEAD)])
         .client_at(NodeId(1), [SetClock(AHEAD)])
 }
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            one_wrong(JUDGE)
+            one_wrong(OBSERVED)
                 .named("clocks-own-steps")
                 .describe("three members; the clock of the one that asks steps ahead and behind")
         }),
@@ -226,11 +226,11 @@ pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(STAMPS_NOTHING, move || {
             let summary = "a member puts its clock into the log, whatever the other clocks show";
-            seeded(one_wrong(JUDGE), Bug::TrustsOwnClock, summary)
+            seeded(one_wrong(OBSERVED), Bug::TrustsOwnClock, summary)
         }),
         Check::violates(STAMPS_NOTHING, move || {
-            let summary = "a member judges its clock when an answer arrives, and misses a step";
-            seeded(one_wrong(JUDGE), Bug::JudgesOnlyAnswers, summary)
+            let summary = "a member checks its clock when an answer arrives, and misses a step";
+            seeded(one_wrong(OBSERVED), Bug::ChecksOnlyAnswers, summary)
         }),
         Check::violates(SERVE, move || {
             let summary = "a member needs all clocks to agree, so one wrong clock stops everybody";

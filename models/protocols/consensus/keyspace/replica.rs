@@ -417,7 +417,11 @@ fn has_contents(world: &Snapshot<'_, Variant<Replica>, Twin>) -> bool {
 /// A world in which a client sends any of these commands to the replica, in any order and as often
 /// as it likes. The client is a Byzantine node, because Byzantine nodes have exactly this freedom.
 /// The caller adds the properties.
-fn unjudged(replica: Replica, commands: Vec<Command>, watchers: Option<Watchers>) -> Model {
+fn without_properties(
+    replica: Replica,
+    commands: Vec<Command>,
+    watchers: Option<Watchers>,
+) -> Model {
     let twin = Twin {
         settings: replica,
         keys: Keys::default(),
@@ -452,7 +456,7 @@ pub(super) fn watched_world(replica: Replica, commands: Vec<Command>) -> Model {
         let counts = replicas.map(|(_, state)| state.volatile.store.values.watches() as u64);
         counts.max().unwrap_or(0)
     };
-    unjudged(replica, commands, Some(Watchers::default()))
+    without_properties(replica, commands, Some(Watchers::default()))
         .always(observed(WATCH_LASTS), move |it| !has_ended_early(it.ghost))
         .always(WATCHES_BOUNDED, move |it| watches(it) <= watches_max)
         .sometimes("the limit of watches is reached", move |it| {
@@ -462,7 +466,7 @@ pub(super) fn watched_world(replica: Replica, commands: Vec<Command>) -> Model {
 
 /// A world of these commands in any order, which compares the replica with the specification.
 pub(super) fn world(replica: Replica, commands: Vec<Command>) -> Model {
-    unjudged(replica, commands, None)
+    without_properties(replica, commands, None)
         .always(observed(REPLIES), |it| it.ghost.missed_reply.is_none())
         .always(CONTENTS, has_contents)
         .always(observed(SIZES), |it| !it.ghost.has_exceeded_size)

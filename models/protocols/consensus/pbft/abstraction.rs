@@ -145,7 +145,7 @@ impl<K> PbftAbstraction<K> {
     }
 }
 
-/// The relation of the judged node to some signed statements.
+/// The relation of the checked node to some signed statements.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Standing {
     /// The node stores or sends the statements, and so must justify all of them.

@@ -37,7 +37,7 @@ pub enum Voters {
     Changing,
 }
 
-/// The judge of the steps of [`Raft`], or of the [`Server`] that contains it.
+/// The oracle for the steps of [`Raft`], or of the [`Server`] that contains it.
 pub fn refinement<M: HasRaft>(voters: Voters) -> Refinement<RaftAbstraction<M>> {
     let specification = match voters {
         Voters::Fixed => &FIXED_VOTERS,

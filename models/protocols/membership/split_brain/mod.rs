@@ -323,7 +323,7 @@ fn buggy(bug: Bug, bounds: Bounds) -> Model {
     world(&name_of(bug), bounds, &with(bug))
 }
 
-/// Seeded bugs that misjudge which side stays active, or which nodes are members.
+/// Seeded bugs that are wrong about which side stays active, or which nodes are members.
 fn bugs_of_sides() -> Vec<Check> {
     vec![
         Check::violates(ONE_SIDE, || {

@@ -104,7 +104,7 @@ impl Abstraction for PaperAbstraction {
     }
 }
 
-/// The relation of the judged replica to the certificates in a message.
+/// The relation of the checked replica to the certificates in a message.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Standing {
     /// The replica stores or sends the certificates, and so must justify all of them.

@@ -2,7 +2,7 @@
 //!
 //! Each key is one instance of the specification. `instances.rs` finds the keys of a step.
 //!
-//! No node can know whether a key ever gets a plain write. So all keys are judged, and the version
+//! No node can know whether a key ever gets a plain write. So all keys are checked, and the version
 //! of a plain write is taken as if it had been chosen. Such a key must follow the same rules, but
 //! the safety properties of the specification say nothing about it.
 
@@ -31,8 +31,8 @@ use instances::{Ended, active};
 /// Paxos for one key, with the collection of its tombstones.
 pub static SPECIFICATION: Specification = specification!("database");
 
-/// The judge of the steps of a [`Database`], or of the `Rebalance` that is served. It judges a node
-/// only until that node learns of a change of the ring.
+/// The oracle for the steps of a [`Database`], or of the `Rebalance` that is served. It checks a
+/// node only until that node learns of a change of the ring.
 pub fn refinement<M: HasDatabase>() -> Refinement<KeyAbstraction<M>> {
     Refinement::new(&SPECIFICATION, instances::of_step)
 }

@@ -8,13 +8,13 @@ use quorate_storage::rebalance::{Call, Durable, Event, Message, Rebalance};
 use crate::database::abstraction::instances;
 use crate::database::{HasDatabase, KeyAbstraction, SPECIFICATION};
 
-/// The judge of the steps of the served database. It judges a node only until that node learns of
+/// The oracle for the steps of the served database. It checks a node only until that node learns of
 /// a change of the ring.
 pub fn refinement() -> Refinement<KeyAbstraction<Rebalance>> {
     crate::database::refinement()
 }
 
-/// The same judge, for a world that fills the disks at the first boot. It takes for granted that
+/// The same oracle, for a world that fills the disks at the first boot. It takes for granted that
 /// earlier calls could have left those disks.
 pub(super) fn refinement_after_first_boot() -> Refinement<KeyAbstraction<Rebalance>> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Rebalance>| {

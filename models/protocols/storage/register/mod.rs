@@ -443,14 +443,15 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
 }
 
 /// A world with a seeded bug, whose runs go on after a step that the specification does not allow.
-fn unjudged(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {
+fn without_refinement(bug: Bug, cluster: Cluster, clients: &[Script]) -> Model {
     buggy(bug, cluster, clients).except(REFINES)
 }
 
 fn checks_of_obsolescence() -> Vec<SoundnessCheck> {
     let obsolete = |name, bug, clients: &'static [Script]| {
         SoundnessCheck::obsolete(name, move || {
-            unjudged(bug, TWO, clients).drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
+            without_refinement(bug, TWO, clients)
+                .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
     };
     vec![
@@ -472,13 +473,13 @@ fn checks_of_obsolescence() -> Vec<SoundnessCheck> {
             &[&[Put("A")], &[Put("B")]],
         ),
         SoundnessCheck::obsolete("obsolete unconditional store", || {
-            unjudged(Bug::StoreUnconditionally, TWO, &[&[Put("A")], &[Put("B")]])
+            without_refinement(Bug::StoreUnconditionally, TWO, &[&[Put("A")], &[Put("B")]])
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver_except_stores)
         }),
         // If a replica stores every version that it receives, no store message is obsolete.
         SoundnessCheck::new("unconditional stores are obsolete", || {
             let world = || {
-                unjudged(Bug::StoreUnconditionally, TWO, &[&[Put("A")], &[Put("B")]])
+                without_refinement(Bug::StoreUnconditionally, TWO, &[&[Put("A")], &[Put("B")]])
                     .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
             };
             reduction::check_soundness(world)?;

@@ -1,4 +1,4 @@
-//! The model of the roster, which admits or rejects the journal of a peer. Here n1 judges the
+//! The model of the roster, which admits or rejects the journal of a peer. Here n1 checks the
 //! journal of n0, which may be swapped for a new journal or for an older copy.
 //!
 //! A *journal* is a node's write-ahead log, and its *mark* is its number together with its count of
@@ -144,7 +144,7 @@ impl Machine for Roster {
             Self::LatestCount => commits_min = known.commits,
             Self::Correct | Self::RejectionForgotten => {}
         }
-        let admits = known.judge(reported, commits_min).is_ok();
+        let admits = known.check(reported, commits_min).is_ok();
         if admits {
             mark.commits = known.commits.max(reported.commits);
         } else if *self != Self::RejectionForgotten {

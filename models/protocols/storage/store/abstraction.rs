@@ -23,7 +23,7 @@ pub use commands::Request;
 /// Paxos for one key, under a leader.
 pub static SPECIFICATION: Specification = specification!("store");
 
-/// The judge of the steps of a `Store`, or of the `Server` that contains it.
+/// The oracle for the steps of a `Store`, or of the `Server` that contains it.
 pub fn refinement<M: KeyPaxos>() -> Refinement<Key<M>> {
     Refinement::new(&SPECIFICATION, Key::all_of)
 }

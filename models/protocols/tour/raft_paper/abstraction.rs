@@ -12,7 +12,7 @@ use quorate_proofs::{
 /// links to those of that model.
 pub static SPECIFICATION: Specification = specification!("raft");
 
-/// The judge of each server's steps.
+/// The oracle for each server's steps.
 pub(super) fn refinement() -> Refinement<Figure2> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Member<Raft>>| {
         [Figure2 {

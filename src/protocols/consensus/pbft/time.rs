@@ -1,7 +1,7 @@
 //! Requests that carry the time of a clock, so that keys can expire.
 //!
 //! A client's node writes its time into a request, and all replicas execute the request with that
-//! time. A Byzantine node could write any time. The machine reads no clock, so it cannot judge a
+//! time. A Byzantine node could write any time. The machine reads no clock, so it cannot check a
 //! time itself. The functions here tell its host which times to compare with its clock.
 
 use super::keys::{Keys, Signed};

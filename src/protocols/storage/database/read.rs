@@ -183,7 +183,7 @@ impl Read {
     }
 
     /// True if the result is older than what the session has seen. A result that may be deleted is
-    /// not judged, because it is discarded anyway.
+    /// not checked, because it is discarded anyway.
     fn is_behind_session(&self) -> bool {
         !self.may_be_deleted() && !self.seen.allows(&self.cell, self.answered)
     }

@@ -160,7 +160,7 @@ impl<'w> Recovering<'w> {
             node = space.stepped(crash).after;
         }
         let first = steps.len();
-        let is_judged = !space.interner.world.kept_in_recoveries.is_empty();
+        let checks_safety = !space.interner.world.kept_in_recoveries.is_empty();
         let mut hash = 0;
         if count > 0 {
             space.interner.sort(&mut inbox[..count]);
@@ -169,7 +169,7 @@ impl<'w> Recovering<'w> {
             for envelope in &inbox[..count] {
                 if let Some(step) = space.busy_delivery(now, *envelope) {
                     let stepped = space.stepped(step);
-                    if is_judged && stepped.after != now {
+                    if checks_safety && stepped.after != now {
                         hash = mix(hash, pair(3, stepped.after));
                     }
                     now = stepped.after;
@@ -186,7 +186,7 @@ impl<'w> Recovering<'w> {
             if first < steps.len() {
                 hash = boot.map_or(hash, |step| mix(hash, pair(2, step)));
                 // The node is still in its first state while earlier nodes take their messages.
-                if is_judged {
+                if checks_safety {
                     hash = mix(hash, pair(4, node));
                 }
                 node = now;
@@ -211,7 +211,7 @@ struct Arrivals {
     /// The fingerprint of the searched node, the messages to it and the permutation.
     key: u64,
     /// The hash of the result of the steps: the final node, what they send and emit, and the
-    /// restart before them. If safety is judged, it covers the states before each step, too.
+    /// restart before them. If safety is checked, it covers the states before each step, too.
     hash: u64,
     /// The range of the steps in [`Recoveries::steps`].
     steps: [u32; 2],
@@ -814,7 +814,7 @@ impl Schedule<'_> {
         result
     }
 
-    /// Hashes the history, the nodes, and whether safety is still judged. Permanently failed nodes
+    /// Hashes the history, the nodes, and whether safety is still checked. Permanently failed nodes
     /// are left out until a goal reads them. From then on they are included, so results cached
     /// without them no longer match.
     fn hash(&self) -> u64 {

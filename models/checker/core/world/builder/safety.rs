@@ -236,9 +236,9 @@ impl AnyWorld {
     }
 
     /// For each `recovers` property that was [set aside](Self::only_to_violate), a copy of this
-    /// world that checks it too. Leaves out the copies that are invalid, or judge no recovery.
+    /// world that checks it too. Leaves out the copies that are invalid, or check no recovery.
     pub(crate) fn with_each_spare_recovery(&self) -> impl Iterator<Item = Self> {
         let worlds = self.spare_recoveries().map(|it| self.with_property(it));
-        worlds.filter(|world| world.validate().is_ok() && world.judges_recoveries())
+        worlds.filter(|world| world.validate().is_ok() && world.checks_recoveries())
     }
 }

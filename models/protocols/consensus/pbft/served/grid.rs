@@ -478,7 +478,7 @@ impl Row {
         let mut world = World::new(name, machines, past.history.clone())
             .picture(picture::draw)
             .recovery_machines(whole)
-            .refines(past.judge())
+            .refines(past.oracle())
             .drop_obsolete(
                 |_, _| true,
                 move |sent, to| {

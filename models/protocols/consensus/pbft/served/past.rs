@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use quorate_checker::ghost::Ghost as _;
-use quorate_checker::refinement::{Judge, StateRef, Step};
+use quorate_checker::refinement::{Oracle, StateRef, Step};
 use quorate_checker::variant::{Modification, Variant};
 use quorate_consensus::pbft::{Call, Durable, Message, Snapshot, Stable, Volatile};
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State, handle};
@@ -131,8 +131,8 @@ impl Past {
         machine.bounded(words, beginning)
     }
 
-    /// The judge of refinement for a world that follows this run.
-    pub(super) fn judge(&self) -> impl Judge<Replica> + use<> {
+    /// The oracle of refinement for a world that follows this run.
+    pub(super) fn oracle(&self) -> impl Oracle<Replica> + use<> {
         AfterPast {
             disks: self.states.iter().map(|it| it.durable.clone()).collect(),
             refinement: refinement(),
@@ -168,15 +168,15 @@ impl Modification<Replica> for Beginning {
     }
 }
 
-/// Judges the steps of a world that follows a [`Past`]. To the checker, a node's first boot fills
+/// Checks the steps of a world that follows a [`Past`]. To the checker, a node's first boot fills
 /// an empty disk and sends the delayed messages. Those belong to the earlier run, which is not
-/// judged.
+/// checked.
 struct AfterPast {
     disks: Vec<Durable>,
     refinement: Refinement<PbftAbstraction<Symbolic>>,
 }
 
-impl Judge<Replica> for AfterPast {
+impl Oracle<Replica> for AfterPast {
     fn specification(&self) -> &str {
         self.refinement.specification()
     }
@@ -186,12 +186,12 @@ impl Judge<Replica> for AfterPast {
         self.refinement.explain(step)
     }
 
-    fn judge(&self, step: &Step<'_, Replica>) -> Result<(), String> {
+    fn check(&self, step: &Step<'_, Replica>) -> Result<(), String> {
         let is_first = step.before.volatile.is_none() && *step.before.durable == Durable::default();
         let Some(durable) = self.disks.get(index(step.node)).filter(|_| is_first) else {
-            return self.refinement.judge(step);
+            return self.refinement.check(step);
         };
-        self.refinement.judge(&Step {
+        self.refinement.check(&Step {
             before: StateRef {
                 durable,
                 volatile: None,

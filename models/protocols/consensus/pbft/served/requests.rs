@@ -165,7 +165,7 @@ fn sending(
     let world = World::new(name, machines, past.history.clone())
         .picture(picture::draw)
         .byzantine(ADVERSARY.into(), picks)
-        .refines(past.judge())
+        .refines(past.oracle())
         .recovery_machines(whole().chain(clients).collect())
         .fires_only_in_recovery("all timers", |_| true)
         .never(kind!(deliver Message::Read));

@@ -16,7 +16,7 @@ use quorate_proofs::{Abstraction, Quorum, Refinement, Suggestions, Value, View, 
 
 use super::{HasRaft, READ_INDEX, RaftAbstraction, Voters};
 
-/// The judge of the reads of [`Raft`], or of the [`Server`] that contains it.
+/// The oracle for the reads of [`Raft`], or of the [`Server`] that contains it.
 ///
 /// It passes over the steps that [`READ_INDEX`] does not describe: those of a member that reads
 /// under leases, or that has other voters than the first.

@@ -63,7 +63,7 @@ fn keys(step: &Step<'_, Database>) -> Vec<OneKey> {
         groups.insert(placement.replicas(""));
     }
     let mut keys: Vec<OneKey> = names.iter().map(|name| named_key(step, name)).collect();
-    // An answer to no request could reach any key, so it must not escape the judge.
+    // An answer to no request could reach any key, so it must not escape the oracle.
     let sent = step.sent.iter();
     let answers = sent.filter_map(|(to, message)| Some((*to, answered_in(message)?)));
     let is_stray = |answer: &_| keys.iter().all(|key| !key.operations.contains(answer));
@@ -78,7 +78,7 @@ fn keys(step: &Step<'_, Database>) -> Vec<OneKey> {
 
 /// True if the step may run several ballots of a key from beginning to end. Only the sole replica
 /// of a key can do that. The versions in between occur in no state and no message, so such a step
-/// cannot be judged.
+/// cannot be checked.
 fn may_hide_ballots(step: &Step<'_, Database>, key: &OneKey) -> bool {
     let (Some(name), true) = (&key.name, key.replicas == NodeSet::from_iter([key.me])) else {
         return false;

@@ -1,8 +1,8 @@
 //! Properties of a deployed cluster as a whole.
 //!
 //! A *cell* is the stored value or tombstone of a key, and a *hint* is a write that a node keeps
-//! for replicas that missed it. [`OneMap`] knows the values that each key may have, judging by the
-//! clients' calls and their answers.
+//! for replicas that missed it. [`OneMap`] knows the values that each key may have, according to
+//! the clients' calls and their answers.
 
 use quorate_storage::database::{Cell, Cleanup, Key, Tombstones, Value};
 use quorate_storage::rebalance::{Durable, Rebalance, Step, Stream, View};

@@ -1,20 +1,20 @@
-//! Judges the steps of a simulated member by the specification of its protocol, as
+//! Checks the steps of a simulated member against the specification of its protocol, as
 //! `World::refines` does in a world.
 
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use quorate_checker::refinement::{Judge, StateRef, Step};
+use quorate_checker::refinement::{Oracle, StateRef, Step};
 use quorate_machine::{Coins, Input, Machine, NodeId, NodeSet, Outbox, Output, State};
 
 /// The verdicts on the steps of all members of one run.
 #[derive(Debug, Default)]
 pub(super) struct Verdicts {
-    /// The number of steps that were judged.
+    /// The number of steps that were checked.
     pub(super) steps: u64,
     /// The first step that does not refine, and why.
     pub(super) refusal: Option<String>,
-    /// True while steps are to be judged. Judging a step takes time in proportion to the member's
+    /// True while steps are to be checked. Checking a step takes time in proportion to the member's
     /// state, which a load makes large.
     pub(super) is_open: bool,
 }
@@ -28,9 +28,9 @@ impl SharedVerdicts {
     }
 }
 
-/// The judge of a served machine, if its protocol has a specification.
+/// The oracle of a served machine, if its protocol has a specification.
 #[cfg(feature = "built-in")]
-fn judge_of<M: Machine>() -> Option<Box<dyn Judge<M>>> {
+fn oracle_of<M: Machine>() -> Option<Box<dyn Oracle<M>>> {
     use std::any::Any;
 
     use quorate_models::raft::abstraction::{self as raft, Voters};
@@ -38,8 +38,8 @@ fn judge_of<M: Machine>() -> Option<Box<dyn Judge<M>>> {
     use quorate_protocols::consensus::raft::server::Server as RaftServer;
     use quorate_protocols::storage::store::server::Server as StoreServer;
 
-    fn erased<M: Machine>(judge: impl Judge<M>) -> Box<dyn Any> {
-        Box::new(Box::new(judge) as Box<dyn Judge<M>>)
+    fn erased<M: Machine>(oracle: impl Oracle<M>) -> Box<dyn Any> {
+        Box::new(Box::new(oracle) as Box<dyn Oracle<M>>)
     }
     let all = [
         erased(register::refinement()),
@@ -49,25 +49,25 @@ fn judge_of<M: Machine>() -> Option<Box<dyn Judge<M>>> {
         erased(rebalance::refinement()),
     ];
     let mut found = all.into_iter().filter_map(|it| it.downcast().ok());
-    found.next().map(|judge| *judge)
+    found.next().map(|oracle| *oracle)
 }
 
 #[cfg(not(feature = "built-in"))]
-fn judge_of<M: Machine>() -> Option<Box<dyn Judge<M>>> {
+fn oracle_of<M: Machine>() -> Option<Box<dyn Oracle<M>>> {
     None
 }
 
-/// The judge of one member.
-pub(super) struct Referee<M: Machine> {
-    judge: Box<dyn Judge<M>>,
+/// The checker of one member's steps.
+pub(super) struct StepChecker<M: Machine> {
+    oracle: Box<dyn Oracle<M>>,
     node: NodeId,
     nodes: NodeSet,
     verdicts: SharedVerdicts,
 }
 
-impl<M: Machine> fmt::Debug for Referee<M> {
+impl<M: Machine> fmt::Debug for StepChecker<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} by {}", self.node, self.judge.specification())
+        write!(f, "{} by {}", self.node, self.oracle.specification())
     }
 }
 
@@ -78,12 +78,12 @@ fn running<M: Machine>(state: &State<M>) -> StateRef<'_, M> {
     }
 }
 
-impl<M: Machine> Referee<M> {
-    /// The referee of a node in a cluster of `nodes`, or `None` if the protocol has no
+impl<M: Machine> StepChecker<M> {
+    /// The checker of a node in a cluster of `nodes`, or `None` if the protocol has no
     /// specification.
     pub(super) fn new(node: NodeId, nodes: NodeSet, verdicts: &SharedVerdicts) -> Option<Self> {
         Some(Self {
-            judge: judge_of()?,
+            oracle: oracle_of()?,
             node,
             nodes,
             verdicts: verdicts.clone(),
@@ -91,10 +91,10 @@ impl<M: Machine> Referee<M> {
     }
 
     pub(super) fn specification(&self) -> &str {
-        self.judge.specification()
+        self.oracle.specification()
     }
 
-    /// Boots the machine from this disk, and judges that step. Returns the state and the outputs.
+    /// Boots the machine from this disk, and checks that step. Returns the state and the outputs.
     pub(super) fn boot(
         &self,
         machine: &M,
@@ -108,11 +108,11 @@ impl<M: Machine> Referee<M> {
             durable: disk,
             volatile: None,
         };
-        self.judge(machine, before, None, &state, &outputs);
+        self.check(machine, before, None, &state, &outputs);
         (state, outputs)
     }
 
-    /// Lets `handler` take a step, and judges it.
+    /// Lets `handler` take a step, and checks it.
     pub(super) fn step(
         &self,
         machine: &M,
@@ -127,11 +127,11 @@ impl<M: Machine> Referee<M> {
         let (before, mut own) = (state.clone(), out.nested());
         handler(state, input.clone(), &mut own);
         let outputs: Vec<Output<M>> = own.drain().collect();
-        self.judge(machine, running(&before), Some(&input), state, &outputs);
+        self.check(machine, running(&before), Some(&input), state, &outputs);
         outputs.into_iter().for_each(|output| out.push(output));
     }
 
-    fn judge(
+    fn check(
         &self,
         machine: &M,
         before: StateRef<'_, M>,
@@ -169,7 +169,7 @@ impl<M: Machine> Referee<M> {
         let verdict = if is_idle {
             Ok(())
         } else {
-            self.judge.judge(&step)
+            self.oracle.check(&step)
         };
         let mut verdicts = self.verdicts.lock();
         verdicts.steps += 1;
