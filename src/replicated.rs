@@ -54,7 +54,7 @@ pub fn replicated<S: StateMachine>(name: &str, terms: u64) -> WorldOf<Replicated
         .timers_fire_if(&format!("terms end at {terms}"), move |state, timer| {
             *timer != Timer::Election || state.durable.term.0 < terms
         })
-        .fires_only_in_recovery("heartbeats", |timer| *timer == Timer::Heartbeat)
+        .fires_only_in_quiet_suffix("heartbeats", |timer| *timer == Timer::Heartbeat)
         .drop_obsolete(
             move |sent, from| rules.obsolete_at_sender(sent.message, sent.to, view(from)),
             move |sent, to| rules.obsolete_at_receiver(sent.message, sent.from, view(to)),

@@ -213,7 +213,7 @@ pub struct Report {
     pub refuted: Option<&'static str>,
     /// Every property that the search found violated, beginning with the counterexample's property.
     /// The list is complete only if the search keeps going after a violation (`--keep-going`). Even
-    /// then, a safety property that only recoveries violate is listed only if it is `refuted`.
+    /// then, a safety property that only quiet suffixes violate is listed only if it is `refuted`.
     pub violated: Vec<&'static str>,
     /// Every `sometimes` property that is false in all states. Empty if states were left out.
     pub unreached: Vec<&'static str>,
@@ -293,7 +293,7 @@ impl Check {
     }
 
     /// Expects `property` to be violated. If it is a safety property that no state of the search
-    /// violates, the world's recoveries are tried too, each until it first fails.
+    /// violates, the world's quiet suffixes are tried too, each until it first fails.
     ///
     /// Until the length of the trace is [pinned](Self::pinned), a large world is searched by
     /// subsumption. That search can find a bug that lies too deep for a breadth-first search, but
@@ -829,18 +829,18 @@ fn no_subsumption(outcome: &Outcome, allowed: Subsumption) -> Option<String> {
 }
 
 /// The words that a mismatch gets if its counterexample ends with a panic, a violated invariant or
-/// a recovery that violates safety.
+/// a quiet suffix that violates safety.
 fn describe_failure(
     world: &AnyWorld,
     refuted: Option<&str>,
     counterexample: &Counterexample,
 ) -> String {
     let mut words = String::new();
-    let recovery = counterexample.recovery.as_ref();
-    if let Some(failure) = recovery.and_then(|it| it.failure.as_ref()) {
+    let suffix = counterexample.quiet_suffix.as_ref();
+    if let Some(failure) = suffix.and_then(|it| it.failure.as_ref()) {
         let mut properties = world.properties().iter();
         if properties.any(|it| Some(it.name) == refuted && it.kind == Kind::Always) {
-            words += " in a recovery";
+            words += " in a quiet suffix";
         } else {
             // A progress property also fails if a node panics after faults have ended. Name the
             // panic, or it would look like a mere lack of progress.

@@ -62,7 +62,7 @@ pub use cli::main;
 #[doc(inline)]
 pub use quorate_checker_core::{
     Network, action, bounded, brute_force, calls, causality, contract, engine, error, explanation,
-    fusion, ghost, histories, obsolete, picture, prefix, property, random_walk, recovery,
+    fusion, ghost, histories, obsolete, picture, prefix, property, quiet_suffix, random_walk,
     reference, refinement, scope, state, subsumption, symmetry, timed, value, variant, world,
 };
 use quorate_checker_core::{oracles, reductions, rules};

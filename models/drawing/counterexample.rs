@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use crate::picture::Picture;
 
 /// A run of a world, with the effect of each step. Usually it violates a property. The run starts
-/// in the state `nodes`, and takes the steps of `prefix`, `steps` and `recovery`, in that order.
+/// in the state `nodes`, and takes the steps of `prefix`, `steps` and `quiet_suffix`, in that
+/// order.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Counterexample {
@@ -40,7 +41,7 @@ pub struct Counterexample {
     /// the run stops instead.
     pub cycle: Option<usize>,
     /// The run that follows `steps` once faults end, if it misses its goal or violates safety.
-    pub recovery: Option<Recovery>,
+    pub quiet_suffix: Option<QuietSuffix>,
     /// Sentences about the last state: the values that conflict, or the goal that is missed.
     pub findings: Vec<String>,
     /// The history variable in the last state. Empty if the world has none.
@@ -78,7 +79,7 @@ pub enum PropertyKind {
 /// A fair schedule, after the last fault or under a lasting cut, that fails.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct Recovery {
+pub struct QuietSuffix {
     /// Sentences that say which faults remain, and what becomes of the messages in flight.
     pub conditions: String,
     /// True if the messages that were sent before the schedule arrive, false if they are lost.
@@ -99,10 +100,10 @@ pub struct Recovery {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Step {
-    /// The number of the step, counted from 1. In the prefix it follows a `p`, and in a recovery an
-    /// `r`.
+    /// The number of the step, counted from 1. In the prefix it follows a `p`, and in a quiet
+    /// suffix an `r`.
     pub id: String,
-    /// The steps of a recovery that are left out right before this one.
+    /// The steps of a quiet suffix that are left out right before this one.
     pub fold: Option<Fold>,
     /// The kind of the action.
     pub kind: StepKind,
@@ -132,7 +133,7 @@ pub struct Step {
     pub history: Option<String>,
 }
 
-/// Consecutive steps of a recovery that are not listed.
+/// Consecutive steps of a quiet suffix that are not listed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Fold {
@@ -249,10 +250,10 @@ impl Sent {
 }
 
 impl Counterexample {
-    /// The steps of the prefix, of the search and of the recovery.
+    /// The steps of the prefix, of the search and of the quiet suffix.
     pub fn all_steps(&self) -> impl Iterator<Item = &Step> {
-        let recovery = self.recovery.iter().flat_map(|it| &it.steps);
-        self.prefix.iter().chain(&self.steps).chain(recovery)
+        let suffix = self.quiet_suffix.iter().flat_map(|it| &it.steps);
+        self.prefix.iter().chain(&self.steps).chain(suffix)
     }
 
     /// The first step in which a seeded bug makes a difference.

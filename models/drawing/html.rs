@@ -33,9 +33,9 @@ pub fn drawing(run: &Counterexample, annotations: &Annotations) -> String {
     for step in run.prefix.iter().chain(&run.steps) {
         steps += &drawing.step(step);
     }
-    if let Some(recovery) = &run.recovery {
-        steps += &phase("A fair schedule.", &recovery.conditions);
-        for step in &recovery.steps {
+    if let Some(suffix) = &run.quiet_suffix {
+        steps += &phase("A fair schedule.", &suffix.conditions);
+        for step in &suffix.steps {
             steps += &drawing.step(step);
         }
     }
@@ -338,7 +338,7 @@ fn verdict(run: &Counterexample) -> String {
         "verdict"
     };
     let mut html = format!("<div class={class}><b>{}.</b>", escape(&run.headline));
-    let end = run.recovery.iter().map(|recovery| &recovery.end);
+    let end = run.quiet_suffix.iter().map(|suffix| &suffix.end);
     for sentence in end.chain(&run.findings) {
         html += &format!("<p>{}</p>", escape(sentence));
     }

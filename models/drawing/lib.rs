@@ -13,7 +13,7 @@ pub mod text;
 mod value;
 
 pub use counterexample::{
-    Counterexample, Fold, Node, Outcome, Property, PropertyKind, Recovery, Sent, Status, Step,
+    Counterexample, Fold, Node, Outcome, Property, PropertyKind, QuietSuffix, Sent, Status, Step,
     StepKind, Updated,
 };
 pub use picture::{Picture, Tile};

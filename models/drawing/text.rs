@@ -80,12 +80,12 @@ pub fn page(run: &Counterexample) -> String {
     for step in run.prefix.iter().chain(&run.steps) {
         add_step(&mut page, run, step, &mut nodes);
     }
-    if let Some(recovery) = &run.recovery {
-        page.paragraph(&recovery.conditions);
-        for step in &recovery.steps {
+    if let Some(suffix) = &run.quiet_suffix {
+        page.paragraph(&suffix.conditions);
+        for step in &suffix.steps {
             add_step(&mut page, run, step, &mut nodes);
         }
-        page.paragraph(&recovery.end);
+        page.paragraph(&suffix.end);
     }
     page.paragraph("The last state:");
     page.0.pop();

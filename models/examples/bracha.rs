@@ -146,8 +146,8 @@ fn byzantine_sender(name: &str, count: usize, protocol: Bracha) -> WorldOf<Brach
                 .running()
                 .all(|(_, node)| node.volatile.delivered.is_some())
         },
-        |recovery| {
-            recovery.when(|world| {
+        |suffix| {
+            suffix.when(|world| {
                 world
                     .running()
                     .any(|(_, node)| node.volatile.delivered.is_some())

@@ -200,7 +200,7 @@ impl<L: Library<Call = Payload, View = View>> Cluster<L> {
                 ARRIVAL,
                 patience,
                 |state| in_both_directions(state, Direction::is_complete),
-                |recovery| recovery.without_calls().without_messages(),
+                |suffix| suffix.without_calls().without_messages(),
             )
             .recovers_with(
                 RELEASE,
@@ -209,7 +209,7 @@ impl<L: Library<Call = Payload, View = View>> Cluster<L> {
                     in_both_directions(state, Direction::is_complete)
                         && views(state).all(|(_, view)| view.held == 0)
                 },
-                |recovery| recovery.without_calls().without_messages(),
+                |suffix| suffix.without_calls().without_messages(),
             )
     }
 }

@@ -356,7 +356,7 @@ impl<L: Library> Cluster<L> {
             world = world.client_at(contacts, calls);
         }
         if !bounds.budgets.is_empty() || !bounds.conditions.is_empty() {
-            world = world.recovery_machines(unbounded);
+            world = world.quiet_suffix_machines(unbounded);
         }
         for words in &self.timer_bounds {
             world = world.bounded_by(words);

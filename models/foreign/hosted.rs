@@ -1,7 +1,7 @@
 //! Wraps a *core*, which is one node of a third-party library, as a [`Machine`].
 //!
-//! A *recovery* is the single fair schedule, without faults, by which the checker tests progress.
-//! Timers have no limits there, and their delays are pseudo-random.
+//! A *quiet suffix* is the single fair schedule, without faults, by which the checker tests
+//! progress. Timers have no limits there, and their delays are pseudo-random.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -82,7 +82,7 @@ pub struct Volatile {
     /// budget, which only the observer can tell, and a panic would end the run before the observer
     /// could discard the step. So the node panics at its next input instead.
     panic: Option<String>,
-    /// The number of random delays so far in a recovery, which seeds the next one.
+    /// The number of random delays so far in a quiet suffix, which seeds the next one.
     delays_drawn: u8,
 }
 
@@ -102,7 +102,7 @@ impl fmt::Debug for Volatile {
 pub struct Hosted<L: Library> {
     pub(crate) id: NodeId,
     pub(crate) states: Arc<Mutex<States>>,
-    /// The limits on timers. `None` in a recovery, where all timers fire.
+    /// The limits on timers. `None` in a quiet suffix, where all timers fire.
     pub(crate) bounds: Option<Arc<Bounds<L>>>,
 }
 
@@ -151,7 +151,8 @@ impl<L: Library> Hosted<L> {
 
     /// Chooses the delay of a timer that is set in a step with this `cause`.
     fn pick_delay(&self, memory: &mut Volatile, cause: Cause, delays: Range<Duration>) -> Duration {
-        // Outside a recovery, delays have no effect, and different ones would only split states.
+        // Outside a quiet suffix, delays have no effect, and different ones would only split
+        // states.
         if self.bounds.is_some() || delays.is_empty() {
             return delays.start;
         }

@@ -243,14 +243,14 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
                     let has_all = |it: &View| it.leads.is_some() && it.committed == committed;
                     committed.is_empty() || views(state).any(|(_, view)| has_all(view))
                 },
-                |recovery| recovery.from_durable_states().without_calls(),
+                |suffix| suffix.from_durable_states().without_calls(),
             )
             .recovers_with(
                 PROGRESS,
                 patience,
                 |state| views(state).any(|(_, view)| view.leads.is_some()),
-                |recovery| {
-                    recovery
+                |suffix| {
+                    suffix
                         .without_history()
                         .without_calls()
                         .without_messages()

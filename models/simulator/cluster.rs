@@ -9,7 +9,7 @@
 //! 1. In the *fault phase*, clients send all commands that the store accepts, on a few shared keys.
 //!    Meanwhile links are cut or slow, members crash and pause, clocks are wrong, datagrams are
 //!    damaged and disks fail. Each seed has only some of these.
-//! 2. In the *recovery*, all faults have ended, and the clients must be *served* again: their
+//! 2. In the *quiet suffix*, all faults have ended, and the clients must be *served* again: their
 //!    commands must succeed. Then they read every key, and their history is checked against the
 //!    promises of the protocol.
 //! 3. The *ending* is one of these: a member fails permanently, a cut lasts, all keys are deleted
@@ -52,8 +52,8 @@ mod nodes;
 mod observer;
 mod process;
 mod promises;
+mod quiet_suffix;
 mod rare_events;
-mod recovery;
 mod report;
 #[cfg(feature = "built-in")]
 mod scenarios;
@@ -90,7 +90,7 @@ use schedule::{Action, Crash, Damage, Ending, Setup, Time};
 use step_checker::SharedVerdicts;
 
 /// The time after the fault phase by which every client must have been served.
-const RECOVERY_MAX: Duration = Duration::from_secs(30);
+const QUIET_SUFFIX_MAX: Duration = Duration::from_secs(30);
 /// The time within which every client must be served again after a member fails permanently, or a
 /// link is cut.
 const FAILOVER_MAX: Duration = Duration::from_secs(5);
@@ -424,7 +424,7 @@ impl Simulation {
         match &schedule.ending {
             Ending::Cleanup if is_whole => return self.clean_up(),
             Ending::Load(load) if is_whole => self.bear(load)?,
-            Ending::Recovery | Ending::Cleanup | Ending::Load(_) => {}
+            Ending::QuietSuffix | Ending::Cleanup | Ending::Load(_) => {}
             Ending::Failover | Ending::LastingCut => {
                 if is_whole && matches!(schedule.ending, Ending::LastingCut) {
                     self.endure_any_cut()?;

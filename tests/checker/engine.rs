@@ -34,7 +34,7 @@ proptest! {
             let options = Options { exact, ..as_brute_force() };
             let outcome = search(&world, options, &mut ignore_progress);
             prop_assert_eq!(&Counts::from(&outcome), &expected);
-            // The two ways to follow a recovery agree.
+            // The two ways to follow a quiet suffix agree.
             let steps = |name| {
                 let mut findings = outcome.findings.iter();
                 findings.find(|finding| finding.property == name).map(|finding| finding.steps)
@@ -341,8 +341,8 @@ fn the_engine_has_the_counts_of_stateright_and_shortest_examples() {
     assert!(path.len() <= their_path.into_actions().len());
 }
 
-/// The new call of a recovery causes messages without end, which a call at the next contact may or
-/// may not stop.
+/// The new call of a quiet suffix causes messages without end, which a call at the next contact may
+/// or may not stop.
 #[test]
 fn endless_deliveries_after_a_new_call_are_a_violation_in_both() {
     let plan = Plan {
@@ -358,7 +358,7 @@ fn endless_deliveries_after_a_new_call_are_a_violation_in_both() {
 /// Two restarts send different messages, and the arrivals after them leave the same node. Few
 /// random worlds have that.
 #[test]
-fn recoveries_differ_by_what_a_restart_sends() {
+fn quiet_suffixes_differ_by_what_a_restart_sends() {
     let plan = Plan {
         seed: 4_378_057_694_035_759_591,
         nodes: 1,
@@ -372,7 +372,7 @@ fn recoveries_differ_by_what_a_restart_sends() {
 
 /// With one node, the key of a safe history once equalled that of a safe node with another history.
 #[test]
-fn a_recovery_of_one_node_is_checked_by_its_history() {
+fn a_quiet_suffix_of_one_node_is_checked_by_its_history() {
     let plan = Plan {
         seed: 4_808_130_858_430_179_153,
         nodes: 1,

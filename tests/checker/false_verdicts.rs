@@ -49,7 +49,7 @@ fn apply(value: &mut u8, call: Call) -> u8 {
 }
 
 impl Register {
-    /// In a recovery, a refused client tries again when the next timer fires.
+    /// In a quiet suffix, a refused client tries again when the next timer fires.
     fn refuse(node: &mut Node<Self>, id: CallId) {
         node.refuse(id);
         node.set_timer(());
@@ -194,8 +194,9 @@ fn a_property_that_names_one_symmetric_node_is_refused_however_rarely_it_is_fals
 }
 
 #[test]
-fn safety_is_checked_along_a_recovery() {
-    let held_back = |register| remote_read(register).fires_only_in_recovery("retries", |()| true);
+fn safety_is_checked_along_a_quiet_suffix() {
+    let held_back =
+        |register| remote_read(register).fires_only_in_quiet_suffix("retries", |()| true);
     let bounded = |register| remote_read(register).timers_fire_if("no retries", |_, ()| false);
     for world in [held_back, bounded] {
         assert_eq!(check(world(Register::Correct)).mismatch, None);
@@ -204,7 +205,7 @@ fn safety_is_checked_along_a_recovery() {
         assert_eq!(report.violated, [LINEARIZABLE]);
         let mismatch = report.mismatch.unwrap();
         assert!(
-            mismatch.ends_with("\"linearizable\" is violated in a recovery"),
+            mismatch.ends_with("\"linearizable\" is violated in a quiet suffix"),
             "{mismatch}"
         );
         let trace = report.trace.unwrap();
@@ -219,7 +220,7 @@ fn safety_is_checked_along_a_recovery() {
 #[test]
 fn safety_is_checked_under_a_lasting_cut() {
     let world = remote_read(Register::Guesses)
-        .fires_only_in_recovery("retries", |()| true)
+        .fires_only_in_quiet_suffix("retries", |()| true)
         .except(RETURNS)
         .serves_despite(vec![Cut::Link(N0, N1)], Duration::from_secs(5), Call::Get);
     let report = check(world);
@@ -254,8 +255,9 @@ fn violated(world: &AnyWorld, options: Options) -> (Verdict, Vec<&'static str>) 
 }
 
 #[test]
-fn every_search_names_the_safety_property_that_a_recovery_violates() {
-    let guesses = || remote_read(Register::Guesses).fires_only_in_recovery("retries", |()| true);
+fn every_search_names_the_safety_property_that_a_quiet_suffix_violates() {
+    let guesses =
+        || remote_read(Register::Guesses).fires_only_in_quiet_suffix("retries", |()| true);
     for (world, property) in [
         (guesses(), LINEARIZABLE),
         (guesses().symmetric(NodeSet::from(1..3)), LINEARIZABLE),
@@ -285,9 +287,9 @@ fn every_search_names_the_safety_property_that_a_recovery_violates() {
 }
 
 #[test]
-fn a_seeded_bug_is_not_caught_by_a_recovery_that_only_misses_its_goal() {
+fn a_seeded_bug_is_not_caught_by_a_quiet_suffix_that_only_misses_its_goal() {
     let world = remote_read(Register::Correct)
-        .fires_only_in_recovery("retries", |()| true)
+        .fires_only_in_quiet_suffix("retries", |()| true)
         .recovers("pigs fly", 3, |_| false);
     assert_eq!(world.report().unwrap().violated, ["pigs fly"]);
     let bug = Check::violates(LINEARIZABLE, move || world.clone());
@@ -296,11 +298,11 @@ fn a_seeded_bug_is_not_caught_by_a_recovery_that_only_misses_its_goal() {
 }
 
 #[test]
-fn a_broken_assumption_stays_broken_along_a_recovery() {
+fn a_broken_assumption_stays_broken_along_a_quiet_suffix() {
     let world = || {
         World::of("register", 3, Register::Correct)
             .client_at(N1, [Call::Get])
-            .fires_only_in_recovery("retries", |()| true)
+            .fires_only_in_quiet_suffix("retries", |()| true)
             .always("no call is answered", |state| {
                 let operations = state.ghost.operations();
                 operations.iter().all(|it| it.reply.is_none())
@@ -312,9 +314,9 @@ fn a_broken_assumption_stays_broken_along_a_recovery() {
         calls.operations().iter().all(|it| it.reply.is_some())
     });
     assert!(check(assuming).violated.is_empty());
-    // An assumption that a recovery keeps excuses nothing.
+    // An assumption that a quiet suffix keeps excuses nothing.
     let guesses = remote_read(Register::Guesses)
-        .fires_only_in_recovery("retries", |()| true)
+        .fires_only_in_quiet_suffix("retries", |()| true)
         .assuming("nothing", |_| true);
     assert_eq!(check(guesses).violated, [LINEARIZABLE]);
 }
@@ -327,9 +329,9 @@ fn a_condition_must_be_met_under_each_cut() {
             1,
             vec![Cut::Deaf(N1), Cut::Deaf(N2), Cut::Deaf(N1)],
             |_, _| true,
-            |recovery, cut| {
+            |suffix, cut| {
                 let is_asked = is_asked(cut);
-                recovery.when(move |_| is_asked)
+                suffix.when(move |_| is_asked)
             },
         )
     };
@@ -447,7 +449,7 @@ fn the_verdict_names_every_bound() {
         .crashes(1..3, 1)
         .begins_after("the client calls n1", &[client_calls(0, N1)])
         .timers_fire_if("no node retries", |_, ()| false)
-        .fires_only_in_recovery("retries", |()| true)
+        .fires_only_in_quiet_suffix("retries", |()| true)
         .bounded_by("values are small")
         .except(LINEARIZABLE)
         .always(of_nodes("three nodes"), |nodes| nodes.len() == 3);

@@ -85,7 +85,7 @@ impl Protocol for Poll {
     }
 }
 
-/// Timers fire only in recoveries, which keeps the world tiny.
+/// Timers fire only in quiet suffixes, which keeps the world tiny.
 fn world(quorum: usize, is_restless: bool) -> WorldOf<Poll> {
     let poll = Poll {
         quorum,
@@ -100,7 +100,7 @@ fn partial() -> Vec<Cut> {
     Cut::partial(NodeSet::first(3))
 }
 
-/// Checks a world with the engine, and with the definition of recoveries under stateright.
+/// Checks a world with the engine, and with the definition of quiet suffixes under stateright.
 fn check(world: impl Into<AnyWorld>) -> Result<Report, String> {
     let world: AnyWorld = world.into();
     let check = Check::holds(move || world.clone());
@@ -143,8 +143,8 @@ fn a_goal_that_is_reached_but_does_not_last_is_refuted() {
             2 * SECOND,
             partial(),
             |_, _| true,
-            |recovery, _| {
-                recovery.then_keeps(period, |state| {
+            |suffix, _| {
+                suffix.then_keeps(period, |state| {
                     let epochs = state.running().map(|(_, node)| node.volatile.epoch);
                     epochs.collect::<Vec<_>>()
                 })
@@ -168,8 +168,8 @@ fn the_time_before_a_goal_lasts_counts_towards_the_bound() {
             RESTS,
             bound,
             |_| true,
-            |recovery| {
-                recovery.then_keeps(10 * SECOND, |state| {
+            |suffix| {
+                suffix.then_keeps(10 * SECOND, |state| {
                     state.running().all(|(_, node)| node.volatile.has_ticked)
                 })
             },
@@ -254,7 +254,7 @@ fn the_partial_cuts_are_distinct_and_leave_a_well_connected_node() {
     }
 }
 
-/// A recovery runs from only one permutation of each state, so a question about one of two
+/// A quiet suffix runs from only one permutation of each state, so a question about one of two
 /// symmetric nodes would miss the states in which only the other node fails.
 #[test]
 fn a_new_client_must_treat_symmetric_nodes_alike() {
@@ -294,13 +294,12 @@ fn each_of_several_new_calls_must_be_served() {
             SECOND,
             cuts,
             |_, _| true,
-            |mut recovery, _| {
+            |mut suffix, _| {
                 for &node in nodes {
                     let call = Numbered(99, ());
-                    recovery =
-                        recovery.then_serves(NodeId(node).into(), call, |event| event.0 == 99);
+                    suffix = suffix.then_serves(NodeId(node).into(), call, |event| event.0 == 99);
                 }
-                recovery
+                suffix
             },
         ))
     };
@@ -324,7 +323,7 @@ fn a_second_watched_value_does_not_silently_replace_the_first() {
 }
 
 #[test]
-fn a_seeded_bug_reaches_the_machines_of_recoveries() {
+fn a_seeded_bug_reaches_the_machines_of_quiet_suffixes() {
     state! { struct NeverAnswers; }
     impl<M: Machine> Modification<M> for NeverAnswers {
         fn modify_output(
@@ -342,7 +341,7 @@ fn a_seeded_bug_reaches_the_machines_of_recoveries() {
         let machines = world(2, false).machines().cloned().collect();
         world(2, false)
             .bounded_by("the search has the correct machines")
-            .recovery_machines(machines)
+            .quiet_suffix_machines(machines)
             .only(&[RETURNS])
     };
     assert_eq!(check(correct()).unwrap().refuted, None);

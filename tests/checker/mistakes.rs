@@ -419,21 +419,21 @@ fn a_symmetry_that_one_node_breaks_is_refused() {
 }
 
 #[test]
-fn a_goal_of_a_recovery_that_names_a_symmetric_node_is_refused() {
+fn a_goal_of_a_quiet_suffix_that_names_a_symmetric_node_is_refused() {
     let world = broadcast(Mistake::None)
         .symmetric(NodeSet::first(3))
         .recovers_with(
             "n2 gets the announcement or sends it",
             1,
             |world| world.running().any(|(id, it)| id.0 == 2 && it.volatile),
-            |recovery| recovery.when(|world| world.running().all(|(_, it)| it.volatile)),
+            |suffix| suffix.when(|world| world.running().all(|(_, it)| it.volatile)),
         );
     let error = run(&check_of(world), 1).unwrap_err().to_string();
     assert!(error.contains("and another in its image"), "{error}");
 }
 
 #[test]
-fn a_recovery_names_a_panic_and_takes_any_delay() {
+fn a_quiet_suffix_names_a_panic_and_takes_any_delay() {
     let mismatch = |mistake| {
         run(&check_of(broadcast(mistake)), 1)
             .unwrap()
@@ -447,7 +447,7 @@ fn a_recovery_names_a_panic_and_takes_any_delay() {
 #[test]
 fn a_mismatch_says_where_the_panic_is() {
     // The receiver panics in the search. The timer is beyond the world's bounds, and so panics in a
-    // recovery.
+    // quiet suffix.
     for mistake in [Mistake::PanickingReceiver, Mistake::PanickingTimer] {
         let report = run(&check_of(broadcast(mistake)), 1).unwrap();
         let mismatch = report.mismatch.unwrap();

@@ -100,8 +100,8 @@ fn world(echo: Echo) -> WorldOf<Echo> {
         .crashes(0..2, 1)
 }
 
-/// Checks a world. Where it holds or has a trace, the definition of recoveries must agree with the
-/// engine.
+/// Checks a world. Where it holds or has a trace, the definition of quiet suffixes must agree with
+/// the engine.
 fn check(world: impl Into<AnyWorld>) -> Result<Report, String> {
     let world: AnyWorld = world.into();
     let check = Check::holds(move || world.clone());
@@ -140,7 +140,7 @@ fn each_property_is_violated_by_some_bug() {
 }
 
 #[test]
-fn a_recovery_is_bounded_in_timers_or_in_time() {
+fn a_quiet_suffix_is_bounded_in_timers_or_in_time() {
     let trace = |world| check(world).unwrap().trace.unwrap_or_default();
     let within = |ms| trace(world(Echo::Correct).returns_within(Duration::from_millis(ms)));
     assert!(
@@ -253,7 +253,7 @@ fn a_mistake_in_a_world_gets_one_sentence() {
             of(2).only(&["liveness"]),
             "no property is called \"liveness\"",
         ),
-        (of(2).recovery_machines(Vec::new()), "one for each node"),
+        (of(2).quiet_suffix_machines(Vec::new()), "one for each node"),
         (
             of(2).begins_after("n7 crashes", &[crash(NodeId(7))]),
             "`crash(n7)`, matches no possible action",

@@ -324,7 +324,7 @@ impl Plan {
             });
         let world = Self::with_invariants(world)
             .always("few messages", move |state| state.messages().count() < most);
-        Self::with_recoveries(world, |state| state.messages().count() != 0)
+        Self::with_quiet_suffixes(world, |state| state.messages().count() != 0)
     }
 
     /// The world with every feature that subsumption allows: no condition reads the messages but
@@ -343,7 +343,7 @@ impl Plan {
             |_| Vec::new(),
             |message| vec![((), *message)],
         );
-        Self::with_recoveries(world, |state| state.ghost.0 != 0)
+        Self::with_quiet_suffixes(world, |state| state.ghost.0 != 0)
     }
 
     fn with_invariants(world: World<RandomMachine, Digest>) -> World<RandomMachine, Digest> {
@@ -367,7 +367,7 @@ impl Plan {
             "the goal lasts",
             3,
             |state| state.ghost.0 != 2,
-            |recovery| recovery.then_keeps(2, first_value),
+            |suffix| suffix.then_keeps(2, first_value),
         );
         if all.len() < 2 {
             return world;
@@ -381,15 +381,15 @@ impl Plan {
             4,
             vec![Cut::Deaf(NodeId(1)), one_way],
             |state, cut| state.ghost.0 != u64::from(cut.blocks(NodeId(0), NodeId(1))),
-            |recovery, _| {
-                recovery
+            |suffix, _| {
+                suffix
                     .then_keeps(1, first_value)
                     .then_serves(all, 0, |_| true)
             },
         )
     }
 
-    fn with_recoveries(
+    fn with_quiet_suffixes(
         world: World<RandomMachine, Digest>,
         when: fn(&Snapshot<'_, RandomMachine, Digest>) -> bool,
     ) -> World<RandomMachine, Digest> {
@@ -401,7 +401,7 @@ impl Plan {
                 "despite a failure",
                 2,
                 |state| state.ghost.0 != 2,
-                |recovery| recovery.despite(1, all).when(when),
+                |suffix| suffix.despite(1, all).when(when),
             )
             .recovers_with(
                 "the disk of a failed node counts",
@@ -412,19 +412,14 @@ impl Plan {
                         .any(|(id, durable)| durable.0 != id.0 % 2)
                         || state.running().count() == state.nodes().len()
                 },
-                |recovery| {
-                    recovery
-                        .without_history()
-                        .without_messages()
-                        .despite(1, all)
-                },
+                |suffix| suffix.without_history().without_messages().despite(1, all),
             )
             .recovers_with(
                 "a new call is served",
                 2,
                 |state| nobody_waits(state.clients),
-                |recovery| {
-                    recovery
+                |suffix| {
+                    suffix
                         .without_history()
                         .despite(1, NodeSet::first(1))
                         .then_serves(all, 0, |_| true)
@@ -434,8 +429,8 @@ impl Plan {
                 "from the disks",
                 2,
                 |state| state.ghost.0 != 1,
-                |recovery| {
-                    recovery
+                |suffix| {
+                    suffix
                         .from_durable_states()
                         .without_calls()
                         .then_reaches(all, 0, |nodes| {
@@ -454,7 +449,7 @@ pub(crate) const RETURNS_BY_SNAPSHOT: &str = "calls return, by snapshot";
 /// The options with which the engine's findings are those of brute force.
 pub(crate) fn as_brute_force() -> Options {
     Options {
-        blames_recoveries: true,
+        blames_quiet_suffixes: true,
         ..Options::default()
     }
 }

@@ -134,7 +134,7 @@ fn whatever_may_not_be_monotone_is_named_and_every_state_is_visited() {
         "conditional",
         1,
         |_| true,
-        |recovery| recovery.when(|state| state.messages().count() == 0),
+        |suffix| suffix.when(|state| state.messages().count() == 0),
     );
     // The initial state is not asked for its messages.
     let late = world().always("late", |state| {

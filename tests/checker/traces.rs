@@ -111,7 +111,7 @@ fn a_failing_schedule_is_folded_and_keeps_its_end() {
         trace.contains("Reminder(1001)") && trace.contains("Client 0 still waits"),
         "{trace}"
     );
-    let steps = report.counterexample.unwrap().recovery.unwrap().steps;
+    let steps = report.counterexample.unwrap().quiet_suffix.unwrap().steps;
     let folded: usize = steps
         .iter()
         .filter_map(|it| Some(it.fold.as_ref()?.steps))

@@ -301,7 +301,8 @@ fn every_trace_has_a_bug(registry: &[Suite]) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Compares the recoveries that worlds lack with the table of exceptions, in both directions.
+/// Compares the checks of progress that worlds lack with the table of exceptions, in both
+/// directions.
 fn every_world_recovers(registry: &[Suite]) -> Result<(), Failed> {
     let text = fs::read_to_string(root().join(PROGRESS_PAGE))?;
     let table = text
@@ -331,7 +332,7 @@ fn every_world_recovers(registry: &[Suite]) -> Result<(), Failed> {
             } else if properties().any(|property| matches!(property.kind, Kind::Recovers { .. })) {
                 (world.len() != 2).then_some("further failure")
             } else {
-                Some("recovery")
+                Some("progress")
             };
             let row = listed
                 .iter()

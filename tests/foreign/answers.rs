@@ -207,7 +207,7 @@ fn a_call_that_is_given_up_may_have_an_effect_but_a_refused_one_may_not() {
 
 #[test]
 fn a_refused_call_is_retried_once_faults_end() {
-    // The recovery first takes the client's second call to n1, which refuses it.
+    // The quiet suffix first takes the client's second call to n1, which refuses it.
     let cluster = three(Kind::Led).client([Call::Put(1), Call::Get]);
     let world = cluster.answering_world("test").recovers_with(
         "both calls get replies",
@@ -216,7 +216,7 @@ fn a_refused_call_is_retried_once_faults_end() {
             let operations = state.ghost.operations();
             operations.iter().filter(|it| it.reply.is_some()).count() == 2
         },
-        |recovery| recovery.when(|state| state.clients[0].next == 0),
+        |suffix| suffix.when(|state| state.clients[0].next == 0),
     );
     world.assert_holds();
 }

@@ -205,7 +205,7 @@ fn no_message_is_lost_while_a_node_draws() {
 }
 
 #[test]
-fn a_recovery_lifts_the_budget_and_varies_its_draws() {
+fn a_quiet_suffix_lifts_the_budget_and_varies_its_draws() {
     let cluster = one_node(COMPLETE, |core, _, io| {
         core.shown |= 1 << choose(3);
         io.set_timer(0, SECOND);
@@ -442,7 +442,7 @@ fn an_echo_that_draws_never_falls_silent() {
 }
 
 #[test]
-fn the_verdict_says_which_draws_a_recovery_follows() {
+fn the_verdict_says_which_draws_a_quiet_suffix_follows() {
     let cluster = one_node(COMPLETE, |core, _, _| {
         core.shown = 1 + choose(2);
         Ok(())

@@ -133,7 +133,7 @@ fn a_prefix_names_its_outcomes() {
 }
 
 #[test]
-fn a_recovery_varies_its_outcomes_and_the_verdict_says_so() {
+fn a_quiet_suffix_varies_its_outcomes_and_the_verdict_says_so() {
     let world = World::of("dice", 3, Dice::Gossip).recovers("all are marked", 50, |it| {
         it.durable_states().all(|(_, it)| *it == 1)
     });

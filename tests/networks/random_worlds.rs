@@ -232,7 +232,7 @@ fn varied_cases(
 fn assert_equals_brute_force(case: &Case, world: WorldOf<Dice>) -> Counts {
     world.validate().unwrap();
     let options = Options {
-        blames_recoveries: true,
+        blames_quiet_suffixes: true,
         ..Options::default()
     };
     let found = Counts::from(&search(&world, options, &mut ignore_progress));
@@ -289,7 +289,7 @@ fn symmetry_passes_its_soundness_check() {
         assert!(done.reduced < done.states);
         let exact = Options {
             exact: true,
-            blames_recoveries: true,
+            blames_quiet_suffixes: true,
             ..Options::default()
         };
         let exact = Counts::from(&search(&make(), exact, &mut ignore_progress));
@@ -308,7 +308,7 @@ fn subsumption_is_used_only_where_more_messages_allow_more() {
 }
 
 #[test]
-fn recoveries_fail_where_their_definition_does() {
+fn quiet_suffixes_fail_where_their_definition_does() {
     let mut depths = BTreeSet::new();
     for case in cases(&NETWORKS[1..], 20, Case::with_client) {
         let mut world = case.with_client();

@@ -244,8 +244,8 @@ fn declarations_that_rely_on_repetition_are_refused() {
                 "drop_obsolete",
             ),
             (
-                world().fires_only_in_recovery("all timers", |()| true),
-                "fires_only_in_recovery",
+                world().fires_only_in_quiet_suffix("all timers", |()| true),
+                "fires_only_in_quiet_suffix",
             ),
             (world().link_capacity(0), "link_capacity"),
         ];

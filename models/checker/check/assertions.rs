@@ -26,8 +26,8 @@ pub trait Assertions {
     #[track_caller]
     fn assert_holds(&self);
 
-    /// Fails the test unless some state of the world, or of a recovery, violates the property with
-    /// this name. Use this with a seeded bug, to show that the property can fail.
+    /// Fails the test unless some state of the world, or of a quiet suffix, violates the property
+    /// with this name. Use this with a seeded bug, to show that the property can fail.
     ///
     /// # Panics
     ///

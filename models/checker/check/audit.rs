@@ -82,15 +82,15 @@ pub(super) fn premises(
     let recovers = |it: &Property| matches!(it.kind, Kind::Recovers { .. });
     if world.has_chosen() && world.properties().iter().any(recovers) {
         premises.push(
-            "recoveries follow one pseudo-random sequence of outcomes of `choose`".to_owned(),
+            "quiet suffixes follow one pseudo-random sequence of outcomes of `choose`".to_owned(),
         );
     }
     for property in world.properties().iter().filter(|it| recovers(it)) {
         let ignores_history = |case: &Property| {
-            !world.recovering().tracks_history(&case.plan)
+            !world.for_quiet_suffixes().tracks_history(&case.plan)
                 && !matches!(case.condition, Condition::Clients(_))
         };
-        if property.recoveries().iter().any(ignores_history) {
+        if property.quiet_suffixes().iter().any(ignores_history) {
             premises.push(format!(
                 "the goal of {:?} does not read the ghost (not tested)",
                 property.name

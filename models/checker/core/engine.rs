@@ -1,7 +1,7 @@
 //! The search engine: breadth-first over every reachable state of a [`World`](crate::world::World),
 //! or [by subsumption](crate::reductions::subsumption) over only the states that no other state
 //! covers with more messages in flight. `stages.rs` chooses between the two, and `blame.rs` names
-//! the property if a recovery has failed.
+//! the property if a quiet suffix has failed.
 //!
 //! The engine finds the same states as a naive search that calls
 //! [`AnyWorld::apply`](crate::world::AnyWorld::apply) for every action; a test compares the two on
@@ -87,9 +87,9 @@ const READABLE: &str = "states on disk can be read back";
 
 /// Explores `world` with one worker. Calls `watch` regularly, which may stop the search.
 ///
-/// If a [recovery](crate::world::recovery) violates a safety property, the verdict names that
-/// property, and the trace ends in the state from which the recovery starts. Such a violation is
-/// reported only if the search finds none in its own states.
+/// If a [quiet suffix](crate::world::quiet_suffix) violates a safety property, the verdict names
+/// that property, and the trace ends in the state from which the quiet suffix starts. Such a
+/// violation is reported only if the search finds none in its own states.
 ///
 /// # Panics
 ///

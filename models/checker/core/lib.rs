@@ -24,6 +24,6 @@ pub use quorate_histories as histories;
 pub use reductions::{fusion, obsolete, subsumption, symmetry};
 pub use world::network::Network;
 pub use world::{
-    action, bounded, calls, causality, explanation, ghost, picture, prefix, property, recovery,
+    action, bounded, calls, causality, explanation, ghost, picture, prefix, property, quiet_suffix,
     refinement, scope, state, timed, value, variant,
 };

@@ -11,8 +11,8 @@
 //! | Byzantine | control some nodes, which send whatever their [`Byzantine`] can forge, to whomever |
 //!
 //! Two terms recur below. A *ghost* is a history variable: a record of past calls and events that
-//! properties can read, and nodes cannot. A *recovery* is the run by which a progress property is
-//! checked: from a reachable state, faults end, and the nodes run under one fair schedule until
+//! properties can read, and nodes cannot. A *quiet suffix* is the run by which a progress property
+//! is checked: from a reachable state, faults end, and the nodes run under one fair schedule until
 //! they reach the property's goal.
 //!
 //! Protocol authors write a [`World`], which has the types of their machine. [`AnyWorld`] is the
@@ -55,7 +55,7 @@ mod connections;
 pub mod narration;
 #[doc(hidden)]
 pub mod network;
-pub mod recovery;
+pub mod quiet_suffix;
 pub(crate) mod rerun;
 pub mod state;
 pub(crate) mod transitions;

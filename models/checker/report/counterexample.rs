@@ -6,14 +6,14 @@ mod folding;
 mod step;
 
 pub use quorate_drawing::Counterexample;
-use quorate_drawing::{PropertyKind, Recovery, Step};
+use quorate_drawing::{PropertyKind, QuietSuffix, Step};
 
 use crate::report::origin::{Source, command};
 use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::narration::failure;
 use crate::world::property::{Kind, Property};
-use crate::world::recovery::{self, Log};
+use crate::world::quiet_suffix::{self, Log};
 use crate::world::state::WorldState;
 use step::Describer;
 pub(crate) use step::effects;
@@ -38,7 +38,7 @@ pub fn describe(
     let steps = follow(&mut describer, &mut state, "", path);
     let is_eventually = property.is_some_and(|it| it.kind == Kind::Eventually);
     let cycle = is_eventually.then(|| cycle(world, initial, path)).flatten();
-    let log = property.and_then(|it| recovery::log(world, &state, it));
+    let log = property.and_then(|it| quiet_suffix::log(world, &state, it));
     let last = log.as_ref().map_or(&state, |log| &log.last);
     // A failure in a node's first boot belongs to no step.
     let mut findings = Vec::from_iter(booted.environment.failure.as_deref().map(failure));
@@ -68,9 +68,9 @@ pub fn describe(
             .map(|ghost| format!("{ghost:?}"))
             .unwrap_or_default(),
         panic_location: failed.and_then(|it| it.location.clone()),
-        recovery: log
+        quiet_suffix: log
             .as_ref()
-            .map(|log| describe_recovery(&mut describer, log)),
+            .map(|log| describe_quiet_suffix(&mut describer, log)),
     }
 }
 
@@ -148,7 +148,7 @@ fn headline(property: Option<&Property>, steps: usize, source: Source, has_cycle
     format!("\"{}\" is {outcome}; {lead}{count}{least}", property.name)
 }
 
-fn describe_recovery(describer: &mut Describer<'_>, log: &Log) -> Recovery {
+fn describe_quiet_suffix(describer: &mut Describer<'_>, log: &Log) -> QuietSuffix {
     let running = if log.down.is_empty() {
         "Every node runs".to_owned()
     } else {
@@ -163,7 +163,7 @@ fn describe_recovery(describer: &mut Describer<'_>, log: &Log) -> Recovery {
         (true, true) => "arrive, except where a crash or the cut breaks their link",
         (true, false) => "arrive",
     };
-    Recovery {
+    QuietSuffix {
         conditions: format!("{faults} The messages sent before this point {fate}."),
         delivers: log.delivers,
         down: log.down.iter().map(|node| node.0).collect(),

@@ -67,8 +67,8 @@ impl Explorer {
         // stateright takes an address and does not tell which port it got, so a free one is found
         // first.
         let backend = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
-        // stateright would blame progress for a recovery that violates safety.
-        let world = session.world.clone().without_safety_in_recoveries();
+        // stateright would blame progress for a quiet suffix that violates safety.
+        let world = session.world.clone().without_safety_in_quiet_suffixes();
         Builder::new().spawn(move || {
             let model = Reference::new(world).with_step_text(effects);
             model.checker().serve(backend);

@@ -98,7 +98,7 @@ impl fmt::Display for Replayed {
         match &self.ending {
             Ending::Fails => {
                 write!(f, "The run still fails: {}.", self.run.headline)?;
-                if self.run.recovery.is_some() {
+                if self.run.quiet_suffix.is_some() {
                     f.write_str(" It fails in the fair schedule that follows those steps.")?;
                 }
             }

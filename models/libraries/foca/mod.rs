@@ -90,8 +90,8 @@ fn world(name: &str, cluster: Cluster<Glue>) -> World {
                 let ids = members().map(|(id, _)| id).collect();
                 members().all(|(_, view)| view.active().is_subset(ids))
             },
-            |recovery| {
-                recovery
+            |suffix| {
+                suffix
                     .despite(1, nodes)
                     .without_history()
                     .without_messages()

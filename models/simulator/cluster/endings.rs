@@ -8,7 +8,7 @@ use quorate_checker::action::Cut;
 use quorate_server::member::requests::CALL_TIMEOUT;
 
 use super::commands::Verb;
-use super::recovery::task;
+use super::quiet_suffix::task;
 use super::{ALONE, FAILOVER_MAX, Simulation, Violation};
 use crate::lasting_cuts::{contacts, cuts_of, dispensable, links};
 

@@ -20,7 +20,8 @@ use super::schedule::{Action, Call, Crash, Link, Load, Nuisance, id};
 use super::{Event, FAILOVER_MAX, Simulation, Violation};
 use crate::lasting_cuts::dispensable;
 
-/// The time that a cluster gets after its recovery, for catching up and for its leader to settle.
+/// The time that a cluster gets after the quiet suffix, for catching up and for its leader to
+/// settle.
 const REST: Duration = Duration::from_secs(5);
 /// The time after which the transport ends an unused session.
 const SESSION_IDLE_MAX: Duration = Duration::from_secs(30);

@@ -45,7 +45,8 @@ pub(super) struct Setup {
     pub(super) has_keys: bool,
     /// True if each member first runs alone, so that their terms or views drift apart.
     pub(super) starts_apart: bool,
-    /// True if some timeouts are much longer than their defaults, so that recovery takes longer.
+    /// True if some timeouts are much longer than their defaults, so that the clients are served
+    /// later.
     pub(super) has_long_timeouts: bool,
     /// The length of the fault phase.
     pub(super) length: Duration,
@@ -216,8 +217,8 @@ pub(super) enum Crash {
 /// The last phase of a run, after the cluster has recovered from the faults.
 #[derive(Clone, Debug)]
 pub(super) enum Ending {
-    /// The run ends with the recovery.
-    Recovery,
+    /// The run ends with the quiet suffix.
+    QuietSuffix,
     /// One member fails permanently.
     Failover,
     /// Some links of a member stay cut for a while, and then a member fails permanently.
@@ -273,7 +274,7 @@ impl fmt::Display for Schedule {
         }
         write!(f, "{}  the faults end", Time(self.setup.length))?;
         match &self.ending {
-            Ending::Recovery => Ok(()),
+            Ending::QuietSuffix => Ok(()),
             Ending::Failover => write!(f, "; later a member fails"),
             Ending::LastingCut => write!(f, "; later a cut lasts, and a member fails"),
             Ending::Cleanup => write!(f, "; later all keys are deleted"),

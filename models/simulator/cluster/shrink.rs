@@ -37,7 +37,7 @@ pub fn shrink(plan: &Plan) -> Option<Shrunk> {
         },
         runs: 0,
     };
-    shrinker.attempt(|schedule| schedule.ending = Ending::Recovery);
+    shrinker.attempt(|schedule| schedule.ending = Ending::QuietSuffix);
     shrinker.attempt(|schedule| schedule.setup.starts_apart = false);
     shrinker.attempt(|schedule| schedule.steps.clear());
     let mut size = shrinker.best.schedule.steps.len();

@@ -56,9 +56,9 @@ impl Schedule {
             3 | 19 => Some(Ending::LastingCut),
             5 | 21 => Some(Ending::Cleanup),
             7 | 15 | 23 | 31 => Some(Ending::Failover),
-            _ => Some(Ending::Recovery),
+            _ => Some(Ending::QuietSuffix),
         };
-        let has_spares = matches!(ending, Some(Ending::Recovery))
+        let has_spares = matches!(ending, Some(Ending::QuietSuffix))
             && profile.member_changes != MemberChanges::Never;
         let spares = usize::from(has_spares && one_in(&mut rng, 10));
         let members = if is_own {
@@ -149,10 +149,10 @@ impl Swarm<'_> {
         }
     }
 
-    /// True if the run ends with its recovery. The other endings have bounds on time, and need a
-    /// member that the cluster can do without, so they rule some settings out.
+    /// True if the run ends with the quiet suffix. The other endings have bounds on time, and need
+    /// a member that the cluster can do without, so they rule some settings out.
     fn is_unconstrained(&self) -> bool {
-        matches!(self.ending, Some(Ending::Recovery))
+        matches!(self.ending, Some(Ending::QuietSuffix))
     }
 
     fn draw_placement(&mut self, members: usize) {

@@ -1,5 +1,5 @@
 //! The world of `models/examples/lock.rs` for stateright alone, with the same states. It checks no
-//! recovery.
+//! progress.
 
 use std::collections::BTreeSet;
 

@@ -2,7 +2,7 @@
 //!
 //! A search *by subsumption* skips a state if another one has the same *core* (its nodes, its
 //! environment and the messages to Byzantine nodes) and more messages. The states that remain are
-//! *maximal*. A *recovery* is the fair run, once faults end, that checks a `recovers` property.
+//! *maximal*. A *quiet suffix* is the fair run, once faults end, that checks a `recovers` property.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -169,10 +169,10 @@ pub struct Options {
     /// In a symmetric world, evaluate each property in the images of each state too, and fail if it
     /// has another value there. Each worker stops doing so after about this number of images.
     pub audited_images: usize,
-    /// Count every failing recovery against its `recovers` property, even one that fails by
+    /// Count every failing quiet suffix against its `recovers` property, even one that fails by
     /// violating safety. The findings are then those of [`AnyWorld::satisfies`], and can be
     /// compared with an oracle's.
-    pub blames_recoveries: bool,
+    pub blames_quiet_suffixes: bool,
 }
 
 /// The progress of a search.
@@ -209,7 +209,7 @@ pub type Watch<'a> = dyn FnMut(&Progress) -> ControlFlow<()> + Send + 'a;
 ///
 /// After a search by subsumption, the counts in `subsumed` and the set of properties with an
 /// example or a counterexample depend only on the world. The other numbers measure the work done,
-/// and vary with the order of the search. There is one exception: if a recovery fails only from
+/// and vary with the order of the search. There is one exception: if a quiet suffix fails only from
 /// states that are not maximal, the order determines whether that failure is found.
 #[derive(Debug)]
 pub struct Outcome {

@@ -2,7 +2,7 @@
 //!
 //! Begin with [`evaluator`], which evaluates the properties in each visited state.
 //!
-//! - [`recovery`] answers it whether a `recovers` property holds in a state.
+//! - [`quiet_suffix`] answers it whether a `recovers` property holds in a state.
 //! - [`cycles`] checks `eventually`, after the search, on the whole state graph.
 //! - [`dropped`] checks, in a search of its own, that the world drops only messages that no longer
 //!   matter.
@@ -10,4 +10,4 @@
 pub(super) mod cycles;
 pub(super) mod dropped;
 pub(super) mod evaluator;
-mod recovery;
+mod quiet_suffix;

@@ -15,8 +15,8 @@
 //! Numbers may differ from run to run. Fingerprints depend on content alone and are the same in
 //! every run, thread and process.
 //!
-//! A *recovery* is the fair run, once faults end, that checks a `recovers` property. Recoveries run
-//! in a `Space` of their own.
+//! A *quiet suffix* is the fair run, once faults end, that checks a `recovers` property. Quiet
+//! suffixes run in a `Space` of their own.
 //!
 //! # Submodules
 //!
@@ -140,7 +140,7 @@ pub(crate) enum Origin {
     AfterCut(u32),
 }
 
-/// The facts about a step that searches and recoveries read often.
+/// The facts about a step that searches and quiet suffixes read often.
 #[derive(Clone, Copy)]
 pub(crate) struct StepEntry {
     /// The node after the step.
@@ -239,8 +239,8 @@ pub(crate) struct Space<'w> {
     /// The number of the first call of each script.
     script_starts: Vec<u32>,
     /// Maps a node and an input to their step, perhaps marked with [`STUTTERS`], or to [`NONE`] if
-    /// the step is impossible. In a recovery an [idle](IDLE) delivery is recorded as impossible,
-    /// which saves its entry in `stepped`.
+    /// the step is impossible. In a quiet suffix an [idle](IDLE) delivery is recorded as
+    /// impossible, which saves its entry in `stepped`.
     steps: Memo,
     /// Maps a step that is marked with [`CHOOSES`] to the end of the range of its alternatives.
     alternatives: Memo,
@@ -677,7 +677,7 @@ impl<'w> Space<'w> {
     // Steps.
 
     /// The step of a node on an input, unless it is impossible. If the step makes random choices,
-    /// this is the one with their first outcomes. Crashes and the steps of recoveries have only
+    /// this is the one with their first outcomes. Crashes and the steps of quiet suffixes have only
     /// one.
     #[inline]
     pub(crate) fn step(&mut self, node: u32, input: Input) -> Option<u32> {
@@ -724,7 +724,7 @@ impl<'w> Space<'w> {
     #[inline]
     pub(crate) fn busy_delivery(&mut self, node: u32, envelope: u32) -> Option<u32> {
         let step = self.marked_step(node, Input::Message(envelope));
-        // Setting a timer again changes no state, but restarts the timer's delay in a recovery.
+        // Setting a timer again changes no state, but restarts the timer's delay in a quiet suffix.
         // NONE has the IDLE bit set, so an impossible step is rejected too.
         (step & IDLE == 0).then_some(step & !STUTTERS)
     }
@@ -764,7 +764,7 @@ impl<'w> Space<'w> {
         let stutters =
             effects.after == node && effects.sent.is_empty() && effects.observation == NONE;
         let marks = match (stutters, effects.timers.is_empty(), input) {
-            (true, true, Input::Message(_)) if self.interner.world.is_recovering => return NONE,
+            (true, true, Input::Message(_)) if self.interner.world.is_quiet_suffix => return NONE,
             (true, true, _) => STUTTERS | IDLE,
             (true, false, _) => STUTTERS,
             (false, ..) => 0,
@@ -870,7 +870,7 @@ impl<'w> Space<'w> {
         self.effects(step)[0]
     }
 
-    // Clients, for recoveries.
+    // Clients, for quiet suffixes.
 
     /// The number under which the state of an environment's clients is interned.
     pub(crate) fn clients_of(&self, environment: u32) -> u32 {
@@ -893,7 +893,7 @@ impl<'w> Space<'w> {
         self.clients.put(fingerprint(&next), next)
     }
 
-    /// The number of `new_call`, which a recovery makes after it has reached its goal.
+    /// The number of `new_call`, which a quiet suffix makes after it has reached its goal.
     pub(crate) fn new_call_number(&self, new_call: &NewCall) -> u32 {
         self.rules.scripts.iter().sum::<u32>() + short(new_call.call)
     }
@@ -980,16 +980,17 @@ impl<'w> Space<'w> {
         self.after_action.insert(environment, action, after)
     }
 
-    /// The environment after a crash in a recovery, which is not charged to the budget of crashes.
+    /// The environment after a crash in a quiet suffix, which is not charged to the budget of
+    /// crashes.
     pub(crate) fn after_failure(&mut self, environment: u32, place: usize) -> u32 {
         let after = self.interner.after_failure(environment, place);
         self.register(Origin::Initial);
         after
     }
 
-    /// Copies a part of the `searched` space into this space, in which recoveries run, and returns
-    /// its number here. The nodes in the part are renamed by `permutation`. For a node, `hash` is
-    /// the content hash after renaming.
+    /// Copies a part of the `searched` space into this space, in which quiet suffixes run, and
+    /// returns its number here. The nodes in the part are renamed by `permutation`. For a node,
+    /// `hash` is the content hash after renaming.
     pub(crate) fn import(
         &mut self,
         searched: &Space<'_>,

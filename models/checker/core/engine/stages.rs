@@ -84,7 +84,7 @@ impl Stages<'_, '_> {
             let all = self.all_states_because(outcome.obstacle)?;
             return Ok(unless_refutation_is_lost(all, outcome));
         }
-        // The first search has the shortest trace, and may have found a failing recovery from a
+        // The first search has the shortest trace, and may have found a failing quiet suffix from a
         // state that subsumption skips.
         if let Some(first) = first.filter(|first| violated(first).is_some()) {
             return Ok(with_violations_of(first, outcome));

@@ -123,8 +123,8 @@ pub fn successors(world: &AnyWorld, last: &WorldState) -> Vec<(Action, WorldStat
 }
 
 /// The search must have had the option
-/// [`blames_recoveries`](crate::engine::Options::blames_recoveries), or `decided` may differ from
-/// that of [`count`].
+/// [`blames_quiet_suffixes`](crate::engine::Options::blames_quiet_suffixes), or `decided` may
+/// differ from that of [`count`].
 impl From<&Outcome> for Counts {
     fn from(outcome: &Outcome) -> Self {
         let findings = outcome.findings.iter();

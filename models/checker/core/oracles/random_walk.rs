@@ -50,7 +50,7 @@ pub(crate) const WALK: usize = 100;
 
 /// A `recovers` property is slow to evaluate, because it simulates a run without faults. So it is
 /// evaluated in only one state in this many, and in the last state of each walk.
-const RECOVERY: usize = 16;
+const QUIET_SUFFIX_ONE_IN: usize = 16;
 
 /// Takes random walks until a property is violated or the `plan` is complete. `watch` is called
 /// with the number of each walk before it starts, and can stop the search.
@@ -138,7 +138,8 @@ fn walk_once(world: &AnyWorld, plan: Walks, number: usize, found: &mut Walked) -
     let mut offered = Vec::new();
     loop {
         let is_last = path.len() == plan.steps;
-        if evaluate(world, &state, is_last || rng.usize(..RECOVERY) == 0, found) || is_last {
+        let checks_progress = is_last || rng.usize(..QUIET_SUFFIX_ONE_IN) == 0;
+        if evaluate(world, &state, checks_progress, found) || is_last {
             return path;
         }
         offered.clear();
@@ -203,8 +204,8 @@ fn evaluate(world: &AnyWorld, state: &WorldState, recovers: bool, found: &mut Wa
 #[doc(hidden)]
 pub fn shrink(world: &AnyWorld, property: &str, path: Vec<Action>) -> Vec<Action> {
     let direct = violating(world, property, false, path.iter());
-    // A violation in the last state of a path is not traded for one in a recovery.
-    let in_recovery = direct.is_none();
+    // A violation in the last state of a path is not traded for one in a quiet suffix.
+    let in_quiet_suffix = direct.is_none();
     let mut path = direct.unwrap_or(path);
     let mut piece = path.len().div_ceil(2);
     while 0 < piece {
@@ -213,7 +214,7 @@ pub fn shrink(world: &AnyWorld, property: &str, path: Vec<Action>) -> Vec<Action
         while start < path.len() {
             let end = (start + piece).min(path.len());
             let rest = path[..start].iter().chain(&path[end..]);
-            match violating(world, property, in_recovery, rest) {
+            match violating(world, property, in_quiet_suffix, rest) {
                 Some(shorter) => path = shorter,
                 None => start = end,
             }
@@ -229,12 +230,12 @@ pub fn shrink(world: &AnyWorld, property: &str, path: Vec<Action>) -> Vec<Action
 }
 
 /// Replays `path`, skipping actions that are impossible or change nothing. Returns the actions
-/// taken up to the violation, or `None` if the property is not violated. With `in_recovery`, a
-/// recovery from the last state may violate a safety property, too.
+/// taken up to the violation, or `None` if the property is not violated. With `in_quiet_suffix`, a
+/// quiet suffix from the last state may violate a safety property, too.
 fn violating<'p>(
     world: &AnyWorld,
     property: &str,
-    in_recovery: bool,
+    in_quiet_suffix: bool,
     path: impl Iterator<Item = &'p Action>,
 ) -> Option<Vec<Action>> {
     let property = world.properties().iter().find(|p| p.name == property)?;
@@ -253,7 +254,7 @@ fn violating<'p>(
             state = next;
         }
     }
-    let is_violated = if in_recovery {
+    let is_violated = if in_quiet_suffix {
         world.is_refuted_in(property, &state)
     } else {
         world.violated_by(property, &state) == Some(property.name)

@@ -77,7 +77,7 @@ pub(crate) fn compare(
         let counterparts = property.images_of(case, images.permutation);
         counterparts.iter().any(|it| values(it, image) == expected)
     };
-    if property.recoveries().iter().all(has_equal_image) {
+    if property.quiet_suffixes().iter().all(has_equal_image) {
         return Ok(());
     }
     Err(format!(

@@ -49,13 +49,13 @@
 //! - A property that does not read the messages is checked exactly, as is a boundary that does not.
 //! - So is [`always_one_value`](crate::world::World::always_one_value), which more messages can
 //!   only violate.
-//! - A [recovery](crate::world::recovery) is the fair run, once faults end, that checks a
+//! - A [quiet suffix](crate::world::quiet_suffix) is the fair run, once faults end, that checks a
 //!   `recovers` property. One in which the messages in flight are lost depends on the core alone,
-//!   and is checked exactly. That includes every recovery in which nodes fail permanently.
-//! - **A recovery in which the messages arrive is checked from fewer states**: from every maximal
-//!   state, and from the others that the search happens to expand. More messages may help a
-//!   recovery as well as harm it, so one that fails only if *some* of the messages arrive can be
-//!   missed. Because of this gap, a check visits every state if the world has at most
+//!   and is checked exactly. That includes every quiet suffix in which nodes fail permanently.
+//! - **A quiet suffix in which the messages arrive is checked from fewer states**: from every
+//!   maximal state, and from the others that the search happens to expand. More messages may help a
+//!   quiet suffix as well as harm it, so one that fails only if *some* of the messages arrive can
+//!   be missed. Because of this gap, a check visits every state if the world has at most
 //!   [`SMALL`](crate::engine::SMALL) states, unless its expected counts come from a search by
 //!   subsumption.
 //! - **The [coverage](crate::engine::TransitionCount) may lack a step that only sends.** Such a
@@ -118,7 +118,7 @@ pub enum CompareError {
 /// The reference search visits every state without symmetry, and finds the maximal states by their
 /// definition. The two searches must reach the same nodes and environments, count the same numbers
 /// of cores and of maximal states, and decide the same properties. There is one exception: a
-/// recovery in which messages arrive may fail in the reference search alone, provided that it
+/// quiet suffix in which messages arrive may fail in the reference search alone, provided that it
 /// succeeds from every maximal state.
 ///
 /// Returns the counts on which the searches agree, or `None` if the world cannot be searched by
@@ -233,7 +233,7 @@ fn run(world: &AnyWorld, subsumption: Subsumption, threads: usize) -> Result<Out
     let options = Options {
         subsumption,
         without_trace: true,
-        blames_recoveries: true,
+        blames_quiet_suffixes: true,
         ..Options::default()
     };
     let workers = Workers {
@@ -271,7 +271,7 @@ fn search_and_list(
         Kind::Always,
         Condition::Of(scope, Arc::new(note)),
     );
-    // Otherwise the list would also get the states of recoveries.
+    // Otherwise the list would also get the states of quiet suffixes.
     world.only_within_bounds.push("is listed");
     let outcome = run(&world, subsumption, threads)?;
     let mut list = list.lock().unwrap_or_else(PoisonError::into_inner);

@@ -164,8 +164,8 @@ fn commutes(
 }
 
 /// Renames the nodes in `path` so that it is a counterexample to the property named `property`. A
-/// recovery breaks ties by node id, so it may fail from only some states of an equivalence class.
-/// For a `sometimes` or `eventually` property, returns `path` unchanged.
+/// quiet suffix breaks ties by node id, so it may fail from only some states of an equivalence
+/// class. For a `sometimes` or `eventually` property, returns `path` unchanged.
 #[doc(hidden)]
 pub fn violating_path(world: &AnyWorld, property: &str, path: &[Action]) -> Vec<Action> {
     let mut properties = world.properties().iter();

@@ -4,7 +4,7 @@
 //! A world's boundary (`World::within`) could exclude the same states, but the verdict would then
 //! be BOUNDED, which says that the search was incomplete. A bounded machine never takes those
 //! transitions, so its search is complete, and ends as EXHAUSTED. The bounds are lifted in
-//! [recoveries](crate::world::recovery), the runs that check progress once faults end.
+//! [quiet suffixes](crate::world::quiet_suffix), the runs that check progress once faults end.
 
 use std::any::Any;
 use std::cell::Cell;

@@ -344,17 +344,17 @@ impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
             TOLERATES,
             PATIENCE,
             |world| nobody_waits(world.clients),
-            |recovery| {
-                let mut recovery = recovery
+            |suffix| {
+                let mut suffix = suffix
                     .despite(count, nodes)
                     .without_history()
                     .without_messages();
-                recovery.plan.rerun = Some(Arc::new(|event| {
+                suffix.plan.rerun = Some(Arc::new(|event| {
                     let event = event.typed();
                     let is_new = G::finished(event).is_some_and(|id| id > NEW_CALL);
                     is_new.then(|| G::is_reply(event))
                 }));
-                recovery
+                suffix
             },
         )
     }
@@ -393,9 +393,9 @@ impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
             PATIENCE,
             cuts,
             |_, _| true,
-            |recovery, cut| {
+            |suffix, cut| {
                 let call = G::input(NEW_CALL, call.clone());
-                recovery
+                suffix
                     .without_history()
                     .then_keeps(to_settle, |_| ())
                     .then_serves(cut.with_majority(all), call, is_reply)

@@ -9,8 +9,8 @@
 //! - **The initial state.** A node whose first boot makes a choice is still down in the initial
 //!   state. Until all such nodes have started, nothing else happens and no property is evaluated.
 //!   So the world in effect has one initial state for each combination of outcomes.
-//! - **A [recovery](crate::recovery)** is a single run, in which the outcomes are pseudo-random.
-//!   The verdict says so.
+//! - **A [quiet suffix](crate::quiet_suffix)** is a single run, in which the outcomes are
+//!   pseudo-random. The verdict says so.
 
 use std::borrow::Borrow;
 use std::sync::atomic::Ordering;

@@ -67,8 +67,8 @@ pub struct AnyWorld {
     #[doc(hidden)]
     pub assumption: Option<Assumption>,
     pub(crate) memo: Memo,
-    /// The extra calls that recoveries make after reaching their goals, to test that the cluster
-    /// still answers: see [`Recovery::then_serves`].
+    /// The extra calls that quiet suffixes make after reaching their goals, to test that the
+    /// cluster still answers: see [`QuietSuffix::then_serves`].
     pub(crate) new_calls: Vec<AnyValue>,
     /// The scripted calls with new ids, for a [rerun](crate::world::rerun).
     pub(crate) reruns: Vec<AnyValue>,
@@ -79,23 +79,23 @@ pub struct AnyWorld {
     /// The names of [`World::only_within_bounds`].
     #[doc(hidden)]
     pub only_within_bounds: Vec<&'static str>,
-    /// In the copy in which recoveries run, the safety properties that they must keep.
-    pub(crate) kept_in_recoveries: Vec<Property>,
+    /// In the copy in which quiet suffixes run, the safety properties that they must keep.
+    pub(crate) kept_in_quiet_suffixes: Vec<Property>,
     /// In the same copy, the assumption on which those properties are promised.
-    pub(crate) assumed_in_recoveries: Option<Assumption>,
+    pub(crate) assumed_in_quiet_suffixes: Option<Assumption>,
     /// In the world of a seeded bug, the properties that were
     /// [set aside](AnyWorld::only_to_violate).
     #[doc(hidden)]
     pub set_aside: Vec<Property>,
     /// The function of [`World::picture`].
     pub(super) draw: Option<Draw>,
-    pub(super) recovery_machines: Option<Vec<Arc<dyn AnyMachine>>>,
-    /// The copy of this world in which recoveries run, built on first use.
-    recovering: OnceLock<Box<Self>>,
+    pub(super) quiet_suffix_machines: Option<Vec<Arc<dyn AnyMachine>>>,
+    /// The copy of this world in which quiet suffixes run, built on first use.
+    for_quiet_suffixes: OnceLock<Box<Self>>,
     /// The permutations under which properties are audited, computed on first use.
     pub(crate) audited: OnceLock<Vec<Permutation>>,
-    /// True if this world is the copy in which recoveries run.
-    pub(crate) is_recovering: bool,
+    /// True if this world is the copy in which quiet suffixes run.
+    pub(crate) is_quiet_suffix: bool,
     /// The [`Specification`](crate::world::calls::Specification), if there is one.
     pub(crate) specification: Option<Arc<dyn Any + Send + Sync>>,
     /// The oracle of [`World::refines`], or the reason of [`World::outside_specification`].
@@ -148,12 +148,12 @@ impl Clone for AnyWorld {
             about_failures: self.about_failures.clone(),
             promised: self.promised.clone(),
             only_within_bounds: self.only_within_bounds.clone(),
-            kept_in_recoveries: self.kept_in_recoveries.clone(),
-            assumed_in_recoveries: self.assumed_in_recoveries.clone(),
+            kept_in_quiet_suffixes: self.kept_in_quiet_suffixes.clone(),
+            assumed_in_quiet_suffixes: self.assumed_in_quiet_suffixes.clone(),
             set_aside: self.set_aside.clone(),
             draw: self.draw.clone(),
-            recovery_machines: self.recovery_machines.clone(),
-            is_recovering: self.is_recovering,
+            quiet_suffix_machines: self.quiet_suffix_machines.clone(),
+            is_quiet_suffix: self.is_quiet_suffix,
             specification: self.specification.clone(),
             tie: self.tie.clone(),
             expects_violation: self.expects_violation,
@@ -162,7 +162,7 @@ impl Clone for AnyWorld {
             has_chosen: Arc::clone(&self.has_chosen),
             premises: self.premises.clone(),
             mistakes: self.mistakes.clone(),
-            recovering: OnceLock::new(),
+            for_quiet_suffixes: OnceLock::new(),
             audited: OnceLock::new(),
             memo: Memo::default(),
         }
@@ -197,12 +197,12 @@ impl AnyWorld {
             about_failures: Vec::new(),
             promised: Vec::new(),
             only_within_bounds: Vec::new(),
-            kept_in_recoveries: Vec::new(),
-            assumed_in_recoveries: None,
+            kept_in_quiet_suffixes: Vec::new(),
+            assumed_in_quiet_suffixes: None,
             set_aside: Vec::new(),
             draw: None,
-            recovery_machines: None,
-            is_recovering: false,
+            quiet_suffix_machines: None,
+            is_quiet_suffix: false,
             specification: None,
             tie: None,
             expects_violation: false,
@@ -211,7 +211,7 @@ impl AnyWorld {
             has_chosen: Arc::default(),
             premises: Vec::new(),
             mistakes: Vec::new(),
-            recovering: OnceLock::new(),
+            for_quiet_suffixes: OnceLock::new(),
             audited: OnceLock::new(),
             memo: Memo::default(),
         };
@@ -233,7 +233,7 @@ impl AnyWorld {
 
     /// Clears the caches that were derived from this world, before the world is changed.
     pub(super) fn changing(&mut self) -> &mut Self {
-        self.recovering.take();
+        self.for_quiet_suffixes.take();
         self.audited.take();
         self.memo = Memo::default();
         self
@@ -244,30 +244,33 @@ impl AnyWorld {
         self.mistakes.push(mistake);
     }
 
-    /// The world in which recoveries run: a copy of this world with its bounds lifted.
+    /// The world in which quiet suffixes run: a copy of this world with its bounds lifted.
     #[doc(hidden)]
-    pub fn recovering(&self) -> &Self {
-        self.recovering.get_or_init(|| {
-            let machines = self.recovery_machines.as_ref().unwrap_or(&self.machines);
+    pub fn for_quiet_suffixes(&self) -> &Self {
+        self.for_quiet_suffixes.get_or_init(|| {
+            let machines = self
+                .quiet_suffix_machines
+                .as_ref()
+                .unwrap_or(&self.machines);
             let unbounded = |machine| Arc::new(Unbounded(Arc::clone(machine))) as _;
-            let kept = self.safety_in_recoveries();
+            let kept = self.safety_in_quiet_suffixes();
             Box::new(Self {
                 machines: machines.iter().map(unbounded).collect(),
-                properties: self.refinement_in_recoveries(),
+                properties: self.refinement_in_quiet_suffixes(),
                 prefix: Vec::new(),
                 obsolete: None,
                 assumption: None,
-                assumed_in_recoveries: self.assumption.clone().filter(|_| !kept.is_empty()),
-                kept_in_recoveries: kept,
-                is_recovering: true,
+                assumed_in_quiet_suffixes: self.assumption.clone().filter(|_| !kept.is_empty()),
+                kept_in_quiet_suffixes: kept,
+                is_quiet_suffix: true,
                 ..self.clone()
             })
         })
     }
 
-    /// The safety properties that recoveries must keep. There are none if the search itself takes
-    /// every step that a recovery could take.
-    fn safety_in_recoveries(&self) -> Vec<Property> {
+    /// The safety properties that quiet suffixes must keep. There are none if the search itself
+    /// takes every step that a quiet suffix could take.
+    fn safety_in_quiet_suffixes(&self) -> Vec<Property> {
         if !self.withholds_steps() {
             return Vec::new();
         }
@@ -280,36 +283,35 @@ impl AnyWorld {
         kept
     }
 
-    /// The property of refinement, if the steps of recoveries must keep it.
-    fn refinement_in_recoveries(&self) -> Vec<Property> {
+    /// The property of refinement, if the steps of quiet suffixes must keep it.
+    fn refinement_in_quiet_suffixes(&self) -> Vec<Property> {
         let mut kept = self.properties.clone();
         kept.retain(|it| it.name == REFINES && !self.only_within_bounds.contains(&REFINES));
         kept.retain(|_| self.withholds_steps());
         kept
     }
 
-    /// In the copy in which recoveries run, true if a recovery with this `plan` updates the ghost:
-    /// for its goal, for the safety properties that it must keep, or for their assumption.
+    /// In the copy in which quiet suffixes run, true if a quiet suffix with this `plan` updates the
+    /// ghost: for its goal, for the safety properties that it must keep, or for their assumption.
     #[doc(hidden)]
     pub fn tracks_history(&self, plan: &Plan) -> bool {
-        let mut kept = self.kept_in_recoveries.iter();
+        let mut kept = self.kept_in_quiet_suffixes.iter();
         plan.has_history
-            || self.assumed_in_recoveries.is_some()
+            || self.assumed_in_quiet_suffixes.is_some()
             || kept.any(|it| !it.condition.is_of_nodes())
     }
 
-    /// True if some safety property is checked along recoveries.
-    pub(crate) fn checks_recoveries(&self) -> bool {
-        let recovering = self.recovering();
-        let is_checked =
-            !recovering.kept_in_recoveries.is_empty() || !recovering.properties.is_empty();
-        is_checked && self.has_recoveries()
+    /// True if some safety property is checked along quiet suffixes.
+    pub(crate) fn checks_quiet_suffixes(&self) -> bool {
+        let copy = self.for_quiet_suffixes();
+        let is_checked = !copy.kept_in_quiet_suffixes.is_empty() || !copy.properties.is_empty();
+        is_checked && self.has_quiet_suffixes()
     }
 
-    /// Checks safety only in the states of the search, so that a recovery fails only if it misses
-    /// its goal.
+    /// Checks safety only in the states of the search, so that a quiet suffix fails only if it
+    /// misses its goal.
     #[must_use]
-    pub fn without_safety_in_recoveries(mut self) -> Self {
+    pub fn without_safety_in_quiet_suffixes(mut self) -> Self {
         let is_safety = |it: &&Property| it.kind == Kind::Always;
         let names = self
             .properties

@@ -49,7 +49,7 @@ impl AnyWorld {
         if !self.reruns.is_empty() {
             bounds.push("a refused call is retried at most once until faults end".to_owned());
         }
-        bounds.extend(self.describe_recoveries());
+        bounds.extend(self.describe_quiet_suffixes());
         let is_removed = |name: &&&str| self.properties.iter().all(|it| it.name != **name);
         let removed: Vec<String> = self
             .promised
@@ -77,7 +77,7 @@ impl AnyWorld {
         restrictions.extend(self.bounds_of_machines());
         restrictions.extend(self.declared_bounds.iter().cloned());
         if let Some(late) = &self.late {
-            let until = if self.has_recoveries() {
+            let until = if self.has_quiet_suffixes() {
                 "until faults end"
             } else {
                 "throughout"
@@ -100,33 +100,33 @@ impl AnyWorld {
         states < SCENARIO_STATES && !self.restrictions().is_empty()
     }
 
-    /// True if a recovery may take a step that the search does not take.
+    /// True if a quiet suffix may take a step that the search does not take.
     pub(super) fn withholds_steps(&self) -> bool {
         let adds_steps = |plan: &Plan| plan.restarts || plan.new_call.is_some();
-        // A client of a recovery may retry a refused call more than once.
+        // A client of a quiet suffix may retry a refused call more than once.
         !self.reruns.is_empty()
             || self.plans().any(adds_steps)
             || self.late.is_some()
-            || self.recovery_machines.is_some()
+            || self.quiet_suffix_machines.is_some()
             || self.boundary.is_some()
             || self.faults.network.has_queues()
             || !self.bounds_of_machines().is_empty()
     }
 
-    /// The options of all recoveries.
+    /// The options of all quiet suffixes.
     fn plans(&self) -> impl Iterator<Item = &Plan> {
         let recovers = |it: &&Property| matches!(it.kind, Kind::Recovers { .. });
         let cases = self
             .properties
             .iter()
-            .chain(self.spare_recoveries())
+            .chain(self.spare_quiet_suffixes())
             .filter(recovers)
-            .flat_map(Property::recoveries);
+            .flat_map(Property::quiet_suffixes);
         cases.map(|case| &case.plan)
     }
 
-    fn describe_recoveries(&self) -> Vec<String> {
-        if !self.has_recoveries() {
+    fn describe_quiet_suffixes(&self) -> Vec<String> {
+        if !self.has_quiet_suffixes() {
             return Vec::new();
         }
         let mut progress = "progress is checked on one fair schedule from each state".to_owned();

@@ -38,8 +38,8 @@ pub trait Ghost<M: Machine>: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     fn finished(event: &M::Event) -> Option<CallId>;
 
     /// True if `event` refuses a call. In the search, the client then either retries the call,
-    /// once, or goes on to its next call. In a [recovery](crate::world::recovery), the run that
-    /// checks progress once faults end, the client retries until the call is accepted.
+    /// once, or goes on to its next call. In a [quiet suffix](crate::world::quiet_suffix), the run
+    /// that checks progress once faults end, the client retries until the call is accepted.
     fn is_refusal(event: &M::Event) -> bool {
         let _ = event;
         false

@@ -134,8 +134,8 @@ pub(crate) enum Outcomes<'a> {
     Fair,
 }
 
-/// The number of steps in which a node has chosen during a [recovery](crate::recovery), modulo 256.
-/// Outside a recovery it is 0.
+/// The number of steps in which a node has chosen during a [quiet suffix](crate::quiet_suffix),
+/// modulo 256. Outside a quiet suffix it is 0.
 ///
 /// The turn seeds the node's next choices. A seed that depended on the node's state alone would be
 /// unfair: a node that gossips to a random peer would pick the same one forever.

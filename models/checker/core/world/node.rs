@@ -33,7 +33,7 @@ pub enum NodeState<M: Machine> {
         /// Earlier durable states, oldest first. A disk that loses writes may revert to any of them
         /// in a crash. Empty if disks are honest.
         unflushed: Vec<M::Durable>,
-        /// The seed of the node's next random choices in a recovery.
+        /// The seed of the node's next random choices in a quiet suffix.
         turn: Turn,
     },
     /// The node has crashed.

@@ -1,9 +1,9 @@
-//! Properties, the part of a state that each one reads, and the options of recoveries.
+//! Properties, the part of a state that each one reads, and the options of quiet suffixes.
 //!
-//! A *recovery* is the run by which a progress property is checked: from a reachable state, faults
-//! end, and the nodes run under one fair schedule until they reach the property's goal. The *ghost*
-//! is the world's history variable. The *environment* is the part of a state outside the nodes and
-//! the messages: the clients, the ghost and the remaining budget of faults.
+//! A *quiet suffix* is the run by which a progress property is checked: from a reachable state,
+//! faults end, and the nodes run under one fair schedule until they reach the property's goal. The
+//! *ghost* is the world's history variable. The *environment* is the part of a state outside the
+//! nodes and the messages: the clients, the ghost and the remaining budget of faults.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -33,7 +33,7 @@ pub enum Kind {
     /// hold vacuously.
     Sometimes,
     /// Liveness that is checked state by state: from every reachable state, once all faults end,
-    /// the goal is reached in time. See [`crate::world::recovery`].
+    /// the goal is reached in time. See [`crate::world::quiet_suffix`].
     Recovers {
         /// The time, or the number of timers, within which the goal must be reached.
         within: Within,
@@ -47,19 +47,19 @@ pub enum Kind {
     Eventually,
 }
 
-/// The limit within which a recovery must reach its goal. A `u32` converts to `Timers`, and a
+/// The limit within which a quiet suffix must reach its goal. A `u32` converts to `Timers`, and a
 /// `Duration` converts to `Time`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Within {
     /// At most this many timers fire.
     Timers(u32),
     /// At most this much time passes, measured by the delays of the timers that fire. Each timer
-    /// counts as at least 1/100,000 of the bound, so that every recovery ends.
+    /// counts as at least 1/100,000 of the bound, so that every quiet suffix ends.
     Time(Duration),
 }
 
 impl Within {
-    /// The total cost that a recovery may spend: a number of timers, or a time in nanoseconds.
+    /// The total cost that a quiet suffix may spend: a number of timers, or a time in nanoseconds.
     pub(crate) fn budget(self) -> u64 {
         match self {
             Self::Timers(count) => count.into(),
@@ -68,7 +68,7 @@ impl Within {
     }
 
     /// The cost of a timer that fires `waited` after the previous timer. The cost is never 0, so
-    /// that every recovery ends.
+    /// that every quiet suffix ends.
     pub(crate) fn cost(self, waited: Duration) -> u64 {
         match self {
             Self::Timers(_) => 1,
@@ -163,9 +163,10 @@ impl Condition {
         }
     }
 
-    /// Evaluates the condition in a state of a recovery, which does not keep the messages that were
-    /// sent. A condition that needs those messages cannot be evaluated there, and counts as true.
-    pub(crate) fn holds_in_recovery(&self, parts: &Parts<'_>) -> bool {
+    /// Evaluates the condition in a state of a quiet suffix, which does not keep the messages that
+    /// were sent. A condition that needs those messages cannot be evaluated there, and counts as
+    /// true.
+    pub(crate) fn holds_in_quiet_suffix(&self, parts: &Parts<'_>) -> bool {
         let holds = self.holds(parts);
         // Further messages would only add pairs, so a conflict between disks is a real one.
         let is_unknown = parts.were_messages_read() && !matches!(self, Self::OneValue(_));
@@ -221,7 +222,7 @@ pub struct Property {
     /// The condition, or for [`Kind::Recovers`] and [`Kind::Eventually`] the goal.
     #[doc(hidden)]
     pub condition: Condition,
-    /// The options of the recovery, for [`Kind::Recovers`].
+    /// The options of the quiet suffix, for [`Kind::Recovers`].
     #[doc(hidden)]
     pub plan: Plan,
     /// For [`Kind::Recovers`], one case for each lasting cut and each new call, with its own goal
@@ -232,7 +233,7 @@ pub struct Property {
 impl Property {
     /// The cases of a [`Kind::Recovers`] property, all of which must succeed.
     #[doc(hidden)]
-    pub fn recoveries(&self) -> &[Property] {
+    pub fn quiet_suffixes(&self) -> &[Property] {
         if self.cases.is_empty() {
             std::slice::from_ref(self)
         } else {
@@ -240,13 +241,16 @@ impl Property {
         }
     }
 
-    /// The names of the `sometimes` properties which check that a recovery is ever asked for.
+    /// The names of the `sometimes` properties which check that progress is ever asked for.
     pub(super) fn preconditions(&self) -> impl Iterator<Item = String> {
-        let conditional = self.recoveries().iter().filter(|it| it.plan.when.is_some());
+        let conditional = self
+            .quiet_suffixes()
+            .iter()
+            .filter(|it| it.plan.when.is_some());
         conditional.map(|case| precondition_of(self.name, case.plan.cut.as_ref()))
     }
 
-    /// Splits a recovery that asks for several new calls into one case for each call.
+    /// Splits a quiet suffix that asks for several new calls into one case for each call.
     pub(crate) fn into_cases(mut self) -> Vec<Self> {
         let further_new_calls = std::mem::take(&mut self.plan.further_new_calls);
         let mut cases = vec![self];
@@ -258,8 +262,8 @@ impl Property {
         cases
     }
 
-    /// The symmetric counterparts of `case`: the [recoveries](Self::recoveries) whose cut and whose
-    /// called nodes result from renaming those of `case` by `permutation`.
+    /// The symmetric counterparts of `case`: the [quiet suffixes](Self::quiet_suffixes) whose cut
+    /// and whose called nodes result from renaming those of `case` by `permutation`.
     pub(crate) fn images_of(&self, case: &Self, permutation: &Permutation) -> Vec<&Self> {
         let is_image = |other: &&Self| {
             let cuts_match = case.plan.cut.as_ref().is_none_or(|cut| {
@@ -279,7 +283,7 @@ impl Property {
             };
             cuts_match && new_calls_match
         };
-        self.recoveries().iter().filter(is_image).collect()
+        self.quiet_suffixes().iter().filter(is_image).collect()
     }
 
     /// The cuts under which the goal must be reached:
@@ -292,7 +296,7 @@ impl Property {
     }
 
     /// The sets of nodes whose permanent failure must not prevent the goal: see
-    /// [`Recovery::despite`].
+    /// [`QuietSuffix::despite`].
     pub fn failures(&self) -> &[NodeSet] {
         &self.plan.failures
     }
@@ -315,16 +319,16 @@ impl fmt::Debug for Property {
 }
 
 /// Given the name of a progress property, returns the name of the `sometimes` property which checks
-/// that its [condition](Recovery::when), under the lasting `cut` if there is one, is true in some
-/// state.
-pub(super) fn precondition_of(recovery: &str, cut: Option<&Cut>) -> String {
+/// that its [condition](QuietSuffix::when), under the lasting `cut` if there is one, is true in
+/// some state.
+pub(super) fn precondition_of(name: &str, cut: Option<&Cut>) -> String {
     match cut {
-        Some(cut) => format!("some state asks that {recovery}, while {cut}"),
-        None => format!("some state asks that {recovery}"),
+        Some(cut) => format!("some state asks that {name}, while {cut}"),
+        None => format!("some state asks that {name}"),
     }
 }
 
-/// The options of a [`Recovery`], without types.
+/// The options of a [`QuietSuffix`], without types.
 #[derive(Clone)]
 #[expect(
     clippy::struct_excessive_bools,
@@ -334,13 +338,13 @@ pub(super) fn precondition_of(recovery: &str, cut: Option<&Cut>) -> String {
 pub struct Plan {
     pub(crate) when: Option<Condition>,
     pub(crate) failures: Vec<NodeSet>,
-    /// The cut that lasts throughout the recovery.
+    /// The cut that lasts throughout the quiet suffix.
     pub(crate) cut: Option<Cut>,
     pub(crate) steadiness: Option<Steadiness>,
     pub(crate) new_call: Option<NewCall>,
     /// The new calls after the first, which [`Property::into_cases`] turns into cases of their own.
     pub(crate) further_new_calls: Vec<NewCall>,
-    /// Set if the recovery ends with a [rerun](crate::world::rerun) of the scripted calls.
+    /// Set if the quiet suffix ends with a [rerun](crate::world::rerun) of the scripted calls.
     pub(crate) rerun: Option<Answers>,
     /// A misuse of the builder, which the validation of the world reports.
     pub(crate) mistake: Option<&'static str>,
@@ -370,7 +374,7 @@ impl Default for Plan {
 }
 
 /// The requirement that a goal stays true, and that a value stays the same:
-/// [`Recovery::then_keeps`].
+/// [`QuietSuffix::then_keeps`].
 #[derive(Clone)]
 pub(crate) struct Steadiness {
     pub(crate) period: Within,
@@ -385,7 +389,7 @@ impl Steadiness {
     }
 }
 
-/// A new call that is made once a recovery has reached its goal, to test that the cluster still
+/// A new call that is made once a quiet suffix has reached its goal, to test that the cluster still
 /// answers. The call succeeds when a node emits an event for which `serves` is true, or when the
 /// condition `until` holds.
 #[derive(Clone)]
@@ -397,19 +401,20 @@ pub(crate) struct NewCall {
     pub(crate) until: Option<Condition>,
 }
 
-/// The options of a [recovery](crate::world::recovery), for
+/// The options of a [quiet suffix](crate::world::quiet_suffix), for
 /// [`World::recovers_with`](crate::world::World::recovers_with).
 #[must_use]
-pub struct Recovery<M, G> {
+pub struct QuietSuffix<M, G> {
     pub(crate) plan: Plan,
-    /// The calls that the world's recoveries make after reaching their goals, without duplicates.
+    /// The calls that the world's quiet suffixes make after reaching their goals, without
+    /// duplicates.
     pub(crate) new_calls: Vec<AnyValue>,
     pub(crate) types: PhantomData<fn(M, G)>,
 }
 
-impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
+impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
     /// Requires the goal to be reached even if up to `count` of `nodes` fail permanently. Those
-    /// nodes crash in the state from which the recovery starts, regardless of the budget of
+    /// nodes crash in the state from which the quiet suffix starts, regardless of the budget of
     /// crashes, and all messages in flight are lost. On ordered links, only the messages from and
     /// to the failed nodes are lost.
     ///
@@ -424,7 +429,7 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     ///     "the running nodes decide",
     ///     Duration::from_secs(5),
     ///     |state| state.running().all(|(_, node)| node.durable.is_some()),
-    ///     |recovery| recovery.despite(2, NodeSet::from(1..5)),
+    ///     |suffix| suffix.despite(2, NodeSet::from(1..5)),
     /// )
     /// # }
     /// ```
@@ -438,7 +443,7 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         self.despite_if_any(count, nodes)
     }
 
-    /// As [`Recovery::despite`], but asks for nothing if `count` is 0 or `nodes` is empty. This
+    /// As [`QuietSuffix::despite`], but asks for nothing if `count` is 0 or `nodes` is empty. This
     /// suits a function that builds clusters of several sizes, of which the smallest tolerate no
     /// failure. The verdict's bounds say how many nodes were down.
     pub fn despite_if_any(mut self, count: usize, nodes: NodeSet) -> Self {
@@ -450,7 +455,7 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// `value` does not change. For example, with the term as the value, the property fails for a
     /// cluster that keeps electing new leaders, although it has a leader from time to time.
     ///
-    /// The period does not count towards the bound of the recovery. It is finite, so choose one
+    /// The period does not count towards the bound of the quiet suffix. It is finite, so choose one
     /// that is several times the longest timeout of the protocol.
     ///
     /// ```
@@ -462,8 +467,8 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     ///     "a stable leader is elected",
     ///     Duration::from_secs(5),
     ///     |state| state.running().any(|(_, node)| node.volatile),
-    ///     |recovery| {
-    ///         recovery.then_keeps(Duration::from_secs(2), |state| {
+    ///     |suffix| {
+    ///         suffix.then_keeps(Duration::from_secs(2), |state| {
     ///             state.durable_states().map(|(_, term)| *term).max()
     ///         })
     ///     },
@@ -489,12 +494,12 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     /// such as "every call returns" can be met without serving anybody.
     ///
     /// The call is made at one running node of `contacts` after another, until a node emits an
-    /// event for which `serves` is true. The recovery's bound starts afresh for this call. The
+    /// event for which `serves` is true. The quiet suffix's bound starts afresh for this call. The
     /// ghost records neither the call nor its events.
     ///
     /// This method and [`then_reaches`](Self::then_reaches) may be used several times. Each call is
-    /// then tried in a recovery of its own, so that the calls do not see each other, and all must
-    /// succeed. Use that to require that each of several nodes serves.
+    /// then tried in a quiet suffix of its own, so that the calls do not see each other, and all
+    /// must succeed. Use that to require that each of several nodes serves.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -509,9 +514,9 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     ///     "a new read is served",
     ///     Duration::from_secs(5),
     ///     |state| nobody_waits(state.clients),
-    ///     |recovery| {
+    ///     |suffix| {
     ///         let read = Numbered(NEW_CALL, Call::Get);
-    ///         recovery.then_serves(NodeSet::first(3), read, |Numbered(id, answer)| {
+    ///         suffix.then_serves(NodeSet::first(3), read, |Numbered(id, answer)| {
     ///             *id == NEW_CALL && matches!(answer, Answer::Reply(_))
     ///         })
     ///     },
@@ -532,8 +537,8 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         )
     }
 
-    /// As [`Recovery::then_serves`], but the call is made at every running node of `contacts`, and
-    /// succeeds when `goal` is true of the nodes.
+    /// As [`QuietSuffix::then_serves`], but the call is made at every running node of `contacts`,
+    /// and succeeds when `goal` is true of the nodes.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -546,9 +551,9 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     ///     "a new write reaches every disk",
     ///     Duration::from_secs(5),
     ///     |state| nobody_waits(state.clients),
-    ///     |recovery| {
+    ///     |suffix| {
     ///         let write = Numbered(1_000, Call::Put(7));
-    ///         recovery.then_reaches(NodeId(0).into(), write, |nodes| {
+    ///         suffix.then_reaches(NodeId(0).into(), write, |nodes| {
     ///             nodes.iter().all(|node| node.durable() == Some(&7))
     ///         })
     ///     },
@@ -596,7 +601,7 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         self
     }
 
-    /// Requires a recovery only from states in which `condition` is true. The world also gets a
+    /// Requires progress only from states in which `condition` is true. The world also gets a
     /// `sometimes` property that such a state exists, and under lasting cuts one for each cut.
     ///
     /// ```
@@ -606,8 +611,8 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     ///     "once one node has decided, all nodes decide",
     ///     Duration::from_secs(5),
     ///     |state| state.durable_states().all(|(_, durable)| durable.is_some()),
-    ///     |recovery| {
-    ///         recovery.when(|state| state.durable_states().any(|(_, durable)| durable.is_some()))
+    ///     |suffix| {
+    ///         suffix.when(|state| state.durable_states().any(|(_, durable)| durable.is_some()))
     ///     },
     /// )
     /// # }
@@ -624,7 +629,7 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     }
 
     /// Declares that the goal does not read the ghost. The ghost is then not updated during the
-    /// recovery, which is much cheaper, unless a safety property must be checked along it.
+    /// quiet suffix, which is much cheaper, unless a safety property must be checked along it.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -634,7 +639,7 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     ///     "all nodes decide",
     ///     Duration::from_secs(5),
     ///     |state| state.durable_states().all(|(_, durable)| durable.is_some()),
-    ///     |recovery| recovery.without_history(),
+    ///     |suffix| suffix.without_history(),
     /// )
     /// # }
     /// ```
@@ -643,16 +648,16 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         self
     }
 
-    /// Stops the clients: they make no further scripted calls during the recovery.
+    /// Stops the clients: they make no further scripted calls during the quiet suffix.
     pub fn without_calls(mut self) -> Self {
         self.plan.has_calls = false;
         self
     }
 
-    /// Tries only the recovery in which the messages in flight are lost. By default, a second
-    /// recovery is tried in which they arrive. Leaving it out is much cheaper and hardly weaker:
-    /// the state after their arrival is also a reachable state, so a recovery starts from there
-    /// anyway.
+    /// Tries only the quiet suffix in which the messages in flight are lost. By default, a second
+    /// quiet suffix is tried in which they arrive. Leaving it out is much cheaper and hardly
+    /// weaker: the state after their arrival is also a reachable state, so a quiet suffix starts
+    /// from there anyway.
     ///
     /// This has no effect on [ordered links](crate::Network::Ordered), where the messages arrive.
     pub fn without_messages(mut self) -> Self {
@@ -660,9 +665,9 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
         self
     }
 
-    /// Crashes and restarts every node first, so that the recovery depends only on the disks. This
-    /// suits a world whose machines, to keep the search small, omit volatile state and timers that
-    /// only progress needs.
+    /// Crashes and restarts every node first, so that the quiet suffix depends only on the disks.
+    /// This suits a world whose machines, to keep the search small, omit volatile state and timers
+    /// that only progress needs.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -672,7 +677,7 @@ impl<M: Machine, G: Ghost<M>> Recovery<M, G> {
     ///     "a leader is elected after all nodes restart",
     ///     Duration::from_secs(5),
     ///     |state| state.running().any(|(_, node)| node.volatile),
-    ///     |recovery| recovery.from_durable_states().without_calls(),
+    ///     |suffix| suffix.from_durable_states().without_calls(),
     /// )
     /// # }
     /// ```

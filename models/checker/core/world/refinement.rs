@@ -5,7 +5,7 @@
 //! led to it. So refinement adds no states to a world, and all reductions still apply.
 //!
 //! The oracle sees a node as the world does, outside all of its wrappers and seeded bugs. The steps
-//! of [recoveries](crate::world::recovery) are checked too.
+//! of [quiet suffixes](crate::world::quiet_suffix) are checked too.
 
 use std::marker::PhantomData;
 use std::sync::atomic::Ordering;
@@ -371,7 +371,7 @@ impl AnyWorld {
         detail: Detail,
     ) -> Option<Effect> {
         let machine = self.machine(node)?;
-        let outcomes = if self.is_recovering {
+        let outcomes = if self.is_quiet_suffix {
             Outcomes::Fair
         } else {
             Outcomes::Given(outcomes)
@@ -379,8 +379,8 @@ impl AnyWorld {
         let mut effect = machine.step(self.faults.disk, node, before, input, outcomes, detail)?;
         if !effect.choices.is_empty() {
             self.has_chosen.store(true, Ordering::Relaxed);
-            if self.is_recovering {
-                // A recovery is a single run, so its steps have no alternatives.
+            if self.is_quiet_suffix {
+                // A quiet suffix is a single run, so its steps have no alternatives.
                 effect.choices.clear();
             }
         }

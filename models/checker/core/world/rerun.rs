@@ -1,5 +1,5 @@
-//! The last phase of the recovery of [`World::tolerates`](crate::world::World::tolerates): a new
-//! client makes all scripted calls once more, one at a time, and needs a real reply to each.
+//! The last phase of the quiet suffix of [`World::tolerates`](crate::world::World::tolerates): a
+//! new client makes all scripted calls once more, one at a time, and needs a real reply to each.
 //!
 //! Without this phase, a protocol that gives up on every call would tolerate any failure. The calls
 //! of the first phase cannot be held to the same standard, since a correct protocol may give up on
@@ -12,8 +12,8 @@ use quorate_machine::{CallId, NodeId, NodeSet};
 use crate::world::AnyWorld;
 use crate::world::value::AnyValue;
 
-/// The first id of the calls that recoveries add. It is far above the ids of scripted calls, which
-/// count from 1.
+/// The first id of the calls that quiet suffixes add. It is far above the ids of scripted calls,
+/// which count from 1.
 pub(crate) const NEW_CALL: CallId = 1_000_000;
 
 /// Tells whether an event answers a call of the new client, and if so, whether with a real reply.

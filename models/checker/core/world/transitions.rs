@@ -394,11 +394,11 @@ impl AnyWorld {
             if client.waiting == Some(node) && is_it {
                 client.waiting = None;
                 let is_refused = self.ghost.is_refusal(event);
-                // In a recovery, a refused call is always retried, so the client stays at that
+                // In a quiet suffix, a refused call is always retried, so the client stays at that
                 // call.
-                client.next += u32::from(!(self.is_recovering && is_refused));
+                client.next += u32::from(!(self.is_quiet_suffix && is_refused));
                 let may_retry =
-                    is_refused && !self.is_recovering && client.attempt == Attempt::First;
+                    is_refused && !self.is_quiet_suffix && client.attempt == Attempt::First;
                 client.attempt = if may_retry {
                     Attempt::Refused
                 } else {

@@ -127,14 +127,15 @@ impl AnyWorld {
                 format!("{cut:?} cuts no link between its nodes, {all}: remove that cut")
             })?;
         }
-        let machines = self.recovery_machines.as_ref();
+        let machines = self.quiet_suffix_machines.as_ref();
         require(machines.is_none_or(|it| it.len() == self.len()), || {
-            "`.recovery_machines(..)` has the wrong length: give it one for each node".into()
+            "`.quiet_suffix_machines(..)` has the wrong length: give it one for each node".into()
         })?;
         require(
             machines.is_none() || !self.restrictions().is_empty(),
             || {
-                "`.recovery_machines(..)` lifts a bound that nothing names: add `.bounded_by(..)`"
+                "`.quiet_suffix_machines(..)` lifts a bound that nothing names: add \
+                 `.bounded_by(..)`"
                     .into()
             },
         )
@@ -152,7 +153,8 @@ impl AnyWorld {
                 format!("two properties are called {name:?}: rename or remove one")
             })?;
         }
-        for Property { name, plan, .. } in self.properties.iter().flat_map(Property::recoveries) {
+        for Property { name, plan, .. } in self.properties.iter().flat_map(Property::quiet_suffixes)
+        {
             if let Some(cut) = &plan.cut {
                 let blocks = |from| all.iter().any(|to| cut.blocks(from, to));
                 require(all.iter().any(blocks), || {
@@ -196,7 +198,7 @@ impl AnyWorld {
         refuse(self.drops_obsolete(), "drop_obsolete(..)", "remove it")?;
         refuse(
             self.defers_timers(),
-            "fires_only_in_recovery(..)",
+            "fires_only_in_quiet_suffix(..)",
             "bound the resending with `.link_capacity(..)` or `.timers_fire_if(..)` instead",
         )
     }
@@ -264,7 +266,7 @@ impl AnyWorld {
                     }
                 }
                 for property in &self.properties {
-                    validate_recoveries(property, &swap).map_err(|why| {
+                    validate_quiet_suffixes(property, &swap).map_err(|why| {
                         let name = property.name;
                         format!("{one} and {other} are declared symmetric, but {name:?} {why}")
                     })?;
@@ -277,10 +279,10 @@ impl AnyWorld {
 
 /// Checks that the options of a `recovers` property, such as the nodes that stay down, treat the
 /// two nodes of `swap` alike.
-fn validate_recoveries(property: &Property, swap: &Permutation) -> Result<(), String> {
-    for case in property.recoveries() {
-        // A recovery runs from only one permutation of each state. A new client that called only
-        // one of two symmetric nodes would therefore never meet the other node's states.
+fn validate_quiet_suffixes(property: &Property, swap: &Permutation) -> Result<(), String> {
+    for case in property.quiet_suffixes() {
+        // A quiet suffix runs from only one permutation of each state. A new client that called
+        // only one of two symmetric nodes would therefore never meet the other node's states.
         let images = property.images_of(case, swap);
         let has_equally_many =
             |image: &&&Property| property.images_of(image, swap).len() == images.len();

@@ -11,20 +11,20 @@ use quorate_machine::NodeId;
 
 use crate::rules::guard::quietly;
 use crate::world::property::{Condition, Kind, Pairs, Property};
-use crate::world::recovery::Log;
+use crate::world::quiet_suffix::Log;
 use crate::world::state::WorldState;
 use crate::world::{AnyWorld, explanation};
 
 /// The most fields that are listed for two nodes which conflict.
 const FIELDS_MAX: usize = 6;
 
-/// Sentences about the `last` state of a counterexample to `property`. `recovery` is the schedule
+/// Sentences about the `last` state of a counterexample to `property`. `suffix` is the schedule
 /// that has led to that state, if one has. `cycle` is the step with which a cycle begins.
 pub(super) fn of(
     world: &AnyWorld,
     property: &Property,
     last: &WorldState,
-    recovery: Option<&Log>,
+    suffix: Option<&Log>,
     cycle: Option<usize>,
 ) -> Vec<String> {
     let name = property.name;
@@ -39,9 +39,9 @@ pub(super) fn of(
             }
             return own;
         }
-        // The end of the recovery names the failure.
-        _ if recovery.is_some_and(|log| log.failure.is_some()) => return Vec::new(),
-        (Kind::Recovers { .. }, _) if recovery.is_some_and(|log| log.has_new_client) => {
+        // The end of the quiet suffix names the failure.
+        _ if suffix.is_some_and(|log| log.failure.is_some()) => return Vec::new(),
+        (Kind::Recovers { .. }, _) if suffix.is_some_and(|log| log.has_new_client) => {
             format!("The goal of \"{name}\" is missed: the new client is not served.")
         }
         (Kind::Recovers { .. }, _) => format!("The goal of \"{name}\" is missed."),

@@ -1,4 +1,4 @@
-//! Chooses the steps of a failing recovery that are worth reading.
+//! Chooses the steps of a failing quiet suffix that are worth reading.
 //!
 //! Such a run has up to thousands of steps, most of them heartbeats and resends. Their periods
 //! differ, so the run as a whole may never repeat. Each step is therefore compared on its own: it
@@ -15,7 +15,7 @@ use super::step::Describer;
 use crate::world::AnyWorld;
 use crate::world::input::NodeInput;
 use crate::world::narration::outputs;
-use crate::world::recovery::{Log, Taken};
+use crate::world::quiet_suffix::{Log, Taken};
 use crate::world::state::WorldState;
 use crate::world::value::variant;
 use crate::world::variant::as_correct;
@@ -29,7 +29,7 @@ const KINDS_MAX: usize = 4;
 
 /// Describes the steps of `log` that are shown. Each holds the steps that are folded before it.
 pub(super) fn steps(describer: &mut Describer<'_>, log: &Log) -> Vec<Step> {
-    let world = describer.world.recovering();
+    let world = describer.world.for_quiet_suffixes();
     let is_new = new_steps(world, &log.steps);
     let count = log.steps.len();
     let mut shown: Vec<usize> = (0..count).filter(|at| is_new[*at]).collect();
@@ -45,7 +45,7 @@ pub(super) fn steps(describer: &mut Describer<'_>, log: &Log) -> Vec<Step> {
     let mut next = 0;
     let mut add = |at: usize, fold| {
         let id = format!("r{}", at + 1);
-        let step = describer.recovery_step(&log.steps[at]);
+        let step = describer.quiet_suffix_step(&log.steps[at]);
         steps.push(Step { id, fold, ..step });
     };
     for at in shown {

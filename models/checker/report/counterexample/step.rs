@@ -9,7 +9,7 @@ use crate::world::action::Action;
 use crate::world::input::NodeInput;
 use crate::world::narration::{failure, losses, sentence_in};
 use crate::world::node::{AnyNode, Effect};
-use crate::world::recovery::{Cause, Taken};
+use crate::world::quiet_suffix::{Cause, Taken};
 use crate::world::refinement::REFINES;
 use crate::world::state::WorldState;
 use crate::world::variant::as_correct;
@@ -41,10 +41,10 @@ impl<'a> Describer<'a> {
         (step, next)
     }
 
-    /// Describes a step of a recovery.
-    pub(super) fn recovery_step(&mut self, taken: &Taken) -> Step {
+    /// Describes a step of a quiet suffix.
+    pub(super) fn quiet_suffix_step(&mut self, taken: &Taken) -> Step {
         self.is_refining &= !self.world.only_within_bounds.contains(&REFINES);
-        let world = self.world.recovering();
+        let world = self.world.for_quiet_suffixes();
         let last = &taken.before;
         let mut step = match &taken.cause {
             Cause::Action(action) => of_action(world, last, action),

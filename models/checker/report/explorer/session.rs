@@ -23,13 +23,14 @@ pub(crate) struct Session {
     protocol: String,
     pub(super) world: AnyWorld,
     /// The world with all its properties, even those that a seeded bug has set aside. Here a
-    /// recovery fails only if it misses its goal, so that each property has a verdict of its own.
+    /// quiet suffix fails only if it misses its goal, so that each property has a verdict of its
+    /// own.
     oracle: AnyWorld,
     link: String,
     /// The name of the property that the path `link` violates.
     pub(super) violated: Option<String>,
-    /// True if the last state of that path satisfies the property, and a recovery violates it.
-    ends_with_recovery: bool,
+    /// True if the last state of that path satisfies the property, and a quiet suffix violates it.
+    ends_with_quiet_suffix: bool,
 }
 
 /// The verdict on one property in one state.
@@ -62,15 +63,15 @@ impl Session {
             }
         }
         let mut properties = world.properties().iter();
-        let ends_with_recovery =
+        let ends_with_quiet_suffix =
             properties.any(|it| Some(it.name) == violated && world.satisfies(it, &state));
         let oracle = world.clone().with_set_aside();
         Self {
             protocol: protocol.to_owned(),
             world,
-            oracle: oracle.without_safety_in_recoveries(),
+            oracle: oracle.without_safety_in_quiet_suffixes(),
             link,
-            ends_with_recovery,
+            ends_with_quiet_suffix,
             violated: violated.map(str::to_owned),
         }
     }
@@ -109,10 +110,10 @@ impl Session {
 
     fn verdict(&self, property: &Property, link: &str, state: &WorldState) -> Verdict {
         if self.violated.as_deref() == Some(property.name) {
-            // One state shows neither a fair cycle nor an unsafe recovery.
+            // One state shows neither a fair cycle nor an unsafe quiet suffix.
             let is_unsafe =
                 || property.kind == Kind::Always && self.world.is_refuted_in(property, state);
-            if link == self.link || self.ends_with_recovery && is_unsafe() {
+            if link == self.link || self.ends_with_quiet_suffix && is_unsafe() {
                 return Verdict::Violated;
             }
         }

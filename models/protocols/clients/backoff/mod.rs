@@ -123,8 +123,8 @@ fn world(name: &str, clients: usize, make: Make<'_, Backoff>) -> Model {
             SERVED,
             ROUNDS,
             |state| nobody_waits(state.clients),
-            |recovery| {
-                recovery
+            |suffix| {
+                suffix
                     .without_history()
                     .despite_if_any(clients - 1, contacts)
             },
@@ -161,8 +161,8 @@ fn under_cuts(world: Model) -> Model {
                 .filter(|(id, _)| connected(cut).contains(*id));
             clients.all(|(_, node)| node.volatile.call.is_none())
         },
-        |recovery, cut| {
-            recovery
+        |suffix, cut| {
+            suffix
                 .without_history()
                 .then_serves(connected(cut), Call { call_id: 99 }, |event| {
                     matches!(event, Event::Returned { call_id: 99 })
@@ -200,8 +200,8 @@ fn worlds() -> Vec<Check> {
             .cross_checked(),
         Check::holds(|| {
             correct("three-clients", 3)
-                .describe("a server and three clients; requests time out in recoveries only")
-                .fires_only_in_recovery("the timeouts of requests", |timer| {
+                .describe("a server and three clients; requests time out in quiet suffixes only")
+                .fires_only_in_quiet_suffix("the timeouts of requests", |timer| {
                     matches!(timer, Timer::Lost(_))
                 })
         })

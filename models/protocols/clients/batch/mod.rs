@@ -100,10 +100,10 @@ fn world_of(name: &str, machines: Vec<Variant<Batch>>, batchers: usize, scripts:
             CALLS_RETURN,
             ROUNDS,
             |state| nobody_waits(state.clients),
-            |recovery| {
+            |suffix| {
                 let call_id = 99;
                 let value = "z".into();
-                recovery
+                suffix
                     .without_history()
                     .despite_if_any(batchers.len() - 1, batchers)
                     .then_serves(batchers, Call::Append { call_id, value }, |event| {

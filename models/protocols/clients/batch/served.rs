@@ -170,12 +170,12 @@ fn under_cuts(world: Model) -> Model {
                 .filter(|(id, _)| connected(cut).contains(*id));
             batchers.all(|(_, node)| node.volatile.queue.is_empty())
         },
-        |recovery, cut| {
+        |suffix, cut| {
             let append = Call::Append {
                 call_id: 99,
                 value: "z".into(),
             };
-            recovery
+            suffix
                 .without_history()
                 .then_serves(connected(cut), append, |event| {
                     matches!(event, Event::Returned { call_id: 99, .. })

@@ -154,11 +154,11 @@ fn world_of(name: &str, machines: Vec<Variant<Cache>>, scripts: Scripts) -> Mode
         CALLS_RETURN,
         ROUNDS,
         |state| nobody_waits(state.clients),
-        |recovery| {
+        |suffix| {
             let call_id = 99;
             let key = KEY.into();
             let value = value_of(99);
-            recovery
+            suffix
                 .without_history()
                 .despite_if_any(caches.len() - 1, caches)
                 .then_serves(

@@ -168,13 +168,13 @@ fn under_cuts(name: &str, make: Make<'_, Cache>) -> Model {
                     .running()
                     .all(|(_, node)| node.volatile.waiting.is_empty())
             },
-            |recovery, cut| {
+            |suffix, cut| {
                 let connected = connected_to(STORE, caches, cut);
                 if connected.is_empty() {
-                    return recovery.without_history();
+                    return suffix.without_history();
                 }
                 let is_stored = |event: &Event| matches!(event, Event::Put { .. });
-                recovery
+                suffix
                     .without_history()
                     .then_serves(connected, put(99), is_stored)
             },
@@ -191,7 +191,7 @@ fn under_cuts(name: &str, make: Make<'_, Cache>) -> Model {
                         && volatile.invalidations.is_empty()
                 })
             },
-            |recovery, _| recovery.without_history(),
+            |suffix, _| suffix.without_history(),
         )
 }
 

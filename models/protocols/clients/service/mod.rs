@@ -231,12 +231,12 @@ fn world(name: &str, setup: Setup, scripts: Scripts, make: Make<'_, Service>) ->
     }
     world
         .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
-        .recovers_with(NOTHING_LEFT, ROUNDS, nothing_is_left, |recovery| {
+        .recovers_with(NOTHING_LEFT, ROUNDS, nothing_is_left, |suffix| {
             let new = Call {
                 call_id: 99,
                 ..call(9, 1, 0)
             };
-            recovery
+            suffix
                 .without_history()
                 .despite_if_any(setup.callers - 1, callers)
                 .then_serves(callers, new, |event| {
@@ -276,16 +276,16 @@ fn under_cuts(world: Model) -> Model {
         Duration::from_secs(3),
         Cut::partial(nodes),
         |snapshot, _| nothing_is_left(snapshot),
-        |recovery, cut| {
+        |suffix, cut| {
             let connected = connected_to(SERVER, nodes, cut);
             if connected.is_empty() {
-                return recovery.without_history();
+                return suffix.without_history();
             }
             let new = Call {
                 call_id: 99,
                 ..call(9, 1, 0)
             };
-            recovery
+            suffix
                 .without_history()
                 .then_serves(connected, new, |event| {
                     matches!(

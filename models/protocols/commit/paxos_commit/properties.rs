@@ -61,9 +61,9 @@ pub(super) fn restarting(
 ) -> Model {
     world(name, cluster, clients, make)
         .always(VOTES_KEPT, every_vote_is_kept)
-        .recovers_with(RECOVERY, ROUNDS, everything_is_settled, |recovery| {
+        .recovers_with(RECOVERY, ROUNDS, everything_is_settled, |suffix| {
             let others = cluster.all().difference(cluster.acceptors());
-            recovery
+            suffix
                 .without_history()
                 .despite_if_any(cluster.tolerated(), cluster.acceptors())
                 .despite_if_any(1, others)
@@ -82,11 +82,11 @@ pub(super) fn with_lasting_cuts(world: Model) -> Model {
             let mut able = cut.with_majority(all).iter();
             able.all(|id| state.node(id).is_some_and(is_settled))
         },
-        |recovery, cut| {
+        |suffix, cut| {
             // The coordinator must reach every participant. The participants need not reach each
             // other.
             let coordinator = cut.well_connected(all).iter().take(1).collect();
-            then_commits(recovery, coordinator, cut.with_majority(all))
+            then_commits(suffix, coordinator, cut.with_majority(all))
         },
     )
 }
@@ -122,8 +122,8 @@ pub(super) fn stopping(
     });
     world(name, cluster, &[&[Transact("A")]], make)
         .refines(until_stopped)
-        .recovers_with(AC5, ROUNDS, survivors_are_settled, |recovery| {
-            recovery
+        .recovers_with(AC5, ROUNDS, survivors_are_settled, |suffix| {
+            suffix
                 .without_history()
                 .without_calls()
                 .when(move |snapshot| crashed(snapshot) <= tolerated)

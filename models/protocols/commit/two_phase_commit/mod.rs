@@ -1,7 +1,7 @@
 //! The model of [`quorate_commit::two_phase_commit`], and the parts that
 //! [`crate::paxos_commit`] shares.
 
-use quorate_checker::property::Recovery;
+use quorate_checker::property::QuietSuffix;
 use quorate_commit::two_phase_commit::{
     Branches, Call, Commit, Event, Outcome, Timeouts, Timer, Writes,
 };
@@ -127,17 +127,17 @@ pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
 /// commit. The transaction writes the same key as the scripts, so their locks must have been
 /// released.
 pub(crate) fn then_commits<M: Machine<Call = Call, Event = Event>>(
-    recovery: Recovery<M, History>,
+    suffix: QuietSuffix<M, History>,
     coordinator: NodeSet,
     participants: NodeSet,
-) -> Recovery<M, History> {
+) -> QuietSuffix<M, History> {
     let writes = Writes::from_iter([("x".to_owned(), "new".to_owned())]);
     let branches = participants.iter().map(|node| (node, writes.clone()));
     let begin = Call::Begin {
         call_id: CallId::MAX,
         branches: branches.collect(),
     };
-    recovery.without_history().then_serves(
+    suffix.without_history().then_serves(
         coordinator,
         begin,
         |event| matches!(event, Event::Done { outcome, .. } if *outcome == Outcome::Commit),
@@ -252,9 +252,9 @@ fn with_lasting_cuts(world: Model) -> Model {
             let mut able = cut.with_majority(all).iter();
             able.all(|id| state.node(id).is_some_and(is_settled))
         },
-        |recovery, cut| {
+        |suffix, cut| {
             let reached = all.iter().filter(|id| cut.connects(coordinator, *id));
-            then_commits(recovery, coordinator.into(), reached.collect())
+            then_commits(suffix, coordinator.into(), reached.collect())
         },
     )
 }
@@ -289,7 +289,7 @@ fn crash_stop(name: &str) -> Model {
         AC5,
         ROUNDS,
         survivors_are_settled,
-        Recovery::without_messages,
+        QuietSuffix::without_messages,
     )
 }
 

@@ -1,7 +1,7 @@
 //! The model of [`quorate_values::keyspace`], on the machines that `quorate serve` runs.
 //!
 //! Raft and PBFT themselves have larger worlds of their own. The worlds here begin after the first
-//! election. Heartbeats, retries by timers and view changes happen only in *recoveries*: from
+//! election. Heartbeats, retries by timers and view changes happen only in *quiet suffixes*: from
 //! every reachable state, the checker follows one fair schedule without further faults to check
 //! progress. The commands themselves are tried on one replica without consensus, in `commands.rs`.
 //! In both kinds of world, replies are compared with `specification.rs`.
@@ -380,7 +380,7 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
         })
         .never(kind!(fire Timer::Raft, raft::Timer::Heartbeat))
         .never(kind!(fire Timer::Resend))
-        .recovery_machines(all.iter().map(server).collect())
+        .quiet_suffix_machines(all.iter().map(server).collect())
         .begins_after(
             "n1 elects n0, and the two commit its first entry",
             &PREFIX[..7],
@@ -403,11 +403,11 @@ fn leader_crash() -> Model<Server> {
     })
 }
 
-/// Seeds a bug only in the machines that run during recoveries.
-fn in_recoveries(world: Model<Server>, bug: Bug) -> Model<Server> {
+/// Seeds a bug only in the machines that run during quiet suffixes.
+fn in_quiet_suffixes(world: Model<Server>, bug: Bug) -> Model<Server> {
     let buggy = |it: &Variant<Server>| Variant::buggy(it.machine().clone(), bug);
     let machines = world.machines().map(buggy).collect();
-    world.recovery_machines(machines)
+    world.quiet_suffix_machines(machines)
 }
 
 /// A world in which a key with a deadline is written at n0. The clock of n1 is ahead of the clock
@@ -571,7 +571,7 @@ pub fn protocol() -> Suite {
                     .describe("a forwarded command without an answer is said to have had no effect")
             }),
             Check::violates(RETURNS, move || {
-                in_recoveries(impatient(), Bug::NeverResent)
+                in_quiet_suffixes(impatient(), Bug::NeverResent)
                     .named("never-resent")
                     .describe("a call is forwarded to each leader only once")
             }),
@@ -611,12 +611,12 @@ pub fn protocol() -> Suite {
                     )
             }),
             Check::violates(expired::FREED, || {
-                in_recoveries(expired::world(), Bug::ExpiresOnlyNamedKeys)
+                in_quiet_suffixes(expired::world(), Bug::ExpiresOnlyNamedKeys)
                     .named("expires-only-named-keys")
                     .describe("an expired key stays until a command names it")
             }),
             Check::violates(expired::FREED_UNDER_CUTS, || {
-                in_recoveries(expired::world(), Bug::ExpiresOnlyNamedKeys)
+                in_quiet_suffixes(expired::world(), Bug::ExpiresOnlyNamedKeys)
                     .named("expires-only-named-keys-under-cuts")
                     .describe("the same while a cut lasts")
             }),

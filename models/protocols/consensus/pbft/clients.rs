@@ -1,6 +1,6 @@
 //! Worlds with correct clients, which wait for their replies.
 
-use quorate_checker::property::Recovery;
+use quorate_checker::property::QuietSuffix;
 use quorate_checker::scope::observed;
 use quorate_checker::state::{Envelope, nobody_waits};
 use quorate_checker::variant::Variant;
@@ -96,7 +96,7 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
     }
     if !cluster.is_served {
         world = world
-            .fires_only_in_recovery("retransmissions", |timer| *timer == Timer::Resend)
+            .fires_only_in_quiet_suffix("retransmissions", |timer| *timer == Timer::Resend)
             .never(kind!(deliver Message::Status));
     }
     let mut views = (cluster.last_view.0..).map(View);
@@ -116,7 +116,7 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
                         .durable_states()
                         .all(|(_, durable)| durable.view <= final_view)
             },
-            Recovery::without_history,
+            QuietSuffix::without_history,
         )
         .drop_obsolete(
             |_, _| true,

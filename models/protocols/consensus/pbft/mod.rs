@@ -15,9 +15,9 @@
 //!
 //! In these modules, an *order* is a pre-prepare: the primary's assignment of a batch to a sequence
 //! number. A *vote* is a prepare, a commit or a checkpoint message. An *answer* is a replica's
-//! reply to an ordered request, and a *reading* is its reply to an optimistic read. A *recovery* is
-//! a fair run without further faults, which the checker starts from every reachable state to check
-//! progress.
+//! reply to an ordered request, and a *reading* is its reply to an optimistic read. A *quiet
+//! suffix* is a fair run without further faults, which the checker starts from every reachable
+//! state to check progress.
 
 use quorate_checker::action::Cut;
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
@@ -104,8 +104,8 @@ pub const TIMEOUTS_SHRINK: &str = "timeouts shrink again";
 
 const REPLACED: &str = "another batch is prepared in a later view";
 
-/// The number of timers that fire in a recovery of about seven seconds, in which two primaries are
-/// replaced. Most of these timers are retransmissions.
+/// The number of timers that fire in a quiet suffix of about seven seconds, in which two primaries
+/// are replaced. Most of these timers are retransmissions.
 const ROUNDS_OF_TWO_VIEWS: u32 = 220;
 
 /// The replica that the client of a served cluster calls. This replica is the second primary, so
@@ -122,7 +122,7 @@ struct Cluster {
     /// The Byzantine replicas.
     byzantine: NodeSet,
     last_view: View,
-    /// The only replica that may suspect a primary before the recovery. `None` means that every
+    /// The only replica that may suspect a primary before the quiet suffix. `None` means that every
     /// replica may.
     isolated: Option<NodeId>,
     last_sequence: Sequence,
@@ -293,10 +293,10 @@ impl Cluster {
 
     /// Adds [`SERVES`].
     ///
-    /// Its recoveries run the whole replica, without a last view. If the world has no checkpoints
-    /// to free sequence numbers, recoveries also get a wider window between the watermarks. Worlds
-    /// of [`Scope::Safety`] leave out the replica's timers, so there all replicas restart first,
-    /// which sets the timers.
+    /// Its quiet suffixes run the whole replica, without a last view. If the world has no
+    /// checkpoints to free sequence numbers, quiet suffixes also get a wider window between the
+    /// watermarks. Worlds of [`Scope::Safety`] leave out the replica's timers, so there all
+    /// replicas restart first, which sets the timers.
     fn recovering<G: Ghost<Variant<Replica>>>(
         &self,
         world: World<Variant<Replica>, G>,
@@ -323,22 +323,22 @@ impl Cluster {
             operation: put(0, "Z").value.operation,
         };
         let machines = nodes.iter().map(|me| unbounded.machine(me)).collect();
-        world.recovery_machines(machines).recovers_with(
+        world.quiet_suffix_machines(machines).recovers_with(
             SERVES,
             rounds,
             |state| nobody_waits(state.clients),
-            |recovery| {
-                let recovery = match scope {
-                    Scope::Whole => recovery.without_messages(),
-                    Scope::Safety => recovery.from_durable_states(),
+            |suffix| {
+                let suffix = match scope {
+                    Scope::Whole => suffix.without_messages(),
+                    Scope::Safety => suffix.from_durable_states(),
                 };
-                let mut recovery = recovery.without_history().despite_if_any(spare, correct);
+                let mut suffix = suffix.without_history().despite_if_any(spare, correct);
                 for contacts in self.symmetric_images(contacts) {
-                    recovery = recovery.then_serves(contacts, call.clone(), |event| {
+                    suffix = suffix.then_serves(contacts, call.clone(), |event| {
                         matches!(event, Event::Replied { .. })
                     });
                 }
-                recovery
+                suffix
             },
         )
     }

@@ -77,7 +77,7 @@ pub(super) fn safety(name: &str, cluster: &Cluster) -> Model {
                 })
             });
     } else {
-        // The window is what bounds this world, and recoveries widen it.
+        // The window is what bounds this world, and quiet suffixes widen it.
         world = world.only_within_bounds(BOUNDED);
     }
     if 0 < cluster.crashes {

@@ -4,9 +4,9 @@
 //! so that all of the verification code runs.
 //!
 //! With several requests, a world in which everything may happen is too large. So these worlds
-//! begin after one fixed run ([`past`]), and withhold some inputs until the *recovery*: the fair
-//! run without further faults that the checker starts from every reachable state. A recovery runs
-//! the whole protocol, and must keep the safety properties too.
+//! begin after one fixed run ([`past`]), and withhold some inputs until the *quiet suffix*: the
+//! fair run without further faults that the checker starts from every reachable state. A quiet
+//! suffix runs the whole protocol, and must keep the safety properties too.
 //!
 //! - [`grid`] generates most of the worlds from a table of features and faults.
 //! - [`requests`] has a client that chooses every field of its requests.

@@ -58,7 +58,7 @@ fn healthy(name: &str, cluster: Cluster, changes: &[MemberChange], make: Make<'_
         .crashes(NodeSet::from_iter([NodeId(2)]), cluster.crashes)
         .begins_after("n1 elects n0, and receives its first entry", election)
         .always(of_nodes(NOT_DEPOSED), is_led_by_first)
-        // A recovery may keep node 0 or node 1 down, and the leader is not healthy then.
+        // A quiet suffix may keep node 0 or node 1 down, and the leader is not healthy then.
         .only_within_bounds(NOT_DEPOSED)
         .sometimes(CAMPAIGNS, |snapshot| {
             let mut running = snapshot.running();

@@ -97,8 +97,8 @@ pub(super) fn changing(
             |snapshot| {
                 properties::a_leader_committed(snapshot) || properties::lacks_quorum(snapshot)
             },
-            |recovery| {
-                recovery
+            |suffix| {
+                suffix
                     .without_history()
                     .without_messages()
                     .despite(1, cluster.nodes())

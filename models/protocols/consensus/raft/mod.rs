@@ -5,8 +5,8 @@
 //! calls and from one no-op per term. The search reaches all states within the bound, so its
 //! verdict is EXHAUSTED.
 //!
-//! Progress is checked by a *recovery*: one fair run without further faults, which the checker
-//! starts from every reachable state. A recovery may continue beyond the last term.
+//! Progress is checked by a *quiet suffix*: one fair run without further faults, which the checker
+//! starts from every reachable state. A quiet suffix may continue beyond the last term.
 
 use std::ops::RangeInclusive;
 
@@ -342,8 +342,8 @@ fn correct_serving(name: &str, cluster: Cluster, clients: &[Script]) -> Model<Cl
 /// Adds [`A_LEADER_COMMITS`] for a fixed membership. The cluster must recover even with a minority
 /// down, and must then serve a new command.
 ///
-/// The recovery loses the messages in flight. If `delivers` is set, a recovery that delivers those
-/// messages is checked as well; this is too slow for large worlds.
+/// The quiet suffix loses the messages in flight. If `delivers` is set, a quiet suffix that
+/// delivers those messages is checked as well; this is too slow for large worlds.
 fn recovering<M: Machine<Call = Call>, G: Ghost<M>>(
     world: World<M, G>,
     delivers: bool,
@@ -351,13 +351,13 @@ fn recovering<M: Machine<Call = Call>, G: Ghost<M>>(
     is_reply: fn(&M::Event) -> bool,
 ) -> World<M, G> {
     let all = NodeSet::first(world.len());
-    world.recovers_with(A_LEADER_COMMITS, ROUNDS, has_converged, |recovery| {
-        let recovery = if delivers {
-            recovery
+    world.recovers_with(A_LEADER_COMMITS, ROUNDS, has_converged, |suffix| {
+        let suffix = if delivers {
+            suffix
         } else {
-            recovery.without_messages()
+            suffix.without_messages()
         };
-        recovery
+        suffix
             .without_history()
             .without_calls()
             .despite_if_any(all.len() - all.majority(), all)

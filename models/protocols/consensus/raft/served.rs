@@ -6,8 +6,8 @@
 //! inputs, and each verdict names them. `grid.rs` builds worlds for every pair of [`Feature`]s, and
 //! `worlds.rs` has those for what the grid cannot reach. [`large`] is a world for random walks.
 //!
-//! Progress is checked by a *recovery*: one fair run without further faults, which the checker
-//! starts from every reachable state. The bounds of a world do not apply in a recovery.
+//! Progress is checked by a *quiet suffix*: one fair run without further faults, which the checker
+//! starts from every reachable state. The bounds of a world do not apply in a quiet suffix.
 
 mod beginnings;
 mod bugs;
@@ -110,16 +110,17 @@ struct Setup {
     /// The number of heartbeat rounds that a leader may begin for leases and for forwarded reads. A
     /// forwarded read begins another round each time that it arrives, so the rounds need a bound.
     rounds: u64,
-    /// Whether a quorum check may come at any time. Otherwise it comes only in recoveries.
+    /// Whether a quorum check may come at any time. Otherwise it comes only in quiet suffixes.
     checks_quorum: bool,
     /// Whether a call or a poll may time out at any time. Otherwise they time out only in
-    /// recoveries. In a poll, the leader checks that a majority of the new voters answer before it
-    /// changes the members.
+    /// quiet suffixes. In a poll, the leader checks that a majority of the new voters answer before
+    /// it changes the members.
     gives_up: bool,
-    /// Whether heartbeats and retries may come at any time. Otherwise they come only in recoveries.
+    /// Whether heartbeats and retries may come at any time. Otherwise they come only in quiet
+    /// suffixes.
     repeats: bool,
-    /// The links that lose all messages except forwarded calls and their answers, until a recovery
-    /// begins. Each link is given as its sender and its receiver.
+    /// The links that lose all messages except forwarded calls and their answers, until a quiet
+    /// suffix begins. Each link is given as its sender and its receiver.
     lossy_links: &'static [(u64, u64)],
     snapshots: Snapshots,
     snapshot_bytes: usize,
@@ -137,7 +138,7 @@ struct Setup {
 }
 
 /// Three members, of which n0 leads the only term. All timers that a setup can hold back fire only
-/// in recoveries.
+/// in quiet suffixes.
 const QUIET: Setup = Setup {
     members: 3,
     spares: 0,
@@ -216,7 +217,7 @@ impl Setup {
         }
     }
 
-    /// The members without bounds, as they run in recoveries.
+    /// The members without bounds, as they run in quiet suffixes.
     fn unbounded(self, make: Make<'_, Server>) -> Vec<Member> {
         self.nodes()
             .iter()
@@ -241,7 +242,8 @@ impl Setup {
             .any(|it| it.contains(&node.0))
     }
 
-    /// True if the timer fires only in recoveries. With leases, [`Bounds`] limits the heartbeats.
+    /// True if the timer fires only in quiet suffixes. With leases, [`Bounds`] limits the
+    /// heartbeats.
     fn holds_back(self, timer: Timer) -> bool {
         match timer {
             Timer::Raft(raft::Timer::Heartbeat) => !self.repeats && self.lease_drift_ms.is_none(),
@@ -263,7 +265,7 @@ impl Setup {
         }
     }
 
-    /// Holds back the timers that fire only in recoveries, and describes the lossy links.
+    /// Holds back the timers that fire only in quiet suffixes, and describes the lossy links.
     fn withholding<M: HasServer, G: Ghost<M>>(self, mut world: World<M, G>) -> World<M, G> {
         let timers = [
             (Timer::Raft(raft::Timer::Heartbeat), "heartbeats"),
@@ -274,7 +276,7 @@ impl Setup {
         let held = timers.into_iter().filter(|(it, _)| self.holds_back(*it));
         let held: Vec<&str> = held.map(|(_, words)| words).collect();
         if !held.is_empty() {
-            world = world.fires_only_in_recovery(&held.join(", "), move |timer| {
+            world = world.fires_only_in_quiet_suffix(&held.join(", "), move |timer| {
                 M::server_timer(timer).is_some_and(|it| self.holds_back(it))
             });
         }
@@ -294,7 +296,7 @@ impl Setup {
         let world = World::new(name, self.bounded(make), ServerHistory::default())
             .picture(|node| of_server(node.durable, node.volatile))
             .refines(refinement::<Server>(Voters::Changing))
-            .recovery_machines(self.unbounded(make))
+            .quiet_suffix_machines(self.unbounded(make))
             .always(observed(LINEARIZABLE), |seen| {
                 seen.ghost.clients.calls.linearizable
             })
@@ -322,7 +324,7 @@ impl Setup {
         let world = World::new(name, with_clocks(setup.bounded(CORRECT)), history)
             .picture(|node| of_server(node.durable, node.volatile.map(|it| &it.volatile)))
             .refines(refinement::<Server>(Voters::Changing))
-            .recovery_machines(with_clocks(setup.unbounded(CORRECT)))
+            .quiet_suffix_machines(with_clocks(setup.unbounded(CORRECT)))
             .always(observed(LINEARIZABLE), |seen| {
                 seen.ghost.clients.calls.linearizable
             });
@@ -361,22 +363,18 @@ impl Setup {
                 A_LEADER_COMMITS,
                 SOON,
                 |snapshot| properties::is_at_rest(snapshot) || lacks_quorum(snapshot),
-                |recovery| {
-                    let recovery = recovery
+                |suffix| {
+                    let suffix = suffix
                         .without_history()
                         .without_calls()
                         .without_messages()
                         .despite(1, all);
-                    // With only two voters, the node that stays down in the recovery may leave no
-                    // quorum to serve a call.
+                    // With only two voters, the node that stays down in the quiet suffix may leave
+                    // no quorum to serve a call.
                     if self.voters_min >= 3 {
-                        recovery.then_serves(
-                            all,
-                            calls(NEW_CLIENT, &[Put("Z")]).remove(0),
-                            is_reply,
-                        )
+                        suffix.then_serves(all, calls(NEW_CLIENT, &[Put("Z")]).remove(0), is_reply)
                     } else {
-                        recovery
+                        suffix
                     }
                 },
             )

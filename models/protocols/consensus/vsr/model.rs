@@ -117,8 +117,8 @@ impl Bounds {
                 PROGRESS,
                 PATIENCE,
                 |world| is_settled(world) || !has_majority(world),
-                |recovery| {
-                    recovery
+                |suffix| {
+                    suffix
                         .despite_if_any(all.len() - all.majority(), all)
                         .without_history()
                         .without_messages()
@@ -137,14 +137,14 @@ impl Bounds {
             five_seconds,
             Cut::partial(all),
             |world, cut| working_view(world, cut).is_some(),
-            |recovery, cut| {
+            |suffix, cut| {
                 let contacts = cut.well_connected(all);
                 let is_served = move |nodes: &[&NodeState<Replica>]| {
                     volatile_states(nodes)
                         .all(|(id, it)| !contacts.contains(NodeId(id)) || it.calls.is_empty())
                 };
                 let cut = cut.clone();
-                recovery
+                suffix
                     .without_history()
                     .then_keeps(five_seconds, move |world| working_view(world, &cut))
                     .then_reaches(

@@ -132,8 +132,8 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
         PASSES_ON,
         ROUNDS,
         |snapshot| snapshot.nodes().all(|node| node.timers().is_empty()),
-        |recovery| {
-            recovery
+        |suffix| {
+            suffix
                 .without_history()
                 .without_messages()
                 .despite(1, holders)
@@ -226,20 +226,18 @@ fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
             PASSES_ON,
             ROUNDS,
             |snapshot| snapshot.ghost.succeeded,
-            |recovery| {
-                recovery
-                    .despite(1, NodeSet::first(1))
-                    .when(move |snapshot| {
-                        let (others, last) = snapshot.clients.split_at(successor);
-                        let others_are_done =
-                            others.iter().zip(bounds.clients).all(|(client, script)| {
-                                client.waiting.is_none() && client.next as usize == script.len()
-                            });
-                        let second = snapshot.node(NodeId(1)).and_then(|node| node.up());
-                        let second_holds =
-                            second.is_some_and(|state| state.volatile.volatile.holding.is_some());
-                        others_are_done && last == [Client::IDLE] && !second_holds
-                    })
+            |suffix| {
+                suffix.despite(1, NodeSet::first(1)).when(move |snapshot| {
+                    let (others, last) = snapshot.clients.split_at(successor);
+                    let others_are_done =
+                        others.iter().zip(bounds.clients).all(|(client, script)| {
+                            client.waiting.is_none() && client.next as usize == script.len()
+                        });
+                    let second = snapshot.node(NodeId(1)).and_then(|node| node.up());
+                    let second_holds =
+                        second.is_some_and(|state| state.volatile.volatile.holding.is_some());
+                    others_are_done && last == [Client::IDLE] && !second_holds
+                })
             },
         )
         .sometimes(
@@ -265,14 +263,14 @@ fn lasting_cuts(name: &str, make: Make<'_, Lease>) -> Model {
             ROUNDS,
             Cut::partial(NodeSet::first(HOLDERS + 2)),
             |snapshot, _| snapshot.nodes().all(|node| node.timers().is_empty()),
-            |recovery, cut| {
-                let recovery = recovery.without_history();
+            |suffix, cut| {
+                let suffix = suffix.without_history();
                 let linked = holders.iter().filter(|it| cut.connects(*it, AUTHORITY));
                 let linked: NodeSet = linked.collect();
                 if linked.is_empty() {
-                    return recovery;
+                    return suffix;
                 }
-                recovery.then_serves(linked, Call::Acquire { call_id: SUCCESSOR }, |event| {
+                suffix.then_serves(linked, Call::Acquire { call_id: SUCCESSOR }, |event| {
                     matches!(event, TimedEvent::Event(Event::Held { .. }))
                 })
             },

@@ -309,8 +309,8 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
         outcome: Outcome::Written,
     }));
     world
-        .recovers_with(RUNS_AGAIN, ROUNDS, first_runs, |recovery| {
-            let recovery = recovery
+        .recovers_with(RUNS_AGAIN, ROUNDS, first_runs, |suffix| {
+            let suffix = suffix
                 .without_history()
                 .without_calls()
                 .despite_if_any(1, may_fail)
@@ -318,9 +318,9 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
                     *event == written
                 });
             if bounds.writes.is_empty() && !bounds.is_served {
-                recovery
+                suffix
             } else {
-                recovery.without_messages()
+                suffix.without_messages()
             }
         })
         .always(of_nodes(SEES), move |nodes| {
@@ -434,7 +434,7 @@ fn worlds() -> Vec<Check> {
             recovering("recovery-crash", bounds, &Variant::correct)
                 .never(RETRY)
                 .never(KEEP_LEASE)
-                .describe("the same without writes; messages in flight may reach the recovery")
+                .describe("the same without writes; messages in flight may reach the quiet suffix")
         }),
     ]
 }

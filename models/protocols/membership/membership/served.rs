@@ -4,8 +4,8 @@
 //! *resource*. Workers ping both. The authority *passes over* a worker whose pings have stopped, so
 //! that another worker runs the service.
 //!
-//! A *recovery* is the fair run without further faults that the checker starts from each reachable
-//! state, to check progress.
+//! A *quiet suffix* is the fair run without further faults that the checker starts from each
+//! reachable state, to check progress.
 
 use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, deliver, fire, pattern};
 use quorate_membership::singleton::{self, Role};
@@ -39,7 +39,7 @@ const SILENCE: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::S
 /// The name of the step in which the authority moves the line on, because nobody takes the lease.
 const VACANCY: TransitionKind = kind!(fire Timer::Singleton, singleton::Timer::Vacancy);
 
-/// Two workers that probe only in the recovery. If they are separated, only the first can stay
+/// Two workers that probe only in the quiet suffix. If they are separated, only the first can stay
 /// active.
 const TWO: Bounds = Bounds {
     is_served: true,
@@ -70,7 +70,7 @@ fn is_stable(state: &Snapshot<'_, Variant<Membership>, History>) -> bool {
     has_renewed && nodes.all(|node| node.swim.view.values().all(is_unsuspected))
 }
 
-/// Declares that pings are sent only in recoveries.
+/// Declares that pings are sent only in quiet suffixes.
 fn without_pings(world: Model) -> Model {
     world.never(PING).never(SILENCE).never(VACANCY)
 }
@@ -83,8 +83,8 @@ fn healthy(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
         .never(PROBE)
         .except(BELIEVED_DEAD)
         .except(BOTH_RUN)
-        .recovers_with(STABLE, Duration::from_secs(6), is_stable, |recovery| {
-            recovery.without_history().when(move |state| {
+        .recovers_with(STABLE, Duration::from_secs(6), is_stable, |suffix| {
+            suffix.without_history().when(move |state| {
                 let mut nodes = state.running();
                 state.adversary.crashes == crashes
                     && nodes.all(|(_, node)| node.volatile.singleton.lease.requests == 0)
@@ -184,8 +184,8 @@ fn serves_despite_cuts(world: Model, mut cuts: Vec<Cut>) -> Model {
         let done = lease::Event::Done { call_id, outcome };
         *event == Event::Singleton(singleton::Event::Lease(done))
     };
-    world.tolerates_cuts(SERVES, FAILOVER, cuts, is_served, |recovery, cut| {
-        recovery
+    world.tolerates_cuts(SERVES, FAILOVER, cuts, is_served, |suffix, cut| {
+        suffix
             .without_history()
             .then_keeps(Duration::from_secs(4), last_token)
             .then_serves(able_workers(cut, &lease), write(100), is_written)
@@ -224,7 +224,7 @@ fn frees_writes(world: Model) -> Model {
         FAILOVER,
         all_cuts(),
         |state, _| no_write_is_pending(state),
-        |recovery, _| recovery.without_history(),
+        |suffix, _| suffix.without_history(),
     )
 }
 
@@ -259,7 +259,8 @@ fn successors_term(state: &Snapshot<'_, Variant<Membership>, History>) -> Option
     (is_current && holding.epoch == lease::Epoch(2)).then_some(holding.number)
 }
 
-/// A world that begins after [`UNANSWERED`]. In recoveries the first worker's pings are answered.
+/// A world that begins after [`UNANSWERED`]. In quiet suffixes the first worker's pings are
+/// answered.
 fn giving_way(name: &str, make: Make<'_, Membership>) -> Model {
     let bounds = Bounds {
         pings: &[5, 1],
@@ -275,8 +276,8 @@ fn giving_way(name: &str, make: Make<'_, Membership>) -> Model {
             KEEPS,
             Duration::from_secs(6),
             |state| successors_term(state).is_some_and(|number| 10 <= number),
-            |recovery| {
-                recovery
+            |suffix| {
+                suffix
                     .without_history()
                     .when(|state| successors_term(state).is_some())
             },
@@ -331,7 +332,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .never(RETRY)
                 .describe(
                     "two workers as served; the first renews its lease once while a client writes; \
-                     probes wait for the recovery",
+                     probes wait for the quiet suffix",
                 )
         }),
         Check::holds(|| {
@@ -345,7 +346,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .never(KEEP_LEASE)
                 .describe(
                     "two workers as served, and one crash of any node; a client writes; probes \
-                     wait for the recovery",
+                     wait for the quiet suffix",
                 )
         }),
         Check::holds(|| {

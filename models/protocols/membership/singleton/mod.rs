@@ -110,7 +110,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
     let nodes = NodeSet::first(WORKERS + 2);
     let machines = |requests| nodes.iter().map(|me| node(me, requests)).collect();
     let mut world = World::new(name, machines(1), History::default())
-        .recovery_machines(machines(REQUESTS_UNBOUNDED))
+        .quiet_suffix_machines(machines(REQUESTS_UNBOUNDED))
         .bounded_by("a node acquires or renews the lease only once after each decision")
         .contacts(workers)
         .crashes(nodes, bounds.crashes)
@@ -132,8 +132,8 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
             RUNS_AGAIN,
             ROUNDS,
             |_| true,
-            |recovery| {
-                recovery.without_history().without_calls().then_reaches(
+            |suffix| {
+                suffix.without_history().without_calls().then_reaches(
                     workers,
                     sees(&[0, 1]),
                     |nodes| runs(nodes[0]),
@@ -144,9 +144,9 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
             TAKES_OVER,
             ROUNDS,
             |_| true,
-            |recovery| {
+            |suffix| {
                 let first = NodeSet::first(1);
-                recovery
+                suffix
                     .without_history()
                     .without_calls()
                     .despite(1, first)
@@ -226,7 +226,7 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
                 fire(N1, pattern!(Timer::Settle)),
             ],
         )
-        .fires_only_in_recovery(
+        .fires_only_in_quiet_suffix(
             "pings, their timeouts, and further requests for the lease",
             |timer| {
                 matches!(
@@ -241,11 +241,11 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
             RUNS_AGAIN,
             within,
             |state| state.nodes().any(runs),
-            |recovery| recovery.without_history().despite(1, workers),
+            |suffix| suffix.without_history().despite(1, workers),
         )
-        .tolerates_cuts(SERVES, within, cuts, is_served, |recovery, cut| {
+        .tolerates_cuts(SERVES, within, cuts, is_served, |suffix, cut| {
             let value = "new".to_owned();
-            recovery
+            suffix
                 .without_history()
                 .then_keeps(Duration::from_secs(4), last_token)
                 .then_serves(

@@ -1,7 +1,7 @@
 //! The model of [`quorate_membership::swim`].
 //!
-//! A *recovery* is the fair run without further faults that the checker starts from each reachable
-//! state, to check progress.
+//! A *quiet suffix* is the fair run without further faults that the checker starts from each
+//! reachable state, to check progress.
 
 use quorate_checker::action::Cut;
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
@@ -46,15 +46,16 @@ struct Setting {
     updates_max: u32,
     confirmations_max: u8,
     suspicion: Suspicion,
-    /// True if all messages are lost until the recovery, so that even many members have few states.
+    /// True if all messages are lost until the quiet suffix, so that even many members have few
+    /// states.
     is_cut_off: bool,
     /// If set, builds each member's machine with the settings of a real deployment. The protocol's
     /// parameters above are then ignored.
     served: Option<fn(NodeId) -> Swim>,
-    /// The members of which one may fail permanently at the start of a recovery. `None` means any
-    /// member.
+    /// The members of which one may fail permanently at the start of a quiet suffix. `None` means
+    /// any member.
     may_fail: Option<NodeSet>,
-    /// The maximum number of timers that fire in a recovery.
+    /// The maximum number of timers that fire in a quiet suffix.
     timers_max: u32,
 }
 

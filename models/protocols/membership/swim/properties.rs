@@ -111,9 +111,9 @@ fn recovers(
         .difference(NodeSet::first(usize::from(setting.joins)));
     let failures = usize::from(setting.crash != Crash::EmptyDisk);
     world
-        .recovery_machines(unbounded.machines(make))
-        .recovers_with(name, setting.timers_max, goal, |recovery| {
-            recovery
+        .quiet_suffix_machines(unbounded.machines(make))
+        .recovers_with(name, setting.timers_max, goal, |suffix| {
+            suffix
                 .without_history()
                 .without_calls()
                 .without_messages()
@@ -126,9 +126,9 @@ pub(super) fn detects_in_time(world: Model) -> Model {
     let all = NodeSet::first(world.len());
     let swim = world.machines().next().expect("a member").machine();
     let bound = Duration::from_millis(swim.detection_ms_max(all.len() as u64 - 1));
-    world.recovers_with(IN_TIME, bound, all_know_the_stopped, |recovery| {
-        let recovery = recovery.without_history().without_calls();
-        recovery.without_messages().despite(1, all).when(|state| {
+    world.recovers_with(IN_TIME, bound, all_know_the_stopped, |suffix| {
+        let suffix = suffix.without_history().without_calls();
+        suffix.without_messages().despite(1, all).when(|state| {
             let mut members = state.running();
             members.all(|(id, member)| member.volatile.view[&id].status != Status::Left)
         })
@@ -158,14 +158,14 @@ pub(super) fn with_lasting_cuts(world: Model) -> Model {
             Cut::partial(all),
             move |snapshot, cut| views_follow_the_cut(snapshot, cut.with_majority(all)),
             // The goal says who is alive, so no further value has to stay the same.
-            |recovery, _| {
+            |suffix, _| {
                 let period = Duration::from_secs(4);
-                recovery.without_history().then_keeps(period, |_| ())
+                suffix.without_history().then_keeps(period, |_| ())
             },
         )
-        .recovers_with(FREED, 2 * within, is_freed, |recovery| {
-            let recovery = recovery.without_history().without_messages();
-            recovery.despite(1, all)
+        .recovers_with(FREED, 2 * within, is_freed, |suffix| {
+            let suffix = suffix.without_history().without_messages();
+            suffix.despite(1, all)
         })
 }
 

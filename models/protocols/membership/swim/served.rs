@@ -61,7 +61,8 @@ const PARTIAL: Setting = Setting {
     ..TEN
 };
 
-/// A world in which the search loses all messages, so that no member refutes before the recovery.
+/// A world in which the search loses all messages, so that no member refutes before the quiet
+/// suffix.
 fn cut_off(name: &str, setting: Setting, make: Make<'_, Swim>) -> Model {
     let setting = Setting {
         is_cut_off: true,
@@ -76,7 +77,7 @@ fn without_deaths(world: Model) -> Model {
 }
 
 fn late_announcements(world: Model) -> Model {
-    world.fires_only_in_recovery("announcements, and exchanges of whole views", |it| {
+    world.fires_only_in_quiet_suffix("announcements, and exchanges of whole views", |it| {
         matches!(it, Timer::Announce { .. } | Timer::Exchange { .. })
     })
 }
@@ -189,7 +190,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .never(kind!(deliver Message::PingRequest))
                 .describe(
                     "six members with partial views; one probes twice, and all messages before the \
-                     recovery are lost",
+                     quiet suffix are lost",
                 )
         }),
         Check::holds(|| {

@@ -52,7 +52,7 @@ fn one_update(name: &str, count: usize) -> Sites {
 fn rumors() -> Sites {
     one_update("rumors", 3)
         .describe("three sites spread one update by rumors alone, which may leave a residue")
-        // Anti-entropy begins only in the recovery, and must then repair the residue.
+        // Anti-entropy begins only in the quiet suffix, and must then repair the residue.
         .timers_fire_if("anti-entropy begins only once faults end", |_, timer| {
             *timer == Timer::Rumors
         })

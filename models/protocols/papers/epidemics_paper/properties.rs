@@ -15,7 +15,7 @@ pub(super) const CONVERGE_WHILE_CUT: &str = "connected sites converge while a cu
 pub(super) const DIE_OUT: &str = "rumors die out";
 
 /// About twenty cycles of anti-entropy. With random partners no time is certain to suffice, so this
-/// is a bound for the one sequence of outcomes that a recovery follows.
+/// is a bound for the one sequence of outcomes that a quiet suffix follows.
 const PATIENCE: Duration = Duration::from_secs(20);
 
 pub(super) type View<'a> = Snapshot<'a, MachineOf<Epidemics>, Calls<Epidemics>>;
@@ -119,8 +119,8 @@ pub(super) fn promises(world: WorldOf<Epidemics>, sites: Vec<NodeId>) -> WorldOf
     let converge: fn(&View<'_>) -> bool = |world| agree(world, |_, _| true);
     let goals = [(CONVERGE, converge), (DIE_OUT, nobody_is_infective)];
     goals.into_iter().fold(world, |world, (name, goal)| {
-        world.recovers_with(name, PATIENCE, goal, |recovery| {
-            recovery
+        world.recovers_with(name, PATIENCE, goal, |suffix| {
+            suffix
                 .without_calls()
                 .without_history()
                 .despite_if_any(failures, all)
@@ -136,6 +136,6 @@ pub(super) fn under_cuts(world: WorldOf<Epidemics>) -> WorldOf<Epidemics> {
         PATIENCE,
         cuts,
         |world, cut| agree(world, |one, other| cut.connects(one, other)),
-        |recovery, _| recovery.without_calls().without_history(),
+        |suffix, _| suffix.without_calls().without_history(),
     )
 }

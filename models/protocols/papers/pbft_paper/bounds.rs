@@ -1,5 +1,5 @@
-//! The bounds that keep the worlds small, and the messages that the search may drop. Recoveries,
-//! which check progress, run replicas without any of these bounds.
+//! The bounds that keep the worlds small, and the messages that the search may drop. Quiet
+//! suffixes, which check progress, run replicas without any of these bounds.
 
 use quorate_checker::state::{Envelope, NodeState};
 use quorate_checker::variant::Modification;

@@ -32,8 +32,8 @@ pub(super) fn replicas(name: &str, bounds: Bounds) -> Model {
     };
     World::new(name, bounded, CallHistory::default())
         .picture(super::picture::draw)
-        .recovery_machines(whole)
-        .fires_only_in_recovery(late, move |timer| match timer {
+        .quiet_suffix_machines(whole)
+        .fires_only_in_quiet_suffix(late, move |timer| match timer {
             Timer::Retransmit => bounds.timeouts == Timeouts::AtWill,
             Timer::RepeatViewChange => true,
             Timer::Suspect(_) => false,
@@ -58,9 +58,9 @@ pub(super) fn serving(world: Model) -> Model {
         SERVES,
         Duration::from_secs(60),
         |_| true,
-        |recovery| {
-            let recovery = recovery.without_history().without_messages();
-            recovery.then_serves(NodeId(2).into(), call, is_reply)
+        |suffix| {
+            let suffix = suffix.without_history().without_messages();
+            suffix.then_serves(NodeId(2).into(), call, is_reply)
         },
     )
 }

@@ -101,8 +101,8 @@ pub(super) fn with_survivors(world: Model) -> Model {
             let clocks: Vec<&Vector> = survivors.map(|(_, state)| &state.durable.clock).collect();
             clocks.windows(2).all(|pair| pair[0] == pair[1])
         },
-        |recovery| {
-            recovery
+        |suffix| {
+            suffix
                 .without_history()
                 .despite_if_any(all.len().saturating_sub(2), all)
         },
@@ -139,10 +139,10 @@ pub(super) fn under_cuts(world: Model) -> Model {
             Duration::from_secs(1),
             cuts,
             agree,
-            |recovery, cut| {
+            |suffix, cut| {
                 let joined = joined(cut, all);
                 let writer = joined.iter().take(1).collect();
-                recovery
+                suffix
                     .without_history()
                     .then_reaches(writer, put.clone(), move |nodes| {
                         let nodes = all.iter().zip(nodes).filter(|(id, _)| joined.contains(*id));
@@ -158,7 +158,7 @@ pub(super) fn under_cuts(world: Model) -> Model {
             Duration::from_secs(3),
             with_paths,
             is_freed,
-            |recovery, _| recovery.without_history(),
+            |suffix, _| suffix.without_history(),
         )
 }
 

@@ -29,11 +29,11 @@ fn served(nodes: usize, clients: &[Script], make: Make<'_, Causal>) -> Model {
     let world = with_broadcast_properties(world("", cluster, clients, &as_served), HELD_MAX);
     // Both sets of properties include convergence, which must be added only once.
     let world = with_session_properties(world.except(CONVERGENCE));
-    let world = world.fires_only_in_recovery("inquiries about members that lag", |timer| {
+    let world = world.fires_only_in_quiet_suffix("inquiries about members that lag", |timer| {
         *timer == Timer::Inquire
     });
-    world.recovers_with(PROMPT, 0, everything_is_everywhere, |recovery| {
-        recovery.when(everything_is_everywhere).without_messages()
+    world.recovers_with(PROMPT, 0, everything_is_everywhere, |suffix| {
+        suffix.when(everything_is_everywhere).without_messages()
     })
 }
 

@@ -342,8 +342,8 @@ fn serving_in<M: Machine<Call = Call, Event = Event>, G: Ghost<M>>(
                 .all(|(_, state)| database(&state.volatile).pending.is_empty())
                 || (may_wait && snapshot.nodes().any(|node| node.up().is_none()))
         },
-        |recovery| {
-            recovery
+        |suffix| {
+            suffix
                 .without_history()
                 .without_calls()
                 .without_messages()
@@ -444,10 +444,10 @@ fn under_cuts(name: &str, make: Make<'_, Database>) -> Model {
                 let mut running = snapshot.running().filter(|(node, _)| able.contains(*node));
                 running.all(|(_, state)| state.volatile.pending.is_empty())
             },
-            move |recovery, cut| {
+            move |suffix, cut| {
                 let call = transactions::new_transaction();
                 let contact = worst_placed(cut, replicas);
-                recovery
+                suffix
                     .without_history()
                     .then_serves(contact, call, is_served)
             },

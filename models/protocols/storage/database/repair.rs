@@ -84,7 +84,7 @@ fn hinted(name: &str, ops: &[Script], make: Make<'_, Database>) -> Model {
         .recovers(HINTED, ROUNDS, move |snapshot| {
             nobody_waits(snapshot.clients) && have_newest(snapshot, HINTS)
         })
-        .fires_only_in_recovery("the expiry of hints", |timer| *timer == Timer::Expire)
+        .fires_only_in_quiet_suffix("the expiry of hints", |timer| *timer == Timer::Expire)
         .sometimes("a hint is all that is left of a call", |snapshot| {
             snapshot.running().any(|(_, state)| {
                 state.volatile.pending.is_empty() && !state.durable.hints.is_empty()
@@ -166,7 +166,7 @@ fn concurrent(name: &str, conflicts: Conflicts) -> Model {
                 .durable_states()
                 .all(|(_, durable)| shows_both(durable))
     })
-    .fires_only_in_recovery("all", |_| true)
+    .fires_only_in_quiet_suffix("all", |_| true)
     .sometimes(
         "a replica has one of two writes that returned",
         move |snapshot| {
@@ -217,7 +217,7 @@ fn repair_worlds() -> Vec<Check> {
             )
             .describe("two writes at level ONE, one crash of any node, and anti-entropy alone")
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-            .fires_only_in_recovery("all", |_| true)
+            .fires_only_in_quiet_suffix("all", |_| true)
             .crashes(ANTI_ENTROPY.nodes(), 1)
             .never(kind!(deliver Message::Compare))
             .never(kind!(deliver Message::Entries))
@@ -244,7 +244,9 @@ fn repair_worlds() -> Vec<Check> {
             )
             .describe("two writes with sloppy quorums, and then hints and anti-entropy")
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
-            .fires_only_in_recovery("all but retries", |timer| !matches!(timer, Timer::Retry(_)))
+            .fires_only_in_quiet_suffix("all but retries", |timer| {
+                !matches!(timer, Timer::Retry(_))
+            })
         }),
     ]
 }
@@ -372,12 +374,12 @@ pub(super) fn bugs() -> Vec<Check> {
                 &Variant::correct,
             )
             .describe("there are neither hints nor repair")
-            .fires_only_in_recovery("all", |_| true)
+            .fires_only_in_quiet_suffix("all", |_| true)
         }),
         Check::violates(CONVERGE, || {
             repairing("hints-alone", HINTS, &[&[Write("A")]], &Variant::correct)
                 .describe("hints alone repair, and they expire")
-                .fires_only_in_recovery("all but the expiry of hints", |timer| {
+                .fires_only_in_quiet_suffix("all but the expiry of hints", |timer| {
                     *timer != Timer::Expire
                 })
         }),

@@ -5,8 +5,8 @@
 //! (anti-entropy). A node with a *partial view* exchanges mostly with a few members, and now and
 //! then *visits* any other.
 //!
-//! A *recovery* is the fair run without further faults that the checker starts from each reachable
-//! state, to check progress.
+//! A *quiet suffix* is the fair run without further faults that the checker starts from each
+//! reachable state, to check progress.
 
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_storage::gossip::{
@@ -32,8 +32,8 @@ use bugs::Bug;
 use history::History;
 use obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use properties::{
-    AT_ONCE, BOUNDED_VIEWS, CLIENT_NOT_BACK, EFFECTS_WIN, NO_RESURRECTION, NOT_BACK, NOTHING_LOST,
-    RECOVERY, REPAIRS, SAME_STATE, repairs,
+    AT_ONCE, BOUNDED_VIEWS, CLIENT_NOT_BACK, CONVERGENCE, EFFECTS_WIN, NO_RESURRECTION, NOT_BACK,
+    NOTHING_LOST, REPAIRS, SAME_STATE, repairs,
 };
 use script::Op::{BlindPut, Delete, Get, Put, PutOwnKey};
 use script::{Op, Script};
@@ -41,8 +41,8 @@ use script::{Op, Script};
 /// The key that the history observes.
 const KEY: &str = "x";
 
-/// The maximum number of timers that fire in a recovery of up to three nodes: a few for each pair
-/// of nodes.
+/// The maximum number of timers that fire in a quiet suffix of up to three nodes: a few for each
+/// pair of nodes.
 ///
 /// Larger worlds use multiples of this number. Four nodes have twice as many pairs as three. Six
 /// nodes have partial views, where visiting all five other nodes takes as long as forty exchanges
@@ -63,7 +63,7 @@ struct Setting {
     retries_max: u8,
     /// True if views are partial, and a node bypasses only one child.
     is_partial: bool,
-    /// True if the first node can begin an exchange with the second before the recovery.
+    /// True if the first node can begin an exchange with the second before the quiet suffix.
     meets: fn(NodeId, NodeId) -> bool,
 }
 
@@ -142,8 +142,8 @@ const SMALL_BATCHES: Setting = Setting {
     batch_max: 1,
     ..SIBLINGS
 };
-/// Three nodes that push and pull. Before the recovery, they begin exchanges only with the first
-/// node.
+/// Three nodes that push and pull. Before the quiet suffix, they begin exchanges only with the
+/// first node.
 const STAR: Setting = Setting {
     nodes: 3,
     meets: |_, to| to.0 == 0,
@@ -253,9 +253,9 @@ fn one_contact(world: Model) -> Model {
     world.contacts(NodeSet::first(1))
 }
 
-/// Postpones anti-entropy until the recovery, so that writes first travel only along the trees.
+/// Postpones anti-entropy until the quiet suffix, so that writes first travel only along the trees.
 fn late_exchanges(world: Model) -> Model {
-    world.fires_only_in_recovery("exchanges, visits and polls", |timer| {
+    world.fires_only_in_quiet_suffix("exchanges, visits and polls", |timer| {
         matches!(timer, Timer::Gossip(_) | Timer::Visit(_) | Timer::Overdue)
     })
 }
@@ -474,7 +474,7 @@ fn bugs() -> Vec<Check> {
                 .named("forgets-losers")
                 .describe("a superseded write is passed on as seen, without its successor")
         }),
-        Check::violates(RECOVERY, || {
+        Check::violates(CONVERGENCE, || {
             one_contact(buggy(
                 Bug::NeverGivesUp,
                 THREE_IN_BATCHES,
@@ -483,24 +483,24 @@ fn bugs() -> Vec<Check> {
             .named("never-gives-up")
             .describe("a node waits for the next batch of a dead peer, and asks no other")
         }),
-        Check::violates(RECOVERY, || {
+        Check::violates(CONVERGENCE, || {
             buggy(Bug::TrustsReports, TWO, &[&[Put("A")], &[Delete]])
                 .named("trusts-reports")
                 .describe("a report counts before the writes that it names have arrived")
         }),
-        Check::violates(RECOVERY, || {
+        Check::violates(CONVERGENCE, || {
             buggy(Bug::SweepsOwnOnly, TWO, &[&[Delete]])
                 .crashes(TWO_NODES, 1)
                 .named("sweeps-own-only")
                 .describe("a node that restarts without tombstones takes no part in a sweep")
         }),
-        Check::violates(RECOVERY, || {
+        Check::violates(CONVERGENCE, || {
             buggy(Bug::HidesStrays, THREE, &[&[Put("A")], &[Put("B")]])
                 .contacts(TWO_NODES)
                 .named("strays-hidden")
                 .describe("a write that came early is in no digest, and its origin dies")
         }),
-        Check::violates(RECOVERY, || {
+        Check::violates(CONVERGENCE, || {
             partial(buggy(Bug::NoVisits, PARTIAL, &[&[Put("A")]]))
                 .named("no-visits")
                 .describe("a node meets only its partial view, whose members may all die")
@@ -519,7 +519,7 @@ const TWO_NODES: NodeSet = NodeSet::first(2);
 /// because the property is one that it does not guarantee.
 fn weakened() -> Vec<Check> {
     vec![
-        Check::violates(RECOVERY, || {
+        Check::violates(CONVERGENCE, || {
             world(TREE, &[&[Put("A")]], &Variant::correct)
                 .named("tree-alone")
                 .describe(
@@ -545,7 +545,7 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
     vec![
         SoundnessCheck::obsolete("obsolete put and delete", || {
             correct(TWO, &[&[Put("A"), Delete]], 0)
-                .fires_only_in_recovery("sweeps", |timer| *timer == Timer::Sweep)
+                .fires_only_in_quiet_suffix("sweeps", |timer| *timer == Timer::Sweep)
         }),
         SoundnessCheck::obsolete("obsolete sweeps", || {
             one_contact(correct(TWO, &[&[Delete]], 0))

@@ -28,7 +28,7 @@ pub(super) const NO_RESURRECTION: &str = "no resurrection";
 pub(super) const AT_ONCE: &str = "answers at once";
 /// Once faults have ended, all nodes have seen the same writes and store the same values, without
 /// tombstones.
-pub(super) const RECOVERY: &str = "recovery";
+pub(super) const CONVERGENCE: &str = "convergence";
 
 /// Even without anti-entropy, a new write reaches all running nodes, together with the earlier
 /// writes of the node that made it.
@@ -134,7 +134,7 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
     world
 }
 
-/// Adds the property [`RECOVERY`]. Once faults end, the nodes must converge before more than
+/// Adds the property [`CONVERGENCE`]. Once faults end, the nodes must converge before more than
 /// `timers` timers have fired, even if `failures` of the nodes in `may_fail` stay down.
 pub(super) fn recovers(world: Model, timers: u32, failures: usize, may_fail: NodeSet) -> Model {
     let gossip = world.machines().next().expect("a node").machine().clone();
@@ -147,13 +147,13 @@ pub(super) fn recovers(world: Model, timers: u32, failures: usize, may_fail: Nod
         returns_all(state)
             && (gossip.exchange.is_none() || is_equal_and_clean(state, gossip.conflicts))
     };
-    world.recovers_with(RECOVERY, timers, goal, |recovery| {
-        recovery.despite_if_any(failures, may_fail)
+    world.recovers_with(CONVERGENCE, timers, goal, |suffix| {
+        suffix.despite_if_any(failures, may_fail)
     })
 }
 
-/// Replaces [`RECOVERY`] with [`REPAIRS`], which must hold even if nodes other than the first stay
-/// down.
+/// Replaces [`CONVERGENCE`] with [`REPAIRS`], which must hold even if nodes other than the first
+/// stay down.
 pub(super) fn repairs(world: Model) -> Model {
     let first = NodeSet::first(1);
     let count = world.len();
@@ -161,12 +161,12 @@ pub(super) fn repairs(world: Model) -> Model {
         let mut disks = nodes.iter().filter_map(|node| Some(&node.up()?.durable));
         disks.all(|durable| Some(durable) == nodes[0].durable() && values(durable) == ["N"])
     };
-    world.except(RECOVERY).recovers_with(
+    world.except(CONVERGENCE).recovers_with(
         REPAIRS,
         ROUNDS,
         |_| true,
-        |recovery| {
-            recovery
+        |suffix| {
+            suffix
                 .despite_if_any(count - 2, NodeSet::first(count).difference(first))
                 .then_reaches(first, call(Put("N"), 99), agree)
         },
@@ -197,21 +197,19 @@ pub(super) fn under_cuts(world: Model, serves_within: Duration, freed_within: Du
             && sweeps.all(|sweep| !sweep.is_overdue && sweep.tally.entries() == 0)
     };
     world
-        .tolerates_cuts(SERVES, serves_within, cuts, agree, |recovery, cut| {
+        .tolerates_cuts(SERVES, serves_within, cuts, agree, |suffix, cut| {
             let joined = joined(cut, all);
             let writer = joined.iter().take(1).collect();
-            recovery.without_history().then_reaches(
-                writer,
-                call(PutOwnKey("9"), 99),
-                move |nodes| {
+            suffix
+                .without_history()
+                .then_reaches(writer, call(PutOwnKey("9"), 99), move |nodes| {
                     let nodes = all.iter().zip(nodes).filter(|(id, _)| joined.contains(*id));
                     let mut disks = nodes.map(|(_, node)| node.durable());
                     disks.all(|durable| durable.is_some_and(|durable| durable.values("9") == ["9"]))
-                },
-            )
+                })
         })
-        .tolerates_cuts(FREED, freed_within, with_paths, is_clean, |recovery, _| {
-            recovery.without_history()
+        .tolerates_cuts(FREED, freed_within, with_paths, is_clean, |suffix, _| {
+            suffix.without_history()
         })
 }
 

@@ -4,10 +4,10 @@
 //! with partial views has few members, but takes the settings of a cluster of [`LARGE`] members.
 //! Each world also holds some timers back until faults end, and its verdict names them.
 //!
-//! A *recovery* is the fair run without further faults that the checker starts from each reachable
-//! state, to check progress. An *exchange* is one round of anti-entropy between two nodes. *Sweeps*
-//! over a tree, and *polls* if the sweeps stall, find the *stable* logical time, up to which all
-//! members have seen all writes. Tombstones up to that time are removed.
+//! A *quiet suffix* is the fair run without further faults that the checker starts from each
+//! reachable state, to check progress. An *exchange* is one round of anti-entropy between two
+//! nodes. *Sweeps* over a tree, and *polls* if the sweeps stall, find the *stable* logical time, up
+//! to which all members have seen all writes. Tombstones up to that time are removed.
 
 use quorate_checker::bounded::Bound;
 use quorate_checker::prefix::{N0, N1, N2, N3, client_calls, deliver, fire, pattern};
@@ -19,7 +19,7 @@ use super::bugs::Bug;
 use super::history::History;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{
-    self, BOUNDED_VIEWS, CLIENT_NOT_BACK, COEXIST, COLLECTED, FREED, RECOVERY, SERVES, SPREADS,
+    self, BOUNDED_VIEWS, CLIENT_NOT_BACK, COEXIST, COLLECTED, CONVERGENCE, FREED, SERVES, SPREADS,
 };
 use super::script::Op::{BlindPut, Delete, Get, Put, PutOwnKey};
 use super::script::Script;
@@ -144,7 +144,7 @@ fn world(name: &str, setup: Setup, make: Make<'_, Gossip>) -> Model {
     let world = properties::all(world, first.conflicts, setup.scripts);
     let bypassed_max = if first.is_partial { 1 } else { usize::MAX };
     world
-        .fires_only_in_recovery("polls", |timer| *timer == Timer::Overdue)
+        .fires_only_in_quiet_suffix("polls", |timer| *timer == Timer::Overdue)
         .always(of_nodes(BOUNDED_VIEWS), move |nodes| {
             let mut states = nodes.iter().filter_map(|node| node.up());
             states.all(|state| state.volatile.bypassed.len() <= bypassed_max)
@@ -192,7 +192,7 @@ fn correct(name: &str, setup: Setup, crashes: u32) -> Model {
         .except(CLIENT_NOT_BACK)
 }
 
-/// The bound of a node that loses every message until the recovery.
+/// The bound of a node that loses every message until the quiet suffix.
 #[derive(Debug)]
 struct CutOff;
 
@@ -210,8 +210,8 @@ impl Bound<Gossip> for CutOff {
     }
 }
 
-/// A scenario in which all messages before the recovery are lost. It can have many members or many
-/// writes, which the recoveries then have to carry.
+/// A scenario in which all messages before the quiet suffix are lost. It can have many members or
+/// many writes, which the quiet suffixes then have to carry.
 fn cut_off(name: &str, setup: Setup) -> Model {
     let make = |gossip| Variant::correct(gossip).within(CutOff);
     world(name, setup, &make)
@@ -220,20 +220,20 @@ fn cut_off(name: &str, setup: Setup) -> Model {
         .never(kind!(deliver Message::Push, Update))
 }
 
-/// Replaces the recovery property by one that is cheaper in a large world: at most one node, from
-/// `may_fail`, stays down. The recovery may fire up to `timers` timers.
+/// Replaces the property of convergence by one that is cheaper in a large world: at most one node,
+/// from `may_fail`, stays down. The quiet suffix may fire up to `timers` timers.
 fn recovers_despite(world: Model, timers: u32, may_fail: &[u64]) -> Model {
     let may_fail = may_fail.iter().copied().map(NodeId).collect();
-    properties::recovers(world.except(RECOVERY), timers, 1, may_fail)
+    properties::recovers(world.except(CONVERGENCE), timers, 1, may_fail)
 }
 
 fn only_writes(world: Model) -> Model {
-    world.fires_only_in_recovery("all timers", |_| true)
+    world.fires_only_in_quiet_suffix("all timers", |_| true)
 }
 
 fn without_sweeps(world: Model) -> Model {
     world
-        .fires_only_in_recovery("exchanges, visits, sweeps and polls", |it| {
+        .fires_only_in_quiet_suffix("exchanges, visits, sweeps and polls", |it| {
             matches!(
                 it,
                 Timer::Gossip(_) | Timer::Visit(_) | Timer::Sweep | Timer::Overdue
@@ -269,14 +269,14 @@ impl Bound<Gossip> for AdjacentPolls {
     }
 }
 
-/// A world in which only polls remove tombstones before the recovery.
+/// A world in which only polls remove tombstones before the quiet suffix.
 fn polling(name: &str, setup: Setup, make: Make<'_, Gossip>) -> Model {
     let bounded = |gossip: Gossip| {
         let bound = AdjacentPolls(gossip.me);
         make(gossip).within(bound)
     };
     world(name, setup, &bounded)
-        .fires_only_in_recovery("visits, sweeps, repairs and bypasses", |timer| {
+        .fires_only_in_quiet_suffix("visits, sweeps, repairs and bypasses", |timer| {
             !matches!(timer, Timer::Gossip(_) | Timer::Overdue)
         })
         .except(COEXIST)
@@ -322,7 +322,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .except(COEXIST)
                 .describe(
                     "two members as served, one crash; one deletes and gets while the other puts; \
-                     exchanges wait for the recovery",
+                     exchanges wait for the quiet suffix",
                 )
         }),
         Check::holds_by_subsumption(|| {
@@ -341,7 +341,8 @@ pub(super) fn worlds() -> Vec<Check> {
             under_cuts(late_exchanges(correct("served-sweep", setup, 0)))
                 .except(COEXIST)
                 .describe(
-                    "three members as served sweep a tombstone; exchanges wait for the recovery",
+                    "three members as served sweep a tombstone; \
+                     exchanges wait for the quiet suffix",
                 )
         }),
         Check::holds(|| {
@@ -424,7 +425,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .except(COEXIST)
                 .describe(
                     "two members as served repair the gaps between three puts, a key at a time; \
-                     exchanges wait for the recovery",
+                     exchanges wait for the quiet suffix",
                 )
         }),
         Check::holds(|| {
@@ -435,7 +436,7 @@ pub(super) fn worlds() -> Vec<Check> {
             };
             only_writes(cut_off("served-limits", setup)).describe(
                 "two members as served; one writes the longest values and too many siblings, which \
-                 the other fetches in the recovery",
+                 the other fetches in the quiet suffix",
             )
         }),
         Check::holds(|| {
@@ -447,7 +448,7 @@ pub(super) fn worlds() -> Vec<Check> {
             let world = only_writes(cut_off("served-forty-three", setup)).except(COEXIST);
             recovers_despite(world, 3_000, &[6]).describe(
                 "43 members with nothing scaled down; a delete spreads, and is swept, in the \
-                 recovery",
+                 quiet suffix",
             )
         }),
         Check::holds(|| {
@@ -478,7 +479,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 )
                 .describe(
                     "four members with partial views, one crash; after two concurrent puts, a \
-                     delete of one or both; exchanges and sweeps wait for the recovery",
+                     delete of one or both; exchanges and sweeps wait for the quiet suffix",
                 )
         }),
         Check::holds_by_subsumption(|| {
@@ -490,7 +491,7 @@ pub(super) fn worlds() -> Vec<Check> {
                 .except(COEXIST)
                 .describe(
                     "four members with partial views; one puts while another deletes, and all \
-                     sweep; exchanges wait for the recovery",
+                     sweep; exchanges wait for the quiet suffix",
                 )
         })
         .deep(),
@@ -528,7 +529,7 @@ pub(super) fn bugs() -> Vec<Check> {
                 &[&[Put("A")]],
             );
             under_cuts(only_writes(world))
-                .except(RECOVERY)
+                .except(CONVERGENCE)
                 .describe("a node passes on no write of another origin in an exchange")
         }),
         Check::violates(STABLE, || {

@@ -185,8 +185,8 @@ fn can_propose(world: Model<History>, name: &'static str, proposal: Proposal) ->
         view.stage().step == Step::Settled && view.members().contains(SPARE) == joins
     };
     let call_id = 2 * FIRST_CHANGE;
-    world.recovers_with(name, ROUNDS, is_quiet, |recovery| {
-        recovery
+    world.recovers_with(name, ROUNDS, is_quiet, |suffix| {
+        suffix
             .without_history()
             .without_calls()
             .without_messages()

@@ -337,7 +337,7 @@ fn changing<G: Ghost<Variant<Database>>>(
         .crashes(scenario.can_crash, scenario.crashes)
         // A poll only asks for messages that may arrive anyway, so polls are left out until faults
         // end.
-        .fires_only_in_recovery("polls", |timer| *timer == Timer::Poll);
+        .fires_only_in_quiet_suffix("polls", |timer| *timer == Timer::Poll);
     let changes = scenario.proposals().into_iter().zip(FIRST_CHANGE..);
     let mut changes = changes.map(|(proposal, call_id)| Call::Change { call_id, proposal });
     let mut scripts: Vec<Vec<Call>> = scripts
@@ -367,9 +367,9 @@ fn changing<G: Ghost<Variant<Database>>>(
             is_settled(snapshot) && only_replicas_have_it(snapshot, scenario)
         })
         .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
-        .recovers_with(SERVED, ROUNDS, is_quiet, |recovery| {
+        .recovers_with(SERVED, ROUNDS, is_quiet, |suffix| {
             let may_fail = scenario.members().difference(scenario.single_log());
-            recovery
+            suffix
                 .without_history()
                 .without_calls()
                 .without_messages()

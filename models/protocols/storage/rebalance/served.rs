@@ -3,9 +3,9 @@
 //! With hints, anti-entropy and the collection of tombstones all on, a cluster has too many states
 //! to search with every timer free. So the worlds come from a [`grid`] of features, in which each
 //! pair of features shares a world. The mechanisms that a world does not name run in the
-//! *recovery*: one fair, fault-free run that the checker makes from every reachable state. In the
-//! recovery the clients continue their scripts, each answer is checked, and the cluster must become
-//! quiescent with the right data.
+//! *quiet suffix*: one fair, fault-free run that the checker makes from every reachable state. In
+//! the quiet suffix the clients continue their scripts, each answer is checked, and the cluster
+//! must become quiescent with the right data.
 //!
 //! The other modules have what the grid cannot reach: a third ballot (`contention`), large data
 //! (`sizes`), and faults that last (`cuts` and `members_down`).
@@ -50,9 +50,9 @@ pub use regressions::Regression;
 type Model = super::Model<OneMap>;
 type State<'a> = super::State<'a, OneMap>;
 
-/// The time limit of a recovery: enough for three collections of tombstones, and for the repair
+/// The time limit of a quiet suffix: enough for three collections of tombstones, and for the repair
 /// that precedes them.
-const RECOVERY: Duration = Duration::from_secs(20);
+const QUIET_SUFFIX_MAX: Duration = Duration::from_secs(20);
 
 /// A client, which may call any of the nodes in `contacts`.
 struct Client {
@@ -101,7 +101,7 @@ fn world(
     let keeping = deployment.machine(NodeId(0));
     let reading = keeping.clone();
     let world = world
-        .fires_only_in_recovery(&deployment.late_timers(), move |timer| {
+        .fires_only_in_quiet_suffix(&deployment.late_timers(), move |timer| {
             Timers::of(timer).is_none_or(|kind| !timers.contains(&kind))
         })
         .always(observed(AS_ONE_MAP), |seen| {
@@ -123,24 +123,24 @@ fn recovering(world: Model, deployment: &Deployment) -> Model {
     let all = deployment.nodes();
     let machine = deployment.machine(NodeId(0));
     let has_ended = scripts_ended(&world);
-    // In the recovery a call has all the time that it needs. So it may fail only if it has used its
-    // retries before, or if a collection or another ballot has overtaken it.
+    // In the quiet suffix a call has all the time that it needs. So it may fail only if it has used
+    // its retries before, or if a collection or another ballot has overtaken it.
     let causes = [Timers::Retries, Timers::Turns, Timers::Collections];
     let may_fail = causes.iter().any(|it| deployment.timers.contains(it));
     world
         .recovers_with(
             RESTS,
-            RECOVERY,
+            QUIET_SUFFIX_MAX,
             move |snapshot| {
                 has_ended(snapshot)
                     && !snapshot.ghost.calls.has_wrong_answer
                     && (may_fail || !snapshot.ghost.calls.has_failure)
                     && properties::is_at_rest(&machine, &snapshot.nodes().collect::<Vec<_>>())
             },
-            quorate_checker::property::Recovery::without_messages,
+            quorate_checker::property::QuietSuffix::without_messages,
         )
-        .recovers_with(SERVED, RECOVERY, is_quiet, |recovery| {
-            recovery
+        .recovers_with(SERVED, QUIET_SUFFIX_MAX, is_quiet, |suffix| {
+            suffix
                 .without_history()
                 .without_calls()
                 .without_messages()

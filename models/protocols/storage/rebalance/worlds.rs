@@ -104,7 +104,7 @@ fn repairing(
             !is_over || have_newest(snapshot, scenario)
         })
         // Hints do not expire until faults end.
-        .fires_only_in_recovery("polls and the expiry of hints", |timer| {
+        .fires_only_in_quiet_suffix("polls and the expiry of hints", |timer| {
             matches!(
                 timer,
                 Timer::Poll | Timer::Database(database::Timer::Expire)
@@ -218,7 +218,7 @@ pub(super) fn worlds() -> Vec<Check> {
                     compared,
                     &Variant::correct,
                 ))
-                .fires_only_in_recovery("all", |_| true)
+                .fires_only_in_quiet_suffix("all", |_| true)
                 .describe("a client writes at ONE, and replicas compare what they share")
         }),
     ]
@@ -325,7 +325,7 @@ fn cleanup() -> Vec<Check> {
             let world = repairing("drops-only-copy", CONVERGE, compared, &with(bug));
             compared
                 .reduce_bug(world, bug)
-                .fires_only_in_recovery("all", |_| true)
+                .fires_only_in_quiet_suffix("all", |_| true)
                 .describe(
                     "a node drops a write that no other node has, since it no longer replicates it",
                 )

@@ -156,11 +156,11 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Regist
             CALLS_RETURN,
             clients.len().try_into().unwrap_or(u32::MAX),
             |state| nobody_waits(state.clients),
-            |recovery| {
+            |suffix| {
                 let call_id = 99;
                 let key = "x".into();
                 let value = "new".into();
-                recovery
+                suffix
                     .without_history()
                     .despite_if_any(
                         cluster.replicas - cluster.read.max(cluster.write),

@@ -29,8 +29,8 @@ fn served(replicas: usize, clients: &[Script], make: Make<'_, Register>) -> Mode
         PROMPT,
         0,
         |state| nobody_waits(state.clients),
-        |recovery| {
-            recovery
+        |suffix| {
+            suffix
                 .when(|state| nobody_waits(state.clients))
                 .without_history()
                 .without_messages()
@@ -59,7 +59,7 @@ fn with_lasting_cuts(world: Model) -> Model {
             bound,
             Cut::partial(all),
             move |state, cut| are_idle(state, cut.with_majority(all)),
-            |recovery, cut| {
+            |suffix, cut| {
                 let able = cut.with_majority(all);
                 let put = Call::Put {
                     call_id: 1000,
@@ -68,7 +68,7 @@ fn with_lasting_cuts(world: Model) -> Model {
                 };
                 // The put is made at each node in `able`. The put is never refused, so a node
                 // without a pending operation has completed it.
-                recovery
+                suffix
                     .without_history()
                     .then_reaches(able, put, move |nodes| {
                         let mut nodes = all.iter().zip(nodes).filter(|(id, _)| able.contains(*id));
@@ -82,8 +82,8 @@ fn with_lasting_cuts(world: Model) -> Model {
             FREED,
             bound,
             move |state| are_idle(state, all),
-            |recovery| {
-                recovery
+            |suffix| {
+                suffix
                     .without_history()
                     .despite_if_any(all.len() - all.majority(), all)
             },

@@ -175,7 +175,7 @@ fn world<M: Replica>(
     world
         .crashes(NodeSet::from_iter([LOST]), 1)
         .bounded_by("the crash destroys the disk of n0, and the replacement begins at the restart")
-        .fires_only_in_recovery("all timers that no client's script fires", |_| true)
+        .fires_only_in_quiet_suffix("all timers that no client's script fires", |_| true)
         .drop_obsolete(
             |_, _| true,
             move |sent, node| {
@@ -238,12 +238,9 @@ fn linearizable<M: Replica>(
                     .flat_map(|(_, it)| &it.volatile.store)
                     .all(is_ready)
         },
-        |recovery| {
-            let recovery = recovery
-                .without_history()
-                .without_calls()
-                .without_messages();
-            recovery.then_serves(
+        |suffix| {
+            let suffix = suffix.without_history().without_calls().without_messages();
+            suffix.then_serves(
                 NodeSet::first(3),
                 Call::Put(99, "new".into()),
                 |(_, reply)| *reply == Reply::Done,

@@ -79,7 +79,7 @@ fn world(members: u64, ops: Script, gives_up: bool) -> Model {
                     .without_history()
             },
         )
-        .recovery_machines(all.iter().map(server).collect())
+        .quiet_suffix_machines(all.iter().map(server).collect())
         .never(kind!(fire Timer::QuorumCheck))
         .bounded_by(NO_GROWTH)
         .begins_after("n0 is elected", &ELECTION);
@@ -202,7 +202,7 @@ pub(super) fn bugs() -> Vec<Check> {
                 |it: &Variant<Server>| Variant::buggy(it.machine().clone(), Bug::ForwardedOnce);
             let machines = world.machines().map(buggy).collect();
             world
-                .recovery_machines(machines)
+                .quiet_suffix_machines(machines)
                 .named("forwarded-once")
                 .describe("a call is forwarded to each leader only once")
         }),

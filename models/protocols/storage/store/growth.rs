@@ -31,8 +31,8 @@ fn world() -> Model {
     invariants(world, all)
         .bounded_by("an election timeout doubles at most twice")
         // Under one leader, the timeouts shrink back within 11 s.
-        .recovers_with(SHRINK, Duration::from_secs(15), has_shrunk, |recovery| {
-            recovery.without_history().without_calls()
+        .recovers_with(SHRINK, Duration::from_secs(15), has_shrunk, |suffix| {
+            suffix.without_history().without_calls()
         })
         .begins_after(
             "n0 is elected, and n1 answers its first heartbeat",

@@ -48,19 +48,19 @@ fn world(members: usize, timers: Timers) -> Model {
             ALL_FOLLOW,
             Duration::from_secs(2),
             move |state| is_led(state, all),
-            |recovery| recovery.without_history().without_calls(),
+            |suffix| suffix.without_history().without_calls(),
         )
-        .recovers_with(SERVES, Duration::from_secs(2), has_leader, |recovery| {
-            let recovery = recovery.without_history().without_messages();
-            recovery.despite_if_any(members - all.majority(), all)
+        .recovers_with(SERVES, Duration::from_secs(2), has_leader, |suffix| {
+            let suffix = suffix.without_history().without_messages();
+            suffix.despite_if_any(members - all.majority(), all)
         })
         .tolerates_cuts(
             UNDER_CUTS,
             Duration::from_secs(5),
             Cut::partial(all),
             move |state, cut| is_led(state, cut.well_connected(all)),
-            |recovery, cut| {
-                recovery
+            |suffix, cut| {
+                suffix
                     .without_history()
                     // The terms must stay the same for two quorum checks, or four election
                     // timeouts.

@@ -3,8 +3,8 @@
 //! Terms are unbounded, so each world has a last term, in which no election timer fires
 //! (`bounds.rs`). All states within the bound are reached, and the search is EXHAUSTED.
 //!
-//! Progress is checked by a *recovery*: a fair run without further faults, which the checker starts
-//! from every reachable state. A recovery may continue beyond the last term.
+//! Progress is checked by a *quiet suffix*: a fair run without further faults, which the checker
+//! starts from every reachable state. A quiet suffix may continue beyond the last term.
 
 use std::ops::RangeFrom;
 
@@ -199,8 +199,8 @@ fn world(cluster: Cluster, scripts: &[Script], make: Make<'_, Store>) -> Model {
     let call_id = u64::MAX;
     let key = "x".into();
     let value = "new".into();
-    safety(world, cluster.all()).recovers_with(SERVES, ROUNDS, has_leader, |recovery| {
-        recovery
+    safety(world, cluster.all()).recovers_with(SERVES, ROUNDS, has_leader, |suffix| {
+        suffix
             .without_history()
             .despite_if_any((cluster.members - 1) / 2, cluster.all())
             .then_serves(
@@ -223,7 +223,7 @@ fn reduced(cluster: Cluster, scripts: &[Script], make: Make<'_, Store>) -> Model
         .drop_obsolete(obsolete_at_sender, move |sent, to| {
             obsolete_at_receiver(sent, to, crashes)
         })
-        // The network duplicates messages anyway, so heartbeats matter only in recoveries.
+        // The network duplicates messages anyway, so heartbeats matter only in quiet suffixes.
         .never(kind!(fire Timer::Heartbeat))
         .symmetric(cluster.all())
 }

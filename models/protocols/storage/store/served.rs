@@ -63,7 +63,7 @@ fn world(cluster: Cluster, make: Make<'_, Server>) -> Model {
     let machines = all.iter().map(bounded);
     let world = World::new("", machines.collect(), History::new(all.len()))
         .refines(super::refinement::<Server>())
-        .recovery_machines(all.iter().map(server).collect());
+        .quiet_suffix_machines(all.iter().map(server).collect());
     let call_id = u64::MAX;
     let put = Call::Put {
         call_id,
@@ -76,14 +76,14 @@ fn world(cluster: Cluster, make: Make<'_, Server>) -> Model {
         .bounded_by(NO_GROWTH)
         .always(OPEN_CALLS, holds_open_calls)
         // The time limit is too short for a call to return by being given up.
-        .recovers_with(SERVES, Duration::from_secs(2), has_leader, |recovery| {
-            recovery
+        .recovers_with(SERVES, Duration::from_secs(2), has_leader, |suffix| {
+            suffix
                 .without_history()
                 .despite_if_any(all.len() - all.majority(), all)
                 .then_serves(all, put.clone(), is_done)
         })
-        .recovers_with(PROMPT, 0, has_leader, |recovery| {
-            recovery
+        .recovers_with(PROMPT, 0, has_leader, |suffix| {
+            suffix
                 .when(is_at_rest)
                 .without_history()
                 .without_messages()

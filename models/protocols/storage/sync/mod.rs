@@ -122,10 +122,10 @@ fn world(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<Symboli
                 others.all(|other| other.durable.entries == state.durable.entries)
             })
         })
-        .recovers_with(CONVERGED, ROUNDS, all_are_equal, |recovery| {
+        .recovers_with(CONVERGED, ROUNDS, all_are_equal, |suffix| {
             // Only the replicas at the ends may stay down, since any other would cut the line.
             let ends = NodeSet::from_iter([0, line.count as u64 - 1].map(NodeId));
-            recovery
+            suffix
                 .without_history()
                 .despite_if_any(line.count - 2, ends)
         })
@@ -180,7 +180,7 @@ fn under_cuts(name: &str, make: Make<'_, Sync<SymbolicHash>>) -> Model {
             Duration::from_secs(1),
             Cut::partial(all),
             agree,
-            |recovery, _| recovery.without_history(),
+            |suffix, _| suffix.without_history(),
         )
 }
 

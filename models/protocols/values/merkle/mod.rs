@@ -107,7 +107,7 @@ fn honest(name: &str, clients: usize, entries: &[&str], rules: FollowerRules) ->
                     .running()
                     .all(|(_, state)| state.durable.head.size == size)
             },
-            |recovery| recovery.without_history().despite(1, nodes_of(clients)),
+            |suffix| suffix.without_history().despite(1, nodes_of(clients)),
         )
         .sometimes("a client waits for a proof", |snapshot| {
             let mut disks = snapshot.durable_states();
@@ -126,7 +126,7 @@ fn under_cuts(name: &str, rules: FollowerRules) -> Followers {
             let mut hearing = snapshot.running().filter(|(id, _)| !cut.blocks(LOG, *id));
             hearing.all(|(_, state)| state.durable.head.size == 2)
         },
-        |recovery, _| recovery.without_history(),
+        |suffix, _| suffix.without_history(),
     )
 }
 
@@ -148,8 +148,8 @@ fn forking(name: &str, size_max: usize, clients: usize, rules: FollowerRules) ->
             FORK_FOUND,
             rounds,
             |snapshot| !has_hidden_fork(snapshot),
-            |recovery| {
-                recovery
+            |suffix| {
+                suffix
                     .without_history()
                     .despite_if_any(clients.saturating_sub(2), nodes_of(clients))
             },

@@ -6,10 +6,10 @@
 //! indexed by the position of the property in the world.
 //!
 //! A property is *decided* once a state violates it, or is an example of it in the case of a
-//! `sometimes`. Until then it is *open*. A *recovery* is the fair run, once faults end, that checks
-//! a `recovers` property from one state.
+//! `sometimes`. Until then it is *open*. A *quiet suffix* is the fair run, once faults end, that
+//! checks a `recovers` property from one state.
 
-use super::recovery::{Recoveries, Recovering, Start};
+use super::quiet_suffix::{QuietSuffixes, Start, SuffixSpace};
 use crate::engine::outcome::Options;
 use crate::engine::space::Space;
 use crate::engine::space::symmetry::Symmetry;
@@ -52,9 +52,9 @@ pub(crate) struct Evaluator<'w> {
     /// The canonical hashes of the cores, and of the nodes alone, that have been evaluated. A
     /// permutation of one of them need not be evaluated again.
     classes: Cache,
-    recoveries: Vec<(usize, Recoveries<'w>)>,
-    recovering: Option<Recovering<'w>>,
-    /// Recoveries that are yet to be looked up.
+    suffixes: Vec<(usize, QuietSuffixes<'w>)>,
+    suffix_space: Option<SuffixSpace<'w>>,
+    /// Quiet suffixes that are yet to be looked up.
     pending: Vec<Pending>,
     /// The images in which properties are evaluated too, if their symmetry is audited.
     images: Vec<Images<'w>>,
@@ -62,11 +62,11 @@ pub(crate) struct Evaluator<'w> {
     images_left: usize,
 }
 
-/// A recovery that delivers the messages in flight, and whose cache lookup is deferred until the
-/// end of the batch. `recovery` is an index in `Evaluator::recoveries`, and `vector` is the index
+/// A quiet suffix that delivers the messages in flight, and whose cache lookup is deferred until
+/// the end of the batch. `suffix` is an index in `Evaluator::suffixes`, and `vector` is the index
 /// of the starting state in the batch.
 struct Pending {
-    recovery: usize,
+    suffix: usize,
     vector: usize,
     permutation: u32,
     hash: u64,
@@ -74,7 +74,7 @@ struct Pending {
 
 impl<'w> Evaluator<'w> {
     /// Creates an evaluator of all properties of `world`. In an exact search, no evaluation is
-    /// skipped because of a matching hash, except for recoveries.
+    /// skipped because of a matching hash, except for quiet suffixes.
     pub(crate) fn new(world: &'w AnyWorld, options: &Options) -> Self {
         let exact = options.exact;
         let audited = if options.audited_images > 0 {
@@ -94,9 +94,9 @@ impl<'w> Evaluator<'w> {
                 // `eventually` is about runs, not single states, so `cycles.rs` checks it.
                 (Kind::Eventually, _) => {}
                 (Kind::Recovers { within }, _) => {
-                    for case in property.recoveries() {
-                        let recoveries = Recoveries::new(within, case, world);
-                        new.recoveries.push((place, recoveries));
+                    for case in property.quiet_suffixes() {
+                        let suffixes = QuietSuffixes::new(within, case, world);
+                        new.suffixes.push((place, suffixes));
                     }
                 }
                 (_, Condition::Of(Scope::Observed, _)) => new.of_environment |= 1 << place,
@@ -106,7 +106,7 @@ impl<'w> Evaluator<'w> {
                 _ => new.of_core |= 1 << place,
             }
         }
-        new.recovering = (!new.recoveries.is_empty()).then(|| Recovering::new(world));
+        new.suffix_space = (!new.suffixes.is_empty()).then(|| SuffixSpace::new(world));
         new
     }
 
@@ -142,9 +142,9 @@ impl<'w> Evaluator<'w> {
             }
         }
         for pending in self.pending.drain(..) {
-            let (place, recoveries) = &mut self.recoveries[pending.recovery];
-            if let Some(recovering) = &mut self.recovering
-                && !recoveries.is_good(pending.hash)
+            let (place, suffixes) = &mut self.suffixes[pending.suffix];
+            if let Some(suffix_space) = &mut self.suffix_space
+                && !suffixes.is_good(pending.hash)
                 && self.open >> *place & 1 != 0
             {
                 let mut start = Start {
@@ -153,14 +153,14 @@ impl<'w> Evaluator<'w> {
                     permutation: pending.permutation,
                     vector: vectors[pending.vector],
                 };
-                self.open &= !(u64::from(!recoveries.succeed(recovering, &mut start)) << *place);
+                self.open &= !(u64::from(!suffixes.succeed(suffix_space, &mut start)) << *place);
             }
         }
         open & !self.open
     }
 
-    /// Returns the open properties that one state decides, except for its [`Pending`] recoveries.
-    /// `at` is the index of the state in the batch, and `hash` is the hash of its core.
+    /// Returns the open properties that one state decides, except for its [`Pending`] quiet
+    /// suffixes. `at` is the index of the state in the batch, and `hash` is the hash of its core.
     #[inline]
     fn decide_one(
         &mut self,
@@ -181,7 +181,7 @@ impl<'w> Evaluator<'w> {
             asked |= u64::from(sets.is_new(space, vector)) << *place;
         }
         if self.open & (self.of_nodes | self.of_core) != 0
-            || self.recovering.is_some() && self.open != 0
+            || self.suffix_space.is_some() && self.open != 0
         {
             let mut is_new = false;
             // Skipping a known core is sound even for a property that could read messages. If the
@@ -213,7 +213,7 @@ impl<'w> Evaluator<'w> {
             });
             if is_new && !self.images.is_empty() {
                 audited |= self
-                    .recoveries
+                    .suffixes
                     .iter()
                     .fold(0, |set, (place, _)| set | 1 << place);
             }
@@ -270,8 +270,8 @@ impl<'w> Evaluator<'w> {
         }
     }
 
-    /// Returns the open recovery properties that fail from this state. On unordered networks,
-    /// recoveries that deliver messages are queued in `pending` and decided later.
+    /// Returns the open `recovers` properties that fail from this state. On unordered networks,
+    /// quiet suffixes that deliver messages are queued in `pending` and decided later.
     #[inline]
     fn recover(
         &mut self,
@@ -281,12 +281,12 @@ impl<'w> Evaluator<'w> {
         sorting: u32,
         is_new_core: bool,
     ) -> u64 {
-        let Some(recovering) = &mut self.recovering else {
+        let Some(suffix_space) = &mut self.suffix_space else {
             return 0;
         };
         let mut failed = 0;
-        for (recovery, (place, recoveries)) in self.recoveries.iter_mut().enumerate() {
-            let plan = recoveries.plan();
+        for (suffix, (place, suffixes)) in self.suffixes.iter_mut().enumerate() {
+            let plan = suffixes.plan();
             if (self.open & !failed) >> *place & 1 == 0 {
                 continue;
             }
@@ -300,21 +300,22 @@ impl<'w> Evaluator<'w> {
             }
             if space.rules.network.is_ordered() {
                 let mut start = Start::new(space, symmetry, vector, sorting);
-                failed |= u64::from(!recoveries.succeed_in_order(recovering, &mut start)) << *place;
+                failed |= u64::from(!suffixes.succeed_in_order(suffix_space, &mut start)) << *place;
                 continue;
             }
             let core = &vector[..=space.node_count];
-            // The recovery that loses all messages depends on the core alone, so once per core is
-            // enough. But `when` may read messages, and may have rejected the core's first state.
+            // The quiet suffix that loses all messages depends on the core alone, so once per core
+            // is enough. But `when` may read messages, and may have rejected the core's first
+            // state.
             if is_new_core || plan.when.is_some() {
                 let mut start = Start::new(space, symmetry, core, sorting);
-                failed |= u64::from(!recoveries.succeed(recovering, &mut start)) << *place;
+                failed |= u64::from(!suffixes.succeed(suffix_space, &mut start)) << *place;
             }
             if plan.delivers && core.len() < vector.len() {
                 let mut start = Start::new(space, symmetry, vector, sorting);
-                match recoveries.prepare(recovering, &mut start) {
+                match suffixes.prepare(suffix_space, &mut start) {
                     Some(hash) => self.pending.push(Pending {
-                        recovery,
+                        suffix,
                         vector: at,
                         permutation: start.permutation,
                         hash,

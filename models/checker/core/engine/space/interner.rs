@@ -5,7 +5,7 @@
 //!
 //! The *parts* of a state are its nodes, its messages and its *environment*: the clients, the
 //! history variables (the *ghost*) and the adversary's faults. The *image* of a part is that part
-//! with its node ids permuted. A *recovery* is the fair run, once faults end, that checks a
+//! with its node ids permuted. A *quiet suffix* is the fair run, once faults end, that checks a
 //! `recovers` property.
 
 use std::cell::OnceCell;
@@ -28,7 +28,7 @@ use crate::world::input::NodeInput;
 use crate::world::network::Network;
 use crate::world::node::{AnyNode, Detail, Effect, Status};
 use crate::world::property::{Condition, Kind, Pairs, Property, Scope};
-use crate::world::recovery;
+use crate::world::quiet_suffix;
 use crate::world::state::{
     Adversary, AnyEnvelope, Client, Environment, Failure, Parts, WorldState,
 };
@@ -86,7 +86,7 @@ pub(crate) struct Interner<'w> {
     environments: Interned<Environment>,
     observations: Interned<Observation>,
     timers: Interned<AnyValue>,
-    /// The delay of each timer in a recovery, in nanoseconds, by its number and its node.
+    /// The delay of each timer in a quiet suffix, in nanoseconds, by its number and its node.
     delays: Vec<Box<[OnceCell<u64>]>>,
     /// The last path that was replayed: indices of its actions, and its final state.
     path: (Vec<usize>, WorldState),
@@ -158,8 +158,8 @@ impl<'w> Interner<'w> {
         let sent = Sent { content, from, to };
         let envelope = self.envelopes.add(fingerprint, sent);
         self.ranks.push(NONE);
-        // A recovery has many messages, and sorts only those that it starts with.
-        if !self.world.is_recovering {
+        // A quiet suffix has many messages, and sorts only those that it starts with.
+        if !self.world.is_quiet_suffix {
             self.rank(envelope);
         }
         Some(envelope)
@@ -238,8 +238,8 @@ impl<'w> Interner<'w> {
     }
 
     /// Returns the call with this number. The calls of the clients' scripts are numbered first,
-    /// script by script. The new calls follow: the calls that recoveries make after reaching their
-    /// goals. Last come the copies of the scripted calls for a [rerun](crate::world::rerun).
+    /// script by script. The new calls follow: the calls that quiet suffixes make after reaching
+    /// their goals. Last come the copies of the scripted calls for a [rerun](crate::world::rerun).
     fn call(&self, call: u32) -> &'w AnyValue {
         let mut calls = self
             .world
@@ -326,7 +326,7 @@ impl<'w> Interner<'w> {
             byzantine: faults.byzantine,
 
             properties: self.world.properties.clone(),
-            drops_obsolete: self.world.obsolete.is_some() && !self.world.is_recovering,
+            drops_obsolete: self.world.obsolete.is_some() && !self.world.is_quiet_suffix,
             steps: self.world.steps,
             has_boundary: self.world.boundary.is_some() || self.world.queue_boundary().is_some(),
         }
@@ -516,7 +516,8 @@ impl<'w> Interner<'w> {
         next.into_boxed_slice()
     }
 
-    /// The environment after a crash in a recovery, which is not charged to the budget of crashes.
+    /// The environment after a crash in a quiet suffix, which is not charged to the budget of
+    /// crashes.
     pub(crate) fn after_failure(&mut self, environment: u32, place: usize) -> u32 {
         let mut next = self.environment_content(environment).clone();
         self.world.observe_crash(&mut next, NodeId(place as u64));
@@ -597,7 +598,7 @@ impl<'w> Interner<'w> {
         })
     }
 
-    // Clients and timers, for recoveries.
+    // Clients and timers, for quiet suffixes.
 
     pub(crate) fn wait(&self, clients: &mut [Client], client: usize, place: usize) {
         self.world.wait(clients, client, NodeId(place as u64));
@@ -611,7 +612,8 @@ impl<'w> Interner<'w> {
     }
 
     pub(crate) fn delay(&self, place: usize, timer: u32) -> u64 {
-        let delay = || recovery::delay(self.world, NodeId(place as u64), self.timers.get(timer));
+        let delay =
+            || quiet_suffix::delay(self.world, NodeId(place as u64), self.timers.get(timer));
         *self.delays[timer as usize][place]
             .get_or_init(|| u64::try_from(delay().as_nanos()).unwrap_or(u64::MAX))
     }
@@ -811,7 +813,7 @@ pub(crate) enum NodeStatus {
 #[derive(Clone, Copy)]
 pub(crate) struct SetTimer {
     pub(crate) number: u32,
-    /// True if the timer may fire during the search. Otherwise it fires only in recoveries.
+    /// True if the timer may fire during the search. Otherwise it fires only in quiet suffixes.
     pub(crate) may_fire: bool,
 }
 

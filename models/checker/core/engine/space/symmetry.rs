@@ -15,8 +15,8 @@
 //! Weak signatures cost time but never lose a state, since images are compared in the end.
 //!
 //! If there are few permutations, the set of visited states uses [cheaper keys](super::orbits)
-//! instead of canonical fingerprints. Properties, recoveries and traces always use the canonical
-//! image.
+//! instead of canonical fingerprints. Properties, quiet suffixes and traces always use the
+//! canonical image.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;

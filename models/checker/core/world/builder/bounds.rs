@@ -20,7 +20,7 @@ use crate::world::{AnyWorld, World};
 impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
     /// Makes the world finite by letting a timer fire only if `may_fire` is true, for example while
     /// the term is below 3. Unlike [`World::within`], this bound leaves the verdict EXHAUSTED. The
-    /// bound is lifted in recoveries. `words` states the bound as a clause, for the verdict.
+    /// bound is lifted in quiet suffixes. `words` states the bound as a clause, for the verdict.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -179,8 +179,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Assumes a condition that the properties need but no machine can enforce, such as a bound on
     /// clock drift. `words` describes the assumption, and `holds` evaluates it on the ghost.
     ///
-    /// Steps that would violate the assumption are not taken, except in a recovery. Once a recovery
-    /// has taken one, it need no longer keep the safety properties, even if `holds` is true again.
+    /// Steps that would violate the assumption are not taken, except in a quiet suffix. Once a
+    /// quiet suffix has taken one, it need no longer keep the safety properties, even if `holds` is
+    /// true again.
     ///
     /// The verdict can still be EXHAUSTED, so the assumption is part of the result, and traces
     /// print it. Assume only what is needed: without the assumption, some property should be
@@ -207,8 +208,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// Keeps the timers for which `late` is true from firing in the search. They fire only in
-    /// recoveries, the runs that check progress once faults end. `words` names these timers, for
-    /// the verdict. A second call replaces the first.
+    /// quiet suffixes, the runs that check progress once faults end. `words` names these timers,
+    /// for the verdict. A second call replaces the first.
     ///
     /// This removes schedules from the search. Use it only for timers at which a node resends a
     /// message, or asks for one to be resent. The network can repeat any message anyway, so no
@@ -218,12 +219,12 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// # use quorate_checker::prelude::*;
     /// # state! { enum Timer { Election, Resend } }
     /// # fn example<P: Protocol<Timer = Timer>>(world: WorldOf<P>) -> WorldOf<P> {
-    /// // Elections start at any time, but nodes resend their messages only in recoveries.
-    /// world.fires_only_in_recovery("resending", |timer| *timer == Timer::Resend)
+    /// // Elections start at any time, but nodes resend their messages only in quiet suffixes.
+    /// world.fires_only_in_quiet_suffix("resending", |timer| *timer == Timer::Resend)
     /// # }
     /// ```
     #[must_use]
-    pub fn fires_only_in_recovery(
+    pub fn fires_only_in_quiet_suffix(
         self,
         words: &str,
         late: impl Fn(&M::Timer) -> bool + Send + Sync + 'static,
@@ -235,14 +236,14 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.late = Some(late))
     }
 
-    /// Undoes [`World::fires_only_in_recovery`], so that all timers fire in the search.
+    /// Undoes [`World::fires_only_in_quiet_suffix`], so that all timers fire in the search.
     #[must_use]
     pub fn fires_all_timers(self) -> Self {
         self.with(|world| world.late = None)
     }
 }
 
-/// The timers of [`World::fires_only_in_recovery`], as a description and as a test.
+/// The timers of [`World::fires_only_in_quiet_suffix`], as a description and as a test.
 #[derive(Clone)]
 pub(crate) struct LateTimers {
     pub(crate) words: String,
@@ -263,12 +264,12 @@ impl AnyWorld {
         assumption.is_none_or(|assumption| (assumption.holds)(ghost))
     }
 
-    /// True if some timers [fire only in recoveries](World::fires_only_in_recovery).
+    /// True if some timers [fire only in quiet suffixes](World::fires_only_in_quiet_suffix).
     pub(crate) fn defers_timers(&self) -> bool {
         self.late.is_some()
     }
 
-    /// True if the timer may fire in the search itself, and not only in recoveries.
+    /// True if the timer may fire in the search itself, and not only in quiet suffixes.
     pub(crate) fn may_fire(&self, timer: &AnyValue) -> bool {
         self.late
             .as_ref()

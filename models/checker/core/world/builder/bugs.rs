@@ -68,12 +68,12 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
     #[must_use]
     pub fn with_bug(self, bug: impl Modification<M> + Clone) -> Self {
         let seed = |machine: Variant<M>| machine.with_bug(bug.clone());
-        // Recoveries that ran the correct code would hide a bug that only prevents progress.
-        let recovering = self.recovery_machines.as_deref().map(|machines| {
+        // Quiet suffixes that ran the correct code would hide a bug that only prevents progress.
+        let modified = self.quiet_suffix_machines.as_deref().map(|machines| {
             erase_machines(downcast_machines(machines).cloned().map(seed).collect())
         });
         self.vary(seed)
-            .with(|world| world.recovery_machines = recovering)
+            .with(|world| world.quiet_suffix_machines = modified)
     }
 
     pub(super) fn vary(self, change: impl Fn(Variant<M>) -> Variant<M>) -> Self {

@@ -19,7 +19,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     ///
     /// On the other networks messages can pile up without end: see [`World::link_capacity`]. Those
     /// networks also rule out [`World::drop_obsolete`], [`World::fuse_invisible_steps`] and
-    /// [`World::fires_only_in_recovery`], which rely on the repetition of messages.
+    /// [`World::fires_only_in_quiet_suffix`], which rely on the repetition of messages.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;

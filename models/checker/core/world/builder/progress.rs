@@ -8,7 +8,9 @@ use quorate_machine::Machine;
 use crate::world::action::Cut;
 use crate::world::ghost::Ghost;
 use crate::world::node::erase_machines;
-use crate::world::property::{Condition, Kind, Plan, Property, Recovery, Within, precondition_of};
+use crate::world::property::{
+    Condition, Kind, Plan, Property, QuietSuffix, Within, precondition_of,
+};
 use crate::world::scope::Name;
 use crate::world::state::Snapshot;
 use crate::world::value::AnyValue;
@@ -18,7 +20,7 @@ use crate::world::{AnyWorld, World};
 impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Adds a progress property: from every reachable state, once all faults end, a fair schedule
     /// must reach `goal`. The bound `within` is a time, or a number of timers that fire. See
-    /// [`crate::world::recovery`].
+    /// [`crate::world::quiet_suffix`].
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -30,7 +32,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// ```
     ///
     /// The name may have a [scope](crate::scope). A goal [`of_clients`](crate::scope::of_clients)
-    /// is much cheaper to check, since its recovery depends neither on the ghost nor on the
+    /// is much cheaper to check, since its quiet suffix depends neither on the ghost nor on the
     /// remaining faults.
     #[must_use]
     pub fn recovers<N: Name<M, G>>(
@@ -54,7 +56,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     ///     "the others decide",
     ///     Duration::from_secs(5),
     ///     |state| state.running().all(|(_, node)| node.durable.is_some()),
-    ///     |recovery| recovery.despite(1, NodeSet::first(3)),
+    ///     |suffix| suffix.despite(1, NodeSet::first(3)),
     /// )
     /// # }
     /// ```
@@ -64,15 +66,15 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         name: &'static str,
         within: impl Into<Within>,
         goal: impl Fn(&Snapshot<'_, M, G>) -> bool + Send + Sync + 'static,
-        options: impl FnOnce(Recovery<M, G>) -> Recovery<M, G>,
+        options: impl FnOnce(QuietSuffix<M, G>) -> QuietSuffix<M, G>,
     ) -> Self {
-        let recovery = options(Recovery {
+        let suffix = options(QuietSuffix {
             plan: Plan::default(),
             new_calls: self.new_calls.clone(),
             types: PhantomData,
         });
         self.recovers(name, within, goal)
-            .with(|world| world.set_plan(recovery.plan, recovery.new_calls))
+            .with(|world| world.set_plan(suffix.plan, suffix.new_calls))
     }
 
     /// Adds a progress property: from every reachable state, a fair schedule must reach `goal`
@@ -83,8 +85,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     ///
     /// The functions `goal` and `options` receive the cut, so that they can require progress only
     /// where it is possible, such as at the nodes that are [well connected](Cut::well_connected).
-    /// Use [`Recovery::then_serves`] to ask that a call is served there, and
-    /// [`Recovery::then_keeps`] to ask that leaders do not change without end.
+    /// Use [`QuietSuffix::then_serves`] to ask that a call is served there, and
+    /// [`QuietSuffix::then_keeps`] to ask that leaders do not change without end.
     ///
     /// For each cut, the schedule is run from every distinct combination of node states, so use
     /// this only in small worlds. [`World::serves_despite`] is a shorthand for protocols of calls
@@ -102,7 +104,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     ///         let connected = cut.well_connected(members);
     ///         state.running().all(|(id, node)| !connected.contains(id) || node.durable.is_some())
     ///     },
-    ///     |recovery, _cut| recovery.without_history(),
+    ///     |suffix, _cut| suffix.without_history(),
     /// )
     /// # }
     /// ```
@@ -113,21 +115,21 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         within: impl Into<Within>,
         cuts: Vec<Cut>,
         goal: impl Fn(&Snapshot<'_, M, G>, &Cut) -> bool + Send + Sync + 'static,
-        options: impl Fn(Recovery<M, G>, &Cut) -> Recovery<M, G>,
+        options: impl Fn(QuietSuffix<M, G>, &Cut) -> QuietSuffix<M, G>,
     ) -> Self {
         let goal = Arc::new(goal);
         let case = |cut: Cut, plan, new_calls| {
-            let recovery = Recovery {
+            let suffix = QuietSuffix {
                 plan,
                 new_calls,
                 types: PhantomData,
             };
-            let Recovery {
+            let QuietSuffix {
                 plan, new_calls, ..
-            } = options(recovery, &cut);
+            } = options(suffix, &cut);
             let goal = Arc::clone(&goal);
             let goal = Condition::whole(move |state| goal(state, &cut));
-            CutRecovery {
+            CutQuietSuffix {
                 goal,
                 plan,
                 new_calls,
@@ -137,33 +139,33 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.add_lasting_cuts(name, within, cuts, &case))
     }
 
-    /// Runs recoveries with these machines, one for each node, instead of the world's own. Progress
-    /// must be checked without the bounds that make a world finite, such as a highest term. Use
-    /// this method if such a bound is a setting of the machines, which the checker cannot lift by
-    /// itself, and name the bound with [`World::bounded_by`]. Call it before [`World::with_bug`],
-    /// or else these machines will not have the bug.
+    /// Runs quiet suffixes with these machines, one for each node, instead of the world's own.
+    /// Progress must be checked without the bounds that make a world finite, such as a highest
+    /// term. Use this method if such a bound is a setting of the machines, which the checker cannot
+    /// lift by itself, and name the bound with [`World::bounded_by`]. Call it before
+    /// [`World::with_bug`], or else these machines will not have the bug.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
     /// # fn example<M: Machine, G: Ghost<M>>(machine: fn(NodeId, u64) -> M, ghost: G)
     /// # -> World<M, G> {
-    /// // The search stops at term 2, but a recovery may need further elections.
+    /// // The search stops at term 2, but a quiet suffix may need further elections.
     /// let members = NodeSet::first(3);
     /// let machines = |term_max| members.iter().map(|id| machine(id, term_max)).collect();
     /// World::new("two-terms", machines(2), ghost)
     ///     .bounded_by("terms end at 2")
-    ///     .recovery_machines(machines(u64::MAX))
+    ///     .quiet_suffix_machines(machines(u64::MAX))
     /// # }
     /// ```
     #[must_use]
-    pub fn recovery_machines(self, machines: Vec<M>) -> Self {
-        self.with(|world| world.recovery_machines = Some(erase_machines(machines)))
+    pub fn quiet_suffix_machines(self, machines: Vec<M>) -> Self {
+        self.with(|world| world.quiet_suffix_machines = Some(erase_machines(machines)))
     }
 
     /// Adds a liveness property: on every weakly fair run, `goal` is reached, and is reached again
     /// whenever it stops being true. See [`Kind::Eventually`]. Timers that [fire only in
-    /// recoveries](World::fires_only_in_recovery) never fire in such a run. The name may have a
-    /// [scope](crate::scope).
+    /// quiet suffixes](World::fires_only_in_quiet_suffix) never fire in such a run. The name may
+    /// have a [scope](crate::scope).
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -184,15 +186,16 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 }
 
-/// A function that builds the recovery for one cut, by applying the user's options. Its arguments
-/// are the cut, the default options, and the world's `new_calls` so far.
-type UnderCut<'a> = dyn Fn(Cut, Plan, Vec<AnyValue>) -> CutRecovery + 'a;
+/// A function that builds the quiet suffix for one cut, by applying the user's options. Its
+/// arguments are the cut, the default options, and the world's `new_calls` so far.
+type UnderCut<'a> = dyn Fn(Cut, Plan, Vec<AnyValue>) -> CutQuietSuffix + 'a;
 
-/// The recovery that [`World::tolerates_cuts`] requires under one cut.
-struct CutRecovery {
+/// The quiet suffix that [`World::tolerates_cuts`] requires under one cut.
+struct CutQuietSuffix {
     goal: Condition,
     plan: Plan,
-    /// The new value of the world's `new_calls`, including any call that this recovery has added.
+    /// The new value of the world's `new_calls`, including any call that this quiet suffix has
+    /// added.
     new_calls: Vec<AnyValue>,
 }
 
@@ -224,7 +227,7 @@ impl AnyWorld {
                 ..common.clone()
             };
             let precondition = precondition_of(name, Some(&cut));
-            let CutRecovery {
+            let CutQuietSuffix {
                 goal,
                 plan,
                 new_calls,
@@ -265,7 +268,7 @@ impl AnyWorld {
     fn set_plan(&mut self, plan: Plan, new_calls: Vec<AnyValue>) {
         self.new_calls = new_calls;
         let when = plan.when.clone();
-        let property = self.properties.last_mut().expect("a recovery");
+        let property = self.properties.last_mut().expect("a `recovers` property");
         property.plan = plan;
         property.cases = property.clone().into_cases();
         // If the `when` condition were never true, the property would hold vacuously.

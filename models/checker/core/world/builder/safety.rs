@@ -106,9 +106,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Declares that the safety property `name` is promised only within the world's bounds. The
     /// verdict says so.
     ///
-    /// A [recovery](crate::world::recovery) lifts the bounds, and must otherwise keep every safety
-    /// property. Exempt a property that reads the bounds themselves, or the remaining budget of
-    /// faults, which a recovery does not keep.
+    /// A [quiet suffix](crate::world::quiet_suffix) lifts the bounds, and must otherwise keep every
+    /// safety property. Exempt a property that reads the bounds themselves, or the remaining budget
+    /// of faults, which a quiet suffix does not keep.
     #[must_use]
     pub fn only_within_bounds(self, name: &'static str) -> Self {
         self.with(|world| {
@@ -163,7 +163,7 @@ impl AnyWorld {
     }
 
     /// True if the world has a `recovers` property.
-    pub(crate) fn has_recoveries(&self) -> bool {
+    pub(crate) fn has_quiet_suffixes(&self) -> bool {
         self.properties
             .iter()
             .any(|it| matches!(it.kind, Kind::Recovers { .. }))
@@ -227,8 +227,8 @@ impl AnyWorld {
     }
 
     /// The `recovers` properties that were set aside for a safety property. It may be only their
-    /// recoveries that violate it.
-    pub(crate) fn spare_recoveries(&self) -> impl Iterator<Item = &Property> {
+    /// quiet suffixes that violate it.
+    pub(crate) fn spare_quiet_suffixes(&self) -> impl Iterator<Item = &Property> {
         let kept = self.properties.first();
         let is_safety = kept.is_some_and(|it| it.kind == Kind::Always);
         let others = self.set_aside.iter();
@@ -236,9 +236,9 @@ impl AnyWorld {
     }
 
     /// For each `recovers` property that was [set aside](Self::only_to_violate), a copy of this
-    /// world that checks it too. Leaves out the copies that are invalid, or check no recovery.
-    pub(crate) fn with_each_spare_recovery(&self) -> impl Iterator<Item = Self> {
-        let worlds = self.spare_recoveries().map(|it| self.with_property(it));
-        worlds.filter(|world| world.validate().is_ok() && world.checks_recoveries())
+    /// world that checks it too. Leaves out the copies that are invalid, or check no quiet suffix.
+    pub(crate) fn with_each_spare_quiet_suffix(&self) -> impl Iterator<Item = Self> {
+        let worlds = self.spare_quiet_suffixes().map(|it| self.with_property(it));
+        worlds.filter(|world| world.validate().is_ok() && world.checks_quiet_suffixes())
     }
 }

@@ -13,7 +13,7 @@ use super::Model;
 use crate::pbft::{Replica, SERVES_DESPITE_CUT, TIMEOUTS_SHRINK};
 
 /// The time within which a cluster must serve again. This is enough for two view changes.
-const RECOVERY_MAX: Duration = Duration::from_secs(5);
+const QUIET_SUFFIX_MAX: Duration = Duration::from_secs(5);
 
 /// The time for which views must then remain unchanged: several timeouts of a replica that has left
 /// a view.
@@ -52,17 +52,17 @@ pub(super) fn with_lasting_cuts(world: Model, sizes: Sizes, probe: &Call) -> Mod
     world
         .tolerates_cuts(
             SERVES_DESPITE_CUT,
-            RECOVERY_MAX,
+            QUIET_SUFFIX_MAX,
             Cut::partial(sizes.replicas),
             move |now, cut| {
                 let able = with_quorum(cut);
                 now.running()
                     .all(|(node, state)| !able.contains(node) || state.volatile.waiting.is_empty())
             },
-            |recovery, cut| {
+            |suffix, cut| {
                 let able = with_quorum(cut);
                 let probe = probe.clone();
-                recovery
+                suffix
                     .without_history()
                     .then_keeps(REST, move |now| {
                         let disks = now
@@ -77,16 +77,16 @@ pub(super) fn with_lasting_cuts(world: Model, sizes: Sizes, probe: &Call) -> Mod
         )
         .recovers_with(
             TIMEOUTS_SHRINK,
-            RECOVERY_MAX,
+            QUIET_SUFFIX_MAX,
             |now| {
                 now.running().all(|(_, state)| {
                     state.durable.status == ViewStatus::Changing || state.volatile.failed_views == 0
                 })
             },
-            |recovery| {
+            |suffix| {
                 // Make no calls, because executing a new request would shrink the timeouts anyway.
-                let recovery = recovery.without_calls().without_messages();
-                recovery.without_history().then_keeps(REST, |_| ())
+                let suffix = suffix.without_calls().without_messages();
+                suffix.without_history().then_keeps(REST, |_| ())
             },
         )
 }

@@ -1,7 +1,7 @@
 //! The served worlds that are generated from a table of features and faults.
 //!
 //! The features of PBFT meet in the state of one replica. So each world has a *subject*, which may
-//! get any of its inputs at any time, while the other replicas mostly wait for the recovery.
+//! get any of its inputs at any time, while the other replicas mostly wait for the quiet suffix.
 //!
 //! All worlds begin after the same five writes, with checkpoints at sequence numbers 2 and 4:
 //!
@@ -187,7 +187,8 @@ impl Feature {
         }
     }
 
-    /// Requires that the feature comes into play in the search itself, and not only in recoveries.
+    /// Requires that the feature comes into play in the search itself, and not only in quiet
+    /// suffixes.
     fn witnessed(self, world: Model, subject: NodeId) -> Model {
         let (name, holds): (_, fn(&State<Variant<Replica>>) -> bool) = match self {
             Ordering => ("the subject prepares write 5", |it| {
@@ -321,7 +322,7 @@ impl Row {
         clauses.join(", and ")
     }
 
-    /// True if the replica `me` takes the message before the recovery. The answer never changes
+    /// True if the replica `me` takes the message before the quiet suffix. The answer never changes
     /// during the search.
     fn takes(&self, me: NodeId, durable: &Durable, message: &Message) -> bool {
         let helps = me == self.helper();
@@ -353,7 +354,7 @@ impl Row {
         self.has(Transfer) && self.features.len() > 1
     }
 
-    /// True if a timer of the replica `me` may fire before the recovery.
+    /// True if a timer of the replica `me` may fire before the quiet suffix.
     fn fires(&self, me: NodeId, state: &State<Replica>, timer: Timer) -> bool {
         match timer {
             _ if me != self.subject => false,
@@ -477,7 +478,7 @@ impl Row {
         let row = *self;
         let mut world = World::new(name, machines, past.history.clone())
             .picture(picture::draw)
-            .recovery_machines(whole)
+            .quiet_suffix_machines(whole)
             .refines(past.oracle())
             .drop_obsolete(
                 |_, _| true,
@@ -569,7 +570,7 @@ impl Row {
                 replicas.all(|(machine, node)| node.up().is_none_or(|it| spares_links(machine, it)))
             });
         }
-        // A Byzantine replica falls silent in the recovery, so no other may fail.
+        // A Byzantine replica falls silent in the quiet suffix, so no other may fail.
         let may_fail = match self.faulty() {
             Some(_) => NodeSet::EMPTY,
             None => sizes.replicas.difference(self.subject.into()),

@@ -15,7 +15,7 @@ use crate::pbft::{EXECUTED, LINEARIZABLE, MEMORY, Replica, SERVES, STABLE};
 
 type Node = NodeState<Variant<Replica>>;
 
-/// The number of timers that may fire in a recovery: enough to replace two primaries.
+/// The number of timers that may fire in a quiet suffix: enough to replace two primaries.
 const ROUNDS: u32 = 400;
 
 /// Adds the safety properties of every served world. All replicas have the sizes of `replica`.
@@ -50,9 +50,9 @@ pub(super) fn with_progress(
             SERVES,
             ROUNDS,
             |now| nobody_waits(now.clients),
-            |recovery| {
-                let recovery = recovery.without_messages().without_history();
-                recovery
+            |suffix| {
+                let suffix = suffix.without_messages().without_history();
+                suffix
                     .despite_if_any(1, may_fail)
                     .then_serves(contact.into(), probe, is_done)
             },

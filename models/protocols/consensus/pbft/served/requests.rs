@@ -166,15 +166,15 @@ fn sending(
         .picture(picture::draw)
         .byzantine(ADVERSARY.into(), picks)
         .refines(past.oracle())
-        .recovery_machines(whole().chain(clients).collect())
-        .fires_only_in_recovery("all timers", |_| true)
+        .quiet_suffix_machines(whole().chain(clients).collect())
+        .fires_only_in_quiet_suffix("all timers", |_| true)
         .never(kind!(deliver Message::Read));
     with_served_safety(world, &replicas[0]).recovers_with(
         NOT_DEPOSED,
         Duration::from_secs(1),
         |now| is_undisturbed(&now.nodes().collect::<Vec<_>>()),
-        |recovery| {
-            recovery
+        |suffix| {
+            suffix
                 .without_messages()
                 .without_history()
                 .despite(1, N3.into())
@@ -239,7 +239,7 @@ fn any_request(name: &str, bug: Option<Bug>) -> Model {
         })
         .describe(
             "served settings, 4 correct replicas; a client sends any replicas a request with any \
-             proxy, id, operation, size and signature; ordering waits for the recovery",
+             proxy, id, operation, size and signature; ordering waits for the quiet suffix",
         )
 }
 
@@ -268,7 +268,7 @@ fn conflicting_requests(name: &str) -> Model {
         })
         .describe(
             "served settings, 4 correct replicas with room for 1 request; a client sends any \
-             replicas 2 requests that conflict or compete; ordering waits for the recovery",
+             replicas 2 requests that conflict or compete; ordering waits for the quiet suffix",
         )
 }
 

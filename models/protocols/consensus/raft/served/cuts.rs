@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use quorate_checker::action::Cut;
-use quorate_checker::property::Recovery;
+use quorate_checker::property::QuietSuffix;
 use quorate_checker::state::{NodeState, Snapshot};
 use quorate_consensus::raft::{Role, Term};
 use quorate_machine::{NodeId, NodeSet};
@@ -45,9 +45,9 @@ pub(super) fn with_lasting_cuts(world: Model, last_voters: NodeSet) -> Model {
         SOON,
         cuts,
         |state, cut| working_leader(state, cut).is_some(),
-        |recovery, cut| {
+        |suffix, cut| {
             let contacts = cut.well_connected(all).intersection(lasting_members);
-            then_stays_and_serves(recovery, cut, contacts)
+            then_stays_and_serves(suffix, cut, contacts)
         },
     )
 }
@@ -67,7 +67,7 @@ pub(super) fn with_dead_node(world: Model, dead: NodeId) -> Model {
         SOON,
         vec![Cut::Isolate(dead)],
         |state, cut| working_leader(state, cut).is_some(),
-        |recovery, cut| then_stays_and_serves(recovery.when(is_dead), cut, contacts),
+        |suffix, cut| then_stays_and_serves(suffix.when(is_dead), cut, contacts),
     )
 }
 
@@ -92,13 +92,13 @@ fn first_voters(world: &Model) -> NodeSet {
     first.machine().raft.members
 }
 
-/// Extends the progress check `recovery`: once a leader works, it must stay in office for `STEADY`,
-/// and each of the `contacts` must then serve a new command.
+/// Extends the quiet suffix: once a leader works, it must stay in office for `STEADY`, and each of
+/// the `contacts` must then serve a new command.
 fn then_stays_and_serves(
-    recovery: Recovery<Member, ServerHistory>,
+    suffix: QuietSuffix<Member, ServerHistory>,
     cut: &Cut,
     contacts: NodeSet,
-) -> Recovery<Member, ServerHistory> {
+) -> QuietSuffix<Member, ServerHistory> {
     assert!(!contacts.is_empty(), "no member must serve while {cut}");
     // The time limit is shorter than the timeout after which a member abandons a call. So a call
     // that is no longer pending was answered.
@@ -113,7 +113,7 @@ fn then_stays_and_serves(
         })
     };
     let cut = cut.clone();
-    recovery
+    suffix
         .without_history()
         .then_keeps(STEADY, move |state| working_leader(state, &cut))
         .then_reaches(

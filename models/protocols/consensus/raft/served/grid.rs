@@ -5,8 +5,8 @@
 //! members compete for the leadership.
 //!
 //! In all rows but one, a client writes while the features act. Heartbeats, retries, quorum checks
-//! and the timeouts of calls fire only in recoveries: with two terms and heartbeats at any time, no
-//! search ends. [Random walks](super::large) have those timers.
+//! and the timeouts of calls fire only in quiet suffixes: with two terms and heartbeats at any
+//! time, no search ends. [Random walks](super::large) have those timers.
 
 use quorate_checker::check::Check;
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, deliver, fire, pattern};

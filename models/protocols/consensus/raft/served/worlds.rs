@@ -72,7 +72,7 @@ fn showing(world: Model, features: &[Feature]) -> Model {
 /// nobody until its election timer has fired.
 ///
 /// Such a world needs no model of clock drift if only n0 campaigns during the search. Other nodes
-/// campaign only in a recovery, and there all clocks are exact.
+/// campaign only in a quiet suffix, and there all clocks are exact.
 fn elected_with_leases(world: Model) -> Model {
     let steps = [&[fire(N1, ELECTION_TIMER)], &FIRST_COMMIT[..]].concat();
     world.begins_after(ELECTED, &steps)

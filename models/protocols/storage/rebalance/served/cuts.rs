@@ -7,7 +7,7 @@ use quorate_storage::rebalance::{Call, Event, Message, Proposal, Rebalance, Step
 use super::calls::{change, compare_and_set, increment, numbered, read, write};
 use super::deployment::{Deployment, nodes, written};
 use super::properties::{has_open_proposal, has_tombstone};
-use super::{Model, RECOVERY, client, world};
+use super::{Model, QUIET_SUFFIX_MAX, client, world};
 use crate::database::properties::SERVES_UNDER_CUTS;
 use crate::database::{UNDER_A_CUT, worst_placed};
 use crate::prelude::*;
@@ -46,9 +46,9 @@ fn serving(world: Model, call: Call) -> Model {
             let mut running = snapshot.running().filter(|(node, _)| able.contains(*node));
             running.all(|(_, state)| state.volatile.database.pending.is_empty())
         },
-        move |recovery, cut| {
+        move |suffix, cut| {
             let contact = worst_placed(cut, MEMBERS);
-            recovery
+            suffix
                 .without_history()
                 .then_serves(contact, call.clone(), is_success)
         },
@@ -81,7 +81,7 @@ pub(super) fn transactions(name: &str, make: Make<'_, Rebalance>) -> Model {
         .crashes(nodes(&[0]), 1)
         .tolerates_cuts(
             CLEANS_UP,
-            RECOVERY,
+            QUIET_SUFFIX_MAX,
             Cut::partial(MEMBERS),
             |snapshot, cut| {
                 let able = cut.with_majority(MEMBERS);
@@ -96,7 +96,7 @@ pub(super) fn transactions(name: &str, make: Make<'_, Rebalance>) -> Model {
                         && (able != MEMBERS || !has_tombstone(durable))
                 })
             },
-            |recovery, _| recovery.without_history(),
+            |suffix, _| suffix.without_history(),
         )
         .describe("three members; a cut begins during an increment, whose coordinator may crash")
 }
@@ -135,9 +135,9 @@ fn changing(
                         }
                 })
         },
-        move |recovery, cut| {
+        move |suffix, cut| {
             let contact = worst_placed(cut, all);
-            recovery
+            suffix
                 .without_history()
                 .then_serves(contact, call.clone(), is_success)
         },

@@ -1,7 +1,7 @@
 //! A cluster as `quorate serve` builds it, the disks that it begins with, and a world's bounds.
 //!
-//! A *recovery* is the fair, fault-free run that the checker makes from every reachable state, to
-//! check progress. The bounds on messages and timers apply only before it.
+//! A *quiet suffix* is the fair, fault-free run that the checker makes from every reachable state,
+//! to check progress. The bounds on messages and timers apply only before it.
 
 use std::sync::Arc;
 
@@ -118,7 +118,7 @@ impl<'a> Route<'a> {
     }
 }
 
-/// The kinds of timers that a world may let fire before its recovery.
+/// The kinds of timers that a world may let fire before its quiet suffix.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Timers {
     Retries,
@@ -161,7 +161,7 @@ impl Timers {
 type MayArrive = dyn Fn(Route<'_>) -> bool + Send + Sync;
 type MayFire = dyn Fn(u64, &Durable, &Volatile) -> bool + Send + Sync;
 
-/// A test that messages, or timers of one kind, must pass before a recovery.
+/// A test that messages, or timers of one kind, must pass before a quiet suffix.
 #[derive(Clone)]
 enum Filter {
     Messages(Arc<MayArrive>),
@@ -184,14 +184,14 @@ pub(super) struct Deployment {
     pub(super) stored: Vec<Stored>,
     /// The description of `stored`.
     beginning: String,
-    /// The timers that fire before a recovery.
+    /// The timers that fire before a quiet suffix.
     pub(super) timers: Vec<Timers>,
     filters: Vec<(String, Filter)>,
 }
 
 impl Deployment {
     /// A deployment with empty disks and the default settings. Every message may arrive, and no
-    /// timer fires before a recovery.
+    /// timer fires before a quiet suffix.
     pub(super) fn new(members: usize, spares: usize) -> Self {
         Self {
             members,
@@ -259,7 +259,7 @@ impl Deployment {
         self.firing(timers)
     }
 
-    /// The timers that fire only in a recovery, in words.
+    /// The timers that fire only in a quiet suffix, in words.
     pub(super) fn late_timers(&self) -> String {
         let nouns: Vec<&str> = self.timers.iter().map(|timers| timers.noun()).collect();
         match &nouns[..] {
@@ -379,7 +379,7 @@ impl Modification<Rebalance> for Disk {
     }
 }
 
-/// Shortens the intervals of the two slowest timers, so that a recovery takes fewer steps.
+/// Shortens the intervals of the two slowest timers, so that a quiet suffix takes fewer steps.
 #[derive(Debug)]
 struct FasterCleanup;
 

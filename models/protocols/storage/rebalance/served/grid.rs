@@ -14,7 +14,7 @@ use quorate_storage::rebalance::{Call, Durable, Message, Rebalance};
 use super::calls::{change, compare_and_set, increment, read, read_in_session, write};
 use super::deployment::{Deployment, HINTED_EARLIER, Stored, Timers, deleted, stamp, written};
 use super::properties::{FINISHED, has_open_proposal};
-use super::{Client, Model, RECOVERY, State, has_collected, stage_on, world};
+use super::{Client, Model, QUIET_SUFFIX_MAX, State, has_collected, stage_on, world};
 use crate::prelude::*;
 
 mod rows;
@@ -486,8 +486,8 @@ fn finishing(world: Model, all: NodeSet) -> Model {
         let mut running = snapshot.running();
         running.all(|(_, state)| !has_open_proposal(&state.durable))
     };
-    world.recovers_with(FINISHED, RECOVERY, has_no_proposal, |recovery| {
-        let recovery = recovery.without_history().without_calls();
-        recovery.without_messages().despite(1, all)
+    world.recovers_with(FINISHED, QUIET_SUFFIX_MAX, has_no_proposal, |suffix| {
+        let suffix = suffix.without_history().without_calls();
+        suffix.without_messages().despite(1, all)
     })
 }

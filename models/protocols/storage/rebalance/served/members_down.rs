@@ -6,7 +6,7 @@ use quorate_storage::rebalance::{Call, Proposal, Rebalance, Step};
 use super::calls::{change, numbered, write};
 use super::deployment::Deployment;
 use super::properties::Nodes;
-use super::{Model, RECOVERY, client, is_quiet, stage_on};
+use super::{Model, QUIET_SUFFIX_MAX, client, is_quiet, stage_on};
 use crate::database::properties::VISIBLE;
 use crate::prelude::*;
 
@@ -70,8 +70,8 @@ fn world(
     };
     // A majority need not have a write at ONE.
     let world = super::world(name, &deployment, clients, make).except(VISIBLE);
-    world.recovers_with(LACKING, RECOVERY, is_quiet, |recovery| {
-        recovery
+    world.recovers_with(LACKING, QUIET_SUFFIX_MAX, is_quiet, |suffix| {
+        suffix
             .without_history()
             .without_calls()
             .without_messages()
@@ -115,8 +115,8 @@ pub(super) fn leave(name: &str, make: Make<'_, Rebalance>) -> Model {
                 .flat_map(|(_, durable)| durable.database.hints.values());
             hints.any(|hint| hint.missing.contains(LEAVING))
         })
-        .recovers_with(HINTS_FREED, RECOVERY, is_quiet, |recovery| {
-            recovery
+        .recovers_with(HINTS_FREED, QUIET_SUFFIX_MAX, is_quiet, |suffix| {
+            suffix
                 .without_history()
                 .without_calls()
                 .without_messages()

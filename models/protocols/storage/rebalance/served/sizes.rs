@@ -1,5 +1,5 @@
 //! Scenarios whose data is too large for one message or one step, and the smallest cluster. Most of
-//! their work is done in the recovery.
+//! their work is done in the quiet suffix.
 
 use quorate_storage::database::{self, Attempt, KEY_BYTES_MAX, Level, VALUE_BYTES_MAX};
 use quorate_storage::rebalance::{Call, Message, Proposal, Rebalance, Stream};
@@ -26,7 +26,7 @@ fn prompt(world: Model) -> Model {
         PROMPT,
         0,
         move |snapshot| has_ended(snapshot) && is_healthy(snapshot),
-        |recovery| recovery.when(is_healthy).without_messages(),
+        |suffix| suffix.when(is_healthy).without_messages(),
     )
 }
 
@@ -117,7 +117,7 @@ pub(super) fn many_keys(name: &str, make: Make<'_, Rebalance>) -> Model {
         // The limit allows just one comparison of trees, by node 0.
         Duration::from_millis(1_500),
         move |snapshot| have_converged(&machine, &snapshot.nodes().collect::<Vec<_>>()),
-        quorate_checker::property::Recovery::without_messages,
+        quorate_checker::property::QuietSuffix::without_messages,
     )
     .describe("two members have 23 different keys, which take several messages in each direction")
 }

@@ -1,5 +1,5 @@
-//! The recovery after the fault phase: every client must be served again, and the last reads show
-//! what has become of each key.
+//! The quiet suffix after the fault phase: every client must be served again, and the last reads
+//! show what has become of each key.
 
 use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
@@ -9,7 +9,7 @@ use super::clients::Task;
 use super::commands::{Form, Key, PAGE, Verb};
 use super::promises::{Concurrency, Guarantee};
 use super::schedule::TIMEOUT_FACTOR_MAX;
-use super::{Event, FAILOVER_MAX, Phase, RECOVERY_MAX, Simulation, Violation};
+use super::{Event, FAILOVER_MAX, Phase, QUIET_SUFFIX_MAX, Simulation, Violation};
 use crate::lasting_cuts::dispensable;
 
 /// The waits before each look at whether the members have converged, in seconds. Anti-entropy
@@ -23,7 +23,7 @@ const SCRIPTED_CLIENTS_MAX: usize = 4;
 impl Simulation {
     /// Ends all faults, requires that the clients are served, and reads every key.
     pub(super) fn recover(&mut self) -> Result<(), Violation> {
-        self.log(|| "the recovery begins".into());
+        self.log(|| "the quiet suffix begins".into());
         self.phase = Phase::Scripted;
         self.links.clear();
         for node in 0..self.nodes.len() {
@@ -31,7 +31,7 @@ impl Simulation {
             self.set_clock(node, 0);
             self.start(node);
         }
-        self.serves_within(RECOVERY_MAX)?;
+        self.serves_within(QUIET_SUFFIX_MAX)?;
         if self.plan.protocol.workload().is_some() {
             return Ok(());
         }
@@ -47,10 +47,14 @@ impl Simulation {
     }
 
     /// Requires that clients write and read within [`FAILOVER_MAX`], at whichever member serves
-    /// them. The clients of a protocol of your own have [`RECOVERY_MAX`] for all their calls.
+    /// them. The clients of a protocol of your own have [`QUIET_SUFFIX_MAX`] for all their calls.
     pub(super) fn serves(&mut self) -> Result<(), Violation> {
         let is_own = self.plan.protocol.workload().is_some();
-        self.serves_within(if is_own { RECOVERY_MAX } else { FAILOVER_MAX })
+        self.serves_within(if is_own {
+            QUIET_SUFFIX_MAX
+        } else {
+            FAILOVER_MAX
+        })
     }
 
     fn serves_within(&mut self, limit: Duration) -> Result<(), Violation> {
@@ -116,7 +120,7 @@ impl Simulation {
         for (number, group) in groups.into_iter().enumerate() {
             self.clients[number % clients].script.extend(group);
         }
-        self.finish_scripts(RECOVERY_MAX)
+        self.finish_scripts(QUIET_SUFFIX_MAX)
     }
 
     fn read_all_keys(&mut self, final_at: Option<usize>) -> Result<(), Violation> {
@@ -159,7 +163,7 @@ impl Simulation {
         let pages = (0..=self.history.len() as u64).step_by(PAGE as usize);
         let pages = pages.map(|first| task(Form::plain(Verb::Page(first)), key));
         self.clients[0].script = pages.collect::<VecDeque<_>>();
-        self.finish_scripts(RECOVERY_MAX)
+        self.finish_scripts(QUIET_SUFFIX_MAX)
     }
 
     /// Enters the last write that the resource of a service has taken into the history, as a read.

@@ -1,6 +1,5 @@
-//! Checks progress properties by running a *recovery*: one fair schedule, without further faults,
-//! from a given state. The term refers to the whole cluster, and not to a node's restart after a
-//! crash.
+//! Checks progress properties by running a *quiet suffix*: one fair schedule, without further
+//! faults, from a given state.
 //!
 //! A `recovers` property asks of *every* reachable state: if nothing more goes wrong, is the goal
 //! reached, and how soon? The schedule is this one:
@@ -21,24 +20,25 @@
 //!
 //! [Ordered links](crate::Network::Ordered) lose nothing without a fault, and the search itself
 //! tries every fault. So on such links the messages in flight always arrive, except those of a node
-//! that the recovery crashes and those that a lasting cut blocks. Links have no capacity in a
-//! recovery. Where nodes notice broken connections, such a crash or cut gives them one notice.
+//! that the quiet suffix crashes and those that a lasting cut blocks. Links have no capacity in a
+//! quiet suffix. Where nodes notice broken connections, such a crash or cut gives them one notice.
 //!
 //! If a step makes [random choices](quorate_machine::Outbox::choose), their outcomes are
 //! pseudo-random, and the same in every run of the checker.
 //!
-//! [`Recovery`](crate::world::property::Recovery) can require more: that the goal is reached while
-//! some nodes are permanently down, that the goal stays true, and that a new call is served
+//! [`QuietSuffix`](crate::world::property::QuietSuffix) can require more: that the goal is reached
+//! while some nodes are permanently down, that the goal stays true, and that a new call is served
 //! afterwards. [`World::tolerates_cuts`](crate::world::World::tolerates_cuts) runs the same
 //! schedule while a cut lasts: the messages that the cut blocks are lost.
 //!
-//! A recovery takes steps that the search may withhold, such as those of a timer that is held back.
-//! So every safety property is checked after each step of a recovery, too, and the verdict names
-//! the one that is violated. There are four limits. A property that reads the messages in flight is
-//! skipped. Only properties of the nodes alone are checked during a new call, which the ghost does
-//! not see. [`World::only_within_bounds`](crate::world::World::only_within_bounds) exempts a
-//! property. And in a world with an [assumption](crate::world::World::assuming), only refinement is
-//! checked from the first step that breaks the assumption, or from the first new call.
+//! A quiet suffix takes steps that the search may withhold, such as those of a timer that is held
+//! back. So every safety property is checked after each step of a quiet suffix, too, and the
+//! verdict names the one that is violated. There are four limits. A property that reads the
+//! messages in flight is skipped. Only properties of the nodes alone are checked during a new call,
+//! which the ghost does not see.
+//! [`World::only_within_bounds`](crate::world::World::only_within_bounds) exempts a property. And
+//! in a world with an [assumption](crate::world::World::assuming), only refinement is checked from
+//! the first step that breaks the assumption, or from the first new call.
 //!
 //! This is one fair schedule, not all of them. If it succeeds from every state, the goal is always
 //! reachable. If it fails, the cluster misses its goal although no fault remains. stateright's
@@ -46,7 +46,7 @@
 //! state which it has already visited.
 //!
 //! This module defines the schedule, and logs it for traces. The search runs a faster, equivalent
-//! implementation, `engine/properties/recovery.rs`.
+//! implementation, `engine/properties/quiet_suffix.rs`.
 
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
@@ -65,17 +65,17 @@ use crate::world::state::{AnyEnvelope, Client, FailureKind, WorldState};
 use crate::world::value::{AnyValue, Shared, fingerprint};
 
 /// After this many deliveries and calls without a timer in between, the exchange of messages is
-/// considered endless, and the recovery fails.
+/// considered endless, and the quiet suffix fails.
 pub(crate) const DELIVERIES_MAX: u32 = 10_000;
 
 /// Delays are capped at thirty days, so that their sums do not overflow.
 const DELAY_MAX: Duration = Duration::from_secs(30 * 24 * 60 * 60);
 
-/// The conditions under which one recovery starts.
+/// The conditions under which one quiet suffix starts.
 #[derive(Clone, Copy)]
 pub(crate) struct Start<'a> {
-    /// The property with the goal and the options of this recovery: one of the
-    /// [recoveries](Property::recoveries) of a property.
+    /// The property with the goal and the options of this quiet suffix: one of the
+    /// [quiet suffixes](Property::quiet_suffixes) of a property.
     pub(crate) case: &'a Property,
     /// True if the messages in flight are delivered, false if they are lost.
     pub(crate) delivers: bool,
@@ -85,24 +85,25 @@ pub(crate) struct Start<'a> {
 
 /// The outcome of the period during which a goal must stay true.
 pub(crate) enum Watched {
-    /// The goal held throughout, and the value that `Recovery::then_keeps` watches did not change.
+    /// The goal held throughout, and the value that `QuietSuffix::then_keeps` watches did not
+    /// change.
     Steady,
     /// The goal became false or the watched value changed. The timers that fired until then count
-    /// as `cost` against the recovery's bound. Any period that begins before the change would also
-    /// contain the change, so the recovery continues from here.
+    /// as `cost` against the quiet suffix's bound. Any period that begins before the change would
+    /// also contain the change, so the quiet suffix continues from here.
     Changed { cost: u64 },
     /// A machine failed, or messages caused each other without end.
     Failed,
 }
 
-/// The first recovery from `state` that does not reach the goal within `limit`.
+/// The first quiet suffix from `state` that does not reach the goal within `limit`.
 pub(crate) fn failing<'a>(
     world: &AnyWorld,
     state: &WorldState,
     limit: Within,
     property: &'a Property,
 ) -> Option<Start<'a>> {
-    let mut cases = property.recoveries().iter();
+    let mut cases = property.quiet_suffixes().iter();
     cases.find_map(|case| failing_start(world, state, limit, case))
 }
 
@@ -132,7 +133,7 @@ fn failing_start<'a>(
     starts.find(|start| !Schedule::new(world, state, *start, None).recovers(limit))
 }
 
-/// True if the message `sent`, which is in flight on an ordered link, is lost when a recovery
+/// True if the message `sent`, which is in flight on an ordered link, is lost when a quiet suffix
 /// begins. That is so if the plan's cut blocks it, if all nodes restart, or if its sender or
 /// receiver has `failed`.
 fn breaks_link(plan: &Plan, failed: NodeSet, sent: &AnyEnvelope) -> bool {
@@ -143,8 +144,8 @@ fn breaks_link(plan: &Plan, failed: NodeSet, sent: &AnyEnvelope) -> bool {
     is_cut || plan.restarts || failed.contains(sent.from) || failed.contains(sent.to)
 }
 
-/// The messages that arrive on ordered links when a recovery begins, in order. `in_flight` are the
-/// sorted messages of the state, and `running` are its running nodes.
+/// The messages that arrive on ordered links when a quiet suffix begins, in order. `in_flight` are
+/// the sorted messages of the state, and `running` are its running nodes.
 pub(crate) fn arriving_in_order<'a>(
     world: &AnyWorld,
     plan: &Plan,
@@ -173,32 +174,32 @@ pub(crate) fn arriving_in_order<'a>(
     arriving
 }
 
-/// A recovery that fails, with all its steps.
+/// A quiet suffix that fails, with all its steps.
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 #[doc(hidden)]
 pub struct Log {
-    /// True if the messages that were sent before the recovery arrive, false if they are lost.
+    /// True if the messages that were sent before the quiet suffix arrive, false if they are lost.
     pub delivers: bool,
     /// True if some of those messages are lost all the same, because their ordered link breaks.
     pub loses_some: bool,
     /// The nodes that stay down.
     pub down: NodeSet,
-    /// The cut that lasts throughout the recovery.
+    /// The cut that lasts throughout the quiet suffix.
     pub cut: Option<Cut>,
     pub steps: Vec<Taken>,
     /// The state after the last step.
     pub last: WorldState,
     /// False if the ghost was not updated, and so says nothing about `last`.
     pub has_history: bool,
-    /// True if the recovery has come as far as the calls of a new client.
+    /// True if the quiet suffix has come as far as the calls of a new client.
     pub has_new_client: bool,
-    /// The reason why the recovery is given up.
+    /// The reason why the quiet suffix is given up.
     pub end: String,
-    /// The panic, or the violation of safety, that ends the recovery, if one does.
+    /// The panic, or the violation of safety, that ends the quiet suffix, if one does.
     pub failure: Option<String>,
 }
 
-/// One step of a recovery.
+/// One step of a quiet suffix.
 #[doc(hidden)]
 pub struct Taken {
     pub before: WorldState,
@@ -207,7 +208,7 @@ pub struct Taken {
     pub remark: Option<String>,
 }
 
-/// The cause of a step of a recovery.
+/// The cause of a step of a quiet suffix.
 #[derive(Debug)]
 #[doc(hidden)]
 pub enum Cause {
@@ -226,9 +227,9 @@ impl Taken {
     }
 }
 
-/// The `recovers` property, with its bound, whose failing recovery follows `state` in a
+/// The `recovers` property, with its bound, whose failing quiet suffix follows `state` in a
 /// counterexample to `property`. That is `property` itself if it is a `recovers` property. A safety
-/// property has one only if it is true in `state`, and a recovery from there violates it.
+/// property has one only if it is true in `state`, and a quiet suffix from there violates it.
 pub(crate) fn ending<'a>(
     world: &'a AnyWorld,
     state: &WorldState,
@@ -241,13 +242,13 @@ pub(crate) fn ending<'a>(
     if property.kind != Kind::Always || !world.satisfies(property, state) {
         return with_bound(property);
     }
-    let all = world.properties.iter().chain(world.spare_recoveries());
+    let all = world.properties.iter().chain(world.spare_quiet_suffixes());
     all.filter_map(with_bound)
         .find(|(_, progress)| world.violated_by(progress, state) == Some(property.name))
 }
 
-/// Logs the recovery with which a counterexample to `property` ends, after its last `state`.
-/// Returns `None` if there is no such recovery.
+/// Logs the quiet suffix with which a counterexample to `property` ends, after its last `state`.
+/// Returns `None` if there is no such quiet suffix.
 #[doc(hidden)]
 pub fn log(world: &AnyWorld, state: &WorldState, property: &Property) -> Option<Log> {
     let (within, property) = ending(world, state, property)?;
@@ -274,7 +275,7 @@ fn violation(property: &str) -> String {
     format!("{property:?} is violated")
 }
 
-/// The time after which a timer fires in a recovery.
+/// The time after which a timer fires in a quiet suffix.
 pub(crate) fn delay(world: &AnyWorld, id: NodeId, timer: &AnyValue) -> Duration {
     let range = world
         .machine(id)
@@ -297,7 +298,7 @@ pub(crate) struct Attempt {
     pub(crate) node: NodeId,
 }
 
-/// The calls attempted during a recovery.
+/// The calls attempted during a quiet suffix.
 #[derive(Default)]
 pub(crate) struct Attempts(smallvec::SmallVec<[Attempt; 8]>);
 
@@ -355,17 +356,17 @@ impl Attempts {
     }
 }
 
-/// A timer that is set during a recovery. Timers fire in the order of this type.
+/// A timer that is set during a quiet suffix. Timers fire in the order of this type.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct DueTimer {
-    /// The time since the start of the recovery at which the timer fires.
+    /// The time since the start of the quiet suffix at which the timer fires.
     when: Duration,
     node: NodeId,
     timer: AnyValue,
 }
 
-/// A recovery in progress. The network of `state` is empty: the messages are queued in `in_flight`
-/// instead, in the order of sending.
+/// A quiet suffix in progress. The network of `state` is empty: the messages are queued in
+/// `in_flight` instead, in the order of sending.
 struct Schedule<'a> {
     world: &'a AnyWorld,
     goal: &'a Condition,
@@ -387,7 +388,7 @@ struct Schedule<'a> {
     attempts: Attempts,
     /// The steps so far, if they are wanted for a trace.
     log: Option<Vec<Taken>>,
-    /// The reason why the recovery was given up. Written only if there is a `log`.
+    /// The reason why the quiet suffix was given up. Written only if there is a `log`.
     end: String,
 }
 
@@ -408,7 +409,7 @@ impl<'a> Schedule<'a> {
             Vec::new()
         };
         let mut schedule = Self {
-            world: world.recovering(),
+            world: world.for_quiet_suffixes(),
             goal: &start.case.condition,
             plan,
             state: state.clone().without_messages(),
@@ -418,7 +419,7 @@ impl<'a> Schedule<'a> {
             new_call: None,
             is_served: false,
             rerun: None,
-            has_history: world.recovering().tracks_history(plan),
+            has_history: world.for_quiet_suffixes().tracks_history(plan),
             violated: None,
             is_beyond_assumption: false,
             attempts: Attempts::default(),
@@ -448,8 +449,8 @@ impl<'a> Schedule<'a> {
         schedule
     }
 
-    /// Runs the recovery. Returns true if the goal is reached within `limit`, and the plan's new
-    /// call, if it has one, is then served.
+    /// Runs the quiet suffix. Returns true if the goal is reached within `limit`, and the plan's
+    /// new call, if it has one, is then served.
     fn recovers(&mut self, limit: Within) -> bool {
         if !self.run(limit, self.plan.steadiness.as_ref(), Self::is_at_goal) {
             return false;
@@ -510,7 +511,7 @@ impl<'a> Schedule<'a> {
     /// Notes whether the present state breaks the world's assumption. A new client's call counts as
     /// breaking it, since the ghost cannot tell.
     fn test_assumption(&mut self) {
-        if let Some(assumption) = &self.world.assumed_in_recoveries {
+        if let Some(assumption) = &self.world.assumed_in_quiet_suffixes {
             self.is_beyond_assumption |=
                 !self.sees_ghost() || !(assumption.holds)(&self.state.environment.ghost);
         }
@@ -520,9 +521,9 @@ impl<'a> Schedule<'a> {
     fn check_safety(&mut self) {
         let sees_ghost = self.sees_ghost();
         let parts = self.state.parts();
-        let mut kept = self.world.kept_in_recoveries.iter();
+        let mut kept = self.world.kept_in_quiet_suffixes.iter();
         let violated = kept.find(|Property { condition, .. }| {
-            (sees_ghost || condition.is_of_nodes()) && !condition.holds_in_recovery(&parts)
+            (sees_ghost || condition.is_of_nodes()) && !condition.holds_in_quiet_suffix(&parts)
         });
         self.violated = violated.map(|property| property.name);
     }
@@ -717,7 +718,7 @@ impl<'a> Schedule<'a> {
     }
 
     /// The hash of everything that decides what happens next, provided that no message is in
-    /// flight. If a hash repeats, the recovery is in an endless cycle.
+    /// flight. If a hash repeats, the quiet suffix is in an endless cycle.
     fn fingerprint(&self) -> u64 {
         let due = self.due.iter();
         let due = due.map(|due| (due.when.saturating_sub(self.now), due.node, &due.timer));
@@ -801,7 +802,7 @@ impl<'a> Schedule<'a> {
 }
 
 impl AnyWorld {
-    /// Evaluates a property in a state. For `recovers`, returns whether every recovery from the
+    /// Evaluates a property in a state. For `recovers`, returns whether every quiet suffix from the
     /// state reaches the goal without violating safety. For `eventually`, returns whether the goal
     /// is true in the state.
     pub fn satisfies(&self, property: &Property, state: &WorldState) -> bool {
@@ -817,8 +818,8 @@ impl AnyWorld {
     }
 
     /// Evaluates an `always` or `recovers` property in a state, and returns the name of the
-    /// property that is violated. If the first failing recovery violates safety, that is the name
-    /// of the safety property.
+    /// property that is violated. If the first failing quiet suffix violates safety, that is the
+    /// name of the safety property.
     pub(crate) fn violated_by(
         &self,
         property: &Property,
@@ -840,7 +841,7 @@ impl AnyWorld {
     }
 
     /// True if a path that ends in `state` is a counterexample to an `always` or `recovers`
-    /// property. A safety property is refuted by the state itself, or by a recovery from it.
+    /// property. A safety property is refuted by the state itself, or by a quiet suffix from it.
     pub fn is_refuted_in(&self, property: &Property, state: &WorldState) -> bool {
         self.violated_by(property, state) == Some(property.name)
             || property.kind == Kind::Always && ending(self, state, property).is_some()

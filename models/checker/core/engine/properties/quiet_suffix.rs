@@ -1,20 +1,20 @@
 //! The engine's fast check of `recovers` properties.
 //!
-//! A *recovery* is one fair run that starts in a reachable state once faults end, and that must
+//! A *quiet suffix* is one fair run that starts in a reachable state once faults end, and that must
 //! reach a *goal* within a limit. Its *plan* may ask for more: that it succeeds with some nodes
 //! permanently down, that the goal then stays true, or that a new call then succeeds. The *history*
-//! is the part of the environment that a recovery tracks.
+//! is the part of the environment that a quiet suffix tracks.
 //!
-//! [`crate::world::recovery`] defines the schedule, and tests compare this implementation with it.
-//! A recovery is deterministic, so its result is cached at its start and before each timer fires,
-//! and most recoveries soon reach a point whose result is known.
+//! [`crate::world::quiet_suffix`] defines the schedule, and tests compare this implementation with
+//! it. A quiet suffix is deterministic, so its result is cached at its start and before each timer
+//! fires, and most quiet suffixes soon reach a point whose result is known.
 //!
-//! Two states have the same recovery if delivering their messages in flight leads to the same
+//! Two states have the same quiet suffix if delivering their messages in flight leads to the same
 //! nodes, and sends and emits the same messages and events. No time has passed at that point, so
 //! the nodes determine which timers are due when. The remaining fault budget never matters.
 //!
-//! The less a goal reads, the more recoveries share a result. The history, and the state of
-//! permanently failed nodes, distinguish recoveries only if the goal reads them. A goal is
+//! The less a goal reads, the more quiet suffixes share a result. The history, and the state of
+//! permanently failed nodes, distinguish quiet suffixes only if the goal reads them. A goal is
 //! evaluated when no message is in flight.
 
 use std::time::Duration;
@@ -32,18 +32,18 @@ use crate::engine::storage::numbers::{
 };
 use crate::world::AnyWorld;
 use crate::world::property::{Condition, NewCall, Plan, Property, Scope, Steadiness, Within};
-use crate::world::recovery::{Attempt, Attempts, DELIVERIES_MAX, Watched, arriving_in_order};
+use crate::world::quiet_suffix::{Attempt, Attempts, DELIVERIES_MAX, Watched, arriving_in_order};
 use crate::world::rerun::Rerun;
 use crate::world::state::{Client, Parts};
 
-/// The state space in which recoveries run. It is separate from the searched space, because
-/// recoveries exceed the bounds of the world.
-pub(crate) struct Recovering<'w> {
+/// The state space in which quiet suffixes run. It is separate from the searched space, because
+/// quiet suffixes exceed the bounds of the world.
+pub(crate) struct SuffixSpace<'w> {
     space: Space<'w>,
     /// Indexed by permutation, kind of part, and a part's number in the searched space: the number
     /// of the permuted part in `space`, or [`NONE`] until it is imported.
     imported: Vec<[Vec<u32>; KINDS]>,
-    /// A buffer for the nodes and the environment from which a recovery starts.
+    /// A buffer for the nodes and the environment from which a quiet suffix starts.
     start: Vec<u32>,
     /// A buffer for the messages to one node.
     inbox: Vec<u32>,
@@ -51,8 +51,8 @@ pub(crate) struct Recovering<'w> {
     keys: Vec<u64>,
 }
 
-/// The state from which a recovery starts: the searched state `vector`, with its node ids renamed
-/// by `permutation`.
+/// The state from which a quiet suffix starts: the searched state `vector`, with its node ids
+/// renamed by `permutation`.
 pub(crate) struct Start<'a, 'w> {
     pub(crate) searched: &'a Space<'w>,
     pub(crate) symmetry: &'a mut Symmetry,
@@ -61,9 +61,9 @@ pub(crate) struct Start<'a, 'w> {
 }
 
 impl<'a, 'w> Start<'a, 'w> {
-    /// Starts from the canonical permutation of a state. Recoveries break ties by node id, so the
-    /// result would otherwise depend on which permutation the search found first. `sorting` is the
-    /// canonical permutation if the nodes and the environment alone determine it, and otherwise
+    /// Starts from the canonical permutation of a state. Quiet suffixes break ties by node id, so
+    /// the result would otherwise depend on which permutation the search found first. `sorting` is
+    /// the canonical permutation if the nodes and the environment alone determine it, and otherwise
     /// [`NONE`].
     #[inline]
     pub(crate) fn new(
@@ -88,10 +88,10 @@ impl<'a, 'w> Start<'a, 'w> {
     }
 }
 
-impl<'w> Recovering<'w> {
+impl<'w> SuffixSpace<'w> {
     pub(crate) fn new(world: &'w AnyWorld) -> Self {
         Self {
-            space: Space::new(world.recovering()),
+            space: Space::new(world.for_quiet_suffixes()),
             imported: Vec::new(),
             start: Vec::new(),
             inbox: Vec::new(),
@@ -160,7 +160,7 @@ impl<'w> Recovering<'w> {
             node = space.stepped(crash).after;
         }
         let first = steps.len();
-        let checks_safety = !space.interner.world.kept_in_recoveries.is_empty();
+        let checks_safety = !space.interner.world.kept_in_quiet_suffixes.is_empty();
         let mut hash = 0;
         if count > 0 {
             space.interner.sort(&mut inbox[..count]);
@@ -204,7 +204,7 @@ impl<'w> Recovering<'w> {
     }
 }
 
-/// The steps that the messages in flight cause at one node when a recovery starts. Deliveries
+/// The steps that the messages in flight cause at one node when a quiet suffix starts. Deliveries
 /// without an effect are left out.
 #[derive(Clone, Copy, Default)]
 struct Arrivals {
@@ -213,21 +213,21 @@ struct Arrivals {
     /// The hash of the result of the steps: the final node, what they send and emit, and the
     /// restart before them. If safety is checked, it covers the states before each step, too.
     hash: u64,
-    /// The range of the steps in [`Recoveries::steps`].
+    /// The range of the steps in [`QuietSuffixes::steps`].
     steps: [u32; 2],
 }
 
 /// The number of [`Arrivals`] that are kept.
 const ARRIVALS: usize = 1 << 14;
 
-/// Runs the recoveries towards one goal, and caches their results.
-pub(crate) struct Recoveries<'w> {
+/// Runs the quiet suffixes towards one goal, and caches their results.
+pub(crate) struct QuietSuffixes<'w> {
     limit: Within,
     property: &'w Property,
     /// The hashes of the cases known to succeed: starts, starts with failed nodes, and new calls.
     good: Cache,
-    /// Maps the hash of an intermediate state of a recovery to the remaining cost of reaching the
-    /// goal: a number of timers or of nanoseconds, depending on `limit`.
+    /// Maps the hash of an intermediate state of a quiet suffix to the remaining cost of reaching
+    /// the goal: a number of timers or of nanoseconds, depending on `limit`.
     known: Cache<u64, 4>,
     /// Whether the goal is reached, by the hash of the nodes and the history.
     reached: Cache<bool, 7>,
@@ -235,7 +235,8 @@ pub(crate) struct Recoveries<'w> {
     /// after the goal is reached.
     values: Cache<u64, 4>,
     schedule: Schedule<'w>,
-    /// The intermediate states of the current recovery: the cost up to each state, and its hash.
+    /// The intermediate states of the current quiet suffix: the cost up to each state, and its
+    /// hash.
     path: Vec<(u64, u64)>,
     /// A direct-mapped cache of recent `Arrivals`, whose steps are stored in `steps`.
     arrivals: Vec<Arrivals>,
@@ -277,7 +278,7 @@ impl History {
     }
 }
 
-/// The safety properties that a recovery must keep, by the part of the state that they read.
+/// The safety properties that a quiet suffix must keep, by the part of the state that they read.
 #[derive(Default)]
 struct Safety<'w> {
     of_nodes: Vec<&'w Condition>,
@@ -302,7 +303,7 @@ impl<'w> Safety<'w> {
     }
 }
 
-/// The state of a recovery in progress.
+/// The state of a quiet suffix in progress.
 #[expect(
     clippy::struct_excessive_bools,
     reason = "the flags are independent of each other"
@@ -313,7 +314,7 @@ struct Schedule<'w> {
     safety: Option<Box<Safety<'w>>>,
     /// True once the world's assumption has been broken, even if it holds again by now.
     is_beyond_assumption: bool,
-    /// The cut that stays in effect throughout the recovery, if any.
+    /// The cut that stays in effect throughout the quiet suffix, if any.
     barrier: Option<Barrier>,
     nodes: Vec<u32>,
     history: History,
@@ -331,7 +332,7 @@ struct Schedule<'w> {
     attempts: Attempts,
 }
 
-/// A timer that is set during a recovery.
+/// A timer that is set during a quiet suffix.
 #[derive(Clone, Copy, PartialEq, Eq)]
 struct DueTimer {
     /// The nanoseconds until the timer fires.
@@ -344,14 +345,14 @@ struct DueTimer {
 
 const WAITING: History = History::NewCall { is_served: false };
 
-impl<'w> Recoveries<'w> {
+impl<'w> QuietSuffixes<'w> {
     pub(crate) fn new(limit: Within, property: &'w Property, world: &'w AnyWorld) -> Self {
-        let kept = &world.recovering().kept_in_recoveries;
+        let kept = &world.for_quiet_suffixes().kept_in_quiet_suffixes;
         let cut = property.plan.cut.as_ref();
         let schedule = Schedule {
             plan: &property.plan,
             barrier: cut.map(|cut| Barrier::new(cut, world.len())),
-            has_history: world.recovering().tracks_history(&property.plan),
+            has_history: world.for_quiet_suffixes().tracks_history(&property.plan),
             is_beyond_assumption: false,
             safety: Safety::new(kept),
             nodes: Vec::new(),
@@ -384,24 +385,24 @@ impl<'w> Recoveries<'w> {
         &self.property.plan
     }
 
-    /// True if the recovery that delivers the messages of `start` succeeds. If no message has an
-    /// effect, the recovery must also succeed under each set of failures in the plan.
+    /// True if the quiet suffix that delivers the messages of `start` succeeds. If no message has
+    /// an effect, the quiet suffix must also succeed under each set of failures in the plan.
     pub(crate) fn succeed(
         &mut self,
-        recovering: &mut Recovering<'_>,
+        suffix_space: &mut SuffixSpace<'_>,
         start: &mut Start<'_, '_>,
     ) -> bool {
-        let hash = self.prepare(recovering, start);
-        hash.is_some_and(|hash| self.remembering(hash, |this| this.run(recovering, start)))
+        let hash = self.prepare(suffix_space, start);
+        hash.is_some_and(|hash| self.remembering(hash, |this| this.run(suffix_space, start)))
     }
 
-    /// True if all recoveries from `start` succeed, on a network with ordered links. There the
+    /// True if all quiet suffixes from `start` succeed, on a network with ordered links. There the
     /// messages in flight always arrive, so states that differ only in their messages cannot share
     /// a result.
     #[inline(never)]
     pub(crate) fn succeed_in_order(
         &mut self,
-        recovering: &mut Recovering<'_>,
+        suffix_space: &mut SuffixSpace<'_>,
         start: &mut Start<'_, '_>,
     ) -> bool {
         let count = start.searched.node_count;
@@ -409,9 +410,9 @@ impl<'w> Recoveries<'w> {
             return false;
         }
         let mut image: SmallVec<[u32; 32]> = each_part(count, start.vector)
-            .map(|(kind, part)| recovering.import(start, kind, part))
+            .map(|(kind, part)| suffix_space.import(start, kind, part))
             .collect();
-        let space = &mut recovering.space;
+        let space = &mut suffix_space.space;
         // Importing has renamed the nodes, but left them at their old indices.
         image[..count].sort_unstable_by_key(|node| space.interner.place(*node));
         space.interner.sort(&mut image[count + 1..]);
@@ -448,13 +449,13 @@ impl<'w> Recoveries<'w> {
         self.good.get(hash).is_some()
     }
 
-    /// Delivers the messages in flight in `start`, and returns the hash under which the recovery's
-    /// result is cached. Returns `None` if a machine has already failed in `start`, so that no
-    /// recovery can succeed.
+    /// Delivers the messages in flight in `start`, and returns the hash under which the quiet
+    /// suffix's result is cached. Returns `None` if a machine has already failed in `start`, so
+    /// that no quiet suffix can succeed.
     #[inline]
     pub(crate) fn prepare(
         &mut self,
-        recovering: &mut Recovering<'_>,
+        suffix_space: &mut SuffixSpace<'_>,
         start: &mut Start<'_, '_>,
     ) -> Option<u64> {
         let searched = start.searched;
@@ -467,13 +468,13 @@ impl<'w> Recoveries<'w> {
         if searched.has_failed(environment) {
             return None;
         }
-        let environment = recovering.import(start, ENVIRONMENT, environment);
+        let environment = suffix_space.import(start, ENVIRONMENT, environment);
         let history = if self.schedule.has_history {
             environment
         } else {
-            recovering.space.clients_of(environment)
+            suffix_space.space.clients_of(environment)
         };
-        let keys = &mut recovering.keys[..nodes.len()];
+        let keys = &mut suffix_space.keys[..nodes.len()];
         for (key, node) in keys.iter_mut().zip(nodes) {
             *key = mix(
                 low(searched.nodes.fingerprint(*node)),
@@ -494,10 +495,10 @@ impl<'w> Recoveries<'w> {
         let mut hash = 0;
         let mut is_quiet = true;
         for (place, bounds) in self.bounds.iter_mut().enumerate() {
-            let key = recovering.keys[place];
+            let key = suffix_space.keys[place];
             let arrivals = &mut self.arrivals[scale(key, room)];
             if arrivals.key != key {
-                *arrivals = recovering.arrive(start, place, plan, &mut self.steps);
+                *arrivals = suffix_space.arrive(start, place, plan, &mut self.steps);
             }
             // `place` is an index before the permutation. A sum ignores that order, and loses
             // nothing, because each hash includes a node's number, which implies its new index.
@@ -511,24 +512,24 @@ impl<'w> Recoveries<'w> {
         Some(hash)
     }
 
-    /// Runs the recoveries from `start`, which must be the one last passed to [`Self::prepare`].
-    /// Returns true if all of them succeed.
+    /// Runs the quiet suffixes from `start`, which must be the one last passed to
+    /// [`Self::prepare`]. Returns true if all of them succeed.
     #[inline(never)]
-    fn run(&mut self, recovering: &mut Recovering<'_>, start: &mut Start<'_, '_>) -> bool {
+    fn run(&mut self, suffix_space: &mut SuffixSpace<'_>, start: &mut Start<'_, '_>) -> bool {
         let count = start.searched.node_count;
-        recovering.start.resize(count + 1, 0);
-        recovering.start[count] = recovering.import(start, ENVIRONMENT, start.vector[count]);
+        suffix_space.start.resize(count + 1, 0);
+        suffix_space.start[count] = suffix_space.import(start, ENVIRONMENT, start.vector[count]);
         let mut arrivals: SmallVec<[_; 8]> = smallvec![0..0; count];
         for (place, [first, end]) in self.bounds.iter().enumerate() {
-            let node = recovering.import(start, NODE, start.vector[place]);
-            let place = recovering.space.interner.place(node);
-            recovering.start[place] = node;
+            let node = suffix_space.import(start, NODE, start.vector[place]);
+            let place = suffix_space.space.interner.place(node);
+            suffix_space.start[place] = node;
             arrivals[place] = *first as usize..*end as usize;
         }
-        let Recovering { space, start, .. } = recovering;
+        let SuffixSpace { space, start, .. } = suffix_space;
         let failures = self.failures;
         self.schedule.reset(space, start);
-        // Most recoveries with failed nodes are already cached. Prefetching their entries now
+        // Most quiet suffixes with failed nodes are already cached. Prefetching their entries now
         // overlaps the cache misses.
         let hashes = failures
             .iter()
@@ -577,7 +578,7 @@ impl<'w> Recoveries<'w> {
                 .iter()
                 .map(|due| mix(mix(0, due.left), pair(due.place, due.timer)));
             // `due` is in no particular order, so its hashes are summed. They include the time that
-            // is left, not the time of firing, so recoveries that get here at different times
+            // is left, not the time of firing, so quiet suffixes that get here at different times
             // match.
             let mut hash = mix(state, timers.fold(0, u64::wrapping_add));
             for Attempt { client, call, node } in &refused {
@@ -617,8 +618,8 @@ impl<'w> Recoveries<'w> {
             };
             spent += self.limit.cost(Duration::from_nanos(waited));
         };
-        // The cache holds costs instead of verdicts, because another recovery may reach the same
-        // state with a different part of its budget spent.
+        // The cache holds costs instead of verdicts, because another quiet suffix may reach the
+        // same state with a different part of its budget spent.
         for (spent, hash) in self.path.drain(first..) {
             self.known.insert(hash, total - spent);
         }
@@ -709,7 +710,7 @@ fn restart(space: &mut Space<'_>, node: u32) -> Option<u32> {
 }
 
 impl Schedule<'_> {
-    /// Starts a new recovery from the nodes and the history of `start`.
+    /// Starts a new quiet suffix from the nodes and the history of `start`.
     fn reset(&mut self, space: &mut Space<'_>, start: &StateVector) {
         let VectorParts {
             nodes, environment, ..
@@ -771,7 +772,7 @@ impl Schedule<'_> {
         }
     }
 
-    /// The clients, or an empty slice if they make no calls in this phase of the recovery.
+    /// The clients, or an empty slice if they make no calls in this phase of the quiet suffix.
     fn callers<'s>(&self, space: &'s Space<'_>) -> &'s [Client] {
         match self.history {
             History::Clients(clients) if self.plan.has_calls => space.clients(clients),
@@ -834,10 +835,10 @@ impl Schedule<'_> {
         nodes.fold(mix(0, seed), |hash, node| mix(hash, node.into()))
     }
 
-    /// Hashes the current nodes and history as a cache key for the recovery in which the `failing`
-    /// nodes are permanently down. The states of those nodes are left out until a goal reads them.
-    /// If a goal first reads failed nodes during this very recovery, the result is cached under a
-    /// hash that is never computed again, so it cannot be reused wrongly.
+    /// Hashes the current nodes and history as a cache key for the quiet suffix in which the
+    /// `failing` nodes are permanently down. The states of those nodes are left out until a goal
+    /// reads them. If a goal first reads failed nodes during this very quiet suffix, the result is
+    /// cached under a hash that is never computed again, so it cannot be reused wrongly.
     fn hash_without(&self, space: &Space<'_>, failing: NodeSet) -> u64 {
         let words = (0..).zip(&self.nodes).map(|(id, node)| {
             match (failing.contains(NodeId(id)), self.sees_down) {
@@ -924,7 +925,7 @@ impl Schedule<'_> {
     #[inline]
     fn test_assumption(&mut self, space: &Space<'_>) {
         let interner = &space.interner;
-        if let Some(assumption) = &interner.world.assumed_in_recoveries {
+        if let Some(assumption) = &interner.world.assumed_in_quiet_suffixes {
             self.is_beyond_assumption |= match self.history {
                 History::Environment(environment) => {
                     !(assumption.holds)(&interner.environment_content(environment).ghost)
@@ -954,7 +955,7 @@ impl Schedule<'_> {
             };
             if safety.safe.get(key).is_none() {
                 if !self.look(space, |parts| {
-                    group.iter().all(|it| it.holds_in_recovery(parts))
+                    group.iter().all(|it| it.holds_in_quiet_suffix(parts))
                 }) {
                     return false;
                 }
