@@ -269,8 +269,10 @@ fn of_log_repair() -> Vec<Check> {
             )
         }),
         Check::violates(FAIR_RUNS, || {
-            fair_runs("conflict-never-repaired", &with(Bug::TruncatesNever))
- .describe("a follower keeps the entry of a deposed leader forever, though every message arrives")
+            fair_runs("conflict-never-repaired", &with(Bug::TruncatesNever)).describe(
+                "a follower keeps the entry of a deposed leader forever, though every message \
+                 arrives",
+            )
         }),
         Check::violates(STATE_MACHINE_SAFETY, || {
             buggy(
