@@ -28,7 +28,8 @@
 //! - **Limits of the check.** No world states these guarantees. `cargo test-long ring` checks them
 //!   on every small ring, and `cargo test --test laws ring` some of them on random larger rings.
 
-use alloc::collections::BTreeSet;
+use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::fmt;
 
@@ -141,10 +142,10 @@ impl Member {
 pub struct Ring {
     epoch: Epoch,
     factor: u32,
-    /// Owner of each token.
-    owners: Map<Token, NodeId>,
-    /// Rack of each member.
-    racks: Map<NodeId, Rack>,
+    /// Each token with its owner, sorted by token. A ring never changes, so its copies share this.
+    owners: Arc<[(Token, NodeId)]>,
+    /// Each member with its rack, sorted by member.
+    racks: Arc<[(NodeId, Rack)]>,
     rack_count: u32,
 }
 
@@ -213,17 +214,44 @@ impl Ring {
         factor: u32,
         members: impl IntoIterator<Item = (NodeId, Member)>,
     ) -> Result<Self, RingError> {
-        let mut ring = Self {
+        let mut owners = BTreeMap::new();
+        let mut racks = BTreeMap::new();
+        for (node, member) in members {
+            if !NodeSet::first(64).contains(node) {
+                return Err(RingError::IdOutOfRange(node));
+            }
+            if member.tokens.is_empty() {
+                return Err(RingError::NoTokens(node));
+            }
+            if racks.insert(node, member.rack).is_some() {
+                return Err(RingError::AlreadyMember(node));
+            }
+            for token in member.tokens {
+                if let Some(owner) = owners.insert(token, node) {
+                    return Err(RingError::TokenTaken {
+                        token,
+                        owner,
+                        claimant: node,
+                    });
+                }
+            }
+        }
+        if factor == 0 {
+            return Err(RingError::NoReplicas);
+        }
+        let members = racks.len();
+        if members < factor as usize {
+            return Err(RingError::TooFewMembers { members, factor });
+        }
+        let distinct_racks: BTreeSet<Rack> = racks.values().copied().collect();
+        Ok(Self {
             epoch: Epoch(1),
             factor,
-            owners: Map::new(),
-            racks: Map::new(),
-            rack_count: 0,
-        };
-        for (node, member) in members {
-            ring.add(node, &member)?;
-        }
-        ring.validated()
+            owners: owners.into_iter().collect(),
+            racks: racks.into_iter().collect(),
+            // There are at most 64 members, so the conversion cannot fail.
+            rack_count: u32::try_from(distinct_racks.len()).unwrap_or(u32::MAX),
+        })
     }
 
     /// Version of this ring.
@@ -243,17 +271,20 @@ impl Ring {
 
     /// The ids of all nodes that are on the ring, in any rack.
     pub fn members(&self) -> NodeSet {
-        self.racks.keys().copied().collect()
+        self.racks.iter().map(|(node, _)| *node).collect()
     }
 
     /// The rack of `node`, or `None` if the node is not a member.
     pub fn rack(&self, node: NodeId) -> Option<Rack> {
-        self.racks.get(&node).copied()
+        let place = self
+            .racks
+            .binary_search_by_key(&node, |(member, _)| *member);
+        place.ok().map(|place| self.racks[place].1)
     }
 
     /// Tokens in increasing order, with their owners.
     pub fn tokens(&self) -> impl DoubleEndedIterator<Item = (Token, NodeId)> {
-        self.owners.iter().map(|(token, node)| (*token, *node))
+        self.owners.iter().copied()
     }
 
     /// Returns the replicas of `token`: [`factor`](Self::factor) distinct nodes, in the order of
@@ -276,8 +307,9 @@ impl Ring {
         // With fewer racks than replicas, this many replicas must share a rack with an earlier one.
         // The first such nodes that the walk meets are taken.
         let mut repeats = self.factor.saturating_sub(self.rack_count);
-        let ahead = self.owners.range(token..);
-        for (_, node) in ahead.chain(&self.owners) {
+        let start = self.owners.partition_point(|(other, _)| *other < token);
+        let (behind, ahead) = self.owners.split_at(start);
+        for (_, node) in ahead.iter().chain(behind) {
             if taken.len() == self.factor() {
                 break;
             }
@@ -299,7 +331,7 @@ impl Ring {
     /// Returns the token ranges that `node` replicates, in ring order. Adjacent ranges are merged.
     /// A range that wraps around past the largest token comes first.
     pub fn ranges(&self, node: NodeId) -> Vec<TokenRange> {
-        let tokens: Vec<Token> = self.owners.keys().copied().collect();
+        let tokens: Vec<Token> = self.tokens().map(|(token, _)| token).collect();
         let kept =
             ranges_between(&tokens).filter(|range| self.replica_set(range.up_to).contains(node));
         let kept = moves::merged(kept.map(|range| (range, ())));
@@ -312,10 +344,11 @@ impl Ring {
     ///
     /// Fails if the node is already a member, or if its id or its tokens are invalid.
     pub fn joined(&self, node: NodeId, member: &Member) -> Result<Self, RingError> {
-        let mut next = self.clone();
-        next.add(node, member)?;
-        next.epoch = self.next_epoch()?;
-        next.validated()
+        self.next_with(
+            self.placements()
+                .into_iter()
+                .chain([(node, member.clone())]),
+        )
     }
 
     /// Returns the ring of the next epoch, in which `node` has left.
@@ -325,15 +358,9 @@ impl Ring {
     /// Fails if the node is not a member, or if fewer members than the replication factor would
     /// remain.
     pub fn left(&self, node: NodeId) -> Result<Self, RingError> {
-        if !self.racks.contains_key(&node) {
-            return Err(RingError::NotMember(node));
-        }
-        let mut next = self.clone();
-        let staying = self.tokens().filter(|(_, owner)| *owner != node);
-        next.owners = staying.collect();
-        next.racks.remove(&node);
-        next.epoch = self.next_epoch()?;
-        next.validated()
+        let mut staying = self.placements();
+        staying.remove(&node).ok_or(RingError::NotMember(node))?;
+        self.next_with(staying)
     }
 
     /// The same ring in the next epoch.
@@ -353,42 +380,31 @@ impl Ring {
         next.map(Epoch).ok_or(RingError::EpochsExhausted)
     }
 
-    fn add(&mut self, node: NodeId, member: &Member) -> Result<(), RingError> {
-        if !NodeSet::first(64).contains(node) {
-            return Err(RingError::IdOutOfRange(node));
-        }
-        if member.tokens.is_empty() {
-            return Err(RingError::NoTokens(node));
-        }
-        if self.racks.insert(node, member.rack).is_some() {
-            return Err(RingError::AlreadyMember(node));
-        }
-        for token in &member.tokens {
-            if let Some(owner) = self.owners.insert(*token, node) {
-                return Err(RingError::TokenTaken {
-                    token: *token,
-                    owner,
-                    claimant: node,
-                });
-            }
-        }
-        Ok(())
+    /// Returns the ring of the next epoch, with these members.
+    fn next_with(
+        &self,
+        members: impl IntoIterator<Item = (NodeId, Member)>,
+    ) -> Result<Self, RingError> {
+        let ring = Self::new(self.factor, members)?;
+        Ok(Self {
+            epoch: self.next_epoch()?,
+            ..ring
+        })
     }
 
-    /// Checks the replication factor and counts the racks.
-    fn validated(mut self) -> Result<Self, RingError> {
-        let members = self.racks.len();
-        if self.factor == 0 {
-            return Err(RingError::NoReplicas);
+    /// Each member with its rack and its tokens, which are in increasing order.
+    fn placements(&self) -> BTreeMap<NodeId, Member> {
+        let mut members = BTreeMap::new();
+        for &(node, rack) in self.racks.iter() {
+            let tokens = Vec::new();
+            members.insert(node, Member { rack, tokens });
         }
-        if members < self.factor() {
-            let factor = self.factor;
-            return Err(RingError::TooFewMembers { members, factor });
+        for (token, owner) in self.tokens() {
+            if let Some(member) = members.get_mut(&owner) {
+                member.tokens.push(token);
+            }
         }
-        let racks: BTreeSet<Rack> = self.racks.values().copied().collect();
-        // There are at most 64 members, so the conversion cannot fail.
-        self.rack_count = u32::try_from(racks.len()).unwrap_or(u32::MAX);
-        Ok(self)
+        members
     }
 }
 
@@ -416,26 +432,10 @@ impl TryFrom<SerializedRing> for Ring {
 
 impl From<Ring> for SerializedRing {
     fn from(ring: Ring) -> Self {
-        let mut members: Map<NodeId, Member> = Map::new();
-        for (node, rack) in &ring.racks {
-            let tokens = Vec::new();
-            members.insert(
-                *node,
-                Member {
-                    rack: *rack,
-                    tokens,
-                },
-            );
-        }
-        for (token, node) in ring.tokens() {
-            if let Some(member) = members.get_mut(&node) {
-                member.tokens.push(token);
-            }
-        }
         Self {
             epoch: ring.epoch,
             factor: ring.factor,
-            members,
+            members: ring.placements().into_iter().collect(),
         }
     }
 }
