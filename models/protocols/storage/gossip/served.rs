@@ -143,6 +143,12 @@ fn world(name: &str, setup: Setup, make: Make<'_, Gossip>) -> Model {
     }
     let world = properties::all(world, first.conflicts, setup.scripts);
     let bypassed_max = if first.is_partial { 1 } else { usize::MAX };
+    // The property asks for every pair of members, in each state of a quiet suffix.
+    let ids = first.members.ids();
+    let row = |from: &NodeId| ids.iter().map(|to| towards(&first, *from, *to)).collect();
+    let next_hops: Vec<Vec<NodeId>> = ids.iter().map(row).collect();
+    let place = |node: NodeId| usize::try_from(node.0).expect("a world has few nodes");
+    let next_hop = move |from: NodeId, to: NodeId| next_hops[place(from)][place(to)];
     world
         .fires_only_in_quiet_suffix("polls", |timer| *timer == Timer::Overdue)
         .always(of_nodes(BOUNDED_VIEWS), move |nodes| {
@@ -153,7 +159,7 @@ fn world(name: &str, setup: Setup, make: Make<'_, Gossip>) -> Model {
             state.running().all(|(id, node)| {
                 let sweep = &node.volatile.sweep;
                 state.durable_states().all(|(member, durable)| {
-                    let closed = sweep.side(towards(&first, id, member)).closed;
+                    let closed = sweep.side(next_hop(id, member)).closed;
                     let mut dots = state.ghost.writes.iter().map(|write| write.dot);
                     sweep.stable.max(closed) <= latest(&durable.seen)
                         && dots.all(|dot| {
