@@ -32,9 +32,9 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, PaxosC
         .sometimes(
             "a later ballot finds every participant prepared",
             |snapshot| {
-                led(snapshot).any(|(participants, phase)| {
-                matches!(phase, Phase::Two { values, .. } if values.prepared == participants)
-            })
+                led(snapshot).any(|(all, phase)| {
+                    matches!(phase, Phase::Two { values, .. } if values.prepared == all)
+                })
             },
         )
         .sometimes("two nodes lead at once", |snapshot| {

@@ -561,8 +561,10 @@ fn faulty_replica_worlds() -> Vec<Check> {
             .describe("2 views, 1 request; the first primary is silent")
         }),
         Check::holds_by_subsumption(|| {
-            clients("isolated-replica", &isolated(), &[&[Increment]])
- .describe("4 correct replicas, 1 request; one alone suspects the primary, as often as it will")
+            clients("isolated-replica", &isolated(), &[&[Increment]]).describe(
+                "4 correct replicas, 1 request; one alone suspects the primary, as often as it \
+                 will",
+            )
         }),
     ]
 }

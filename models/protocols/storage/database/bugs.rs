@@ -323,7 +323,10 @@ fn answer_before_repair(
     let repairs = before.volatile.pending.iter().filter(is_repair);
     let answered: Vec<CallId> = repairs.map(|(_, pending)| pending.call_id).collect();
     outputs.retain(|output| {
-        !matches!(output, Output::Event(Event::Read { call_id, .. }) if answered.contains(call_id))
+        let Output::Event(Event::Read { call_id, .. }) = output else {
+            return true;
+        };
+        !answered.contains(call_id)
     });
     for (number, pending) in &state.volatile.pending {
         let earlier = before.volatile.pending.get(number);

@@ -126,10 +126,10 @@ pub(super) fn worlds() -> Vec<Check> {
             world(2, &[Put("A"), Put("B"), Get], true)
                 .crashes(1..2, 1)
                 .named("forwarder-restarts")
-            .describe(
-                "two members; the follower forwards two puts and a get, may give up each, and may \
-                 crash",
-            )
+                .describe(
+                    "two members; the follower forwards two puts and a get, may give up each, and \
+                     may crash",
+                )
         }),
     ]
 }

@@ -240,9 +240,8 @@ fn old_entries() -> WorldOf<Raft> {
         ("a later leader commits the entry of term 2", 2),
     ] {
         world = world.sometimes(name, move |world| {
-            world.running().any(|(_, server)| {
-                matches!(applied(server), [old, new] if old.term == term && new.term > 2)
-            })
+            let mut logs = world.running().map(|(_, server)| applied(server));
+            logs.any(|log| matches!(log, [old, new] if old.term == term && new.term > 2))
         });
     }
     world

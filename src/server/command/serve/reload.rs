@@ -203,11 +203,9 @@ impl Reloader {
         let old = locked(&self.cluster);
         // Both identities are those of the running protocol, so they do not show a change of it.
         if new.protocol != old.protocol || (self.identity)(&new) != (self.identity)(&old) {
-            return Err(
-                "the cluster, its protocol, its first members, its replication factor or its racks \
-                 differ"
-                    .into(),
-            );
+            let why = "the cluster, its protocol, its first members, its replication factor or \
+                       its racks differ";
+            return Err(why.into());
         }
         let has_no_key =
             |node: &&NodeId| !old.public_keys.is_empty() && !new.public_keys.contains_key(node);

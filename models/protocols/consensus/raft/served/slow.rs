@@ -128,8 +128,7 @@ pub(super) fn with_growing_timeouts(world: Model) -> Model {
             nodes.iter().all(|it| is_patient(it))
         })
         .sometimes(ELECTED_LATE, |state| {
-            state.running().any(|(_, node)| {
-                matches!(&node.volatile.raft.role, Role::Leader(it) if it.grace_checks > 0)
-            })
+            let mut roles = state.running().map(|(_, node)| &node.volatile.raft.role);
+            roles.any(|role| matches!(role, Role::Leader(it) if it.grace_checks > 0))
         })
 }
