@@ -18,14 +18,16 @@
 //! With `BLESS=1` in the environment, the tests write their counts, traces and tables instead of
 //! comparing them. Read the difference before you commit it.
 //!
-//! The audits are ignored tests, which `cargo test-long` runs. `DEEP=1` adds them, and the worlds
-//! that take minutes each.
+//! A plain `cargo test` runs the checks that [`selection`] chooses. The others are ignored tests,
+//! as are the soundness checks and the audits, and `cargo test-long` runs those. `BLESS=1` searches
+//! the checks of both commands. `DEEP=1` runs everything, and the worlds that take minutes each.
 
 mod counts;
 mod cuts;
 mod overview;
 mod proofs;
 mod second_opinion;
+mod selection;
 mod served;
 mod summary;
 mod tables;
@@ -53,35 +55,47 @@ fn main() -> ExitCode {
         return ExitCode::FAILURE;
     }
     let registry = Arc::new(suites());
+    let searched: Vec<BTreeSet<String>> = registry.iter().map(selection::searched).collect();
     let mut tests = served::tests();
     tests.extend(proofs::tests(&registry));
-    for at in 0..registry.len() {
-        tests.extend(tests_of(&registry, at));
+    for (at, searched) in searched.iter().enumerate() {
+        tests.extend(tests_of(&registry, at, searched));
     }
     if is_set("BLESS") {
         return bless(&arguments, tests);
     }
     // stateright replays the stored traces, so its tests cannot run while `BLESS` writes those.
-    let first = [documents(&registry), second_opinion::tests(&registry)];
+    let first = [
+        documents(&registry),
+        second_opinion::tests(&registry, &searched),
+    ];
     let tests: Vec<Trial> = first.into_iter().flatten().chain(tests).collect();
-    let runs = |it: &&Trial| !arguments.is_filtered_out(it) && !arguments.is_ignored(it);
-    let names = tests
-        .iter()
-        .filter(runs)
-        .map(|it| it.name().to_owned())
-        .collect();
+    let (tests, left_out) = without_ignored(&arguments, tests);
+    let names = |tests: &[Trial]| {
+        let wanted = tests.iter().filter(|it| !arguments.is_filtered_out(it));
+        wanted.map(|it| it.name().to_owned()).collect()
+    };
+    let passed = names(&tests);
     let conclusion = libtest_mimic::run(&arguments, tests);
     if !arguments.list && !conclusion.has_failed() {
-        print!("{}", summary::of(&registry, &names));
-        if conclusion.num_ignored > 0 {
-            println!("`cargo test-long` runs the ignored tests, which audit the reductions.");
-        }
+        print!("{}", summary::of(&registry, &passed, &names(&left_out)));
     }
     conclusion.exit_code()
 }
 
+/// Separates the tests that this run would ignore, so that it does not print a line for each.
+fn without_ignored(arguments: &Arguments, tests: Vec<Trial>) -> (Vec<Trial>, Vec<Trial>) {
+    tests.into_iter().partition(|it| !arguments.is_ignored(it))
+}
+
+/// Leaves a test to `cargo test-long`, if `is_long` is true.
+fn long_if(is_long: bool, test: Trial) -> Trial {
+    test.with_ignored_flag(is_long && !is_set("DEEP"))
+}
+
 /// Runs the checks, and then writes the documents from the counts that the checks have written.
 fn bless(arguments: &Arguments, checks: Vec<Trial>) -> ExitCode {
+    let (checks, _) = without_ignored(arguments, checks);
     let checked = libtest_mimic::run(arguments, checks);
     let table = counts::read().expect("the checks have written a valid table");
     // Any count may appear in several tables, so all of them are written, whatever the filter.
@@ -135,8 +149,8 @@ fn compare(path: &Path, expected: &str) -> Result<(), Failed> {
     Err(format!("{path} differs; if it should, BLESS=1 writes it.\n{difference}").into())
 }
 
-/// The tests of one protocol.
-fn tests_of(registry: &Arc<Vec<Suite>>, at: usize) -> Vec<Trial> {
+/// The tests of one protocol. `searched` has the checks that a plain `cargo test` searches.
+fn tests_of(registry: &Arc<Vec<Suite>>, at: usize, searched: &BTreeSet<String>) -> Vec<Trial> {
     let protocol = &registry[at];
     let mut tests = Vec::new();
     for (place, check) in protocol.checks().enumerate() {
@@ -155,20 +169,24 @@ fn tests_of(registry: &Arc<Vec<Suite>>, at: usize) -> Vec<Trial> {
                 shared[at].worlds[place].audit(states)?;
                 Ok(())
             });
-            tests.push(audit.with_ignored_flag(!is_set("DEEP")));
+            tests.push(long_if(true, audit));
         }
         let name = format!("{}::{}", protocol.name, check.name());
+        let is_long = !searched.contains(&check.name()) && !is_set("BLESS");
+        if is_long && place >= protocol.worlds.len() {
+            let shared = Arc::clone(registry);
+            let replayed = format!("{name} replayed");
+            tests.push(Trial::test(replayed, move || replay(&shared[at], place)));
+        }
         let shared = Arc::clone(registry);
-        tests.push(Trial::test(name, move || run(&shared[at], place)));
+        let search = Trial::test(name, move || run(&shared[at], place));
+        tests.push(long_if(is_long, search));
     }
     for (place, check) in protocol.soundness_checks.iter().enumerate() {
         let name = format!("{}::soundness check: {}", protocol.name, check.name);
         let shared = Arc::clone(registry);
-        tests.push(Trial::test(name, move || {
-            shared[at].soundness_checks[place]
-                .run()
-                .map_err(Failed::from)
-        }));
+        let test = Trial::test(name, move || Ok(shared[at].soundness_checks[place].run()?));
+        tests.push(long_if(true, test));
     }
     tests
 }
@@ -189,6 +207,20 @@ fn run(protocol: &Suite, place: usize) -> Result<(), Failed> {
         compare(&file, &kept.unwrap_or(trace))?;
     }
     Ok(())
+}
+
+/// Takes the steps of a seeded bug's stored trace, which must lead to the violation.
+fn replay(protocol: &Suite, place: usize) -> Result<(), Failed> {
+    let check = protocol.checks().nth(place).ok_or("a check")?;
+    let Some(Counts::Trace { steps }) = check.counts() else {
+        return Err("a seeded bug needs the length of its trace: BLESS=1 writes it".into());
+    };
+    let file = trace_of(protocol, &check.name());
+    let kept = kept_trace(protocol.name, check, &file, steps).ok_or(format!(
+        "{} leads to no violation in {steps} steps; if it should not, BLESS=1 searches again",
+        file.display()
+    ))?;
+    compare(&file, &kept)
 }
 
 /// Prints the trace that is stored in `file` anew, if its steps still lead to the violation and no

@@ -62,7 +62,7 @@ fn default_worlds(protocol: &Suite) -> Vec<AnyWorld> {
     checks.map(Check::world).collect()
 }
 
-/// The bounds of the worlds that `cargo test` exhausts. The size is the median, because the largest
+/// The bounds of the default worlds. The size is the median, because the largest
 /// worlds fix most of their steps. No one world need have all the faults.
 fn bounds(protocol: &Suite) -> String {
     let worlds = default_worlds(protocol);
@@ -140,7 +140,7 @@ pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
 /// True if the protocol's page in the book has the table of [`properties`]. The pages of the short
 /// implementations in `src/papers` have none.
 pub(super) fn has_list(protocol: &Suite) -> bool {
-    !protocol.name.ends_with("_paper") && protocol.name != "cap"
+    !protocol.name.ends_with("_paper") && !["cap", "matrix"].contains(&protocol.name)
 }
 
 /// Every promise that the default worlds of a protocol check, with a seeded bug that breaks it.

@@ -6,6 +6,7 @@
 //!   search if that is quick. Otherwise stateright replays the kept trace, and evaluates the
 //!   property.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::sync::Arc;
 
@@ -15,7 +16,7 @@ use quorate_checker::property::Kind;
 use quorate_checker::stored;
 use quorate_checker::world::FaultBudget;
 
-use super::trace_of;
+use super::{long_if, trace_of};
 
 /// The size of a world that is small enough. With the next constant, it is chosen so that these
 /// tests take about 90 CPU seconds.
@@ -30,7 +31,8 @@ pub(super) fn is_verified(check: &Check) -> bool {
     check.depth == Depth::Default && (is_small || check.is_cross_checked)
 }
 
-pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
+/// `searched` has, for each protocol, the checks that a plain `cargo test` searches.
+pub(super) fn tests(registry: &Arc<Vec<Suite>>, searched: &[BTreeSet<String>]) -> Vec<Trial> {
     let shared = Arc::clone(registry);
     let name = "stateright::every protocol and every kind of fault is among the verified worlds";
     let mut tests = vec![Trial::test(name, move || covers_everything(&shared))];
@@ -45,10 +47,11 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
             };
             let name = format!("stateright::{}::{}", protocol.name, check.name());
             let shared = Arc::clone(registry);
-            tests.push(Trial::test(name, move || {
+            let test = Trial::test(name, move || {
                 let protocol = &shared[at];
                 test(protocol, protocol.checks().nth(place).ok_or("a check")?)
-            }));
+            });
+            tests.push(long_if(!searched[at].contains(&check.name()), test));
         }
     }
     tests

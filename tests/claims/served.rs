@@ -16,7 +16,7 @@ use quorate_checker::world::AnyWorld;
 use quorate_models::raft;
 use quorate_models::raft::served::{DURING_CHANGE, Feature, REELECTED};
 
-use super::{between, is_set, root};
+use super::{between, is_set, long_if, root};
 
 pub(super) fn tests() -> Vec<Trial> {
     vec![
@@ -26,7 +26,7 @@ pub(super) fn tests() -> Vec<Trial> {
         Trial::test("raft::the grid triggers every pair of features", || {
             pairs().map(drop)
         }),
-        Trial::test("raft::served-walks walked", random_walks),
+        long_if(true, Trial::test("raft::served-walks walked", random_walks)),
     ]
 }
 

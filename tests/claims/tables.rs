@@ -11,7 +11,8 @@ use quorate_checker::world::AnyWorld;
 use super::root;
 use super::second_opinion::{is_verified, violates_safety};
 
-/// The figures of the checks that `cargo test` runs. No deep check is among them.
+/// The figures of the checks that `cargo test` and `cargo test-long` run. No deep check is among
+/// them.
 #[derive(Default)]
 struct Figures {
     worlds: usize,

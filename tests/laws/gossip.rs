@@ -694,6 +694,7 @@ fn one_move() -> impl Strategy<Value = Move<Gossip>> {
 
 proptest! {
     #[test]
+    #[ignore = "long: `cargo test-long` runs it"]
     fn six_nodes_converge(moves in vec(random_step(), 0..1_000)) {
         converges(Conflicts::Siblings, moves.clone());
         converges(Conflicts::LastWriterWins, moves);

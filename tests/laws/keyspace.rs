@@ -1,5 +1,5 @@
-//! The bounds of the keyspace, and its encoding. `tests/clients` compares its commands with those
-//! of Redis.
+//! The bounds of the keyspace, and its encoding. `tests/redis-clients` compares its commands with
+//! those of Redis.
 
 use std::collections::BTreeMap;
 
@@ -72,6 +72,7 @@ fn no_command_sees_the_expired_keys_that_wait_for_their_removal() {
 }
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn the_oldest_watch_is_dropped_and_aborts() {
     let keyspace = &mut Keyspace::default();
     run(keyspace, 0, 0..=WATCHES_MAX, Action::Watch);
@@ -86,6 +87,7 @@ fn the_oldest_watch_is_dropped_and_aborts() {
 }
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn a_key_that_is_watched_again_keeps_its_stamp_for_as_long_as_a_new_one() {
     let keyspace = &mut Keyspace::default();
     run(keyspace, 0, 0..WATCHES_MAX, Action::Watch);

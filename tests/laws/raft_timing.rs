@@ -339,6 +339,7 @@ impl Cluster {
 }
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn a_slow_cluster_replaces_its_leader_within_ten_seconds_and_keeps_the_new_one() {
     for conditions in [SLOW_DISK, FAR] {
         let mut slowest = Duration::ZERO;
@@ -393,6 +394,7 @@ fn failover_is_fast_again_after_slow_elections_and_a_long_partition() {
 }
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn a_follower_catches_up_at_over_25_megabytes_a_second() {
     // The log keeps 10 MB, and 100 MB need a snapshot.
     for megabytes in [10, 100] {

@@ -34,6 +34,7 @@ fn node_states(cuts: u32) -> HashSet<u64> {
 
 /// A partition only delays messages, as the network does anyhow.
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn partitions_reach_no_node_state_that_loss_alone_does_not() {
     assert_eq!(node_states(0), node_states(2));
 }

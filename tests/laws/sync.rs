@@ -241,6 +241,7 @@ fn put(state: &mut State<Sync<Sha256>>, me: u64, key: &str, value: &str) {
 }
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn one_comparison_makes_two_large_replicas_equal_by_messages_that_fit_datagrams() {
     let first = |me| boot(&replica(me), Durable::default()).state;
     let mut states = [first(0), first(1)];

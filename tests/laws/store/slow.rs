@@ -102,12 +102,14 @@ fn failovers(speed: Speed, doublings_max: u32) -> u64 {
 }
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn a_slow_cluster_has_a_stable_leader_within_ten_seconds() {
     assert_eq!(failovers(SLOW_DISKS, ELECTION_DOUBLINGS_MAX), SEEDS);
     assert_eq!(failovers(SLOW_LINKS, ELECTION_DOUBLINGS_MAX), SEEDS);
 }
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn only_a_fast_cluster_does_without_growth() {
     assert_eq!(failovers(FAST, 0), SEEDS);
     assert_eq!(failovers(SLOW_DISKS, 0), 0);
