@@ -12,17 +12,17 @@ tree=${BENCH_TREE:-$(dirname "$script")/../..}
 usage="Usage: build_cost.sh [ROW...]
 
 Rows, all by default:
-  tour           \`cargo tour\` in a fresh clone, compiling included; CPU time
   list           \`cargo model list\` in a fresh clone; wall time, with two jobs
   own-protocol   the example \`lock\`, from nothing to its first verdict; CPU time
-  test           \`cargo test\` in a fresh clone, compiling included; CPU time
+  test           \`cargo tour\`, then \`cargo test\`, then \`cargo test-long\`, in one fresh clone,
+                 compiling included; CPU time
   rebuild        \`cargo model\` built again after a change to Raft's elections; CPU time"
 
 rows=("$@")
-(($# > 0)) || rows=(tour list own-protocol test rebuild)
+(($# > 0)) || rows=(list own-protocol test rebuild)
 for row in "${rows[@]}"; do
     case $row in
-    tour | list | own-protocol | test | rebuild) ;;
+    list | own-protocol | test | rebuild) ;;
     -h | --help) echo "$usage"; exit ;;
     *) printf 'build_cost.sh: unknown row %s\n%s\n' "$row" "$usage" >&2; exit 2 ;;
     esac
@@ -74,19 +74,10 @@ if has_row own-protocol; then
     measure --shared env -C models/examples cargo fetch
 fi
 
-if has_row tour; then
+if has_row list; then
     # A folder of its own keeps the other rows from reusing this build.
-    measure --shared env CARGO_TARGET_DIR="$folder/tour" cargo tour
-    figure "cargo tour from a fresh clone" "$cpu" "CPU s"
-fi
-
-# The rows `test` and `rebuild` continue from this build.
-if has_row list || has_row test || has_row rebuild; then
-    sharing=--shared
-    ! has_row list || sharing=--exclusive
-    measure "$sharing" env CARGO_BUILD_JOBS=2 cargo model list
-    ! has_row list || figure "cargo model list from a fresh clone" "$wall" "s of wall time"
-    first_build=$cpu
+    measure --exclusive env CARGO_TARGET_DIR="$folder/list" CARGO_BUILD_JOBS=2 cargo model list
+    figure "cargo model list from a fresh clone" "$wall" "s of wall time"
 fi
 
 # The examples are outside the workspace, so they reuse nothing of that build.
@@ -98,17 +89,22 @@ if has_row own-protocol; then
     fi
 fi
 
+# Measures one of the commands that a newcomer runs in turn, and adds it to the total. A failed
+# command has cost its time too, so its figure is printed all the same.
+total=0
+in_turn() { # name of the figure, command...
+    measure --shared "${@:2}" || result=1
+    figure "$1" "$cpu" "CPU s"
+    total=$(sum "$total" "$cpu")
+}
+
 if has_row test; then
-    if measure --shared cargo test --no-run; then
-        compiling=$(sum "$first_build" "$cpu")
-        figure "cargo test, compiling" "$compiling" "CPU s"
-        # A failed test has cost its time too, so the figures are printed all the same.
-        measure --shared cargo test --no-fail-fast || result=1
-        figure "cargo test, running" "$cpu" "CPU s"
-        figure "cargo test from a fresh clone" "$(sum "$compiling" "$cpu")" "CPU s"
-    else
-        result=1
-    fi
+    in_turn "cargo tour" cargo tour
+    in_turn "cargo test, compiling" cargo test --no-run
+    in_turn "cargo test, running" cargo test --no-fail-fast
+    figure "cargo tour and cargo test" "$total" "CPU s"
+    in_turn "cargo test-long" cargo test-long
+    figure "all three commands" "$total" "CPU s"
 fi
 
 # This row comes last, since it changes the sources.
