@@ -65,8 +65,8 @@ impl<P: Protocol> Main for WorldOf<P> {
         if let Some(status) = prove_if_asked(&[]) {
             return status;
         }
-        #[cfg(feature = "cluster")]
-        quorate_cluster::install();
+        #[cfg(feature = "distributed-search")]
+        quorate_distributed_search::install();
         run(self, others)
     }
 }

@@ -94,7 +94,9 @@ pub mod prelude {
     pub use quorate_checker::calls::{LINEARIZABLE, RETURNS, SERVES_WHILE_CUT, TOLERATES};
     pub use quorate_checker::error::CheckError;
     pub use quorate_checker::prefix::pattern;
-    pub use quorate_checker::prelude::{Check, Cut, Main, Network, observed, of_clients, of_nodes};
+    pub use quorate_checker::prelude::{
+        Assertions, Check, Cut, Main, Network, observed, of_clients, of_nodes,
+    };
     pub use quorate_machine::{CallId, NodeId, NodeSet};
 
     pub use crate::{Answering, AnsweringWorld, messages};

@@ -16,8 +16,8 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     quorate_checker::trace::set_program("cargo model");
-    #[cfg(feature = "cluster")]
-    quorate_cluster::install();
+    #[cfg(feature = "distributed-search")]
+    quorate_distributed_search::install();
     let mut registry = quorate_models::registry();
     registry.push(quorate_models::cap_matrix());
     let prove = Prove::augment_args(clap::Command::new("prove")).display_order(1);

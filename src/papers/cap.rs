@@ -122,7 +122,7 @@ state! {
     pub struct Operation {
         /// The id by which the client knows its reply.
         pub id: CallId,
-        /// What the client has asked for.
+        /// The get, put or delete that the client has asked for.
         pub call: Call,
         /// The phase that the operation is in.
         pub phase: Phase,

@@ -1,10 +1,10 @@
 //! Runs any of quorate's machines inside your program, with a journal (a write-ahead log with
 //! snapshots) on disk and one UDP socket. A *machine* is one node of a protocol, written as a state
 //! machine without I/O. It is the same code that the model checker checks. This adapter around it
-//! is tested, not model-checked: `cargo test -p quorate-runtime`.
+//! is tested, not model-checked: `cargo test --test adapter`.
 //!
 //! For a complete program, in which three nodes replicate a counter with Raft, read
-//! `examples/embedded.rs` and run `cargo run -p quorate-runtime --example embedded`. For a server
+//! `examples/embedded.rs` and run `cargo run --example embedded`. For a server
 //! with Redis's protocol, settings and metrics, see the crate `quorate-server`.
 //!
 //! The crates are not published yet, so depend on them by path, in a copy of this repository. They

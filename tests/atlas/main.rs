@@ -235,7 +235,7 @@ fn real_bugs_are_distinct_and_have_a_source_a_nearness_and_a_sentence() {
 
 #[test]
 fn any_world_has_an_atlas_which_overwrites_nothing_else() {
-    let world = quorate_reference_models::two_phase(2)
+    let world = quorate_published_models::two_phase(2)
         .named("../a <b>")
         .always("<i>", |state| state.messages().count() < 2);
     let all = [quorate_checker::check::Suite::new(world.into(), [])];

@@ -6,7 +6,7 @@ use quorate_checker::property::Kind;
 use quorate_checker::random_walk::{Walked, Walks, walk};
 use quorate_checker::trace::replay;
 use quorate_models::register;
-use quorate_reference_models::{Stage, two_phase};
+use quorate_published_models::{Stage, two_phase};
 
 /// Walks through a world or a seeded bug of the register. Returns the trace of a violation, too.
 fn walk_register(name: &str, seed: u64) -> (Walked, Option<String>) {

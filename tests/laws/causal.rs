@@ -14,11 +14,12 @@ use quorate_protocols::storage::causal::{
     Update, VALUE_BYTES_MAX, Version, WAITING_MAX,
 };
 use quorate_protocols::values::clock::{Relation, Vector};
-use quorate_reference_models::causal_broadcast::{causal_broadcast, repeated_broadcast};
+use quorate_published_models::causal_broadcast::{causal_broadcast, repeated_broadcast};
 
 use crate::prelude::*;
 
 #[test]
+#[ignore = "long: `cargo test-long` runs it"]
 fn causal_broadcast_has_the_published_counts_of_states() {
     let states = |world: &AnyWorld| {
         let outcome = search(world, Options::default(), &mut ignore_progress);

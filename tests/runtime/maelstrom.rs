@@ -215,7 +215,7 @@ struct Key {
 
 type Store = BTreeMap<u64, Key>;
 
-/// What the replies show of a value. Each value is written only once.
+/// The evidence in the replies about a value. Each value is written only once.
 #[derive(Default)]
 struct Seen {
     /// The position of the value in its list.

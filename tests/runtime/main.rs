@@ -36,7 +36,7 @@ mod observed;
 mod operations;
 mod pbft;
 mod placement;
-#[path = "../adapter/plain.rs"]
+#[path = "../udp-adapter/plain.rs"]
 mod plain;
 mod privacy;
 mod raft;

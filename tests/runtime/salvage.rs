@@ -105,12 +105,9 @@ fn survives(prepared: Members) {
         .arg(&new.settings[0])
         .arg("--data")
         .arg(journal(&old, 0));
-    let Finished {
-        status,
-        errors: why,
-        ..
-    } = run(&mut with_old_disk);
-    assert!(status == 2 && why.contains("whose `cluster` is 7"), "{why}");
+    let Finished { status, errors, .. } = run(&mut with_old_disk);
+    let is_refused = status == 2 && errors.contains("whose `cluster` is 7");
+    assert!(is_refused, "{errors}");
     new.serve(0, "");
 
     succeeds(&new, &format!("import {}", rescued.display()));

@@ -45,7 +45,7 @@
 
 mod blame;
 mod coverage;
-// Public for `quorate-cluster`, which implements it.
+// Public for `quorate-distributed-search`, which implements it.
 #[doc(hidden)]
 pub mod network;
 mod outcome;

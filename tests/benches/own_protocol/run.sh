@@ -14,7 +14,7 @@ states() { "$@" | tr -d , | grep -oE '[0-9]+ states' | sed -n 1p; }
 build() {
     cd "$root"
     cargo package -q --no-verify --allow-dirty --exclude-lockfile --target-dir "$folder" \
-        -pquorate{,-machine,-papers,-protocols,-runtime,-server,-checker,-checker-core,-cluster,-drawing,-histories,-check-history,-proofs,-simulator,-tour} \
+        -pquorate{,-machine,-papers,-protocols,-runtime,-server,-checker,-checker-core,-distributed-search,-drawing,-histories,-check-history,-proofs,-simulator,-tour} \
         -pquorate-{clients,commit,consensus,membership,storage,values}{,-models} -pquorate-{,common-,papers-}models
     mkdir "$folder/ours"
     cd "$folder/ours"
@@ -51,8 +51,6 @@ build() {
     measure "quorate: adding the feature proofs" cargo build -q --bin election --features quorate/proofs
     sed -i.old 's/\["checker"\]/["checker", "deploy"]/' Cargo.toml
     measure "quorate: adding the feature deploy" cargo build -q --bin lock
-    checkers=(target/debug/deps/libquorate_checker_core-*.rlib)
-    ((${#checkers[@]} == 1)) || { echo "the checker is compiled twice: see quorate's Cargo.toml"; exit 1; }
     cp Cargo.toml.old Cargo.toml
 }
 

@@ -8,8 +8,8 @@ use crate::engine::network::{Connector, Hosts};
 
 static NETWORK: OnceLock<&'static dyn Connector> = OnceLock::new();
 
-/// Sets the network that `check --hosts` uses. `quorate_cluster::install` calls this. Only the
-/// first call has an effect.
+/// Sets the network that `check --hosts` uses. `quorate_distributed_search::install` calls this.
+/// Only the first call has an effect.
 #[doc(hidden)]
 pub fn set_network(network: &'static dyn Connector) {
     NETWORK.get_or_init(|| network);
@@ -25,9 +25,10 @@ pub(super) fn processes(
         return Ok(None);
     };
     let network = NETWORK.get().ok_or(
-        "--hosts needs the cargo feature `cluster`. In quorate's repository, run `cargo build \
-         --bin model --features quorate-models/cluster`. In a package of your own, turn on the \
-         feature `cluster` of quorate, or call `quorate_cluster::install()` first in `main`.",
+        "--hosts needs the cargo feature `distributed-search`. In quorate's repository, run \
+         `cargo build --bin model --features quorate-models/distributed-search`. In a package of \
+         your own, turn on that feature of quorate, or call \
+         `quorate_distributed_search::install()` first in `main`.",
     )?;
     let list = std::fs::read_to_string(path)
         .map_err(|error| format!("cannot read {}: {error}", path.display()))?;

@@ -1,7 +1,7 @@
 //! The narrow interface between a search and the connections of its processes.
 //!
-//! The crate `quorate-cluster` implements this interface on timely dataflow. The crate is separate
-//! so that enabling it does not recompile the checker.
+//! The crate `quorate-distributed-search` implements this interface on timely dataflow. The crate
+//! is separate so that enabling it does not recompile the checker.
 
 use std::time::Duration;
 

@@ -23,6 +23,7 @@ impl AnyWorld {
     /// world's bounds too, unless it has a prefix, whose steps may rely on them, or
     /// lying disks, which a machine without bounds does not have.
     #[doc(hidden)]
+    #[must_use]
     pub fn playground(mut self) -> Self {
         let world = self.changing();
         world.name += Self::PLAYGROUND;

@@ -208,6 +208,7 @@ impl AnyWorld {
 
     /// Keeps only the property that a seeded bug must violate, and sets the others aside.
     #[doc(hidden)]
+    #[must_use]
     pub fn only_to_violate(self, name: &str) -> Self {
         let mut others = self.properties.clone();
         others.retain(|it| it.name != name);
@@ -218,6 +219,7 @@ impl AnyWorld {
 
     /// A copy of this world that checks `property` too.
     #[doc(hidden)]
+    #[must_use]
     pub fn with_property(&self, property: &Property) -> Self {
         let mut world = self.clone();
         if !world.properties.iter().any(|it| it.name == property.name) {

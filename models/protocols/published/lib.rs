@@ -1,4 +1,4 @@
-//! Reference models: published protocols, modelled in the same abstraction as their authors used,
+//! Published protocols, modelled in the same abstraction as their authors used,
 //! so that our state counts can be compared with published ones.
 //!
 //! These models serve only to test the checker; quorate does not implement them for real use. The

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 use quorate_checker::check::{Check, Counts, Suite};
 use quorate_models::counts::Table;
 use quorate_models::register;
-use quorate_reference_models::two_phase;
+use quorate_published_models::two_phase;
 
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
@@ -56,7 +56,7 @@ fn large() -> Suite {
 
 fn main() -> ExitCode {
     quorate_checker::trace::set_program("cargo model");
-    quorate_cluster::install();
+    quorate_distributed_search::install();
     let mut registry = quorate_models::registry();
     registry.extend([small(), medium(), large()]);
     quorate_checker::main(&registry)

@@ -1,4 +1,4 @@
-//! Tests of the adapter, `src/runtime`: `cargo test -p quorate-runtime --test adapter`.
+//! Tests of the adapter, `src/runtime`: `cargo test --test adapter`.
 //!
 //! All but [`embedded`] run on the simulated sockets, clock and links of [`network`].
 

@@ -11,7 +11,7 @@
 //! A program that checks models installs the network at the start of `main`:
 //!
 //! ```
-//! quorate_cluster::install();
+//! quorate_distributed_search::install();
 //! ```
 
 mod connection;
@@ -25,7 +25,8 @@ use quorate_checker::engine::network::{Connector, Deliver, Hosts, Link, NetworkE
 use courier::Command;
 
 /// Makes `check --hosts` available. Call this before the command line is parsed. With the
-/// feature `cluster` of the crate `quorate`, the `main` of its prelude calls it automatically.
+/// feature `distributed-search` of the crate `quorate`, the `main` of its prelude calls it
+/// automatically.
 ///
 /// While the processes of a search connect, the standard output of the whole process goes to
 /// standard error on Unix, because timely prints each attempt to connect.

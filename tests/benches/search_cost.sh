@@ -1,21 +1,21 @@
 #!/usr/bin/env bash
-# usage: cluster_cost.sh check PROTOCOL --world WORLD [OPTION...]
+# usage: search_cost.sh check PROTOCOL --world WORLD [OPTION...]
 # Prints the CPU time of one process, of two processes with one worker each, and of two threads.
 # The three run at the same time, so that a busy machine slows them alike. The bytes are those of a
 # loopback device of their own. Needs Linux, iproute2, util-linux and GNU time.
 set -euo pipefail
 export LC_NUMERIC=C
 if [[ ${1-} != check ]]; then
-    echo "usage: cluster_cost.sh check PROTOCOL --world WORLD [OPTION...]" >&2
+    echo "usage: search_cost.sh check PROTOCOL --world WORLD [OPTION...]" >&2
     exit 2
 fi
 tree=$(realpath "${BENCH_TREE:-$(dirname "$0")/../..}")
 if [[ -z ${COST_INSIDE-} ]]; then
     # The build may download crates, which it could not do in the new network namespace.
-    (cd "$tree" && cargo build -q --workspace --bin cluster-model --target-dir target)
+    (cd "$tree" && cargo build -q --workspace --bin distributed-model --target-dir target)
     COST_INSIDE=1 exec unshare --map-root-user --net "$0" "$@"
 fi
-set -- "$tree/target/debug/cluster-model" "$@"
+set -- "$tree/target/debug/distributed-model" "$@"
 PATH=$PATH:/usr/sbin:/sbin
 ip link set lo up
 work=$(mktemp -d)

@@ -10,7 +10,7 @@ use std::process::{Command, Output, Stdio};
 use serde_json::Value;
 use tempfile::TempDir;
 
-const PROGRAM: &str = env!("CARGO_BIN_EXE_cluster-model");
+const PROGRAM: &str = env!("CARGO_BIN_EXE_distributed-model");
 
 /// A list of hosts on this machine, in the folder in which the processes run.
 struct Cluster {
