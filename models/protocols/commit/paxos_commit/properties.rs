@@ -31,11 +31,7 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, PaxosC
         .always(observed(AC3), |seen| seen.ghost.aborts_have_causes())
         .sometimes(
             "a later ballot finds every participant prepared",
-            |snapshot| {
-                led(snapshot).any(|(all, phase)| {
-                    matches!(phase, Phase::Two { values, .. } if values.prepared == all)
-                })
-            },
+            |snapshot| led(snapshot).any(finds_all_prepared),
         )
         .sometimes("two nodes lead at once", |snapshot| {
             led(snapshot).count() > 1
@@ -153,6 +149,11 @@ fn led<'a>(
         .flat_map(|(_, state)| state.volatile.leading.values());
     let higher = leading.filter(|leading| leading.ballot != Ballot::Zero);
     higher.map(|leading| (leading.participants, &leading.phase))
+}
+
+/// True if a leader proposes in phase two that each of these participants has prepared.
+fn finds_all_prepared((participants, phase): (NodeSet, &Phase)) -> bool {
+    matches!(phase, Phase::Two { values, .. } if values.prepared == participants)
 }
 
 /// True if each participant that voted yes for a transaction still has that transaction on its
