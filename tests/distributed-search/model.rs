@@ -1,5 +1,6 @@
 //! The commands of `cargo model` with `--hosts`, and the worlds of these tests. The feature
-//! `cluster` of the models gives the same commands, but would compile the models a second time.
+//! `distributed-search` of the models gives the same commands, but would compile the models a
+//! second time.
 
 use std::process::ExitCode;
 

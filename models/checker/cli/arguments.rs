@@ -161,7 +161,7 @@ pub(super) struct CheckArguments {
     pub(super) checkpoint: Option<PathBuf>,
     /// A file that lists the processes that search together, one host:port per line. Start all
     /// processes with the same arguments, except --process. Needs --workers, and the cargo feature
-    /// `cluster`. Nothing is authenticated: use it on a trusted network.
+    /// `distributed-search`. Nothing is authenticated: use it on a trusted network.
     #[arg(long, requires_all = ["process", "workers"], conflicts_with = "exact")]
     pub(super) hosts: Option<PathBuf>,
     /// The index of this process in the --hosts file, counted from 0.
