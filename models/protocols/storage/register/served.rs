@@ -1,4 +1,4 @@
-//! The register as `quorate serve` runs it by default: majorities, and atomic reads.
+//! The register as `quorate serve` runs it: majorities, and atomic reads.
 
 use quorate_storage::register::{Call, Reads, Register, Timer};
 
