@@ -1,4 +1,4 @@
-//! Every check of the registry as a test of its own: `cargo test raft`, `cargo test raft::crash`.
+//! Every check of the registry as a test of its own: `cargo test raft`, `cargo test-long raft`.
 //!
 //! - A world must be exhausted with every property kept, in exactly the number of states that
 //!   `models/protocols/counts.json` gives.

@@ -1,7 +1,7 @@
 //! The table of the grid, the check that it has every pair, and the seeded bugs that it catches.
 //!
-//! A row is as free as the time of `cargo test` allows. No row has a collection and a join, because
-//! a ring that can change collects nothing.
+//! A row is as free as the time of `cargo test-long` allows. No row has a collection and a join,
+//! because a ring that can change collects nothing.
 
 use quorate_storage::rebalance::Message;
 
