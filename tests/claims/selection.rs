@@ -109,8 +109,11 @@ fn worlds(protocol: &Suite) -> Vec<String> {
         let world = check.world();
         // The settings of `quorate serve` make another machine, so its worlds are counted apart.
         let is_served = world.name().starts_with("served");
+        // A node that is alone survives a crash without any protocol, which shows little.
+        let is_alone = world.len() == 1;
         let before = shown.len();
-        shown.extend(evidence(check, &world).into_iter().zip(repeat(is_served)));
+        let setting = repeat((is_served, is_alone));
+        shown.extend(evidence(check, &world).into_iter().zip(setting));
         if shown.len() > before {
             names.push(world.name().to_owned());
         }

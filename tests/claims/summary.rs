@@ -69,7 +69,7 @@ fn lines(registry: &[Suite], tests: &BTreeSet<String>) -> String {
         (found, "seeded bugs found by a search"),
         (confirmed, "seeded bugs confirmed by stateright"),
         (replayed, "more seeded bugs shown by their stored traces"),
-        (audits, "audits and soundness checks of reductions"),
+        (audits, "audits and soundness checks"),
     ];
     let shown = lines.iter().filter(|(count, _)| *count > 0);
     shown

@@ -177,7 +177,7 @@ pub(super) fn page(protocol: &Suite) -> String {
         text += &worlds(protocol);
     }
     text += "\n## Seeded bugs\n\nEach violates a property; the trace is a shortest one. \
-        `cargo test stateright` confirms those that violate a safety property.\n\n\
+        stateright confirms those that violate a safety property.\n\n\
         | bug | | violates | steps | stateright |\n|---|---|---|---:|---|\n";
     for bug in &protocol.bugs {
         if let Expected::Violates { property, steps } = bug.expected {
@@ -216,12 +216,13 @@ fn worlds(protocol: &Suite) -> String {
     if let Some(file) = files.find(|file| root().join(file).exists()) {
         text += &format!("\nThe properties are defined in [{file}](../../../{file}).\n");
     }
-    text += "\n## Worlds\n\n`cargo test` exhausts these with quorate's own engine, unless a world \
-        is deep: it visits every state, or the maximal states of a [search by \
-        subsumption](../../../models/book/concepts/reductions.md#subsumption). `cargo test \
-        stateright` verifies the safety properties of the marked ones again. A *scenario* is a \
-        script with a little branching.\n\n| world | | \
-        properties | searched | stateright |\n|---|---|---:|---:|---|\n";
+    text += "\n## Worlds\n\n[`cargo test` or `cargo test-long`]\
+        (../../../models/book/internals/tests.md#what-cargo-test-runs) exhausts each of these with \
+        quorate's own engine, unless it is deep: it visits every state, or the maximal states of a \
+        [search by subsumption](../../../models/book/concepts/reductions.md#subsumption). In the \
+        same command, stateright verifies the safety properties of the marked ones again. A \
+        *scenario* is a script with a little branching.\n\n\
+        | world | | properties | searched | stateright |\n|---|---|---:|---:|---|\n";
     for check in &protocol.worlds {
         if let Expected::Holds(size) = check.expected {
             let size = match check.depth {
