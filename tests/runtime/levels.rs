@@ -62,9 +62,11 @@ fn prepare(client: &mut Remote, key: &str, value: &str) {
 
 #[test]
 fn the_table_has_every_command_and_every_store_with_levels() {
+    // A profile names only the suffixes that quorate's own tools append. They ask a cache for no
+    // freshness, so the cache has its test below, but no suffix in its profile.
     let profiles = BuiltIn::profiles().into_iter();
     let with_levels = profiles.filter(|it| it.suffixes != KeySuffixes::NONE);
-    assert!(with_levels.map(|it| it.name).eq(["database", "cache"]));
+    assert!(with_levels.map(|it| it.name).eq(["database"]));
 
     // The error lists the commands on data first, and ends them with ECHO.
     let error = single_database().ask(0, "NOTHING");

@@ -37,7 +37,7 @@ pub struct Profile {
     pub deduplication: Deduplication,
     /// The changes of the members that a running cluster supports.
     pub member_changes: MemberChanges,
-    /// The suffixes by which a command's key asks for a consistency level.
+    /// The suffixes that quorate's own tools append to a key, to ask for a consistency level.
     pub suffixes: KeySuffixes,
     /// True if the protocol obeys the setting `lease_drift_ms`.
     pub has_lease_reads: bool,
@@ -165,7 +165,7 @@ pub struct KeySuffixes {
 }
 
 impl KeySuffixes {
-    /// The suffixes of a protocol with only one consistency level.
+    /// The suffixes of a protocol whose keys the tools leave as they are.
     pub const NONE: Self = Self {
         quorum: "",
         linearizable: "",
