@@ -377,7 +377,8 @@ impl Simulation {
             self.tally.count_many("bytes lost in power cuts", lost);
         }
         for reply in self.operator_replies.iter().flat_map(Receiver::try_recv) {
-            if reply == requests::Reply::Answer(Answer::Done) {
+            // A change of the ring may succeed with a warning.
+            if let requests::Reply::Answer(Answer::Done | Answer::Value(_)) = reply {
                 self.tally.count("commands of operators");
             }
         }
@@ -505,7 +506,6 @@ impl Simulation {
             skew,
             early: skew.min(guarded),
             replicas: self.cluster.placement.factor as usize,
-            has_one_rack: self.cluster.placement.racks.len() == 1,
         }
     }
 

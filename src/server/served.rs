@@ -65,6 +65,12 @@ pub trait Served: Calls + Health {
         None
     }
 
+    /// A weakness of the settings from which this machine was made, if they have one. Such settings
+    /// are valid, and `init` and `--check-config` print the warning.
+    fn warning(&self) -> Option<String> {
+        None
+    }
+
     /// This machine with the timeouts that the cluster's settings give.
     ///
     /// # Errors

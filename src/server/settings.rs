@@ -133,9 +133,8 @@ pub struct Settings {
     /// after the first start.
     pub replication_factor: Option<u32>,
     /// The ids of the members in each rack of `database`, by the rack's name. Each member and each
-    /// spare must be in exactly one rack. The replicas of a key are in as many racks as possible,
-    /// and `LOCAL_QUORUM` counts only those in the rack of the member that takes the command. By
-    /// default, all members share one rack. Only the names can change after the first start.
+    /// spare must be in exactly one rack. The replicas of a key are in as many racks as possible.
+    /// By default, all members share one rack. Only the names can change after the first start.
     pub racks: Option<BTreeMap<String, Vec<u64>>>,
     /// The file of this node's secret key.
     pub key: Option<PathBuf>,

@@ -32,16 +32,10 @@ fn an_unknown_level_is_an_error() {
     let error = "QOURUM".parse::<Level>().expect_err("no level");
     let text = error.to_string();
     assert!(
-        text.contains("QOURUM") && text.contains("LOCAL_QUORUM"),
+        text.contains("QOURUM") && text.contains("ONE TWO QUORUM ALL"),
         "{text}"
     );
-    for level in [
-        Level::One,
-        Level::Two,
-        Level::Quorum,
-        Level::All,
-        Level::LocalQuorum,
-    ] {
+    for level in [Level::One, Level::Two, Level::Quorum, Level::All] {
         assert_eq!(level.to_string().parse(), Ok(level));
     }
 }
@@ -54,15 +48,6 @@ fn levels_count_from_the_replication_factor() {
     assert_eq!(needed(1), [1, 2, 1, 1]);
     assert_eq!(needed(3), [1, 2, 2, 3]);
     assert_eq!(needed(5), [1, 2, 3, 5]);
-}
-
-#[test]
-fn a_local_quorum_is_one_of_the_coordinators_data_centre() {
-    let all = NodeSet::first(6);
-    let local = NodeSet::first(3);
-    assert!(Level::LocalQuorum.is_met(NodeSet::first(2), all, local));
-    assert!(!Level::Quorum.is_met(local, all, local));
-    assert!(!Level::LocalQuorum.is_met(all.difference(local), all, local));
 }
 
 #[test]
@@ -96,7 +81,6 @@ proptest! {
         let machine = Database {
             me: NodeId(me),
             placement: Placement::Full(NodeSet::first(replicas)),
-            nearby: NodeSet::first(2),
             conflicts,
             read_repair,
             hints: if hints == 0 { Hints::Off } else { Hints::Kept { max: hints } },

@@ -82,7 +82,6 @@ fn node(me: u64) -> Rebalance {
         database: Database {
             me: NodeId(me),
             placement: Placement::from(first.clone()),
-            nearby: NodeSet::first(6),
             conflicts: Conflicts::LastWriterWins,
             read_repair: ReadRepair::Blocking,
             hints: Hints::Kept { max: 3 },
@@ -590,7 +589,7 @@ fn acknowledgements_are_a_quorum_of_both_rings_under_either_rule() {
         for stored in (0..64).map(set) {
             let is_enough = |rule| {
                 let writers = Writers { old, new };
-                writers.is_enough(rule, Level::Quorum, stored, NodeSet::first(6))
+                writers.is_enough(rule, Level::Quorum, stored)
             };
             let both = is_enough(WriteQuorum::BothRings);
             let is_quorum = |set: NodeSet| set.intersection(stored).len() >= 2;

@@ -82,7 +82,7 @@ fn the_database_takes_every_command_at_serial_and_plain_ones_at_every_level() {
     let members = acquainted(&format!("database {LONG_DEADLINE}"), 3);
     let mut client = members.connect_patiently(0);
     let mut other = members.connect_patiently(1);
-    let levels = ["@ONE", "@TWO", "@QUORUM", "@ALL", "@LOCAL_QUORUM"];
+    let levels = ["@ONE", "@TWO", "@QUORUM", "@ALL"];
     for (column, suffix) in ["", "@SERIAL"].iter().chain(&levels).enumerate() {
         for (row, (command, kind, before, reply, after)) in COMMANDS.into_iter().enumerate() {
             let key = format!("k{column}.{row}");
@@ -99,7 +99,7 @@ fn the_database_takes_every_command_at_serial_and_plain_ones_at_every_level() {
         }
     }
     let refusal = ask(&mut client, "GET key@SERAIL");
-    assert!(refusal.ends_with("LOCAL_QUORUM SERIAL"), "{refusal}");
+    assert!(refusal.ends_with("ALL SERIAL"), "{refusal}");
 }
 
 /// The writes that one request id covers. The others take several rounds.

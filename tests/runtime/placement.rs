@@ -125,7 +125,7 @@ fn init_writes_the_factor_and_the_racks_of_its_flags() {
 }
 
 #[test]
-fn a_rack_serves_local_quorum_while_the_other_rack_is_down() {
+fn a_rack_serves_level_one_while_the_other_rack_is_down() {
     let mut members = prepare(4, TWO_RACKS).bootstrapped();
     fill(&members);
     assert_eq!(stored(&members, &[0, 1]), KEYS);
@@ -133,25 +133,71 @@ fn a_rack_serves_local_quorum_while_the_other_rack_is_down() {
     members.kill(2);
     members.kill(3);
     for key in 0..KEYS {
-        members.check_replies(&format!(
-            "n0: GET k{key}@LOCAL_QUORUM -> {key}
-             n0: SET k{key}@LOCAL_QUORUM new -> OK
-             n1: GET k{key}@LOCAL_QUORUM -> new"
-        ));
+        members.check_replies(&format!("n0: SET k{key}@ONE new -> OK"));
     }
     members.check_replies("n0: SET k0@QUORUM newer -> UNKNOWN");
 }
 
 #[test]
-fn a_spare_joins_in_its_own_rack_and_refuses_local_quorum_until_then() {
+fn init_and_a_check_of_the_settings_name_each_rack_that_must_not_be_lost() {
+    for (placement, vital) in [
+        ("", None),
+        ("--rack a=0,1 --rack b=2,3 --rack c=4,5", None),
+        (
+            "--rack a=0,1,2 --rack b=3,4,5",
+            Some("{n0, n1, n2} or of {n3, n4, n5}"),
+        ),
+        // The rack of one member cannot hold two of a key's three replicas.
+        (
+            "--rack a=0,1,2,3,4 --rack b=5",
+            Some("{n0, n1, n2, n3, n4}"),
+        ),
+        // A quorum of two replicas is both.
+        (
+            "--rack a=0,1 --rack b=2,3 --rack c=4,5 --replication-factor 2",
+            Some("{n0, n1} or of {n2, n3} or of {n4, n5}"),
+        ),
+    ] {
+        let directory = TempDir::new().unwrap();
+        let init = format!("init new --protocol database --members 6 {placement}");
+        for command in [init.trim(), "serve --check-config --config new/n4.toml"] {
+            let finished = run(quorate(command).current_dir(&directory));
+            assert_eq!(finished.status, 0, "{finished:?}");
+            let warning = finished
+                .output
+                .split_once("Warning: the loss of the rack of ");
+            let named = warning.and_then(|(_, rest)| rest.split(" would stop").next());
+            assert_eq!(named, vital, "{command}");
+        }
+    }
+}
+
+#[test]
+fn a_removal_warns_once_the_loss_of_a_rack_would_stop_the_service() {
+    let lines = "spares = [5]\nracks = { a = [0, 1], b = [2], c = [3, 4, 5] }";
+    let members = prepare(6, lines).bootstrapped();
+    fill(&members);
+    let remove = |id: usize, epoch: u64| {
+        let mut reply = String::new();
+        eventually("the removal", || {
+            reply = members.ask(0, &format!("MEMBERS REMOVE {id}"));
+            reply.starts_with("OK")
+        });
+        let settled = format!("e{epoch} settled");
+        eventually("the new ring", || members.info(0, "ring") == settled);
+        reply
+    };
+    assert_eq!(remove(4, 2), "OK");
+    let reply = remove(2, 3);
+    let warning = "OK, but the loss of the rack of {n0, n1} would stop the service";
+    assert!(reply.starts_with(warning), "{reply}");
+}
+
+#[test]
+fn a_spare_joins_in_its_own_rack() {
     let lines = "spares = [3]\nreplication_factor = 2\nracks = { a = [0, 1, 2], b = [3] }";
     let members = prepare(4, lines).bootstrapped();
     fill(&members);
-    for command in ["GET k0@LOCAL_QUORUM", "SET k0@LOCAL_QUORUM lost"] {
-        let refusal = members.ask(3, command);
-        assert!(refusal.starts_with("REFUSED"), "{refusal}");
-        assert!(refusal.contains("none in this member's rack"), "{refusal}");
-    }
     eventually("the join", || {
         members.ask(0, "MEMBERS ADD 3");
         members.ask(3, "INFO").contains("ring:e2 settled")
@@ -159,7 +205,7 @@ fn a_spare_joins_in_its_own_rack_and_refuses_local_quorum_until_then() {
     // Every key has a replica in each rack, and n3 is alone in its rack.
     assert_eq!(stored(&members, &[3]), KEYS);
     eventually("the hand-over", || stored(&members, &[0, 1, 2]) == KEYS);
-    members.check_replies("n3: GET k0@LOCAL_QUORUM -> 0");
+    members.check_replies("n3: GET k0 -> 0");
 }
 
 #[test]

@@ -22,8 +22,8 @@ use quorate_server::settings::{Cluster, Member, Settings};
 
 /// The fields that name nodes or hold their keys. They are not compared, except for the sizes of
 /// their quorums: see [`has_served_quorums`].
-const NODES: &str = "me members spares nodes nearby first placement quorums sizes keys authority \
-                     racks resource holders store caches server batchers";
+const NODES: &str = "me members spares nodes first placement quorums sizes keys authority racks \
+                     resource holders store caches server batchers";
 
 /// The fields that hold sizes. Their numbers may differ, and nothing else about them. Zero does not
 /// count as a size: it turns a mechanism off.

@@ -24,8 +24,6 @@ pub(super) struct Terms {
     pub(super) early: Duration,
     /// The number of replicas of a key, in a store with consistency levels.
     pub(super) replicas: usize,
-    /// True if all replicas are in one rack.
-    pub(super) has_one_rack: bool,
 }
 
 /// Checks the calls of a built-in protocol.

@@ -19,15 +19,8 @@ const ONLY_KEY: &str = "log";
 /// The number of items that a client reads from a log at a time.
 pub(super) const PAGE: u32 = 40;
 /// The consistency levels that stores are asked about.
-const LEVELS: [&str; 8] = [
-    "@ONE",
-    "@TWO",
-    "@QUORUM",
-    "@LOCAL_QUORUM",
-    "@ALL",
-    "@CURRENT",
-    "@CACHED",
-    "@STALE",
+const LEVELS: [&str; 7] = [
+    "@ONE", "@TWO", "@QUORUM", "@ALL", "@CURRENT", "@CACHED", "@STALE",
 ];
 
 /// A kind of command.

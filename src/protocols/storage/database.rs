@@ -98,7 +98,7 @@ use alloc::string::String;
 use core::ops::Range;
 use core::time::Duration;
 
-use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
+use quorate_machine::{Machine, NodeId, Outbox, State};
 use quorate_values::merkle::keyed::Shape;
 use quorate_values::timeouts::{spread, spread_by_fraction};
 
@@ -172,8 +172,6 @@ pub struct Database {
     pub me: NodeId,
     /// Placement of keys on nodes.
     pub placement: Placement,
-    /// The nodes in this node's data centre. Only their answers count for [`Level::LocalQuorum`].
-    pub nearby: NodeSet,
     /// Resolution of concurrent writes.
     pub conflicts: Conflicts,
     /// Whether a read writes its result back to stale replicas before it returns.

@@ -557,12 +557,10 @@ impl Rebalance {
         };
         let first = Ring::new(factor, members.iter().map(member))?;
         let all = members.union(spares);
-        let own_rack = racks.iter().find(|rack| rack.contains(me));
         let may_change = !spares.is_empty();
         let database = Database {
             me,
             placement: Placement::from(first.clone()),
-            nearby: own_rack.copied().unwrap_or(all),
             conflicts: Conflicts::LastWriterWins,
             read_repair: ReadRepair::Blocking,
             hints: Hints::Kept { max: 100_000 },

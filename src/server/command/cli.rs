@@ -251,6 +251,7 @@ impl Command {
                 placement,
             } => match Profile::select(protocols, protocol.as_deref()) {
                 Ok(protocol) => run_init(
+                    registry,
                     &directory,
                     &Plan {
                         protocol,
@@ -575,8 +576,22 @@ fn run_bootstrap(member: MemberArguments, is_replacing: bool, protocols: &[Profi
     }
 }
 
-fn run_init(directory: &Path, plan: &Plan) -> ExitCode {
-    report(init(directory, plan).map(|settings| init::next_steps(plan, &settings)))
+fn run_init(registry: &Registry, directory: &Path, plan: &Plan) -> ExitCode {
+    report(init(directory, plan).map(|files| {
+        let steps = init::next_steps(plan, &files);
+        match files.first().and_then(|file| Settings::read(file).ok()) {
+            Some(settings) => with_warning(steps, registry, &settings),
+            None => steps,
+        }
+    }))
+}
+
+/// Ends a summary with the protocol's warning about these settings, if it has one.
+fn with_warning(summary: String, registry: &Registry, settings: &Settings) -> String {
+    match registry.warning(settings) {
+        Some(warning) => format!("{summary}\nWarning: {warning}"),
+        None => summary,
+    }
 }
 
 /// Prints the summary of a command, or the reason why it was not valid.
@@ -598,7 +613,10 @@ fn run_serve(arguments: Serve, registry: &Registry) -> ExitCode {
     };
     let settings = move || Ok(flags.clone().or(arguments.member.clone().settings()?));
     if arguments.check_config {
-        let checked = settings().and_then(|settings| registry.check(&settings));
+        let checked = settings().and_then(|settings| {
+            let summary = registry.check(&settings)?;
+            Ok(with_warning(summary, registry, &settings))
+        });
         return match checked.map_err(ServeError::Configuration) {
             Ok(summary) => print(&summary),
             Err(error) => fail_with(exit_status(&error), &error),

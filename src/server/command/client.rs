@@ -191,7 +191,9 @@ fn print_reply(operation: &Operation, value: &Value) -> ExitCode {
             }
             _ => print(&display(&Value::Array(parts.clone()))),
         },
-        (Operation::Get { .. } | Operation::Incr { .. }, value) => print(&display(value)),
+        // A change of the members is answered by a text only if it comes with a warning.
+        (Operation::Get { .. } | Operation::Incr { .. }, _)
+        | (Operation::Members { .. }, Value::Bulk(_) | Value::Bytes(_)) => print(&display(value)),
         (Operation::Cas { key, .. }, Value::Number(0)) => {
             fail(FAILURE, &format!("the key {key:?} has another value"))
         }

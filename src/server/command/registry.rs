@@ -111,6 +111,13 @@ impl Registry {
         procedures.check(settings, &cluster)
     }
 
+    /// The protocol's [warning](Served::warning) about these settings, if they are valid and it has
+    /// one.
+    pub(super) fn warning(&self, settings: &Settings) -> Option<String> {
+        let (procedures, cluster) = self.open(settings).ok()?;
+        procedures.warning(&cluster, NodeId(settings.id?))
+    }
+
     /// Runs [`backup::copy`].
     pub(super) fn copy(
         &self,
@@ -169,6 +176,7 @@ trait Procedures: Send + Sync {
     fn profile(&self) -> Profile;
     fn serve(&self, serving: Serving<'_>) -> Result<(), ServeError>;
     fn check(&self, settings: &Settings, cluster: &Cluster) -> Result<String, ConfigurationError>;
+    fn warning(&self, cluster: &Cluster, node: NodeId) -> Option<String>;
     fn copy(
         &self,
         settings: &Settings,
@@ -204,6 +212,10 @@ impl<M: Served> Procedures for Factory<M> {
 
     fn check(&self, settings: &Settings, cluster: &Cluster) -> Result<String, ConfigurationError> {
         serve::check(self, settings, cluster)
+    }
+
+    fn warning(&self, cluster: &Cluster, node: NodeId) -> Option<String> {
+        self.machine(cluster, node).warning()
     }
 
     fn copy(

@@ -410,10 +410,7 @@ impl Clients {
 fn overlap(cluster: &Cluster, one: Level, other: Level) -> bool {
     let machine = &cluster.members.values().next().unwrap().machine;
     let factor = machine.database.placement.replicas("").len();
-    let [one, other] = [one, other].map(|level| match level {
-        Level::LocalQuorum => 1,
-        Level::One | Level::Two | Level::Quorum | Level::All => level.needed(factor),
-    });
+    let [one, other] = [one, other].map(|level| level.needed(factor));
     if machine.nodes.is_empty() {
         one + other > factor
     } else {

@@ -62,7 +62,7 @@ fn excerpt() -> impl Strategy<Value = Excerpt> {
 }
 
 fn level() -> impl Strategy<Value = Level> {
-    any_of! { Level::One, Level::Two, Level::Quorum, Level::All, Level::LocalQuorum }
+    any_of! { Level::One, Level::Two, Level::Quorum, Level::All }
 }
 
 fn token() -> impl Strategy<Value = Token> {

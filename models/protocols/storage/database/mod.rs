@@ -52,9 +52,6 @@ struct Cluster {
     replicas: usize,
     /// The number of nodes that replicate nothing. If there are any, clients call only these nodes.
     coordinators: usize,
-    /// The number of replicas, counted from the last, that are in a second data centre. If there
-    /// are two coordinators, the second one is in that data centre too.
-    remote: usize,
     read: Level,
     write: Level,
     read_repair: ReadRepair,
@@ -72,7 +69,6 @@ struct Cluster {
 const QUORUM: Cluster = Cluster {
     replicas: 3,
     coordinators: 2,
-    remote: 0,
     read: Level::Quorum,
     write: Level::Quorum,
     read_repair: ReadRepair::Blocking,
@@ -131,26 +127,11 @@ impl Cluster {
         }
     }
 
-    /// The nodes of a node's data centre.
-    fn nearby(self, me: NodeId) -> NodeSet {
-        let near = NodeSet::first(self.replicas - self.remote);
-        let mut remote = self.replicas().difference(near);
-        if self.remote > 0 && self.coordinators == 2 {
-            remote.insert(NodeId((self.replicas + 1) as u64));
-        }
-        if remote.contains(me) {
-            remote
-        } else {
-            self.nodes().difference(remote)
-        }
-    }
-
     fn machines<M>(self, make: impl Fn(Database) -> M) -> Vec<M> {
         let machine = |me| {
             make(Database {
                 me,
                 placement: Placement::Full(self.replicas()),
-                nearby: self.nearby(me),
                 conflicts: self.conflicts,
                 read_repair: self.read_repair,
                 hints: self.hints,
@@ -557,19 +538,6 @@ fn worlds() -> Vec<Check> {
             .sometimes(observed("a call is refused"), |seen| seen.ghost.is_refused)
         }),
         Check::holds(|| {
-            let local = Cluster {
-                replicas: 4,
-                coordinators: 1,
-                remote: 1,
-                read: Level::LocalQuorum,
-                write: Level::LocalQuorum,
-                ..QUORUM
-            };
-            correct("local-quorum", local, &[&[Write("A")], &[Read]])
-                .describe("four replicas, one of them in another data centre; all at LOCAL_QUORUM")
-                .symmetric(NodeSet::first(3))
-        }),
-        Check::holds(|| {
             let impatient = Cluster {
                 retries_max: Some(1),
                 ..ONE_COORDINATOR
@@ -718,18 +686,6 @@ fn weakened() -> Vec<Check> {
         Check::violates(REGULAR, move || {
             weak("sloppy-and-read", SLOPPY, &[&[Write("A")], &[Read]])
                 .describe("a read at QUORUM misses a write with a sloppy quorum")
-        }),
-        Check::violates(REGULAR, move || {
-            let local = Cluster {
-                replicas: 2,
-                remote: 1,
-                read: Level::LocalQuorum,
-                write: Level::LocalQuorum,
-                ..QUORUM
-            };
-            weak("two-data-centres", local, &[&[Write("A"), Read]]).describe(
-                "a client writes at LOCAL_QUORUM in one data centre and reads so in another",
-            )
         }),
         Check::violates(VISIBLE, move || {
             weak("lying-disk", ONE_COORDINATOR, &[&[Write("A")]])

@@ -80,12 +80,11 @@ pub(super) fn is_visible(snapshot: &View<'_>, cluster: Cluster) -> bool {
         let swept = durable.fences.get(&replicas).and_then(|fence| fence.swept);
         durable.table.cell(KEY).stamp().max(swept) >= Some(acknowledged)
     };
-    let counted = cluster.read.counted(replicas, cluster.nearby(NodeId(0)));
     let holders = snapshot
         .durable_states()
-        .filter(|(node, durable)| counted.contains(*node) && has_it(durable))
+        .filter(|(node, durable)| replicas.contains(*node) && has_it(durable))
         .count();
-    counted.len() - holders < cluster.read.needed(counted.len())
+    replicas.len() - holders < cluster.read.needed(replicas.len())
 }
 
 fn stamped<'a>(cells: impl IntoIterator<Item = &'a Cell>) -> Vec<(String, Stamp)> {

@@ -336,9 +336,7 @@ impl Bug {
             }
             Task::Read(_) => return None,
         };
-        let is_enough = pending
-            .level
-            .is_met(wait.done, view.readers(wait.key), NodeSet::EMPTY);
+        let is_enough = pending.level.is_met(wait.done, view.readers(wait.key));
         let missing = view.writers(wait.key).all().difference(wait.done);
         let other = missing.iter().next()?;
         (wait.is_skipped && is_enough).then_some((other, wait.answer))

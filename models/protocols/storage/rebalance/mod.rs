@@ -240,7 +240,6 @@ impl Scenario {
         Database {
             me,
             placement: Placement::from(self.first()),
-            nearby: self.nodes(),
             conflicts: Conflicts::LastWriterWins,
             read_repair: ReadRepair::Blocking,
             hints: if self.hints {

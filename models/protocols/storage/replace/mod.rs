@@ -337,7 +337,6 @@ fn replica(me: NodeId, members: NodeSet) -> Database {
     Database {
         me,
         placement: database::Placement::Full(members),
-        nearby: members,
         conflicts: database::Conflicts::LastWriterWins,
         read_repair: database::ReadRepair::Blocking,
         hints: database::Hints::Off,

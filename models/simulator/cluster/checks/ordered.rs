@@ -125,7 +125,6 @@ impl Rule {
         match call.operation.form.level {
             "@ALL" => all,
             "" | "@QUORUM" => all / 2 + 1,
-            "@LOCAL_QUORUM" if self.terms.has_one_rack => all / 2 + 1,
             "@TWO" => 2,
             _ => 1,
         }

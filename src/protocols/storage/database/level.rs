@@ -20,16 +20,13 @@ pub enum Level {
     Quorum,
     /// All replicas.
     All,
-    /// A majority of the replicas in the coordinator's data centre.
-    LocalQuorum,
 }
 
-const NAMES: [(&str, Level); 5] = [
+const NAMES: [(&str, Level); 4] = [
     ("ONE", Level::One),
     ("TWO", Level::Two),
     ("QUORUM", Level::Quorum),
     ("ALL", Level::All),
-    ("LOCAL_QUORUM", Level::LocalQuorum),
 ];
 
 /// The error for a string that names no consistency level. The field is that string.
@@ -64,29 +61,19 @@ impl fmt::Display for Level {
 }
 
 impl Level {
-    /// Replicas whose answers count, at a coordinator whose data centre is `nearby`.
-    #[must_use]
-    pub fn counted(self, replicas: NodeSet, nearby: NodeSet) -> NodeSet {
-        match self {
-            Self::One | Self::Two | Self::Quorum | Self::All => replicas,
-            Self::LocalQuorum => replicas.intersection(nearby),
-        }
-    }
-
     /// Returns the number of answers that this level requires of `factor` replicas. The result may
     /// exceed `factor`, in which case the level can never be met.
     pub fn needed(self, factor: usize) -> usize {
         match self {
             Self::One => 1,
             Self::Two => 2,
-            Self::Quorum | Self::LocalQuorum => factor / 2 + 1,
+            Self::Quorum => factor / 2 + 1,
             Self::All => factor,
         }
     }
 
-    /// True if these answers suffice.
-    pub fn is_met(self, answered: NodeSet, replicas: NodeSet, nearby: NodeSet) -> bool {
-        let counted = self.counted(replicas, nearby);
-        answered.intersection(counted).len() >= self.needed(counted.len())
+    /// True if enough of a key's `replicas` have `answered`.
+    pub fn is_met(self, answered: NodeSet, replicas: NodeSet) -> bool {
+        answered.intersection(replicas).len() >= self.needed(replicas.len())
     }
 }

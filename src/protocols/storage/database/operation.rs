@@ -147,7 +147,7 @@ impl Database {
         // that it needs.
         let can_answer = |key: &Key| {
             let there = self.placement.replicas(key).difference(volatile.suspects);
-            self.placement.is_written(key, level, there, self.nearby)
+            self.placement.is_written(key, level, there)
         };
         if keys.all(can_answer) {
             Ok(())

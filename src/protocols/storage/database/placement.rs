@@ -48,25 +48,18 @@ impl Placement {
     }
 
     /// True if a write of the key may be acknowledged at this level once the nodes in `stored` have
-    /// it. `nearby` holds the nodes of the coordinator's data centre.
-    pub(crate) fn is_written(
-        &self,
-        key: &str,
-        level: Level,
-        stored: NodeSet,
-        nearby: NodeSet,
-    ) -> bool {
+    /// it.
+    pub(crate) fn is_written(&self, key: &str, level: Level, stored: NodeSet) -> bool {
         let write_quorum = match self {
             Self::Full(_) => WriteQuorum::BothRings,
             Self::Ring(_, write_quorum) => *write_quorum,
         };
-        self.writers(key)
-            .is_enough(write_quorum, level, stored, nearby)
+        self.writers(key).is_enough(write_quorum, level, stored)
     }
 
     /// True if `answered` suffices for a read of the key at this level.
-    pub fn is_read(&self, key: &str, level: Level, answered: NodeSet, nearby: NodeSet) -> bool {
-        level.is_met(answered, self.readers(key), nearby)
+    pub fn is_read(&self, key: &str, level: Level, answered: NodeSet) -> bool {
+        level.is_met(answered, self.readers(key))
     }
 
     /// True if `nodes` include a majority of the key's replicas in the old ring and a majority in
@@ -74,8 +67,7 @@ impl Placement {
     pub(crate) fn is_agreed(&self, key: &str, nodes: NodeSet) -> bool {
         let both = WriteQuorum::BothRings;
         let level = Level::Quorum;
-        self.writers(key)
-            .is_enough(both, level, nodes, NodeSet::EMPTY)
+        self.writers(key).is_enough(both, level, nodes)
     }
 
     /// True if `group` is exactly the replica set of some keys, and no ring change is under way.

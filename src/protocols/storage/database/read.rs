@@ -107,7 +107,7 @@ impl Database {
     /// True if R replicas have answered, and the read need not wait for a newer version.
     fn has_enough_answers(&self, level: Level, read: &Read) -> bool {
         let Read { key, answered, .. } = read;
-        self.placement.is_read(key, level, *answered, self.nearby) && !read.is_behind_session()
+        self.placement.is_read(key, level, *answered) && !read.is_behind_session()
     }
 
     /// Passes the result on to read repair, unless a collection of tombstones has put it in doubt.

@@ -105,7 +105,7 @@ impl Database {
         let Repair { key, holders, .. } = repair;
         self.read_repair == ReadRepair::Off
             || repair.cell == Cell::Empty
-            || self.placement.is_written(key, level, *holders, self.nearby)
+            || self.placement.is_written(key, level, *holders)
     }
 
     /// Answers the client, with a token that adds the result to its session.

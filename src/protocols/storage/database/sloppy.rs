@@ -18,8 +18,7 @@ impl Database {
     pub(super) fn is_sloppy_quorum(&self, key: &str, level: Level, stored: NodeSet) -> bool {
         let replicas = self.placement.replicas(key);
         let stands_in = stored.contains(self.me) && !replicas.contains(self.me);
-        let counted = level.counted(replicas, self.nearby);
-        let have = stored.intersection(counted).len() + usize::from(stands_in);
-        have >= level.needed(counted.len())
+        let have = stored.intersection(replicas).len() + usize::from(stands_in);
+        have >= level.needed(replicas.len())
     }
 }

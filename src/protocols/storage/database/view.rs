@@ -329,24 +329,14 @@ impl Writers {
         self.old.union(self.new)
     }
 
-    /// True if `stored` suffices to acknowledge a write at this level. `nearby` is the
-    /// coordinator's data centre.
-    pub fn is_enough(
-        self,
-        write_quorum: WriteQuorum,
-        level: Level,
-        stored: NodeSet,
-        nearby: NodeSet,
-    ) -> bool {
+    /// True if `stored` suffices to acknowledge a write at this level.
+    pub fn is_enough(self, write_quorum: WriteQuorum, level: Level, stored: NodeSet) -> bool {
         let Self { old, new } = self;
         match write_quorum {
-            WriteQuorum::BothRings => {
-                level.is_met(stored, old, nearby) && level.is_met(stored, new, nearby)
-            }
+            WriteQuorum::BothRings => level.is_met(stored, old) && level.is_met(stored, new),
             WriteQuorum::PlusPending => {
-                let pending = level.counted(new.difference(old), nearby);
-                let needed = level.needed(level.counted(old, nearby).len()) + pending.len();
-                stored.intersection(level.counted(self.all(), nearby)).len() >= needed
+                let needed = level.needed(old.len()) + new.difference(old).len();
+                stored.intersection(self.all()).len() >= needed
             }
         }
     }

@@ -104,7 +104,7 @@ impl Database {
     fn is_stored(&self, level: Level, write: &Write) -> bool {
         let stored = write.stored;
         write.writes.iter().all(|(key, _)| match self.quorum_mode {
-            QuorumMode::Strict => self.placement.is_written(key, level, stored, self.nearby),
+            QuorumMode::Strict => self.placement.is_written(key, level, stored),
             QuorumMode::Sloppy => self.is_sloppy_quorum(key, level, stored),
         })
     }

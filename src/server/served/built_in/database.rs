@@ -6,13 +6,14 @@
 //! accepts `@SERIAL`, with which a get, a set or a delete needs such an agreement too. A key that
 //! is accessed only by commands with agreement is linearizable.
 //!
-//! The settings give the replication factor and each member's rack. `LOCAL_QUORUM` counts only the
-//! replicas in the rack of the member that takes the command, and is refused if that rack has none.
+//! The settings give the replication factor and each member's rack. Racks decide only where the
+//! replicas of a key are. The operator is warned if the loss of one rack would stop the service.
 //!
 //! All members except the spares are in the initial ring, and the spares may join it later. A
 //! majority of the members agrees on each step of a change of the ring. Without spares, the ring
 //! never changes, and tombstones are garbage-collected.
 
+use std::collections::BTreeSet;
 use std::ops::Bound;
 
 use serde::{Deserialize, Serialize};
@@ -39,7 +40,7 @@ use quorate_protocols::storage::database::{
 };
 use quorate_protocols::storage::expired::EXPIRED_MIN;
 use quorate_protocols::storage::rebalance::{
-    Call, Event, FACTOR, Proposal, Rebalance, Refusal, Stream, VIRTUAL_NODES,
+    Call, Event, FACTOR, Proposal, Rebalance, Refusal, Stream, VIRTUAL_NODES, View,
 };
 use quorate_protocols::storage::replace::Rebuild as _;
 use quorate_protocols::timeouts::Timeout;
@@ -233,6 +234,10 @@ impl Served for Rebalance {
         self.database.conflict()
     }
 
+    fn warning(&self) -> Option<String> {
+        rack_warning(&self.first).filter(|_| !is_one_rack(&self.racks))
+    }
+
     fn as_request_ids(&self) -> Option<&dyn RequestIds<Self>> {
         Some(self)
     }
@@ -379,14 +384,14 @@ impl Calls for Rebalance {
         }
     }
 
-    fn answer(event: Event, client: &mut Client, _: &State<Self>) -> Answer {
+    fn answer(event: Event, client: &mut Client, state: &State<Self>) -> Answer {
         match event {
             Event::Database(event) => answer(event, client),
             // The decision only announces or aborts the change. `INFO` shows when an announced
             // change has finished.
             Event::Decided { is_chosen, .. } => {
                 if is_chosen {
-                    Answer::Done
+                    state.durable.view.as_ref().map_or(Answer::Done, changed)
                 } else {
                     Answer::Busy
                 }
@@ -532,6 +537,44 @@ fn has_all_quorums(ring: &Ring, reachable: NodeSet) -> bool {
         || replica_sets.all(|replicas| has_majority(replicas, reachable))
 }
 
+/// The members of each rack of the ring.
+fn racks(ring: &Ring) -> BTreeSet<NodeSet> {
+    let members = ring.members();
+    let rack_mates = |node| {
+        let all = members.iter();
+        all.filter(|other| ring.rack(*other) == ring.rack(node))
+            .collect()
+    };
+    members.iter().map(rack_mates).collect()
+}
+
+/// The warning that the loss of one rack would leave keys without a quorum, if it would.
+fn rack_warning(ring: &Ring) -> Option<String> {
+    let is_vital = |rack: &NodeSet| !has_all_quorums(ring, ring.members().difference(*rack));
+    let vital = racks(ring).into_iter().filter(is_vital);
+    let vital: Vec<String> = vital.map(|rack| rack.to_string()).collect();
+    (!vital.is_empty()).then(|| {
+        format!(
+            "the loss of the rack of {} would stop the service, because keys would lose the \
+             majority of their replicas: use a replication factor of 3 or more, and members in at \
+             least that many racks",
+            vital.join(" or of ")
+        )
+    })
+}
+
+/// The answer to a change of the ring that was agreed on. An operator who has put all members into
+/// one rack needs no warning about racks.
+fn changed(view: &View) -> Answer {
+    let has_racks = [view.old(), view.next()].map(|ring| 1 < racks(ring).len());
+    match rack_warning(view.next()) {
+        Some(warning) if has_racks.contains(&true) => {
+            Answer::Value(Some(format!("OK, but {warning}")))
+        }
+        Some(_) | None => Answer::Done,
+    }
+}
+
 /// Tells the operator why a change of the ring was not proposed.
 fn refused_change(refusal: Refusal) -> Answer {
     match refusal {
@@ -574,9 +617,7 @@ fn answer(event: database::Event, client: &mut Client) -> Answer {
         database::Event::Refused { refusal, .. } => match refusal {
             database::Refusal::Busy => Answer::Busy,
             database::Refusal::Unavailable => Answer::Refused(
-                "the key has fewer replicas than this level needs, or none in this member's rack \
-                 for LOCAL_QUORUM: use another level"
-                    .into(),
+                "the key has fewer replicas than this level needs: use another level".into(),
             ),
             database::Refusal::Malformed => Answer::Refused(std::format!(
                 "a key has at most {KEY_BYTES_MAX} bytes and a value {VALUE_BYTES_MAX}"

@@ -176,8 +176,6 @@ pub(super) struct Deployment {
     pub(super) spares: usize,
     /// The setting `replication_factor`.
     pub(super) factor: usize,
-    /// The nodes of the second rack. All other nodes are in the first one.
-    pub(super) remote: NodeSet,
     /// Scales down the sizes in the settings. The function must change nothing else.
     sizes: Option<(&'static str, fn(&mut Database))>,
     /// The earlier writes, oldest first.
@@ -197,7 +195,6 @@ impl Deployment {
             members,
             spares,
             factor: members.min(FACTOR as usize),
-            remote: NodeSet::EMPTY,
             sizes: None,
             stored: Vec::new(),
             beginning: String::new(),
@@ -277,8 +274,7 @@ impl Deployment {
     pub(super) fn machine(&self, me: NodeId) -> Rebalance {
         let members = NodeSet::first(self.members);
         let spares = self.nodes().difference(members);
-        let mut racks = vec![self.nodes().difference(self.remote), self.remote];
-        racks.retain(|rack| !rack.is_empty());
+        let racks = vec![self.nodes()];
         let factor = u32::try_from(self.factor).expect("a small factor");
         let mut machine =
             Rebalance::in_racks(me, members, spares, factor, racks).expect("enough members");

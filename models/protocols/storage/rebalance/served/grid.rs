@@ -47,8 +47,6 @@ enum Feature {
     Crash,
     /// The setting `replication_factor` is this, and not the default for the number of members.
     Factor(usize),
-    /// The last replica is in a rack of its own, and plain calls are at `LOCAL_QUORUM`.
-    Racks,
 }
 
 /// The origin of the tombstone that is collected.
@@ -101,7 +99,7 @@ struct Keys {
 
 impl Feature {
     /// Each feature, with one of its parameters.
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 11] = [
         Self::ReadRepair,
         Self::Transaction,
         Self::RequestId,
@@ -113,7 +111,6 @@ impl Feature {
         Self::Outsider,
         Self::Crash,
         Self::Factor(2),
-        Self::Racks,
     ];
 
     /// The feature in words, whatever its parameter.
@@ -130,7 +127,6 @@ impl Feature {
             Self::Outsider => "a coordinator that is no replica",
             Self::Crash => "a crash",
             Self::Factor(_) => "another replication factor",
-            Self::Racks => "two racks",
         }
     }
 
@@ -182,7 +178,6 @@ impl Feature {
             }),
             Self::Crash => some_disk(&|durable| durable.database.incarnation > 1),
             Self::Factor(_) => true,
-            Self::Racks => some_call(&|call| call.level == Level::LocalQuorum),
         }
     }
 }
@@ -256,9 +251,6 @@ impl Row {
         }
         let mut cluster = Deployment::new(members, spares);
         cluster.factor = self.factor();
-        if self.has(Feature::Racks) {
-            cluster.remote = NodeId(self.stale()).into();
-        }
         cluster
     }
 
@@ -403,11 +395,6 @@ impl Row {
         let earlier = deployment.stored.iter().rfind(|it| it.key == key);
         let earlier = earlier.expect("the key was written");
         let new = (self.tombstone() != Some(Tombstone::Called)).then_some("5");
-        let level = if self.has(Feature::Racks) {
-            Level::LocalQuorum
-        } else {
-            Level::Quorum
-        };
         let mut clients = Vec::new();
         let mut add = |contacts, calls: Vec<Call>| clients.push(Client { contacts, calls });
         if self.has(Feature::Transaction) {
@@ -425,9 +412,9 @@ impl Row {
         }
         if self.has(Feature::ReadRepair) {
             if !self.has_transactions() && !self.is(Narrowing::NoWrite) {
-                add(self.contacts(0), vec![write(key, new, level)]);
+                add(self.contacts(0), vec![write(key, new, Level::Quorum)]);
             }
-            add(self.contacts(self.second()), vec![read(key, level)]);
+            add(self.contacts(self.second()), vec![read(key, Level::Quorum)]);
         }
         if self.has(Feature::Session) {
             let mut token = Token::default();

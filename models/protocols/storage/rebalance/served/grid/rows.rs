@@ -6,7 +6,7 @@
 use quorate_storage::rebalance::Message;
 
 use super::Feature::{
-    self, AntiEntropy, Collection, Crash, Factor, Hint, Outsider, Racks, ReadRepair, RequestId,
+    self, AntiEntropy, Collection, Crash, Factor, Hint, Outsider, ReadRepair, RequestId,
     RingChange, Session, Transaction,
 };
 use super::Narrowing::{
@@ -46,16 +46,16 @@ const LATE_COMMIT: Row = row(
 const ROWS: &[(&str, Row)] = &[
     // Plain reads and writes.
     ("plain", row(&[ReadRepair, Crash], &[])),
-    ("repairs", row(&[ReadRepair, Session, Hint, AntiEntropy, Crash, Racks], &[FixedRoles])),
+    ("repairs", row(&[ReadRepair, Session, Hint, AntiEntropy, Crash], &[FixedRoles])),
 
     // Transactions.
-    ("transaction-and-reads", row(&[Transaction, ReadRepair, Session, Racks], &[FixedRoles])),
+    ("transaction-and-reads", row(&[Transaction, ReadRepair, Session], &[FixedRoles])),
     ("orphan", row(
         &[Transaction, Outsider, Crash, Hint, AntiEntropy],
         &[FixedRoles, Crashing(3), Comparing(2)],
     )),
     ("competition", row(&[Transaction, RequestId], &[FixedRoles, NoBallots(2)])),
-    ("retry-and-read", row(&[RequestId, ReadRepair, Outsider, Racks], &[FixedRoles, NoBallots(2)])),
+    ("retry-and-read", row(&[RequestId, ReadRepair, Outsider], &[FixedRoles, NoBallots(2)])),
     ("retry-and-repairs", row(
         &[RequestId, Session, Hint, AntiEntropy, Crash],
         &[FixedRoles, NoBallots(2), Comparing(2)],
@@ -65,7 +65,7 @@ const ROWS: &[(&str, Row)] = &[
     ("collected-increment", INCREMENT),
     ("collected-other-key", OTHER_KEY),
     ("late-commit", LATE_COMMIT),
-    ("collected-delete", row(&[ReadRepair, Collection(Called), Racks], &[FixedRoles])),
+    ("collected-delete", row(&[ReadRepair, Collection(Called)], &[FixedRoles])),
     ("collected-transaction", row(&[Transaction, Collection(Called)], &[FixedRoles])),
     ("collected-read", row(
         &[ReadRepair, Session, Collection(Earlier), Outsider],
@@ -77,7 +77,7 @@ const ROWS: &[(&str, Row)] = &[
     )),
 
     // Changes of the ring.
-    ("join-write", row(&[RingChange, ReadRepair, Racks], &[FixedRoles, Unswitched])),
+    ("join-write", row(&[RingChange, ReadRepair], &[FixedRoles, Unswitched])),
     ("join-read", row(&[RingChange, ReadRepair], &[FixedRoles, NoWrite])),
     ("join-repairs", row(&[RingChange, Session, Hint, AntiEntropy], &[FixedRoles, Unsettled])),
     ("join-crash", row(&[RingChange, Session, Outsider, Crash], &[FixedRoles, Crashing(3)])),
@@ -85,7 +85,7 @@ const ROWS: &[(&str, Row)] = &[
     ("join-retry", row(&[RingChange, RequestId], &[FixedRoles, NoBallots(2), Unswitched])),
 
     // Other replication factors.
-    ("four-replicas", row(&[Factor(4), ReadRepair, Outsider, Racks], &[FixedRoles])),
+    ("four-replicas", row(&[Factor(4), ReadRepair, Outsider], &[FixedRoles])),
     ("two-replicas-competition", row(&[Factor(2), Transaction, RequestId], &[FixedRoles])),
     ("two-replicas-join", row(&[Factor(2), RingChange, Session], &[FixedRoles])),
     ("two-replicas-repairs", row(
