@@ -96,7 +96,7 @@ impl Held {
     fn due(&self, guard: &ClockGuard) -> Duration {
         match guard.confirm(self.first_round) {
             Err(Doubt::Uncompared) => self.until,
-            Ok(()) | Err(Doubt::FarOff { .. }) => Duration::ZERO,
+            Ok(_) | Err(Doubt::FarOff { .. }) => Duration::ZERO,
         }
     }
 }
@@ -438,10 +438,11 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             let _ = reply_to.try_send(Reply::Value(Value::Error(refusal)));
             return Ok(None);
         }
+        let first_round = guard.first_round_for(&batch);
         let held = Held {
-            first_round: guard.first_round_for(&batch),
+            first_round,
             // The rest of the client's time is left for the protocol.
-            until: now + self.requests.timeout / 3,
+            until: guard.start_of_wait(first_round, now) + self.requests.timeout / 3,
             connection,
             batch,
             reply_to,

@@ -17,20 +17,23 @@ fn witnesses(members: usize, needed: usize) -> Witnesses {
     Witnesses { others, needed }
 }
 
-/// A comparison in which n1, n2, ... have answered at once with these clocks.
-fn having_read(clocks: &[u64]) -> Comparison {
+/// A comparison whose member has the clock `own`, and has sent its first probe at its start.
+fn having_asked(own: u64) -> Comparison {
     let mut comparison = Comparison::new(TOLERANCE);
+    comparison.probe(own, 0);
+    comparison
+}
+
+/// A comparison in which n1, n2, ... have answered that probe at once with these clocks.
+fn having_read(own: u64, clocks: &[u64]) -> Comparison {
+    let mut comparison = having_asked(own);
     for (node, &clock) in (1..).map(NodeId).zip(clocks) {
-        comparison.on_message(
-            node,
-            Message::Answer {
-                round: 0,
-                asked_at: 0,
-                clock,
-            },
-            0,
-            0,
-        );
+        let answer = Message::Answer {
+            round: 1,
+            asked_at: 0,
+            clock,
+        };
+        comparison.on_message(node, answer, own, 0);
     }
     comparison
 }
@@ -43,12 +46,13 @@ proptest! {
         age in 0..=READING_MS_MAX,
         error in -4_000..4_000_i64,
     ) {
-        let mut comparison = Comparison::new(TOLERANCE);
-        let answer = Message::Answer { round: 0, asked_at: 0, clock: START + there };
-        comparison.on_message(NodeId(1), answer, 0, there + back);
+        let own = |uptime: u64| (START + uptime).saturating_add_signed(error);
+        let mut comparison = having_asked(own(0));
+        let answer = Message::Answer { round: 1, asked_at: 0, clock: START + there };
+        comparison.on_message(NodeId(1), answer, own(there + back), there + back);
         let uptime = there + back + age;
-        let clock = (START + uptime).saturating_add_signed(error);
-        if comparison.check(clock, uptime, witnesses(3, 1)).is_ok() {
+        if let Ok(stamp) = comparison.stamp(0, own(uptime), uptime, witnesses(3, 1)) {
+            prop_assert!(error != 0 || stamp == own(uptime));
             prop_assert!(error.unsigned_abs() <= TOLERANCE + there + back);
         } else {
             prop_assert!(TOLERANCE < error.unsigned_abs());
@@ -61,11 +65,53 @@ proptest! {
         theirs in prop_oneof![Just(0), Just(u64::MAX), any::<u64>()],
         own in prop_oneof![Just(0), Just(u64::MAX), any::<u64>()],
     ) {
-        let mut comparison = Comparison::new(TOLERANCE);
-        let answer = Message::Answer { round: 0, asked_at, clock: theirs };
+        let mut comparison = having_asked(own);
+        let answer = Message::Answer { round: 1, asked_at, clock: theirs };
         comparison.on_message(NodeId(1), answer, own, 5);
-        let _ = comparison.check(own, 9, witnesses(2, 1)).map_err(|doubt| doubt.to_string());
+        let _ = comparison.stamp(0, own, 9, witnesses(2, 1)).map_err(|doubt| doubt.to_string());
         comparison.admits(Proposal::Ordered(theirs), own, 9, witnesses(2, 1));
+    }
+
+    /// All members stamp with one time, so none of them ends another's lock early.
+    #[test]
+    fn a_minority_of_clocks_within_the_tolerance_moves_no_stamp(
+        errors in prop::collection::vec(-500..=500_i64, 1..=3),
+        me in any::<prop::sample::Index>(),
+    ) {
+        let mut clocks = vec![START; errors.len() + 1];
+        clocks.extend(errors.iter().map(|error| START.saturating_add_signed(*error)));
+        let witnesses = witnesses(clocks.len(), errors.len());
+        let own = clocks.remove(me.index(clocks.len()));
+        let stamp = having_read(own, &clocks).stamp(1, own, 0, witnesses).unwrap();
+        // Clocks are read in whole milliseconds, at both ends of a link.
+        prop_assert!(stamp.abs_diff(START) <= 2);
+    }
+
+    /// Among five members, at most two clocks are ahead at any moment, and any answer may be lost.
+    /// Each clock is wrong during one span of rounds, and all by the same amount.
+    #[test]
+    fn clocks_that_go_wrong_in_turn_do_not_vouch_for_each_other(
+        spans in prop::array::uniform5((0..8_u64, 0..8_u64)),
+        losses in any::<[[bool; 5]; 8]>(),
+    ) {
+        let is_wrong = |node: usize, round: u64| (spans[node].0..spans[node].1).contains(&round);
+        let witnesses = Witnesses::against_a_minority(witnesses(5, 0).others);
+        let mut comparison = Comparison::new(TOLERANCE);
+        let is_tolerated = |round: &u64| (0..5).filter(|it| is_wrong(*it, *round)).count() <= 2;
+        for (uptime, lost) in (0..).take_while(is_tolerated).zip(losses) {
+            let clock = |node| uptime + if is_wrong(node, uptime) { 2 * START } else { START };
+            let is_misled = |it: &Comparison| {
+                is_wrong(0, uptime) && it.check(clock(0), uptime, witnesses).is_ok()
+            };
+            prop_assert!(!is_misled(&comparison));
+            let probe = comparison.probe(clock(0), uptime);
+            for node in (1..5).filter(|node| !lost[*node]) {
+                let mut other = Comparison::new(TOLERANCE);
+                let answer = other.on_message(NodeId(0), probe, clock(node), 0);
+                comparison.on_message(NodeId(node as u64), answer.unwrap(), clock(0), uptime);
+                prop_assert!(!is_misled(&comparison));
+            }
+        }
     }
 
     /// Three of four replicas have clocks within a tolerance, and the fourth says anything.
@@ -78,7 +124,7 @@ proptest! {
         let clocks = errors.map(|error| START + error);
         let admits = |me: usize, proposal| {
             let others = [clocks[(me + 1) % 3], clocks[(me + 2) % 3], lies[me]];
-            having_read(&others).admits(proposal, clocks[me], 0, witnesses(4, 1))
+            having_read(clocks[me], &others).admits(proposal, clocks[me], 0, witnesses(4, 1))
         };
         let time = START + lead;
         prop_assert!(admits(1, Proposal::ToBackup(clocks[2])));
@@ -103,15 +149,15 @@ fn a_tolerated_number_of_wrong_clocks_misleads_nobody() {
             }
             cases.extend(CLOCKS.map(|next| [&clocks[..], &[next]].concat()));
             let own = clocks[0];
-            let mut comparison = having_read(&clocks[1..]);
+            let mut comparison = having_read(own, &clocks[1..]);
             let answer = Message::Answer {
-                round: 0,
+                round: 1,
                 asked_at: 0,
                 clock: own,
             };
             comparison.on_message(NodeId(9), answer, own, 0);
 
-            let verdict = comparison.confirm(0, own, 0, witnesses);
+            let verdict = comparison.stamp(0, own, 0, witnesses);
             let is_vouched_for = own == START && right > tolerated;
             assert_eq!(verdict.is_ok(), is_vouched_for, "{clocks:?}");
             if own == START || clocks.len() > 2 * tolerated {
@@ -130,7 +176,7 @@ fn a_member_learns_in_which_direction_its_clock_is_wrong() {
     for lead_ms in [-5_000, 5_000] {
         let own = START.saturating_add_signed(lead_ms);
         let objecting = NodeId(1).into();
-        let verdict = having_read(&[START]).check(own, 0, witnesses(2, 1));
+        let verdict = having_read(own, &[START]).check(own, 0, witnesses(2, 1));
         assert_eq!(verdict, Err(Doubt::FarOff { objecting, lead_ms }));
     }
 }
@@ -144,38 +190,38 @@ fn a_slow_or_overtaken_answer_is_ignored() {
         clock,
     };
     let late = ROUND_TRIP_MS_MAX + 1;
-    comparison.probe(0);
-    comparison.on_message(NodeId(1), answer(1, 0, START), 0, late);
+    comparison.probe(START - late, 0);
+    comparison.on_message(NodeId(1), answer(1, 0, START), START, late);
     let verdict = comparison.check(START, late, witnesses(2, 1));
     assert_eq!(verdict, Err(Doubt::Uncompared));
 
-    comparison.probe(late);
-    comparison.probe(late);
-    comparison.on_message(NodeId(1), answer(3, late, START), 0, late);
-    comparison.on_message(NodeId(1), answer(2, late, 0), 0, late);
+    comparison.probe(START, late);
+    comparison.probe(START, late);
+    comparison.on_message(NodeId(1), answer(3, late, START), START, late);
+    comparison.on_message(NodeId(1), answer(2, late, 0), START, late);
     assert_eq!(comparison.check(START, late, witnesses(2, 1)), Ok(()));
 }
 
 #[test]
 fn an_answer_to_a_round_that_has_not_begun_confirms_nothing() {
-    let mut comparison = having_read(&[START]);
+    let mut comparison = having_read(START, &[START]);
     let answer = Message::Answer {
-        round: 1,
+        round: 2,
         asked_at: 0,
         clock: START,
     };
     comparison.on_message(NodeId(1), answer, START, 0);
-    let verdict = comparison.confirm(1, START, 0, witnesses(2, 1));
+    let verdict = comparison.stamp(2, START, 0, witnesses(2, 1));
     assert_eq!(verdict, Err(Doubt::Uncompared));
 
-    comparison.probe(0);
+    comparison.probe(START, 0);
     comparison.on_message(NodeId(1), answer, START, 0);
-    assert_eq!(comparison.confirm(1, START, 0, witnesses(2, 1)), Ok(()));
+    assert_eq!(comparison.stamp(2, START, 0, witnesses(2, 1)), Ok(START));
 }
 
 #[test]
 fn old_readings_agree_but_do_not_object() {
-    let comparison = having_read(&[START, 0, 0, 0]);
+    let comparison = having_read(START, &[START, 0, 0, 0]);
     let serves = |age| comparison.check(START + age, age, witnesses(5, 1)).is_ok();
     assert!(!serves(OBJECTION_MS_MAX));
     assert!(serves(OBJECTION_MS_MAX + 1));
@@ -192,7 +238,7 @@ fn only_a_member_without_others_trusts_its_own_clock() {
 /// A clock that drifts takes the member's uptime along, and so always agrees with an old reading.
 #[test]
 fn a_dead_member_does_not_vouch_for_a_drifting_clock() {
-    let mut comparison = having_read(&[START, START]);
+    let mut comparison = having_read(START, &[START, START]);
     let check = |it: &Comparison, uptime| it.check(START + uptime, uptime, witnesses(3, 1));
     assert_eq!(check(&comparison, READING_MS_MAX), Ok(()));
     assert_eq!(
@@ -201,9 +247,9 @@ fn a_dead_member_does_not_vouch_for_a_drifting_clock() {
     );
 
     let uptime = OBJECTION_MS_MAX + 1;
-    comparison.probe(uptime);
+    comparison.probe(START + uptime, uptime);
     let answer = Message::Answer {
-        round: 1,
+        round: 2,
         asked_at: uptime,
         clock: START + uptime - 2 * TOLERANCE,
     };
@@ -217,8 +263,8 @@ fn a_dead_member_does_not_vouch_for_a_drifting_clock() {
 #[test]
 fn half_of_the_clocks_do_not_decide() {
     let serves = |others| {
-        having_read(others)
-            .confirm(0, START, 0, witnesses(4, 1))
+        having_read(START, others)
+            .stamp(0, START, 0, witnesses(4, 1))
             .is_ok()
     };
     assert!(serves(&[START, START, 0]));

@@ -1,14 +1,13 @@
 //! Wrong clocks at members of `raft` and `pbft`, with real processes.
 
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use quorate_server::ports::redis::remote::display;
 
 use crate::members::{Members, eventually};
 
-const DAY_MS: i64 = 86_400_000;
-const THIRTY_DAYS_MS: i64 = 30 * DAY_MS;
+const THIRTY_DAYS_MS: i64 = 30 * 86_400_000;
 
 /// A cluster whose members have compared their clocks, with a key and a lock that live for 14 days.
 fn with_expiring_keys(protocol: &str, count: usize, settings: &str) -> Members {
@@ -56,10 +55,8 @@ fn assert_nothing_expired(members: &Members, id: usize) {
 
 fn each_member_in_turn_has_a_wrong_clock(protocol: &str, count: usize) {
     let members = with_expiring_keys(protocol, count, "");
-    // Each member errs by another amount. Otherwise its clock could agree with its last reading of
-    // the previous member's wrong clock, and those would be two wrong clocks.
-    for (id, days) in (0..count).zip(30..) {
-        for (error_ms, side) in [(days * DAY_MS, "ahead of"), (-days * DAY_MS, "behind")] {
+    for id in 0..count {
+        for (error_ms, side) in [(THIRTY_DAYS_MS, "ahead of"), (-THIRTY_DAYS_MS, "behind")] {
             set_clock(&members, id, error_ms);
             assert_refuses(&members, id, side);
             assert_nothing_expired(&members, (id + 1) % count);
@@ -78,6 +75,54 @@ fn each_member_in_turn_has_a_wrong_clock(protocol: &str, count: usize) {
 #[test]
 fn no_single_clock_of_raft_makes_keys_expire() {
     each_member_in_turn_has_a_wrong_clock("raft", 3);
+}
+
+/// The second clock steps at once, while its member's last reading of the first one is still wrong.
+#[test]
+fn two_clocks_that_are_wrong_in_turn_make_no_key_expire() {
+    let members = with_expiring_keys("raft", 3, "");
+    for (first, second) in [(0, 1), (1, 2), (2, 0)] {
+        set_clock(&members, first, THIRTY_DAYS_MS);
+        // This sets a time to live, and so makes the second member read the wrong clock.
+        assert_nothing_expired(&members, second);
+        set_clock(&members, first, 0);
+        set_clock(&members, second, THIRTY_DAYS_MS);
+        assert_refuses(&members, second, "ahead of");
+        set_clock(&members, second, 0);
+        assert_nothing_expired(&members, second);
+    }
+}
+
+#[test]
+fn two_wrong_clocks_of_five_make_no_key_expire() {
+    let members = with_expiring_keys("raft", 5, "");
+    for id in [0, 1] {
+        set_clock(&members, id, THIRTY_DAYS_MS);
+    }
+    for id in [0, 1] {
+        assert_refuses(&members, id, "ahead of");
+    }
+    assert_nothing_expired(&members, 2);
+}
+
+#[test]
+fn a_clock_that_is_ahead_within_the_tolerance_ends_no_lock() {
+    const TIME_TO_LIVE: Duration = Duration::from_millis(800);
+    let members = with_expiring_keys("raft", 3, "");
+    set_clock(&members, 1, 900);
+    let mut attempt = 0;
+    // On a busy machine, the first lock may have expired in good order. Half of its time is left
+    // for the error that the round trips of the readings allow.
+    eventually("two commands in time", || {
+        attempt += 1;
+        let lock = format!("SET lock{attempt} 1 NX PX {}", TIME_TO_LIVE.as_millis());
+        (0..3).for_each(|id| await_ready(&members, id));
+        let sent = Instant::now();
+        let replies = [0, 1].map(|id| members.ask(id, &lock));
+        let is_in_time = sent.elapsed() < TIME_TO_LIVE / 2;
+        assert!(!is_in_time || replies != ["OK", "OK"], "both hold the lock");
+        is_in_time && replies == ["OK", "(nothing)"]
+    });
 }
 
 #[test]

@@ -20,8 +20,8 @@ pub const BYTES_MAX: usize = 4 << 20;
 /// at all, send them in a batch with `is_logged` set.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Batch {
-    /// The clock of the member that collected the batch from its clients, in milliseconds
-    /// since 1970.
+    /// The [stamp](super::wall_clock) of the member that collected the batch from its clients, in
+    /// milliseconds since 1970.
     pub now: u64,
     /// False if other members have not [confirmed](super::wall_clock) `now`. The batch then makes
     /// no key expire, and each transaction that depends on time ends with [`Abort::NoTime`].

@@ -2,9 +2,10 @@
 //!
 //! Keys of a [keyspace](super::keyspace) expire by the times in the log. A time from the future
 //! would remove them all, and a time from the past would give a new key a deadline that has already
-//! passed. So the member that takes a batch from its clients stamps it with its own clock, and the
-//! stamp is *trusted* only if the clocks of enough other members agree. A [`Comparison`] decides
-//! that. A batch whose stamp is not trusted is still executed, except for what depends on time.
+//! passed. So the member that takes a batch from its clients gives it a *trusted* stamp only if the
+//! clocks of enough other members agree with its own. A [`Comparison`] decides that. The stamp is
+//! the median of the agreeing clocks, so a clock that is a little off does not shorten a lock. A
+//! batch whose stamp is not trusted is still executed, except for what depends on time.
 //!
 //! Members read each other's clocks in *rounds* of probes. Earlier readings cannot show that a
 //! member was frozen together with its clocks, as in a paused virtual machine:
@@ -21,30 +22,46 @@
 //! whenever the member is frozen, and whatever its role is. Other batches do not wait, because a
 //! time from the past can only make them see a key that is due to expire.
 //!
+//! Two clocks vouch for each other only if they have shown the same time *at the same moment*. In
+//! this run, no two clocks are ever wrong together, and yet n0 agrees with its last reading of n1:
+//!
+//! ```text
+//! real time   100  101  102
+//! n0's clock  100  101  902   has read n1 at 100, and so takes n1 to show 902.
+//! n1's clock  900  101  102
+//! ```
+//!
+//! So after a step of its clock, a member counts only the rounds that begin later. And where it
+//! needs several other clocks, they must all have agreed in one round.
+//!
 //! A replica of PBFT also ignores requests and orders whose time is too far ahead, because a
 //! Byzantine member would skip its own check.
 //!
 //! - **Source.** Cristian, *Probabilistic Clock Synchronization*, Distributed Computing 3, 1989,
 //!   for reading a remote clock. Castro and Liskov, *Practical Byzantine Fault Tolerance*, OSDI
 //!   1999, §4.6, for replicas that each check a proposed value.
-//! - **Guarantees.** *one wrong clock stamps nothing*: a time that passes [`Comparison::check`] is
-//!   within the tolerance and one round trip of the clocks of [`Witnesses::needed`] other members,
-//!   as they were last read. *members with right clocks serve, and no others*, once the members
-//!   have heard from each other and most clocks are right. *no key expires early*: even at a member
-//!   that is frozen with its clocks at any moment, a time to live counts from at most the tolerance
-//!   before its command was sent. *only what depends on time is refused*. *every batch is stamped*,
-//!   with or without trust, even if no answer arrives. *no time from the future is executed*:
-//!   f replicas of PBFT cannot have a time executed that is more than three tolerances ahead of
-//!   every correct clock.
-//! - **Assumes.** At most [`Witnesses::needed`] clocks are wrong or frozen. No monotonic clock
+//! - **Guarantees.** *a minority of wrong clocks stamps nothing*, even if they go wrong in turn: a
+//!   clock that passes [`Comparison::check`] is within the tolerance and one round trip of the
+//!   clocks of [`Witnesses::needed`] other members, as they were read since its last step.
+//!   *one clock does not move the time*: once a member has read all clocks, the others outvote one
+//!   that errs by less than the tolerance.
+//!   *members with right clocks serve, and no others*, once the members have heard from each other
+//!   and most clocks are right. *no key expires early*: even at a member that is frozen with its
+//!   clocks at any moment, a time to live counts from at most the tolerance before its command was
+//!   sent. *only what depends on time is refused*. *every batch is stamped*, with or without trust,
+//!   even if no answer arrives. *no time from the future is executed*: f replicas of PBFT cannot
+//!   have a time executed that is more than three tolerances ahead of every correct clock.
+//! - **Assumes.** At most [`Witnesses::needed`] clocks are wrong or frozen during one round trip. A
+//!   clock that agrees in two consecutive readings has agreed between them. No monotonic clock
 //!   jumps ahead, or gains as much as the tolerance within [`READING_MS_MAX`]. No answer arrives
 //!   after the member that asked has restarted; the sessions of the transport ensure that.
 //! - **Leaves out.** Setting clocks. If most clocks are wrong in the same way, their time counts.
 //!   Until a member that was frozen has new readings, it may return a key whose deadline has
 //!   passed, if no other member's batch has removed the key.
-//! - **Limits of the check.** In the worlds `keyspace/clocks-*`, a clock is either right or far
-//!   off, and real time passes only while a member is frozen. Round trips and the aging of readings
-//!   are covered only by the tests in `tests/laws/wall_clock.rs`.
+//! - **Limits of the check.** In the worlds `keyspace/clocks-*`, a clock is right, a little ahead
+//!   or far off, and real time passes only while a member is frozen. Round trips, the aging of
+//!   readings, and clocks that go wrong in turn among more than three members are covered only by
+//!   the tests in `tests/laws/wall_clock.rs`.
 //!
 //! All times are in milliseconds. A *clock* counts from 1970 and may jump. An *uptime* is
 //! monotonic, and counts from the member's start.
@@ -65,6 +82,9 @@ pub const OBJECTION_MS_MAX: u64 = 5_000;
 /// uptime, which drifts together with its clock. So an old reading would hide any drift of this
 /// member's clock.
 pub const READING_MS_MAX: u64 = 60_000;
+/// The most by which two equal clocks can seem to differ, because clocks and uptimes are read in
+/// whole milliseconds.
+const ROUNDING_MS: u64 = 2;
 
 /// A message of the comparison.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -93,9 +113,24 @@ pub struct Witnesses {
     /// The other members that vote.
     pub others: NodeSet,
     /// The number of other members that must agree with this member's clock; if there are fewer
-    /// members, all of them must agree. This is the number of wrong clocks to tolerate: one with
-    /// Raft, and f with PBFT.
+    /// members, all of them must agree. This is the number of wrong clocks to tolerate: any
+    /// minority with Raft, and f with PBFT.
     pub needed: usize,
+}
+
+impl Witnesses {
+    /// The witnesses of a member of a cluster in which any minority of the clocks may be wrong. In
+    /// a cluster of two, both clocks must agree.
+    pub fn against_a_minority(others: NodeSet) -> Self {
+        Self {
+            others,
+            needed: (others.len() / 2).max(1),
+        }
+    }
+
+    fn are_enough(self, count: usize) -> bool {
+        self.needed.min(self.others.len()) <= count
+    }
 }
 
 /// The reason why a member's clock is not trusted.
@@ -141,6 +176,9 @@ pub enum Proposal {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 struct Reading {
     round: u64,
+    /// The round since which all earlier readings of that clock have agreed with this member's
+    /// clock. It equals `round` if the previous one did not.
+    agrees_since: u64,
     asked_at: u64,
     received_at: u64,
     clock: u64,
@@ -156,11 +194,17 @@ impl Reading {
         self.clock.saturating_add(self.age(uptime))
     }
 
+    /// The latest time that the other clock can show at this uptime, unless it has jumped.
+    fn latest(self, uptime: u64) -> u64 {
+        let round_trip = self.received_at.saturating_sub(self.asked_at);
+        self.earliest(uptime).saturating_add(round_trip)
+    }
+
     /// Returns how far `clock` is ahead of the range of times that the other clock can show. The
     /// result is 0 within the range, and negative if `clock` is behind.
     fn lead_of(self, clock: u64, uptime: u64) -> i64 {
         let earliest = self.earliest(uptime);
-        let latest = earliest.saturating_add(self.received_at.saturating_sub(self.asked_at));
+        let latest = self.latest(uptime);
         let distance = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
         distance(clock.saturating_sub(latest)) - distance(earliest.saturating_sub(clock))
     }
@@ -174,6 +218,11 @@ impl Reading {
 pub struct Comparison {
     tolerance_ms: u64,
     round: u64,
+    /// The time of this member's start according to its clock, as of `steady_since`. A step of the
+    /// clock changes that time.
+    started_at: u64,
+    /// The first round that began after the last step of this member's clock.
+    steady_since: u64,
     readings: Map<NodeId, Reading>,
 }
 
@@ -183,13 +232,19 @@ impl Comparison {
         Self {
             tolerance_ms,
             round: 0,
+            started_at: 0,
+            steady_since: 1,
             readings: Map::default(),
         }
     }
 
     /// Begins a round, and returns the probe to send to all witnesses.
-    pub fn probe(&mut self, uptime: u64) -> Message {
+    pub fn probe(&mut self, clock: u64, uptime: u64) -> Message {
         self.round = self.round.saturating_add(1);
+        if self.has_stepped(clock, uptime) {
+            self.started_at = clock.saturating_sub(uptime);
+            self.steady_since = self.round;
+        }
         Message::Probe {
             round: self.round,
             asked_at: uptime,
@@ -201,7 +256,7 @@ impl Comparison {
         self.round
     }
 
-    /// The first round whose readings can [confirm](Self::confirm) the stamp of a batch that
+    /// The first round whose readings can confirm the [stamp](Self::stamp) of a batch that
     /// arrives now.
     pub fn first_round_for(&self, batch: &Batch) -> u64 {
         if batch.counts_from_now() {
@@ -228,16 +283,19 @@ impl Comparison {
             Message::Answer {
                 round,
                 asked_at,
-                clock,
+                clock: theirs,
             } => {
                 let round_trip = uptime.checked_sub(asked_at)?;
-                let is_newer = self.readings.get(&from).is_none_or(|it| it.round < round);
+                let previous = self.readings.get(&from).copied();
+                let is_newer = previous.is_none_or(|it| it.round < round);
                 if is_newer && round <= self.round && round_trip <= ROUND_TRIP_MS_MAX {
+                    let agreeing = previous.filter(|it| self.agrees(*it, clock, uptime));
                     let reading = Reading {
                         round,
+                        agrees_since: agreeing.map_or(round, |it| it.agrees_since),
                         asked_at,
                         received_at: uptime,
-                        clock,
+                        clock: theirs,
                     };
                     self.readings.insert(from, reading);
                 }
@@ -246,41 +304,104 @@ impl Comparison {
         }
     }
 
-    /// Decides whether `clock` agrees with the other clocks, as they were last read.
+    /// The witnesses whose clocks agree with `clock` if they have not changed since they were last
+    /// read. That alone is no reason to trust the clock: see [`Self::check`].
+    pub fn agreeing(&self, clock: u64, uptime: u64, witnesses: Witnesses) -> NodeSet {
+        self.readings_of(witnesses, uptime)
+            .filter(|(_, reading)| self.agrees(*reading, clock, uptime))
+            .map(|(node, _)| node)
+            .collect()
+    }
+
+    /// Decides whether `clock` agrees with the other clocks, as they were read since its last step.
     ///
     /// # Errors
     ///
-    /// Fails if fewer than [`Witnesses::needed`] members agree, or if more members object than
-    /// agree.
+    /// Fails if fewer than [`Witnesses::needed`] members have agreed in one round, or if more
+    /// members object than agree.
     pub fn check(&self, clock: u64, uptime: u64, witnesses: Witnesses) -> Result<(), Doubt> {
-        let mut agreeing = 0;
-        let mut silent_agreeing = 0;
+        self.vouching(clock, uptime, witnesses).map(drop)
+    }
+
+    /// Returns the trusted stamp of a batch, for which [`Self::first_round_for`] returned
+    /// `first_round` when the batch arrived. The stamp is within the tolerance of `clock`, and
+    /// equals it if most of the agreeing clocks may show the same time.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`Self::check`]. Also fails with [`Doubt::Uncompared`] while too few of the
+    /// agreeing readings are from `first_round` or later.
+    pub fn stamp(
+        &self,
+        first_round: u64,
+        clock: u64,
+        uptime: u64,
+        witnesses: Witnesses,
+    ) -> Result<u64, Doubt> {
+        let vouching = self.vouching(clock, uptime, witnesses)?;
+        let is_confirmed = |time: u64| {
+            let fresh = vouching.iter().filter(|it| first_round <= it.round);
+            witnesses.are_enough(fresh.filter(|it| self.agrees(**it, time, uptime)).count())
+        };
+        if !is_confirmed(clock) {
+            return Err(Doubt::Uncompared);
+        }
+        // Each reading is a range of times, so the median is a range too. The clock is moved only
+        // as far as into that range, and so a slow link does not move a right clock.
+        let median_of = |bound: fn(Reading, u64) -> u64| {
+            median(vouching.iter().map(|it| bound(*it, uptime)).chain([clock]))
+        };
+        let earliest = median_of(Reading::earliest).saturating_sub(ROUNDING_MS);
+        let latest = median_of(Reading::latest).saturating_add(ROUNDING_MS);
+        let time = clock.max(earliest).min(latest);
+        // The median also counts readings from before the batch, which a freeze may have outdated.
+        Ok(if is_confirmed(time) { time } else { clock })
+    }
+
+    /// Like [`Self::check`], but returns the readings that vouch for the clock.
+    fn vouching(
+        &self,
+        clock: u64,
+        uptime: u64,
+        witnesses: Witnesses,
+    ) -> Result<Vec<Reading>, Doubt> {
+        let is_recent = |reading: &Reading| reading.age(uptime) <= OBJECTION_MS_MAX;
+        let is_steady = !self.has_stepped(clock, uptime);
+        let mut vouching = Vec::new();
         let mut objecting = NodeSet::EMPTY;
         let mut nearest: Option<i64> = None;
         for (node, reading) in self.readings_of(witnesses, uptime) {
-            let lead = reading.lead_of(clock, uptime);
-            let agrees = lead.unsigned_abs() <= self.tolerance_ms;
-            if reading.age(uptime) > OBJECTION_MS_MAX {
+            if self.agrees(reading, clock, uptime) {
+                // A reading from before this clock's step may show a mistake that the other member
+                // has corrected since.
+                if is_steady && self.steady_since <= reading.round {
+                    vouching.push(reading);
+                }
+            } else if is_recent(&reading) {
                 // An old reading never counts as an objection, because a silent member could not
                 // withdraw it.
-                silent_agreeing += usize::from(agrees);
-            } else if agrees {
-                agreeing += 1;
-            } else {
                 objecting.insert(node);
+                let lead = reading.lead_of(clock, uptime);
                 nearest = nearest.into_iter().chain([lead]).min_by_key(|it| it.abs());
             }
         }
         // Old readings that agree keep this member serving while a link is congested, but they
         // never outvote a member that answers.
-        if objecting.is_empty() {
-            agreeing += silent_agreeing;
+        if !objecting.is_empty() {
+            vouching.retain(is_recent);
         }
-        let needed = witnesses.needed.min(witnesses.others.len());
+        // If several runs of agreeing readings share a round, they share the last round of one of
+        // them. So no other rounds need to be tried.
+        let agreeing_in = |round: u64| {
+            let runs = vouching.iter().map(|it| it.agrees_since..=it.round);
+            runs.filter(|run| run.contains(&round)).count()
+        };
+        let agreeing = vouching.iter().map(|it| agreeing_in(it.round)).max();
+        let agreeing = agreeing.unwrap_or(0);
         // `agreeing` does not count this member, so this test demands a strict majority of the
         // compared clocks. If the clocks are split in half, neither half serves.
-        if needed <= agreeing && objecting.len() <= agreeing {
-            return Ok(());
+        if witnesses.are_enough(agreeing) && objecting.len() <= agreeing {
+            return Ok(vouching);
         }
         Err(nearest.map_or(Doubt::Uncompared, |lead_ms| Doubt::FarOff {
             objecting,
@@ -288,29 +409,14 @@ impl Comparison {
         }))
     }
 
-    /// Decides whether `clock` can be trusted as the stamp of a batch, for which
-    /// [`Self::first_round_for`] returned `first_round` when the batch arrived.
-    ///
-    /// # Errors
-    ///
-    /// Fails like [`Self::check`]. Also fails with [`Doubt::Uncompared`] while too few of the
-    /// agreeing readings are from `first_round` or later.
-    pub fn confirm(
-        &self,
-        first_round: u64,
-        clock: u64,
-        uptime: u64,
-        witnesses: Witnesses,
-    ) -> Result<(), Doubt> {
-        self.check(clock, uptime, witnesses)?;
-        let confirming = self.readings_of(witnesses, uptime).filter(|(_, reading)| {
-            first_round <= reading.round
-                && reading.lead_of(clock, uptime).unsigned_abs() <= self.tolerance_ms
-        });
-        if confirming.count() < witnesses.needed.min(witnesses.others.len()) {
-            return Err(Doubt::Uncompared);
-        }
-        Ok(())
+    fn agrees(&self, reading: Reading, time: u64, uptime: u64) -> bool {
+        reading.lead_of(time, uptime).unsigned_abs() <= self.tolerance_ms
+    }
+
+    /// True if this member's clock has moved against its uptime by more than the tolerance since
+    /// the round `steady_since` began.
+    fn has_stepped(&self, clock: u64, uptime: u64) -> bool {
+        self.tolerance_ms < clock.saturating_sub(uptime).abs_diff(self.started_at)
     }
 
     /// True if a replica of PBFT may handle a message that proposes this time. A message that is
@@ -340,12 +446,10 @@ impl Comparison {
             return clock;
         }
         let others = self.readings_of(witnesses, uptime);
-        let mut clocks: Vec<u64> = others.map(|(_, it)| it.earliest(uptime)).collect();
-        clocks.push(clock);
-        clocks.sort_unstable();
+        let clocks: Vec<u64> = others.map(|(_, it)| it.earliest(uptime)).collect();
         // Of 2f + 1 or more clocks, the median lies between two correct ones.
-        if 2 * witnesses.needed < clocks.len() {
-            clocks[(clocks.len() - 1) / 2]
+        if 2 * witnesses.needed <= clocks.len() {
+            median(clocks.into_iter().chain([clock]))
         } else {
             clock
         }
@@ -361,4 +465,12 @@ impl Comparison {
             witnesses.others.contains(*node) && reading.age(uptime) <= READING_MS_MAX
         })
     }
+}
+
+/// The median of at least one time. Of two middle ones it is the earlier, so that two members whose
+/// clocks differ choose the same.
+fn median(times: impl Iterator<Item = u64>) -> u64 {
+    let mut times: Vec<u64> = times.collect();
+    times.sort_unstable();
+    times[(times.len() - 1) / 2]
 }

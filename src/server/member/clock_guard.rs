@@ -31,6 +31,8 @@ pub(crate) struct ClockGuard {
     uptime: u64,
     witnesses: Witnesses,
     verdict: Result<(), Doubt>,
+    /// The uptime since which all verdicts have been doubts, if the last one is.
+    doubted_since: Option<Duration>,
 }
 
 impl ClockGuard {
@@ -43,6 +45,7 @@ impl ClockGuard {
             uptime: 0,
             witnesses,
             verdict: Err(Doubt::Uncompared),
+            doubted_since: None,
         }
     }
 
@@ -69,9 +72,10 @@ impl ClockGuard {
             }
         }
         self.check_clock();
+        self.doubted_since = self.doubt().and(self.doubted_since.or(Some(now)));
         if self.next_probe(awaited) <= now {
             self.probed_at = Some(now);
-            let probe = self.comparison.probe(self.uptime);
+            let probe = self.comparison.probe(self.clock, self.uptime);
             for other in witnesses.others {
                 transport.send_note(other, &Note::Clock(probe));
             }
@@ -122,17 +126,26 @@ impl ClockGuard {
         self.comparison.first_round_for(batch)
     }
 
-    /// Whether the readings from `first_round` on confirm the clock.
-    pub(crate) fn confirm(&self, first_round: u64) -> Result<(), Doubt> {
-        self.comparison
-            .confirm(first_round, self.clock, self.uptime, self.witnesses)
+    /// The uptime from which the wait of a batch counts, if it arrives `now`. A batch that needs no
+    /// new round shares one wait with all others, so that a member that lastingly reaches too few
+    /// clocks does not delay the commands that do not depend on time.
+    pub(crate) fn start_of_wait(&self, first_round: u64, now: Duration) -> Duration {
+        let shared = self.doubted_since.filter(|_| first_round == 0);
+        shared.unwrap_or(now)
     }
 
-    /// Gives a batch its time. This is the same reading of the clock that is checked, so a step of
-    /// the clock after the verdict cannot slip into the log.
+    /// The time that the readings from `first_round` on confirm, if they confirm one.
+    pub(crate) fn confirm(&self, first_round: u64) -> Result<u64, Doubt> {
+        self.comparison
+            .stamp(first_round, self.clock, self.uptime, self.witnesses)
+    }
+
+    /// Gives a batch its time. This rests on the same reading of the clock that is checked, so a
+    /// step of the clock after the verdict cannot slip into the log.
     pub(crate) fn stamp(&self, batch: &mut Batch, first_round: u64) {
-        batch.now = self.clock;
-        batch.is_time_trusted = self.confirm(first_round).is_ok();
+        let confirmed = self.confirm(first_round);
+        batch.now = confirmed.unwrap_or(self.clock);
+        batch.is_time_trusted = confirmed.is_ok();
     }
 
     /// True if the member may accept a message that proposes this timestamp for the log.

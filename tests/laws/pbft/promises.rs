@@ -233,7 +233,7 @@ fn a_clock_is_trusted_as_soon_as_one_of_the_agreeing_clocks_must_be_right() {
         let witnesses = machine.clock_witnesses();
         for agreeing in 0..count {
             let mut clocks = Comparison::new(100);
-            let probe = clocks.probe(0);
+            let probe = clocks.probe(5_000, 0);
             for other in machine.sizes.replicas.iter().skip(1).take(agreeing) {
                 let answer = Comparison::new(100).on_message(NodeId(0), probe, 5_000, 0);
                 clocks.on_message(other, answer.unwrap(), 5_000, 0);

@@ -1,18 +1,19 @@
-//! The comparison of clocks. A member probes the clocks of the others, and puts its own time into
-//! log entries only if enough of them agree with it.
+//! The comparison of clocks. A member probes the clocks of the others, and puts a time into log
+//! entries only if enough of them agree with its own.
 //!
 //! The worlds `expiry-*` show what clients can rely on if all clocks are within a bound. The worlds
 //! here show that a clock beyond the bound is not used. All members are alike, so only n0 sends
 //! probes.
 
-use quorate_checker::ghost::NoGhost;
 use quorate_machine::Never;
 use quorate_values::wall_clock::{Comparison, Message, Witnesses};
 
 use crate::prelude::*;
 
-/// If only one clock is wrong, the member with that clock never puts its time into the log.
-const STAMPS_NOTHING: &str = "one wrong clock stamps nothing";
+/// While most clocks are right at every moment, no member puts a wrong time into the log.
+const STAMPS_NOTHING: &str = "a minority of wrong clocks stamps nothing";
+/// An error of one clock that is within the tolerance does not reach the log either.
+const OUTVOTED: &str = "one clock does not move the time";
 const SERVE: &str = "members with right clocks serve, and no others";
 
 /// The real time, which is constant. Only the uptime of n0 advances, by 1 with each round of
@@ -21,6 +22,10 @@ const REAL_TIME: u64 = 1_000;
 const AHEAD: u64 = 2_000;
 const BEHIND: u64 = 0;
 const TOLERANCE: u64 = 100;
+const A_LITTLE_AHEAD: u64 = REAL_TIME + TOLERANCE * 9 / 10;
+/// The error that a stamp has here although the clocks are right. The member adds its uptime to its
+/// readings, and allows for rounding.
+const PRECISION: u64 = TOLERANCE / 10;
 const OBSERVED: NodeId = NodeId(0);
 
 /// A member as the server runs it, without its log. A call sets the member's clock.
@@ -41,16 +46,45 @@ struct Volatile {
     clock: u64,
     uptime: u64,
     comparison: Comparison,
-    /// True if the member would put its clock into the log now.
-    serves: bool,
+    /// The time that the member would put into the log now, if it would trust one.
+    stamp: Option<u64>,
+}
+
+impl Volatile {
+    fn has_right_stamp(&self) -> bool {
+        self.stamp
+            .is_some_and(|stamp| stamp.abs_diff(REAL_TIME) <= PRECISION)
+    }
+}
+
+/// The members whose clocks are wrong now.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+struct WrongClocks(NodeSet);
+
+impl Ghost<Variant<Member>> for WrongClocks {
+    fn call_id(_: &SetClock) -> Option<CallId> {
+        None
+    }
+
+    fn finished(_: &Never) -> Option<CallId> {
+        None
+    }
+
+    fn on_call(&mut self, _: usize, node: NodeId, SetClock(clock): &SetClock) {
+        self.0 = if *clock == REAL_TIME {
+            self.0.difference(node.into())
+        } else {
+            self.0.union(node.into())
+        };
+    }
 }
 
 impl Member {
     fn check_clock(&self, memory: &mut Volatile) {
         let verdict = memory
             .comparison
-            .check(memory.clock, memory.uptime, self.witnesses);
-        memory.serves = verdict.is_ok();
+            .stamp(0, memory.clock, memory.uptime, self.witnesses);
+        memory.stamp = verdict.ok();
     }
 }
 
@@ -70,7 +104,7 @@ impl Machine for Member {
             clock: REAL_TIME,
             uptime: 0,
             comparison: Comparison::new(TOLERANCE),
-            serves: false,
+            stamp: None,
         }
     }
 
@@ -97,8 +131,9 @@ impl Machine for Member {
     }
 
     fn on_timer(&self, state: &mut State<Self>, _: Probe, out: &mut Outbox<Self>) {
-        state.volatile.uptime += 1;
-        let probe = state.volatile.comparison.probe(state.volatile.uptime);
+        let memory = &mut state.volatile;
+        memory.uptime += 1;
+        let probe = memory.comparison.probe(memory.clock, memory.uptime);
         out.broadcast(self.witnesses.others, &probe);
         out.set_timer(Probe);
     }
@@ -114,6 +149,8 @@ enum Bug {
     ChecksOnlyAnswers,
     NeedsEveryClock,
     OneWitnessOutvotesAll,
+    TrustsReadingsFromBeforeAStep,
+    StampsOwnClock,
 }
 
 impl Modification<Member> for Bug {
@@ -125,53 +162,67 @@ impl Modification<Member> for Bug {
         outputs: Vec<Output<Member>>,
     ) -> Vec<Output<Member>> {
         let memory = &mut state.volatile;
-        let agrees = |other: NodeId| {
-            let others = other.into();
-            let witness = Witnesses { others, needed: 1 };
-            let verdict = memory
-                .comparison
-                .check(memory.clock, memory.uptime, witness);
-            verdict.is_ok()
-        };
-        memory.serves = match self {
-            Self::TrustsOwnClock => true,
+        let witnesses = member.witnesses;
+        let agreeing = memory
+            .comparison
+            .agreeing(memory.clock, memory.uptime, witnesses);
+        let own_if = |is_trusted: bool| is_trusted.then_some(memory.clock);
+        memory.stamp = match self {
+            Self::TrustsOwnClock => own_if(true),
             Self::ChecksOnlyAnswers if before.volatile.clock != memory.clock => {
-                before.volatile.serves
+                own_if(before.volatile.stamp.is_some())
             }
-            Self::ChecksOnlyAnswers => memory.serves,
-            Self::NeedsEveryClock => member.witnesses.others.iter().all(agrees),
-            Self::OneWitnessOutvotesAll => member.witnesses.others.iter().any(agrees),
+            Self::ChecksOnlyAnswers => memory.stamp,
+            Self::NeedsEveryClock => own_if(agreeing == witnesses.others),
+            Self::OneWitnessOutvotesAll => own_if(!agreeing.is_empty()),
+            Self::TrustsReadingsFromBeforeAStep => own_if(witnesses.needed <= agreeing.len()),
+            Self::StampsOwnClock => own_if(memory.stamp.is_some()),
         };
         outputs
     }
 }
 
-type Model = World<Variant<Member>, NoGhost>;
+type Model = World<Variant<Member>, WrongClocks>;
+
+/// The time within which n0 has compared its clock once faults end.
+const COMPARISON_MAX: Duration = Duration::from_secs(4);
 
 /// A world of `count` Raft members, in which n0 sends `rounds` rounds of probes during the search.
-/// Once faults end, n0 probes on, and must come to serve if and only if its clock is right.
-///
-/// This must hold even if n1 stays down, because in every world most of the remaining clocks are
-/// still right. No other node may stay down: that might leave as many right as wrong clocks, and no
-/// comparison can decide such a tie.
 fn members(count: usize, rounds: u64) -> Model {
     let all = NodeSet::first(count);
     let member = |me: NodeId| {
-        let others = all.difference(me.into());
-        let witnesses = Witnesses { others, needed: 1 };
+        let witnesses = Witnesses::against_a_minority(all.difference(me.into()));
         Variant::correct(Member { me, witnesses })
     };
-    World::new("", all.iter().map(member).collect(), NoGhost)
+    World::new("", all.iter().map(member).collect(), WrongClocks::default())
         .timers_fire_if(
             &format!("n0 sends {rounds} rounds of probes"),
             move |state, _| state.volatile.uptime < rounds,
         )
+        .sometimes("a member serves", |it| {
+            it.running().any(|(_, it)| it.volatile.stamp.is_some())
+        })
+}
+
+/// Adds the promises about clocks that are far off. Once faults end, n0 probes on, and must come to
+/// serve if and only if its clock is right.
+///
+/// This must hold even if n1 stays down, because in every world most of the remaining clocks are
+/// still right. No other node may stay down: that might leave as many right as wrong clocks, and no
+/// comparison can decide such a tie.
+fn with_far_off_clocks(world: Model) -> Model {
+    world
+        .always(STAMPS_NOTHING, |it| {
+            it.running()
+                .all(|(_, it)| it.volatile.stamp.is_none() || it.volatile.has_right_stamp())
+        })
         .recovers_with(
             SERVE,
-            Duration::from_secs(4),
+            COMPARISON_MAX,
             |it| {
                 let mut observed = it.running().filter(|(node, _)| *node == OBSERVED);
-                observed.all(|(_, it)| it.volatile.serves == (it.volatile.clock == REAL_TIME))
+                observed
+                    .all(|(_, it)| it.volatile.stamp.is_some() == (it.volatile.clock == REAL_TIME))
             },
             |it| it.despite(1, NodeId(1).into()),
         )
@@ -179,24 +230,38 @@ fn members(count: usize, rounds: u64) -> Model {
 
 /// Of three members, one has a clock that steps ahead, back to the real time, and behind.
 fn one_wrong(wrong: NodeId) -> Model {
-    members(3, 2)
-        .client_at(wrong, [AHEAD, REAL_TIME, BEHIND].map(SetClock))
-        .always(STAMPS_NOTHING, |it| {
-            let mut serving = it.running().filter(|(_, it)| it.volatile.serves);
-            serving.all(|(_, it)| it.volatile.clock == REAL_TIME)
-        })
-        .sometimes("a member serves", |it| {
-            it.running().any(|(_, it)| it.volatile.serves)
-        })
+    with_far_off_clocks(members(3, 2)).client_at(wrong, [AHEAD, REAL_TIME, BEHIND].map(SetClock))
 }
 
-/// Of five members, two have clocks that step ahead by the same amount. These two may agree with
-/// each other before they have heard from the other members, so `STAMPS_NOTHING` does not hold
-/// here, and only `SERVE` is checked.
+/// Of three members, two have clocks that step ahead by the same amount and back, in either order.
+fn wrong_in_turn() -> Model {
+    let there_and_back = [AHEAD, REAL_TIME].map(SetClock);
+    with_far_off_clocks(members(3, 2))
+        .client_at(OBSERVED, there_and_back)
+        .client_at(NodeId(1), there_and_back)
+        .assuming("one clock is wrong at a time", |wrong| wrong.0.len() <= 1)
+}
+
+/// Of five members, two have clocks that step ahead by the same amount.
 fn two_wrong() -> Model {
-    members(5, 1)
+    with_far_off_clocks(members(5, 1))
         .client_at(OBSERVED, [SetClock(AHEAD)])
         .client_at(NodeId(1), [SetClock(AHEAD)])
+}
+
+/// Of three members, the one that stamps has a clock that steps ahead by less than the tolerance.
+fn a_little_ahead() -> Model {
+    members(3, 2)
+        .client_at(OBSERVED, [SetClock(A_LITTLE_AHEAD)])
+        .recovers_with(
+            OUTVOTED,
+            COMPARISON_MAX,
+            |it| {
+                let mut observed = it.running().filter(|(node, _)| *node == OBSERVED);
+                observed.all(|(_, it)| it.volatile.has_right_stamp())
+            },
+            |it| it.despite(1, NodeId(1).into()),
+        )
 }
 
 pub(super) fn worlds() -> Vec<Check> {
@@ -212,9 +277,19 @@ pub(super) fn worlds() -> Vec<Check> {
                 .describe("three members; the clock of one that answers steps ahead and behind")
         }),
         Check::holds(|| {
+            wrong_in_turn()
+                .named("clocks-in-turn")
+                .describe("three members; two clocks step ahead alike, one after the other")
+        }),
+        Check::holds(|| {
             two_wrong()
                 .named("clocks-two-wrong")
                 .describe("five members, of which two have clocks that step ahead alike")
+        }),
+        Check::holds(|| {
+            a_little_ahead()
+                .named("clocks-a-little-ahead")
+                .describe("three members; one clock steps ahead by less than the tolerance")
         }),
     ]
 }
@@ -236,9 +311,17 @@ pub(super) fn bugs() -> Vec<Check> {
             let summary = "a member needs all clocks to agree, so one wrong clock stops everybody";
             seeded(one_wrong(NodeId(1)), Bug::NeedsEveryClock, summary)
         }),
-        Check::violates(SERVE, move || {
-            let summary = "one clock that agrees is enough, although three others object";
+        Check::violates(STAMPS_NOTHING, move || {
+            let summary = "one clock that agrees is enough, although two of five may be wrong";
             seeded(two_wrong(), Bug::OneWitnessOutvotesAll, summary)
+        }),
+        Check::violates(STAMPS_NOTHING, move || {
+            let summary = "a clock that has stepped agrees with an outdated reading of another";
+            seeded(wrong_in_turn(), Bug::TrustsReadingsFromBeforeAStep, summary)
+        }),
+        Check::violates(OUTVOTED, move || {
+            let summary = "a member stamps with its own clock, which the others only tolerate";
+            seeded(a_little_ahead(), Bug::StampsOwnClock, summary)
         }),
     ]
 }

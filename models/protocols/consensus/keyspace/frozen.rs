@@ -78,12 +78,12 @@ impl Member {
         for (first_round, mut batch) in std::mem::take(&mut memory.held) {
             let verdict = memory
                 .comparison
-                .confirm(first_round, memory.clock, 0, self.witnesses);
+                .stamp(first_round, memory.clock, 0, self.witnesses);
             if verdict == Err(Doubt::Uncompared) && !gives_up {
                 memory.held.push((first_round, batch));
                 continue;
             }
-            batch.now = memory.clock;
+            batch.now = verdict.unwrap_or(memory.clock);
             batch.is_time_trusted = verdict.is_ok();
             let key = batch.transactions[0][0].0.clone();
             let reply = memory.keyspace.execute(&Operation::Batch(batch));
@@ -163,7 +163,7 @@ impl Machine for Member {
             Timer::Probe => {
                 let note = Note {
                     sent_at: memory.real_time,
-                    message: memory.comparison.probe(0),
+                    message: memory.comparison.probe(memory.clock, 0),
                 };
                 out.broadcast(self.witnesses.others, &note);
                 out.set_timer(Timer::Probe);
@@ -215,7 +215,7 @@ fn frozen() -> World<Variant<Member>, NoGhost> {
     let all = NodeSet::first(3);
     let member = |me: NodeId| {
         let others = all.difference(me.into());
-        let witnesses = Witnesses { others, needed: 1 };
+        let witnesses = Witnesses::against_a_minority(others);
         Variant::correct(Member { me, witnesses })
     };
     World::new("", all.iter().map(member).collect(), NoGhost)

@@ -361,14 +361,11 @@ impl Transactions<Self> for Server {
         }
     }
 
-    /// Only one other clock has to agree, because a follower must keep serving while it reaches
-    /// only the leader.
+    /// A majority of the voters' clocks has to agree. So a follower that reaches only the leader of
+    /// five refuses what depends on time, and serves everything else.
     fn clock_witnesses(&self, state: &State<Self>) -> Witnesses {
         let voters = state.volatile.raft.members.membership.voters;
-        Witnesses {
-            others: voters.difference(self.raft.me.into()),
-            needed: 1,
-        }
+        Witnesses::against_a_minority(voters.difference(self.raft.me.into()))
     }
 }
 
