@@ -1,6 +1,6 @@
 //! Simulates a cluster of the deployed runtime, in one thread and in simulated time.
 //!
-//! The members run the event loop, journal, datagram format and request table of `quorate serve`.
+//! The members run the event loop, journal, datagram format and Redis port of `quorate serve`.
 //! Their clocks, network, disks and clients are simulated, and draw every choice from one seed: a
 //! run is a function of its seed, and repeats byte for byte.
 //!
@@ -41,6 +41,7 @@ mod chance;
 mod checks;
 mod clients;
 mod commands;
+mod connections;
 mod disk;
 mod endings;
 mod flush;
@@ -80,8 +81,9 @@ pub use walk::{Walk, WalkError, Walked};
 
 use calls::Record;
 use checks::Terms;
-use clients::Client;
+use clients::{AttemptId, Client};
 use commands::{Key, Repertoire};
+use connections::Connection;
 use load::Loading;
 use network::Links;
 use nodes::{Host, Running};
@@ -202,8 +204,7 @@ enum Event {
     },
     ClientTimeout {
         client: usize,
-        /// The position of the call in the history, and the number of the attempt.
-        attempt: (usize, u32),
+        attempt: AttemptId,
     },
 }
 
@@ -270,8 +271,10 @@ struct Simulation {
     clients: Vec<Client>,
     /// The members that clients with a script connect to, unless they are redirected.
     contacts: Vec<usize>,
+    /// The open connections of the clients, by their numbers.
+    connections: BTreeMap<u64, Connection>,
     /// The number of the last connection.
-    connections: u64,
+    last_connection: u64,
     /// The number of the last operation that no step has.
     operations: u32,
     loading: Option<Loading>,
@@ -344,7 +347,8 @@ impl Simulation {
             longest_delay: Duration::ZERO,
             clients: (0..setup.clients).map(client).collect(),
             contacts: (0..size).collect(),
-            connections: 0,
+            connections: BTreeMap::new(),
+            last_connection: 0,
             operations: STEPS_MAX,
             loading: None,
             last_seen: BTreeMap::new(),
@@ -370,7 +374,7 @@ impl Simulation {
         if let Some(Violation::Unavailable(_) | Violation::Uncollected(_)) = violation {
             self.log_states();
         }
-        self.clients.clear();
+        self.connections.clear();
         for node in 0..self.nodes.len() {
             self.crash(node, Crash::Kill);
             let lost = self.nodes[node].disk.lost_bytes();
@@ -578,7 +582,7 @@ impl Simulation {
             }
             Event::ClientCall { client } => self.next_call(client),
             Event::Retry { client, node } => self.retry(client, node),
-            Event::ClientTimeout { client, attempt } => self.time_out(client, attempt),
+            Event::ClientTimeout { client, attempt } => self.give_up(client, attempt),
         }
     }
 

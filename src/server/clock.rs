@@ -21,6 +21,8 @@ const PROBATION: Duration = Duration::from_secs(60);
 
 /// The error injected into this process's clock, in milliseconds.
 static ERROR_MS: AtomicI64 = AtomicI64::new(0);
+/// The moment from which the monotonic clock counts its milliseconds.
+static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 std::thread_local! {
     /// The time of this thread and the error of its clock, in milliseconds, if it runs in a
@@ -51,6 +53,12 @@ pub(crate) fn now() -> u64 {
     ms.saturating_add_signed(error_ms)
 }
 
+/// The node's monotonic clock. A simulation can set it, unlike [`Instant::now`].
+pub(crate) fn instant() -> Instant {
+    let simulated = |(ms, _)| *START + Duration::from_millis(ms);
+    SIMULATED.get().map_or_else(Instant::now, simulated)
+}
+
 pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
 }
@@ -58,10 +66,8 @@ pub(crate) fn millis(time: Duration) -> u64 {
 /// The wall clock minus the monotonic clock, in milliseconds. This changes when the wall clock
 /// steps.
 fn lead() -> i128 {
-    static START: LazyLock<Instant> = LazyLock::new(Instant::now);
-    let monotonic = SIMULATED
-        .get()
-        .map_or_else(|| millis(START.elapsed()), |(ms, _)| ms);
+    let start = *START;
+    let monotonic = millis(instant() - start);
     i128::from(now()) - i128::from(monotonic)
 }
 

@@ -6,3 +6,4 @@ pub(crate) mod connections;
 #[cfg(feature = "built-in")]
 pub mod maelstrom;
 pub mod redis;
+mod stream;

@@ -134,13 +134,14 @@ fn caught_by(bug: Bug) -> Option<(BuiltIn, Range<u64>)> {
         | Bug::RenameBeforeFlush => (BuiltIn::Log, 0..1_000),
         Bug::ReplyBeforeFlush => (BuiltIn::Gossip, 0..200),
         Bug::DamageCut => (BuiltIn::Register, 0..1_000),
+        Bug::FailedSessionPooled | Bug::RoundsRetried => (BuiltIn::Store, 0..1_000),
         Bug::ClientIdsReused => (BuiltIn::Store, 0..100),
         // Refinement finds these two at the step that makes the mistake.
         Bug::PromiseAcrossCollection | Bug::OwnProposalForgotten => (BuiltIn::Database, 0..100),
         // This bug needs a message that is many terms late: see `walk.rs`.
         Bug::StaleAcknowledgement => return None,
-        Bug::AbsentTakenForDeleted => known(124),
-        Bug::TrustsEveryStamp => known(299),
+        Bug::AbsentTakenForDeleted => known(863),
+        Bug::TrustsEveryStamp => known(692),
     })
 }
 
@@ -221,10 +222,10 @@ fn recordings_replay() {
 
 #[test]
 fn the_recordings_of_a_run_lead_to_the_same_verdict() {
-    let verdicts = |bug, seed| {
+    let verdicts = |protocol, bug, seed| {
         let outcome = run(Plan {
             bug,
-            ..plan(BuiltIn::Raft, seed)
+            ..plan(protocol, seed)
         });
         let directory = TempDir::new().unwrap();
         let files =
@@ -240,11 +241,14 @@ fn the_recordings_of_a_run_lead_to_the_same_verdict() {
         let checked = || check_history(&files, 0, &Protocols::built_in());
         (!is_misleading).then(|| (outcome.violation, checked()))
     };
-    for (violation, checked) in (0..).filter_map(|seed| verdicts(None, seed)).take(5) {
+    let correct = (0..).filter_map(|seed| verdicts(BuiltIn::Raft, None, seed));
+    for (violation, checked) in correct.take(5) {
         assert_eq!(violation, None);
         assert!(checked.unwrap().ends_with("are linearizable"));
     }
-    let mut buggy = (0..200).filter_map(|seed| verdicts(Some(Bug::NoJournal), seed));
+    // The register has no common order of commands, so only the replies can refute its recordings.
+    let bug = Some(Bug::NoJournal);
+    let mut buggy = (0..200).filter_map(|seed| verdicts(BuiltIn::Register, bug, seed));
     let is_refuted_twice = buggy.any(|(violation, checked)| {
         matches!(violation, Some(Violation::History(_))) && checked.is_err()
     });

@@ -42,6 +42,10 @@ pub enum Bug {
     UnknownReportedAsFailed,
     /// A command of unknown outcome is retried as a new command
     BlindRetry,
+    /// A connection on which a command with a request id has failed goes back into the pool
+    FailedSessionPooled,
+    /// A command that the port imitates by several rounds is retried with its request id
+    RoundsRetried,
     /// The receiver of a datagram is not checked
     ReceiverUnchecked,
     /// The checksum of a datagram is not checked
@@ -107,6 +111,8 @@ impl Bug {
             | Self::ClientIdsReused
             | Self::UnknownReportedAsFailed
             | Self::BlindRetry
+            | Self::FailedSessionPooled
+            | Self::RoundsRetried
             | Self::ReceiverUnchecked
             | Self::ChecksumUnchecked => None,
         }

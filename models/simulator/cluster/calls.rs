@@ -4,11 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
-use quorate_protocols::values::transaction::Outcome as StepOutcome;
-use quorate_server::served::Answer;
+use quorate_server::member::Value;
 
-use super::commands::{Key, Operation, Verb};
+use super::commands::{Class, Key, Operation, Verb};
 use super::schedule::Time;
+
+/// The start of the error by which a store says that this attempt had no effect, because it has
+/// forgotten the request id.
+const FORGOTTEN: &str = "UNKNOWN forgotten";
 
 /// A call, with all its attempts.
 #[derive(Clone, Debug)]
@@ -53,53 +56,81 @@ pub(super) enum Reply {
     Mismatched,
     /// A sum, or the length of a log.
     Number(i64),
-    /// The reply in a protocol of your own.
+    /// The reply in a protocol of your own. In a store, it is a reply that no command can rightly
+    /// get.
     Text(String),
 }
 
 impl Outcome {
-    /// The meaning of an answer to `operation`.
-    pub(super) fn of(operation: &Operation, answer: Answer) -> Self {
-        let key = operation.key;
-        let values = |texts: &[String]| texts.iter().map(|text| key.value(text)).collect();
-        Self::Applied(match answer {
-            Answer::Value(Some(text)) if operation.form.verb == Verb::Own => Reply::Text(text),
-            Answer::Done | Answer::Swapped(true) => Reply::Done,
-            Answer::Stored => Reply::Stored,
-            Answer::Swapped(false) => Reply::Mismatched,
-            Answer::Number(number) => Reply::Number(number),
-            Answer::Aged { value, age_ms: 0 } => Reply::Current(values(value.as_slice())),
-            Answer::Value(value) | Answer::Aged { value, .. } => {
-                Reply::Values(values(value.as_slice()))
+    /// The meaning of the reply to the last request of `operation`.
+    pub(super) fn of(operation: &Operation, reply: &Value) -> Self {
+        match reply {
+            Value::Error(why) if is_refusal(why) => Self::NotExecuted(why.clone()),
+            Value::Error(why) if why.starts_with("UNKNOWN") => Self::Unknown,
+            _ if operation.key.class != Class::Paired => Self::Applied(Reply::of(operation, reply)),
+            Value::Nil if operation.watches() => Self::NotExecuted(WATCH_ENDED.into()),
+            Value::Array(both) if both.len() == 2 && both[0] == both[1] => {
+                Self::Applied(Reply::of(operation, &both[0]))
             }
-            Answer::Siblings(texts) | Answer::Items(texts) => Reply::Values(values(&texts)),
-            Answer::Batch(verdicts) => match verdicts.first().map(Result::as_deref) {
-                Some(Ok([outcome])) => return Self::of_step(operation, outcome),
-                other => return Self::NotExecuted(format!("{other:?}")),
-            },
-            Answer::Unknown => return Self::Unknown,
-            Answer::NotLeader(_)
-            | Answer::Busy
-            | Answer::Refused(_)
-            | Answer::Unanswered
-            | Answer::Forgotten => return Self::NotExecuted(format!("{answer:?}")),
-        })
+            Value::Simple(_)
+            | Value::Error(_)
+            | Value::Number(_)
+            | Value::Bulk(_)
+            | Value::Bytes(_)
+            | Value::NilArray
+            | Value::Nil
+            | Value::Array(_)
+            | Value::Map(_) => Self::Applied(Reply::Text(format!("{reply:?}"))),
+        }
     }
+}
 
-    fn of_step(operation: &Operation, outcome: &StepOutcome) -> Self {
-        Self::Applied(match outcome {
-            StepOutcome::Nil => Reply::Values(Vec::new()),
-            StepOutcome::Value(bytes) => {
-                Reply::Values(vec![operation.key.value(&String::from_utf8_lossy(bytes))])
+/// True for the errors by which a member may decline a valid request without executing it. Others,
+/// such as `ERR` and `EXECABORT`, blame the request, and the workload sends only valid ones.
+pub(super) fn is_refusal(error: &str) -> bool {
+    let codes = ["BUSY", "NOTLEADER", "REFUSED", "UNANSWERED", FORGOTTEN];
+    codes.iter().any(|code| error.starts_with(code))
+}
+
+/// The reason why a transaction was not executed, if another call wrote its watched key.
+pub(super) const WATCH_ENDED: &str = "the watch has ended";
+
+impl Reply {
+    /// The meaning of a reply on one key, unless it is a refusal or leaves the outcome unknown.
+    fn of(operation: &Operation, reply: &Value) -> Self {
+        let values = || values_in(operation.key, reply);
+        match (operation.form.verb, reply) {
+            (Verb::Own, Value::Bulk(text)) => Self::Text(text.clone()),
+            (Verb::Get, Value::Array(parts)) if parts.last() == Some(&Value::Number(0)) => {
+                Self::Current(values())
             }
-            StepOutcome::Flag(false) if operation.form.verb != Verb::Delete => Reply::Mismatched,
-            StepOutcome::Flag(_) => Reply::Done,
-            StepOutcome::Number(sum) => Reply::Number(*sum),
-            // No command of the workload can rightly get these, and no check accepts a text.
-            StepOutcome::Keys(..) | StepOutcome::NotANumber | StepOutcome::TooLong => {
-                Reply::Text(format!("{outcome:?}"))
+            (
+                Verb::Get | Verb::Exchange | Verb::Page(_),
+                Value::Nil | Value::Bulk(_) | Value::Array(_),
+            ) => Self::Values(values()),
+            (_, Value::Simple(text)) if text == "STORED" => Self::Stored,
+            (_, Value::Simple(text)) if text == "OK" => Self::Done,
+            (Verb::Delete, Value::Number(0 | 1)) | (Verb::Swap, Value::Number(1)) => Self::Done,
+            (Verb::Swap, Value::Number(0)) | (Verb::Create | Verb::Replace, Value::Nil) => {
+                Self::Mismatched
             }
-        })
+            (Verb::Add | Verb::Increment | Verb::Append, Value::Number(number)) => {
+                Self::Number(*number)
+            }
+            _ => Self::Text(format!("{reply:?}")),
+        }
+    }
+}
+
+/// The values in the reply to a read of `key`: none, one, several siblings, or the items of a page.
+/// The age of a cached value is left out.
+pub(super) fn values_in(key: Key, reply: &Value) -> Vec<i64> {
+    if let Value::Array(parts) = reply {
+        parts.iter().flat_map(|it| values_in(key, it)).collect()
+    } else if let Value::Bulk(text) = reply {
+        vec![key.value(text)]
+    } else {
+        Vec::new()
     }
 }
 
@@ -117,7 +148,7 @@ impl Record {
 
     /// True if the store refused the command because it has forgotten the request id.
     pub(super) fn is_forgotten(&self) -> bool {
-        self.outcome == Outcome::of(&self.operation, Answer::Forgotten)
+        matches!(&self.outcome, Outcome::NotExecuted(why) if why.starts_with(FORGOTTEN))
     }
 
     /// The values that a read returned.
@@ -165,7 +196,10 @@ impl fmt::Display for Record {
             | Verb::Delete
             | Verb::Swap
             | Verb::Create
+            | Verb::Replace
+            | Verb::Exchange
             | Verb::Add
+            | Verb::Increment
             | Verb::Append
             | Verb::Page(_) => write!(f, "{} -> ", self.operation)?,
         }

@@ -32,6 +32,10 @@ pub(super) struct Terms {
 ///
 /// Describes the calls that contradict the promise.
 pub(super) fn check(records: &[Record], terms: Terms, tally: &mut Tally) -> Result<(), String> {
+    let is_senseless = |call: &&Record| matches!(call.reply(), Some(Reply::Text(_)));
+    if let Some(call) = records.iter().find(is_senseless) {
+        return Err(format!("a reply does not fit its command{}", lines([call])));
+    }
     for (key, calls) in by_key(records) {
         let checked = match terms.guarantee {
             Guarantee::Linearizable if key.class == Class::Levelled => {

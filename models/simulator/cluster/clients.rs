@@ -1,21 +1,31 @@
-//! The clients of a simulated cluster: their connections, sessions and retries.
+//! The clients of a simulated cluster: their calls, sessions and retries.
 //!
 //! In the fault phase, the schedule says when a client calls. Afterwards each client works through
 //! a *script*, a list of commands that must all succeed, or takes part in a steady load.
+//!
+//! A client speaks Redis's protocol to the member's port, and retries as the book's page on errors
+//! says. An *attempt* goes through the [stages](Stage) that its call needs, on one connection:
+//!
+//! ```text
+//! first attempt   SESSION KEY k2 -> a token        INCR k2 -> UNKNOWN
+//! second attempt  SESSION token  -> OK             INCR k2 -> 1
+//! ```
 
-use std::collections::{BTreeSet, VecDeque};
-use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
+use std::collections::VecDeque;
+use std::mem::replace;
+use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 
 use quorate_server::member::Value;
 use quorate_server::member::requests::{self, CALL_TIMEOUT, Request, RequestKind};
-use quorate_server::served::{Answer, Command};
+use quorate_server::served::Command;
 use quorate_server::settings::profile::Deduplication;
 
-use super::calls::{Outcome, Record, Reply};
+use super::calls::{Outcome, Record, Reply, WATCH_ENDED, is_refusal, values_in};
 use super::chance::{pick, up_to};
-use super::commands::{Form, Key, Operation, Verb};
-use super::schedule::Call;
+use super::commands::{Class, Form, Key, Operation, Verb, Words, words};
+use super::connections::Session;
+use super::schedule::{Call, Sharing};
 use super::{Bug, Event, Phase, Simulation};
 
 /// The time for which a client with a script waits for an answer.
@@ -24,19 +34,16 @@ const SCRIPT_PATIENCE: Duration = Duration::from_millis(800);
 const ATTEMPTS_MAX: u32 = 3;
 /// The longest time for which a client of a steady load holds a token before it sends the command.
 const TOKEN_AGE_MAX: Duration = Duration::from_millis(100);
-/// The number of keys after which a client begins a new session. A session's token has room for
-/// only a few more, and promises nothing for the keys that it drops.
-const SESSION_KEYS_MAX: usize = 12;
+
+/// The position of a call in the history, and the number of one of its attempts.
+pub(super) type AttemptId = (usize, u32);
 
 #[derive(Default)]
 pub(super) struct Client {
     /// The member that the client turns to next, unless a step or its script names one.
     pub(super) node: usize,
-    connection: Option<Connection>,
-    /// The number of the session in the history.
-    session: u64,
-    /// The keys that the session has used.
-    keys: BTreeSet<Key>,
+    /// The number of the connection that the client has to itself, if it has one.
+    pub(super) connection: Option<u64>,
     pending: Option<Pending>,
     /// The number of calls that have taken effect.
     replies: usize,
@@ -52,46 +59,40 @@ pub(super) struct Task {
     pub(super) final_at: Option<usize>,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-struct Connection {
-    node: usize,
-    boot: u64,
-    number: u64,
-}
-
 /// A call that has not ended.
 struct Pending {
     /// The position of the call in the history.
     record: usize,
-    command: Command,
     is_scripted: bool,
     attempts: u32,
     /// True if an earlier attempt may have taken effect.
     is_in_doubt: bool,
-    /// The session with the call's request id, if the call has one.
-    token: Token,
-    /// The reply to the present attempt. There is none between two attempts.
-    reply: Option<Receiver<requests::Reply>>,
+    /// The session with the call's request id, once the member has given it one.
+    token: Option<Token>,
+    stage: Stage,
 }
 
-enum Token {
-    None,
-    Asked(Receiver<requests::Reply>),
-    Known(String),
+/// A session as a member has printed it.
+#[derive(Clone)]
+struct Token {
+    text: String,
+    session: Session,
 }
 
-impl Token {
-    fn text(&mut self) -> Option<String> {
-        if let Self::Asked(reply) = self
-            && let Ok(requests::Reply::Value(Value::Bulk(text))) = reply.try_recv()
-        {
-            *self = Self::Known(text);
-        }
-        match self {
-            Self::Known(text) => Some(text.clone()),
-            Self::None | Self::Asked(_) => None,
-        }
-    }
+/// The reply that a call waits for. An attempt takes these stages in order, and skips most.
+enum Stage {
+    /// No reply: the call is between two attempts.
+    Paused,
+    /// The token with which the client takes its session from one member to the next.
+    Leaving,
+    /// The `OK` with which a new connection continues this session.
+    Resuming(Session),
+    /// The token with a request id.
+    AskingForId,
+    /// The value of the key, after `WATCH`.
+    Watching,
+    /// The reply to the command itself. Only now can the attempt have an effect.
+    Commanding,
 }
 
 impl Client {
@@ -156,20 +157,10 @@ impl Simulation {
         }
         let workload = self.plan.protocol.workload();
         let text = workload.map(|it| it.call(client, self.clients[client].replies).to_owned());
-        let command = text
-            .clone()
-            .map_or_else(|| operation.command(), Command::Call);
-        if !self.clients[client].keys.contains(&operation.key)
-            && self.clients[client].keys.len() >= SESSION_KEYS_MAX
-        {
-            self.disconnect(client);
-        }
-        self.connect(client, node, call.carries_session);
-        self.clients[client].keys.insert(operation.key);
         self.history.push(Record {
             client,
             node,
-            session: self.clients[client].session,
+            session: 0,
             operation,
             text: text.unwrap_or_default(),
             is_final: false,
@@ -177,96 +168,203 @@ impl Simulation {
             ended: self.now,
             outcome: Outcome::Unknown,
         });
-        let token = if operation.form.has_id {
-            let key = operation.key.to_string();
-            Token::Asked(self.request(client, RequestKind::Session(Some(key))))
-        } else {
-            Token::None
-        };
+        self.clients[client].node = node;
         self.clients[client].pending = Some(Pending {
             record: self.history.len() - 1,
-            command,
             is_scripted,
             attempts: 0,
             is_in_doubt: false,
-            token,
-            reply: None,
+            token: None,
+            stage: Stage::Paused,
         });
-        let keeps_tokens_good = self.plan.protocol.promises().keeps_tokens_good;
-        if operation.form.has_id && keeps_tokens_good && self.loading.is_some() {
-            // Other clients write the key before this one uses its token, on a new connection.
-            self.run_batch(node);
-            let age = up_to(&mut self.rng(("token", operation.number)), TOKEN_AGE_MAX);
-            return self.schedule(age, Event::Retry { client, node });
+        self.begin_attempt(client);
+        let own = self.own_connection(client);
+        let moves = own.is_some_and(|it| it.node != node && it.session.has_room(operation.key));
+        if call.carries_session && moves {
+            self.begin_stage(client, Stage::Leaving, &[words(["SESSION"])]);
+        } else {
+            self.connect(client, None);
         }
-        self.send_attempt(client);
     }
 
-    /// Connects a client to `node`, unless it is connected there. A new connection begins a new
-    /// session, unless the client carries its session over, and its old member gives it a token.
-    fn connect(&mut self, client: usize, node: usize, carries_session: bool) {
-        let boot = self.nodes[node].boots;
-        let old = self.clients[client].connection;
-        self.clients[client].node = node;
-        if old.is_some_and(|it| (it.node, it.boot) == (node, boot)) {
+    fn pending(&mut self, client: usize) -> &mut Pending {
+        let pending = self.clients[client].pending.as_mut();
+        pending.expect("only a call that has not ended has events")
+    }
+
+    fn attempt(&mut self, client: usize) -> AttemptId {
+        let pending = self.pending(client);
+        (pending.record, pending.attempts)
+    }
+
+    fn record(&mut self, client: usize) -> &mut Record {
+        let record = self.pending(client).record;
+        &mut self.history[record]
+    }
+
+    /// Counts a new attempt, and sets the time at which the client gives it up.
+    fn begin_attempt(&mut self, client: usize) {
+        self.pending(client).attempts += 1;
+        let is_scripted = self.pending(client).is_scripted;
+        let patience = match self.phase {
+            Phase::Faults => self.setup.patience,
+            _ if is_scripted && self.plan.protocol.workload().is_none() => SCRIPT_PATIENCE,
+            Phase::Apart | Phase::Scripted => CALL_TIMEOUT,
+        };
+        let attempt = self.attempt(client);
+        self.schedule(patience, Event::ClientTimeout { client, attempt });
+    }
+
+    /// Finds a connection to the client's member, and goes on there, in the session of `token` if
+    /// there is one.
+    fn connect(&mut self, client: usize, token: Option<Token>) {
+        let operation = self.record(client).operation;
+        let is_plain = token.is_none() && !operation.form.has_id && !operation.watches();
+        if is_plain && self.sharing() == Sharing::Pipelines {
+            self.disconnect(client);
+        } else if !self.take_connection(client, operation.key) {
+            return self.end_attempt(client, not_executed("the member is down"));
+        }
+        match token {
+            Some(Token { text, session }) => {
+                let resume = words(["SESSION", &text]);
+                self.begin_stage(client, Stage::Resuming(session), &[resume]);
+            }
+            None => self.go_on(client),
+        }
+    }
+
+    /// Sends the next requests of an attempt that has its connection and its session.
+    fn go_on(&mut self, client: usize) {
+        let Record {
+            operation, text, ..
+        } = self.record(client).clone();
+        if operation.form.has_id && self.pending(client).token.is_none() {
+            let request = words(["SESSION", "KEY", &operation.key.to_string()]);
+            self.begin_stage(client, Stage::AskingForId, &[request]);
+        } else if operation.watches() {
+            self.begin_stage(client, Stage::Watching, &operation.watch());
+        } else {
+            let mut requests = operation.requests();
+            if operation.form.verb == Verb::Own {
+                requests[0].push(text);
+            }
+            self.begin_stage(client, Stage::Commanding, &requests);
+        }
+    }
+
+    /// Sends requests on the client's own connection, or else pipelines them on the shared one.
+    fn begin_stage(&mut self, client: usize, stage: Stage, requests: &[Words]) {
+        let attempt = self.attempt(client);
+        let key = self.record(client).operation.key;
+        let Some((node, session)) = self.send_requests(client, attempt, key, requests) else {
+            return self.end_attempt(client, not_executed("the member is down"));
+        };
+        if let Stage::Commanding = stage {
+            self.record(client).node = node;
+            self.record(client).session = session;
+        }
+        self.pending(client).stage = stage;
+    }
+
+    /// True if the client still waits for a reply in this attempt.
+    fn waits_in(&self, client: usize, attempt: AttemptId) -> bool {
+        self.clients[client].pending.as_ref().is_some_and(|it| {
+            (it.record, it.attempts) == attempt && !matches!(it.stage, Stage::Paused)
+        })
+    }
+
+    /// Takes the replies to the requests of one stage.
+    pub(super) fn on_replies(&mut self, client: usize, attempt: AttemptId, replies: &[Value]) {
+        if !self.waits_in(client, attempt) {
             return;
         }
-        let token = old.filter(|_| carries_session).and_then(|old| {
-            let mut token = Token::Asked(self.request(client, RequestKind::Session(None)));
-            self.run_batch(old.node);
-            token.text()
-        });
-        self.reconnect(client, node, token);
+        let operation = self.record(client).operation;
+        let error = replies.iter().find(|it| matches!(it, Value::Error(_)));
+        let Some(reply) = error.or(replies.last()) else {
+            return;
+        };
+        let stage = replace(&mut self.pending(client).stage, Stage::Paused);
+        match (stage, reply) {
+            (Stage::Commanding, _) => {
+                let outcome = Outcome::of(&operation, reply);
+                // The port still has the request id if the command never reached the machine, and
+                // shares the session with the connection that retries. So the book says to close.
+                let is_spoilt = operation.form.has_id && !matches!(outcome, Outcome::Applied(_));
+                if is_spoilt && self.plan.bug != Some(Bug::FailedSessionPooled) {
+                    self.disconnect(client);
+                }
+                self.end_attempt(client, outcome);
+            }
+            (Stage::Leaving, _) => {
+                let token = self.token_in(client, reply);
+                self.disconnect(client);
+                self.connect(client, token);
+            }
+            (_, Value::Error(why)) => {
+                self.disconnect(client);
+                // A `WATCH` goes through the log, so even its outcome may be unknown. But the
+                // command itself was not sent.
+                let outcome = if is_refusal(why) || why.starts_with("UNKNOWN") {
+                    not_executed(why)
+                } else {
+                    Outcome::of(&operation, reply)
+                };
+                self.end_attempt(client, outcome);
+            }
+            (Stage::Resuming(session), _) => {
+                self.tally.count("sessions resumed");
+                self.continue_session(client, session);
+                self.go_on(client);
+            }
+            (Stage::AskingForId, _) => self.on_request_id(client, reply),
+            (Stage::Watching, _) => {
+                if values_in(operation.key, reply) == operation.expected.as_slice() {
+                    self.begin_stage(client, Stage::Commanding, &operation.requests());
+                } else {
+                    self.send_and_forget(client, words(["UNWATCH"]));
+                    self.end_attempt(client, Outcome::Applied(Reply::Mismatched));
+                }
+            }
+            (Stage::Paused, _) => {}
+        }
     }
 
-    /// Opens a new connection, which resumes the session in `token` or begins a new one.
-    fn reconnect(&mut self, client: usize, node: usize, token: Option<String>) {
-        self.disconnect(client);
-        self.connections += 1;
-        let caller = &mut self.clients[client];
-        caller.node = node;
-        caller.connection = Some(Connection {
-            node,
-            boot: self.nodes[node].boots,
-            number: self.connections,
-        });
-        if let Some(token) = token {
-            self.tally.count("sessions resumed");
-            self.request(client, RequestKind::Resume(token));
+    fn token_in(&self, client: usize, reply: &Value) -> Option<Token> {
+        let Value::Bulk(text) = reply else {
+            return None;
+        };
+        Some(Token {
+            text: text.clone(),
+            session: self.own_connection(client)?.session.clone(),
+        })
+    }
+
+    fn on_request_id(&mut self, client: usize, reply: &Value) {
+        let Some(token) = self.token_in(client, reply) else {
+            self.disconnect(client);
+            return self.end_attempt(client, not_executed("the member gave no token"));
+        };
+        self.pending(client).token = Some(token);
+        if self.plan.protocol.promises().keeps_tokens_good && self.loading.is_some() {
+            // Other clients write the key before this one uses its token, on a new connection.
+            self.disconnect(client);
+            let number = self.record(client).operation.number;
+            let age = up_to(&mut self.rng(("token", number)), TOKEN_AGE_MAX);
+            let node = self.clients[client].node;
+            self.schedule(age, Event::Retry { client, node });
         } else {
-            caller.session = self.connections;
-            caller.keys.clear();
+            self.go_on(client);
         }
     }
 
-    pub(super) fn disconnect(&mut self, client: usize) {
-        self.request(client, RequestKind::Disconnected);
-        self.clients[client].connection = None;
-    }
-
-    /// Queues a request on a client's connection. If that is broken, so is the returned channel.
-    fn request(&mut self, client: usize, kind: RequestKind) -> Receiver<requests::Reply> {
-        let (reply_to, reply) = sync_channel(1);
-        if let Some(Connection { node, boot, number }) = self.clients[client].connection
-            && let Some(running) = self.running(node, boot)
-        {
-            running.requests.push_back(Request {
-                connection: number,
-                kind,
-                reply_to,
-            });
-        }
-        reply
-    }
-
-    /// Queues a command for the next batch of a node, on a connection of its own and outside the
-    /// history.
+    /// Queues a command for the next batch of a node, past its port and outside the history.
     pub(super) fn submit(&mut self, node: usize, command: Command) -> Receiver<requests::Reply> {
         let (reply_to, reply) = sync_channel(1);
-        self.connections += 1;
+        self.last_connection += 1;
         if let Some(running) = &mut self.nodes[node].running {
             running.requests.push_back(Request {
-                connection: self.connections,
+                connection: self.last_connection,
                 kind: RequestKind::Command(command),
                 reply_to,
             });
@@ -274,135 +372,79 @@ impl Simulation {
         reply
     }
 
-    fn send_attempt(&mut self, client: usize) {
-        let Some(mut pending) = self.clients[client].pending.take() else {
+    /// Gives up an attempt, because its time is over or its connection is closed. Does nothing if
+    /// the client no longer waits in that attempt.
+    pub(super) fn give_up(&mut self, client: usize, attempt: AttemptId) {
+        if !self.waits_in(client, attempt) {
             return;
-        };
-        let node = self.clients[client].node;
-        self.history[pending.record].node = node;
-        self.history[pending.record].session = self.clients[client].session;
-        pending.attempts += 1;
-        // This is the job of the Redis port. A member that compares clocks sets the time anew.
-        if let Command::Batch(batch) = &mut pending.command {
-            batch.now = self.nodes[node].wall_clock_ms(self.now);
         }
-        pending.reply = Some(self.request(client, RequestKind::Command(pending.command.clone())));
-        let patience = match self.phase {
-            Phase::Faults => self.setup.patience,
-            _ if pending.is_scripted && self.plan.protocol.workload().is_none() => SCRIPT_PATIENCE,
-            Phase::Apart | Phase::Scripted => CALL_TIMEOUT,
+        self.disconnect(client);
+        let outcome = if let Stage::Commanding = self.pending(client).stage {
+            Outcome::Unknown
+        } else {
+            not_executed("the command was never sent")
         };
-        let attempt = (pending.record, pending.attempts);
-        self.schedule(patience, Event::ClientTimeout { client, attempt });
-        self.clients[client].pending = Some(pending);
-        self.run_batch(node);
-        self.take_reply(client);
+        self.end_attempt(client, outcome);
     }
 
-    /// Takes the replies that a node has for its clients.
-    pub(super) fn take_replies(&mut self, node: usize) {
-        for client in 0..self.clients.len() {
-            if self.clients[client].node == node {
-                self.take_reply(client);
-            }
-        }
-    }
-
-    fn take_reply(&mut self, client: usize) {
-        let Some(pending) = &mut self.clients[client].pending else {
-            return;
-        };
-        let answer = match pending.reply.as_ref().map(Receiver::try_recv) {
-            None | Some(Err(TryRecvError::Empty)) => return,
-            Some(Err(TryRecvError::Disconnected)) => Answer::Unknown,
-            Some(Ok(requests::Reply::Answer(answer))) => answer,
-            // The member itself has refused the command, for example because it doubts its clock.
-            Some(Ok(requests::Reply::Value(error))) => Answer::Refused(format!("{error:?}")),
-        };
-        self.end_attempt(client, answer);
-    }
-
-    /// Gives up an attempt, if the client still waits for it.
-    pub(super) fn time_out(&mut self, client: usize, attempt: (usize, u32)) {
-        let pending = self.clients[client].pending.as_ref();
-        if pending.is_some_and(|it| (it.record, it.attempts) == attempt && it.reply.is_some()) {
-            self.end_attempt(client, Answer::Unknown);
-        }
-    }
-
-    fn end_attempt(&mut self, client: usize, answer: Answer) {
-        let next = self.next_member(client, &answer);
-        let Some(pending) = &mut self.clients[client].pending else {
-            return;
-        };
-        pending.reply = None;
-        pending.is_in_doubt |= answer == Answer::Unknown;
+    fn end_attempt(&mut self, client: usize, outcome: Outcome) {
+        self.return_connection(client);
+        let next = self.next_member(client, &outcome);
+        let pending = self.pending(client);
+        pending.stage = Stage::Paused;
+        pending.is_in_doubt |= outcome == Outcome::Unknown;
         if let Some(node) = next.filter(|_| pending.attempts < ATTEMPTS_MAX) {
-            if let (Command::Batch(batch), Answer::Batch(_)) = (&mut pending.command, &answer) {
-                batch.is_logged = true;
-            }
             return self.schedule(Duration::from_micros(100), Event::Retry { client, node });
         }
-        let outcome = match Outcome::of(&self.history[pending.record].operation, answer) {
-            Outcome::NotExecuted(_) if pending.is_in_doubt => Outcome::Unknown,
-            outcome @ (Outcome::Applied(_) | Outcome::NotExecuted(_) | Outcome::Unknown) => outcome,
+        // Most errors speak only of one attempt. But a store that refuses a request id for good
+        // says that its command was never executed, and the client takes it at its word.
+        let is_for_good = |why: &str| pending.token.is_some() && why.starts_with("REFUSED");
+        let outcome = match outcome {
+            Outcome::NotExecuted(why) if pending.is_in_doubt && !is_for_good(&why) => {
+                Outcome::Unknown
+            }
+            Outcome::Applied(_) | Outcome::NotExecuted(_) | Outcome::Unknown => outcome,
         };
         self.end_call(client, outcome);
     }
 
-    /// The member at which the client sends its command again after this answer, if it does.
-    fn next_member(&mut self, client: usize, answer: &Answer) -> Option<usize> {
-        let here = self.clients[client].node;
-        let pending = self.clients[client].pending.as_mut()?;
-        let may_repeat = pending.token.text().is_some() || self.plan.bug == Some(Bug::BlindRetry);
-        let attempt = (
-            self.history[pending.record].operation.number,
-            pending.attempts,
-        );
-        if let Answer::NotLeader(Some(leader)) = answer {
-            let leader = usize::try_from(leader.0).ok()?;
+    /// The member at which the client sends its command again after this outcome, if it does.
+    fn next_member(&mut self, client: usize, outcome: &Outcome) -> Option<usize> {
+        if let Outcome::NotExecuted(why) = outcome {
+            let leader = why.strip_prefix("NOTLEADER n")?.parse().ok()?;
             return (leader < self.nodes.len()).then_some(leader);
         }
-        // A read that finds an expired key has to go through the log.
-        if matches!(answer, Answer::Batch(verdicts) if verdicts.is_empty()) {
-            return Some(here);
-        }
-        if *answer != Answer::Unknown || !may_repeat || self.phase != Phase::Faults {
+        let operation = self.record(client).operation;
+        let is_one_command = self.cluster.protocol.has_keyspace()
+            || !operation.form.verb.takes_rounds()
+            || self.plan.bug == Some(Bug::RoundsRetried);
+        let has_id = self.pending(client).token.is_some() && is_one_command;
+        let may_repeat = has_id || self.plan.bug == Some(Bug::BlindRetry);
+        if *outcome != Outcome::Unknown || !may_repeat || self.phase != Phase::Faults {
             return None;
         }
         if self.cluster.protocol.deduplication == Deduplication::PerMember {
-            return Some(here);
+            return Some(self.clients[client].node);
         }
+        let attempt = (operation.number, self.pending(client).attempts);
         let node = self.rng(("retry", attempt)).usize(..self.nodes.len());
         Some(self.permitted_node(client, node))
     }
 
     /// Sends a client's command again, with its request id if it has one.
     pub(super) fn retry(&mut self, client: usize, node: usize) {
-        let Some(pending) = &mut self.clients[client].pending else {
-            return;
-        };
-        if self.nodes[node].running.is_none() {
-            pending.attempts = ATTEMPTS_MAX;
-            return self.end_attempt(client, Answer::NotLeader(None));
-        }
-        let token = pending.token.text();
-        if token.is_some() || pending.is_in_doubt || node != self.clients[client].node {
-            self.reconnect(client, node, token);
-        }
-        self.send_attempt(client);
+        self.clients[client].node = node;
+        self.begin_attempt(client);
+        let token = self.pending(client).token.clone();
+        self.connect(client, token);
     }
 
     fn end_call(&mut self, client: usize, mut outcome: Outcome) {
         let Some(pending) = self.clients[client].pending.take() else {
             return;
         };
-        if outcome == Outcome::Unknown {
-            // A request id whose command may still take effect must not be used for another one.
-            self.disconnect(client);
-            if self.plan.bug == Some(Bug::UnknownReportedAsFailed) {
-                outcome = Outcome::NotExecuted("a seeded bug".into());
-            }
+        if outcome == Outcome::Unknown && self.plan.bug == Some(Bug::UnknownReportedAsFailed) {
+            outcome = not_executed("a seeded bug");
         }
         let record = &mut self.history[pending.record];
         record.ended = self.now;
@@ -431,6 +473,9 @@ impl Simulation {
         self.tally.count("calls");
         let reply = match &record.outcome {
             Outcome::Applied(reply) => reply,
+            Outcome::NotExecuted(why) if why == WATCH_ENDED => {
+                return self.tally.count("transactions whose watch had ended");
+            }
             Outcome::NotExecuted(_) => return self.tally.count("calls not executed"),
             Outcome::Unknown => return self.tally.count("calls of unknown outcome"),
         };
@@ -440,10 +485,15 @@ impl Simulation {
         let seen = match reply {
             Reply::Mismatched => return self.tally.count("conditions that were false"),
             Reply::Done | Reply::Stored | Reply::Text(_) => record.operation.written(),
-            Reply::Values(values) | Reply::Current(values) => values.first().copied(),
+            Reply::Values(values) | Reply::Current(values) => {
+                record.operation.written().or(values.first().copied())
+            }
             Reply::Number(number) => Some(*number),
         };
         self.tally.count(&format!("command {form}"));
+        if key.class == Class::Paired {
+            self.tally.count("transactions executed");
+        }
         match seen {
             Some(value) => self.last_seen.insert(key, value),
             None => self.last_seen.remove(&key),
@@ -466,4 +516,8 @@ impl Simulation {
         let mut pending = self.clients.iter().filter_map(|it| it.pending.as_ref());
         pending.any(|it| self.history[it.record].called <= time)
     }
+}
+
+fn not_executed(why: &str) -> Outcome {
+    Outcome::NotExecuted(why.into())
 }

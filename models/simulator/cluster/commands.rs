@@ -1,13 +1,11 @@
 //! The commands of the workload, and the way to learn which of them a store accepts.
 //!
-//! Every value is a number that only one call writes, and every increment adds a number of its own.
+//! Every value is a number that only one call writes, and every `INCRBY` adds a number of its own.
 //! So a reply shows which calls took effect, and a wrong one is unlikely to look right by chance.
+//! Only `INCR` and `DEL` are the same in every call, as the commands of real clients often are.
 
 use std::fmt;
-use std::sync::Arc;
 
-use quorate_protocols::values::bytes::Bytes;
-use quorate_protocols::values::transaction::{Action, Batch, Condition, Expiry};
 use quorate_server::served::Command;
 use quorate_server::settings::profile::{Deduplication, Profile};
 
@@ -33,7 +31,13 @@ pub(super) enum Verb {
     Swap,
     /// `SET NX`.
     Create,
+    /// `SET XX`.
+    Replace,
+    /// `GETSET`, or `SET GET`.
+    Exchange,
     Add,
+    /// `INCR`.
+    Increment,
     Append,
     /// A read of a log, from this position on.
     Page(u64),
@@ -42,7 +46,8 @@ pub(super) enum Verb {
 }
 
 impl Verb {
-    const OF_STORES: [Self; 7] = [
+    /// The verbs for which machines have a command of their own.
+    pub(super) const OF_MACHINES: [Self; 7] = [
         Self::Get,
         Self::Set,
         Self::Delete,
@@ -51,9 +56,21 @@ impl Verb {
         Self::Add,
         Self::Append,
     ];
+    /// The further verbs, which the port expresses by those commands.
+    const OF_THE_PORT: [Self; 3] = [Self::Replace, Self::Exchange, Self::Increment];
 
     pub(super) fn is_read(self) -> bool {
         matches!(self, Self::Get | Self::Page(_))
+    }
+
+    pub(super) fn adds(self) -> bool {
+        matches!(self, Self::Add | Self::Increment)
+    }
+
+    /// True if the port of a store without a keyspace imitates the command, by rounds of a read and
+    /// a compare-and-set.
+    pub(super) fn takes_rounds(self) -> bool {
+        matches!(self, Self::Replace | Self::Exchange)
     }
 }
 
@@ -90,7 +107,10 @@ impl fmt::Display for Form {
             Verb::Delete => "DEL",
             Verb::Swap => "CAS",
             Verb::Create => "SETNX",
+            Verb::Replace => "SETXX",
+            Verb::Exchange => "GETSET",
             Verb::Add => "INCRBY",
+            Verb::Increment => "INCR",
             Verb::Append => "RPUSH",
             Verb::Page(_) => "LRANGE",
             Verb::Own => "CALL",
@@ -105,8 +125,11 @@ impl fmt::Display for Form {
 pub(super) enum Class {
     /// The key has the strongest guarantee that the store gives.
     Strongest,
-    /// Commands come as transactions, which carry a time, so the key can expire.
+    /// Most writes give the key a time to live.
     Timed,
+    /// The key has a twin, and each call is a transaction that does the same to both. So the two
+    /// replies must be equal. A compare-and-set is made of `WATCH`, a read, and such a transaction.
+    Paired,
     /// Commands come at the weaker levels of a store that also has a linearizable one.
     Levelled,
     /// The key is the only one of a store without `GET`.
@@ -141,6 +164,7 @@ impl fmt::Display for Key {
         match self.class {
             Class::Only => f.write_str(ONLY_KEY),
             Class::Strongest | Class::Timed | Class::Levelled => write!(f, "k{}", self.number),
+            Class::Paired => write!(f, "pair{}", self.number),
         }
     }
 }
@@ -172,35 +196,109 @@ impl Operation {
     /// The value that the operation writes if it succeeds, unless that depends on the previous one.
     pub(super) fn written(&self) -> Option<i64> {
         match self.form.verb {
-            Verb::Set | Verb::Swap | Verb::Create | Verb::Append => {
-                Some(i64::from(self.number) * VALUE_STEP)
+            Verb::Set
+            | Verb::Swap
+            | Verb::Create
+            | Verb::Replace
+            | Verb::Exchange
+            | Verb::Append => Some(i64::from(self.number) * VALUE_STEP),
+            Verb::Get | Verb::Delete | Verb::Add | Verb::Increment | Verb::Page(_) | Verb::Own => {
+                None
             }
-            Verb::Get | Verb::Delete | Verb::Add | Verb::Page(_) | Verb::Own => None,
         }
     }
 
-    /// The command to send. That of [`Verb::Own`] still lacks its text.
+    /// The amount that the operation adds, if its verb [adds](Verb::adds).
+    pub(super) fn amount(&self) -> i64 {
+        if self.form.verb == Verb::Add {
+            self.number.into()
+        } else {
+            1
+        }
+    }
+
+    /// True if the operation's command has an option for a time to live.
+    pub(super) fn can_expire(&self) -> bool {
+        self.key.class == Class::Timed && self.written().is_some() && self.form.verb != Verb::Swap
+    }
+
+    /// True if the client first watches and reads the key, and writes only if it finds the expected
+    /// value.
+    pub(super) fn watches(&self) -> bool {
+        self.key.class == Class::Paired && self.form.verb == Verb::Swap
+    }
+
+    /// The requests with which an operation that [watches](Self::watches) begins.
+    pub(super) fn watch(&self) -> Vec<Words> {
+        let [key, twin] = self.twins();
+        vec![words(["WATCH", &key, &twin]), words(["GET", &key])]
+    }
+
+    /// The requests that carry the operation out. The reply to the last one has its outcome.
+    pub(super) fn requests(&self) -> Vec<Words> {
+        if self.key.class != Class::Paired {
+            return vec![self.request(&format!("{}{}", self.key, self.form.level))];
+        }
+        let [first, second] = self.twins().map(|key| self.request(&key));
+        vec![words(["MULTI"]), first, second, words(["EXEC"])]
+    }
+
+    fn twins(&self) -> [String; 2] {
+        [self.key.to_string(), format!("{}.twin", self.key)]
+    }
+
+    /// The command on one key. That of [`Verb::Own`] still lacks its text.
+    fn request(&self, key: &str) -> Words {
+        let value = &self.written_text();
+        let expected = self.expected.map(|it| self.key.text(it));
+        let mut request = match (self.form.verb, expected) {
+            (Verb::Get, _) => words(["GET", key]),
+            (Verb::Set, _) => words(["SET", key, value]),
+            (Verb::Swap, _) if self.watches() => words(["SET", key, value]),
+            (Verb::Swap, Some(expected)) => words(["CAS", key, &expected, value]),
+            (Verb::Swap, None) => words(["SETNX", key, value]),
+            (Verb::Create, _) => words(["SET", key, value, "NX"]),
+            (Verb::Replace, _) => words(["SET", key, value, "XX"]),
+            (Verb::Exchange, _) if self.lifetime_ms.is_none() => words(["GETSET", key, value]),
+            (Verb::Exchange, _) => words(["SET", key, value, "GET"]),
+            (Verb::Delete, _) => words(["DEL", key]),
+            (Verb::Add, _) => words(["INCRBY", key, &self.amount().to_string()]),
+            (Verb::Increment, _) => words(["INCR", key]),
+            (Verb::Append, _) => words(["RPUSH", key, value]),
+            (Verb::Page(first), _) => {
+                let last = first + u64::from(PAGE) - 1;
+                words(["LRANGE", key, &first.to_string(), &last.to_string()])
+            }
+            (Verb::Own, _) => words(["CALL"]),
+        };
+        if let Some(ms) = self.lifetime_ms {
+            request.extend(words(["PX", &ms.to_string()]));
+        }
+        request
+    }
+
+    fn written_text(&self) -> String {
+        self.written()
+            .map_or_else(String::new, |it| self.key.text(it))
+    }
+
+    /// The command that a machine without a keyspace gets for the operation, or the last one if it
+    /// [takes rounds](Verb::takes_rounds). That of [`Verb::Own`] still lacks its text.
     pub(super) fn command(&self) -> Command {
         let key = format!("{}{}", self.key, self.form.level);
-        let value = self.written().map(|it| self.key.text(it));
-        let value = value.unwrap_or_default();
-        let expected = self.expected.map(|it| self.key.text(it));
-        if self.key.class == Class::Timed {
-            let step = (bytes(&key), self.action(&value, expected));
-            return Command::Batch(Batch::new(0, Arc::new([Arc::from([step])])));
-        }
+        let value = self.written_text();
         match self.form.verb {
             Verb::Get => Command::Get { key },
             Verb::Set => Command::Set { key, value },
             Verb::Delete => Command::Delete { key },
-            Verb::Swap | Verb::Create => Command::CompareAndSwap {
+            Verb::Swap | Verb::Create | Verb::Replace | Verb::Exchange => Command::CompareAndSwap {
                 key,
-                expected,
+                expected: self.expected.map(|it| self.key.text(it)),
                 new: value,
             },
-            Verb::Add => Command::Add {
+            Verb::Add | Verb::Increment => Command::Add {
                 key,
-                by: self.number.into(),
+                by: self.amount(),
             },
             Verb::Append => Command::Append { key, value },
             Verb::Page(first) => Command::Page {
@@ -211,27 +309,13 @@ impl Operation {
             Verb::Own => Command::Call(value),
         }
     }
-
-    fn action(&self, value: &str, expected: Option<String>) -> Action {
-        let set = |condition| Action::Set {
-            value: bytes(value),
-            condition,
-            expiry: self.lifetime_ms.map_or(Expiry::Never, Expiry::In),
-        };
-        match self.form.verb {
-            Verb::Set => set(Condition::Always),
-            Verb::Swap | Verb::Create => {
-                set(expected.map_or(Condition::Absent, |it| Condition::Equals(bytes(&it))))
-            }
-            Verb::Delete => Action::Delete(Condition::Always),
-            // The others are never sent for a key that can expire.
-            Verb::Get | Verb::Add | Verb::Append | Verb::Page(_) | Verb::Own => Action::Get,
-        }
-    }
 }
 
-fn bytes(text: &str) -> Bytes {
-    Bytes::from(text.as_bytes())
+/// The name and the arguments of a request in Redis's protocol.
+pub(super) type Words = Vec<String>;
+
+pub(super) fn words<const N: usize>(words: [&str; N]) -> Words {
+    words.map(String::from).into()
 }
 
 impl fmt::Display for Operation {
@@ -278,12 +362,13 @@ impl Repertoire {
             forms.filter(is_accepted).collect()
         };
         let suffixes = profile.suffixes;
-        let mut strongest = accepted(&Verb::OF_STORES, suffixes.linearizable);
+        let verbs = [&Verb::OF_MACHINES[..], &Verb::OF_THE_PORT].concat();
+        let mut strongest = accepted(&verbs, suffixes.linearizable);
         if !strongest.iter().any(|form| form.verb == Verb::Get) {
             return Self(vec![(Class::Only, strongest)]);
         }
         if profile.deduplication != Deduplication::None {
-            let writes = accepted(&Verb::OF_STORES[1..], "");
+            let writes = accepted(&verbs[1..], "");
             let has_id = true;
             strongest.extend(writes.into_iter().map(|form| Form { has_id, ..form }));
         }
@@ -302,8 +387,12 @@ impl Repertoire {
         if profile.has_keyspace() {
             // An increment keeps the deadline but changes the value, by which the check of the
             // history recognises an expiry.
-            let forms = strongest.iter().filter(|form| form.verb != Verb::Add);
+            let forms = strongest.iter().filter(|form| !form.verb.adds());
             others.push((Class::Timed, forms.copied().collect()));
+            // A new watch makes a new transaction, so a request id cannot cover one.
+            let is_retried_watch = |form: &&Form| form.verb == Verb::Swap && form.has_id;
+            let forms = strongest.iter().filter(|form| !is_retried_watch(form));
+            others.push((Class::Paired, forms.copied().collect()));
         }
         Self([vec![(Class::Strongest, strongest)], others].concat())
     }

@@ -89,10 +89,6 @@ impl Host {
         let error_ms = self.clock_error_ms + millis(self.stopped).cast_signed();
         (monotonic_ms, error_ms)
     }
-
-    pub(super) fn wall_clock_ms(&self, now: Duration) -> u64 {
-        (EPOCH_MS + millis(now)).saturating_add_signed(self.clock_error_ms)
-    }
 }
 
 fn millis(time: Duration) -> u64 {
@@ -226,11 +222,13 @@ impl Simulation {
         let Some(running) = &mut self.nodes[node].running else {
             return;
         };
-        let activity = running.process.begin_io();
+        let activity = running
+            .process
+            .begin_io(self.now.saturating_sub(running.booted_at));
         let soon = self.now + Duration::from_micros(1);
-        let due = activity.due.map(|due| (running.booted_at + due).max(soon));
+        let due = (running.booted_at + activity.due).max(soon);
         // A new wake-up event is needed only if no earlier one is scheduled.
-        let wakes_at = due.filter(|at| running.wakes_at.is_none_or(|earlier| *at < earlier));
+        let wakes_at = Some(due).filter(|at| running.wakes_at.is_none_or(|earlier| *at < earlier));
         running.wakes_at = wakes_at.or(running.wakes_at);
         if activity.begins_flush {
             let time = self.flush_time(node);

@@ -2,6 +2,7 @@
 //! the simulator is thus compiled once, and cannot depend on a protocol.
 
 use std::any::Any;
+use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::iter;
 use std::net::SocketAddr;
@@ -16,6 +17,7 @@ use quorate_runtime::{Io, Stop};
 use quorate_server::member::recording::Recorder;
 use quorate_server::member::requests::Request;
 use quorate_server::member::{Member, Seeds, TypeCounts, summary};
+use quorate_server::ports::redis::simulated::{ClientEnd, SimulatedMember};
 use quorate_server::served::{Answer, Command, Factory, Served, Stored};
 use quorate_server::settings::Cluster;
 
@@ -70,11 +72,14 @@ pub(super) enum StartError {
 
 /// A running member.
 pub(super) trait Process {
-    /// Runs one batch at this uptime.
+    /// Opens a connection to the member's Redis port.
+    fn connect(&mut self) -> ClientEnd;
+
+    /// Runs one batch at this uptime. `requests` are those that bypass the port.
     fn run_batch(&mut self, now: Duration, requests: &mut VecDeque<Request>) -> Result<(), Stop>;
 
-    /// Begins the I/O that the last batch asked for.
-    fn begin_io(&mut self) -> Activity;
+    /// Begins the I/O that the last batch, at this uptime, asked for.
+    fn begin_io(&mut self, now: Duration) -> Activity;
 
     /// Adds a datagram to the socket's queue. Returns false if the queue is full.
     fn deliver(&mut self, datagram: Vec<u8>, from: SocketAddr) -> bool;
@@ -105,7 +110,7 @@ pub(super) struct Activity {
     /// True if a seeded bug lets outputs leave before the flush ends.
     pub(super) sends_early: bool,
     /// The uptime at which the next batch is due.
-    pub(super) due: Option<Duration>,
+    pub(super) due: Duration,
     /// The datagrams, with their receivers.
     pub(super) sent: Vec<(Vec<u8>, SocketAddr)>,
 }
@@ -179,6 +184,9 @@ impl<M: Served> Deployment for Factory<M> {
             checker,
         );
         member.event_loop_mut().intercept(Box::new(observer));
+        let ids = RefCell::new(about(seeds.client_ids, "connections"));
+        let member = SimulatedMember::new(member, cluster, move || ids.borrow_mut().u64(..));
+        let member = member.map_err(|error| StartError::Stopped(error.into()))?;
         Ok(Box::new(member))
     }
 }
@@ -223,14 +231,18 @@ fn transport(identity: &quorate_runtime::Identity, boot: &Boot<'_>) -> Transport
     transport.with_keys(key(boot.node), public.collect())
 }
 
-impl<M: Served> Process for Member<M, SimulatedFlush<M>, SimulatedSocket> {
-    fn run_batch(&mut self, now: Duration, requests: &mut VecDeque<Request>) -> Result<(), Stop> {
-        let requests = iter::from_fn(|| requests.pop_front());
-        Member::run_batch(self, now, requests, || now).map(drop)
+impl<M: Served> Process for SimulatedMember<M, SimulatedFlush<M>, SimulatedSocket> {
+    fn connect(&mut self) -> ClientEnd {
+        SimulatedMember::connect(self)
     }
 
-    fn begin_io(&mut self) -> Activity {
-        let io = self.event_loop_mut().io_mut();
+    fn run_batch(&mut self, now: Duration, requests: &mut VecDeque<Request>) -> Result<(), Stop> {
+        let requests = iter::from_fn(|| requests.pop_front());
+        SimulatedMember::run_batch(self, now, requests)
+    }
+
+    fn begin_io(&mut self, now: Duration) -> Activity {
+        let io = self.member.event_loop_mut().io_mut();
         let had_snapshot = io.flush.has_snapshot();
         let begins_flush = io.flush.begin();
         Activity {
@@ -238,41 +250,44 @@ impl<M: Served> Process for Member<M, SimulatedFlush<M>, SimulatedSocket> {
             begins_snapshot: !had_snapshot && io.flush.has_snapshot(),
             sends_early: begins_flush && io.flush.sends_early(),
             sent: io.transport.socket_mut().take_sent(),
-            due: self.wakes_at().filter(|_| self.event_loop().has_room()),
+            due: self.wakes_at(now),
         }
     }
 
     fn deliver(&mut self, datagram: Vec<u8>, from: SocketAddr) -> bool {
-        let transport = &mut self.event_loop_mut().io_mut().transport;
+        let transport = &mut self.member.event_loop_mut().io_mut().transport;
         transport.socket_mut().deliver(datagram, from)
     }
 
     fn complete_flush(&mut self) {
-        self.event_loop_mut().io_mut().flush.complete();
+        self.member.event_loop_mut().io_mut().flush.complete();
     }
 
     fn write_snapshot(&mut self) {
-        self.event_loop_mut().io_mut().flush.write_snapshot();
+        self.member.event_loop_mut().io_mut().flush.write_snapshot();
     }
 
     fn status(&self) -> Vec<(&'static str, String)> {
-        M::status(self.state())
+        M::status(self.member.state())
     }
 
     fn stored(&self) -> Vec<Stored> {
-        self.event_loop().machine().stored(self.state())
+        self.member
+            .event_loop()
+            .machine()
+            .stored(self.member.state())
     }
 
     fn traffic(&self) -> String {
-        summary(&self.event_loop().io().transport.counters)
+        summary(&self.member.event_loop().io().transport.counters)
     }
 
     fn events(&self) -> &TypeCounts {
-        &self.event_loop().io().recorder.events
+        &self.member.event_loop().io().recorder.events
     }
 
     fn invalid_state(&self) -> Option<String> {
-        let state = self.state();
-        (!self.event_loop().machine().holds(state)).then(|| format!("{state:?}"))
+        let state = self.member.state();
+        (!self.member.event_loop().machine().holds(state)).then(|| format!("{state:?}"))
     }
 }

@@ -8,7 +8,9 @@ use super::schedule::Damage;
 use super::subject::Subject;
 use super::tally::Tally;
 
-const OF_ALL_BUILT_IN: [&str; 17] = [
+const OF_ALL_BUILT_IN: [&str; 19] = [
+    "connections borrowed from a pool",
+    "commands pipelined",
     "calls of unknown outcome",
     "datagrams cut off",
     "datagrams on slow links",
@@ -54,5 +56,7 @@ pub(super) fn expect(tally: &mut Tally, protocol: &Subject, repertoire: &Reperto
     }
     if profile.has_keyspace() {
         tally.expect("keys seen to expire");
+        tally.expect("transactions executed");
+        tally.expect("transactions whose watch had ended");
     }
 }

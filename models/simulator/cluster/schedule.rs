@@ -38,6 +38,7 @@ impl Schedule {
 pub(super) struct Setup {
     pub(super) settings: Settings,
     pub(super) clients: usize,
+    pub(super) sharing: Sharing,
     /// The time for which a client waits for an answer in the fault phase.
     pub(super) patience: Duration,
     /// True if the members have keys. They then send everything in sessions, and compare their
@@ -60,6 +61,18 @@ pub(super) struct Setup {
     pub(super) journal_growth: u64,
 }
 
+/// The way in which the clients share connections in the fault phase.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Sharing {
+    /// Each client has its own connection.
+    None,
+    /// Each attempt borrows an idle connection from the pool of its member, as in redis-py.
+    Pools,
+    /// As with pools, but commands that need no connection to themselves are all pipelined on one,
+    /// as in ioredis.
+    Pipelines,
+}
+
 impl Setup {
     /// A cluster with default settings, whose last `spares` nodes are not members at first.
     pub(super) fn plain(protocol: &str, members: usize, spares: usize) -> Self {
@@ -78,6 +91,7 @@ impl Setup {
         Self {
             settings,
             clients: 4,
+            sharing: Sharing::None,
             patience: Duration::from_secs(3),
             has_keys: false,
             starts_apart: false,
@@ -306,6 +320,11 @@ impl fmt::Display for Setup {
             self.flush_time,
             self.patience
         )?;
+        match self.sharing {
+            Sharing::None => {}
+            Sharing::Pools => writeln!(f, "clients borrow their connections from pools")?,
+            Sharing::Pipelines => writeln!(f, "clients pipeline on shared connections")?,
+        }
         if self.starts_apart {
             writeln!(f, "each member first runs alone")?;
         }

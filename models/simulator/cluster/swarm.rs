@@ -21,7 +21,7 @@ use super::chance::{about, any_magnitude, one_in, pick, pick_ms, subset, up_to};
 use super::commands::{Class, Form, Key, Operation, Repertoire, Verb};
 use super::promises::{Concurrency, Guarantee};
 use super::schedule::{
-    Action, Call, Crash, Damage, Ending, Link, Load, Nuisance, Schedule, Setup, Step,
+    Action, Call, Crash, Damage, Ending, Link, Load, Nuisance, Schedule, Setup, Sharing, Step,
     TIMEOUT_FACTOR_MAX, Window, id,
 };
 use super::subject::Subject;
@@ -146,6 +146,8 @@ impl Swarm<'_> {
         }
         if let Some(workload) = self.protocol.workload() {
             setup.clients = workload.scripts.len();
+        } else {
+            setup.sharing = pick(rng, &[Sharing::None, Sharing::Pools, Sharing::Pipelines]);
         }
     }
 
@@ -264,7 +266,7 @@ impl Swarm<'_> {
                 Usage::draw(rng, key, *class, forms, padding)
             });
             let mut operation = Operation::new(pick(rng, &usage.forms), usage.key, number);
-            if usage.key.class == Class::Timed && operation.written().is_some() && !one_in(rng, 4) {
+            if operation.can_expire() && !one_in(rng, 4) {
                 operation.lifetime_ms = Some(any_magnitude(rng, 100, 6_400));
             }
             let client = rng.usize(..homes.len());
@@ -474,7 +476,10 @@ impl Swarm<'_> {
         // token is good only while the key remembers the request ids that have followed it.
         let is_usual = |form: &&Form| {
             let has_good_id = form.has_id && (keeps_tokens_good || clients <= REQUEST_IDS_MAX);
-            has_good_id || repertoire.form(*class, form.verb) == Some(**form)
+            // A watch or a round fails by right if another client writes the key meanwhile.
+            let is_optimistic = (*class == Class::Paired && form.verb == Verb::Swap)
+                || (form.verb.takes_rounds() && !self.profile.has_keyspace());
+            !is_optimistic && (has_good_id || repertoire.form(*class, form.verb) == Some(**form))
         };
         let forms: Vec<Form> = forms.iter().filter(is_usual).copied().collect();
         let usage = Usage::draw(rng, FIRST_KEY_OF_LOAD, *class, &forms, 0);
@@ -558,14 +563,14 @@ fn some_forms(rng: &mut Rng, forms: &[Form]) -> Vec<Form> {
 impl Usage {
     fn draw(rng: &mut Rng, number: u64, class: Class, forms: &[Form], padding: usize) -> Self {
         let forms = some_forms(rng, forms);
-        let is_counter = forms.iter().any(|form| form.verb == Verb::Add);
+        let is_counter = forms.iter().any(|form| form.verb.adds());
         let key = match class {
             Class::Only => Key {
                 number: 0,
                 class,
                 padding: 0,
             },
-            Class::Strongest | Class::Timed | Class::Levelled => Key {
+            Class::Strongest | Class::Timed | Class::Paired | Class::Levelled => Key {
                 number,
                 class,
                 padding: if is_counter { 0 } else { padding },

@@ -16,7 +16,7 @@ use quorate_server::served::{BuiltIn, Factory, FromSettings, Served, Visitor};
 use quorate_server::settings::Cluster;
 
 use super::bug::Bug;
-use super::commands::{Form, Operation, Repertoire};
+use super::commands::{Form, Operation, Repertoire, Verb};
 use super::process::Deployment as _;
 use super::schedule::{Setup, id};
 use super::step_checker::{SharedVerdicts, StepChecker};
@@ -221,8 +221,9 @@ impl<M: Served> Walker<M> {
     }
 
     fn call(&mut self, at: usize) {
-        let forms = self.repertoire.0[0].1.iter().filter(|form| !form.has_id);
-        let forms: Vec<&Form> = forms.collect();
+        // A walk has no port, and no client that could retry.
+        let is_plain = |form: &&Form| !form.has_id && Verb::OF_MACHINES.contains(&form.verb);
+        let forms: Vec<&Form> = self.repertoire.0[0].1.iter().filter(is_plain).collect();
         let (Some(form), Some(state)) = (self.rng.choice(forms), &self.nodes[at].state) else {
             return;
         };

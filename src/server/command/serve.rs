@@ -9,6 +9,7 @@ use std::io::{self, ErrorKind};
 use std::net::{SocketAddr, TcpListener, UdpSocket};
 use std::panic::resume_unwind;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::sync::atomic::AtomicBool;
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Mutex};
@@ -313,7 +314,8 @@ impl Serving<'_> {
             commands: CommandMetrics::default(),
             dropped_lines: control.dropped_lines.clone(),
         };
-        let listener = Listener::new(ports.settings, admin.commands.clone(), &control.wake);
+        let metrics = admin.commands.clone();
+        let listener = Listener::new(ports.settings, metrics, &control.wake, Rc::new(random));
         let driver = Driver {
             node,
             member,
@@ -343,8 +345,10 @@ impl Serving<'_> {
     ) -> Result<(), ServeError> {
         let stopped = |reason| ServeError::Stopped(self.local.node, reason);
         driver.await_sessions().await.map_err(stopped)?;
+        driver
+            .listener
+            .follow(&driver.member, driver.started.elapsed());
         let listener = &driver.listener;
-        listener.use_keyspace(driver.member.keyspace().is_some());
         if let Some(port) = port {
             listener
                 .accept(port, connections)

@@ -141,7 +141,7 @@ impl Admin {
 
     async fn serve(&self, slot: &Slot) -> io::Result<()> {
         let mut head = vec![0; HEAD_BYTES_MAX];
-        let route = timeout(HEAD_TIMEOUT, read_head(&slot.stream, &mut head)).await??;
+        let route = timeout(HEAD_TIMEOUT, read_head(slot.stream.tcp()?, &mut head)).await??;
         let (status, text) = if slot.admit(Role::Client) {
             self.answer(route).await
         } else {
@@ -157,7 +157,11 @@ impl Admin {
              Content-Length: {}\r\nAllow: GET, HEAD\r\nConnection: close\r\n\r\n{body}",
             text.len()
         );
-        timeout(WRITE_TIMEOUT, write_all(&slot.stream, response.as_bytes())).await?
+        timeout(
+            WRITE_TIMEOUT,
+            write_all(slot.stream.tcp()?, response.as_bytes()),
+        )
+        .await?
     }
 
     async fn answer(&self, route: Route) -> (&'static str, String) {

@@ -16,6 +16,7 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
 
+use super::stream::Stream;
 use crate::locked;
 
 /// The number of connections that may be open beyond the limit for clients. Operators may use a
@@ -54,7 +55,7 @@ pub(crate) struct Connections {
 #[derive(Debug, Default)]
 struct Open {
     /// The anonymous connections by their numbers, which are assigned in the order of arrival.
-    anonymous: BTreeMap<u64, Arc<TcpStream>>,
+    anonymous: BTreeMap<u64, Arc<Stream>>,
     /// The number of clients and operators.
     admitted: usize,
 }
@@ -62,7 +63,7 @@ struct Open {
 /// An open connection, which counts towards the port's limit until this value is dropped.
 pub(crate) struct Slot {
     pub(crate) number: u64,
-    pub(crate) stream: Arc<TcpStream>,
+    pub(crate) stream: Arc<Stream>,
     pub(crate) connections: Arc<Connections>,
 }
 
@@ -120,6 +121,11 @@ impl Connections {
             // of its input.
             self.closed.notified().await;
         }
+        self.occupy(number, Stream::Tcp(stream))
+    }
+
+    /// Gives a new connection its slot, whether or not one is free.
+    pub(crate) fn occupy(self: &Arc<Self>, number: u64, stream: Stream) -> Slot {
         let stream = Arc::new(stream);
         locked(&self.open)
             .anonymous
@@ -139,7 +145,9 @@ impl Connections {
         );
         if let Some((_, oldest)) = locked(&self.open).anonymous.first_key_value() {
             // An error means that it is closed already.
-            let _ = SockRef::from(&**oldest).shutdown(Shutdown::Both);
+            let _ = oldest
+                .tcp()
+                .and_then(|it| SockRef::from(it).shutdown(Shutdown::Both));
         }
     }
 
@@ -162,8 +170,9 @@ pub(crate) fn register(port: std::net::TcpListener) -> io::Result<TcpListener> {
 impl Slot {
     fn configure(&self) -> io::Result<()> {
         let keepalive = TcpKeepalive::new().with_time(KEEPALIVE);
-        SockRef::from(&*self.stream).set_tcp_keepalive(&keepalive.with_interval(KEEPALIVE))?;
-        self.stream.set_nodelay(true)
+        let stream = self.stream.tcp()?;
+        SockRef::from(stream).set_tcp_keepalive(&keepalive.with_interval(KEEPALIVE))?;
+        stream.set_nodelay(true)
     }
 
     /// Admits the connection as a client or as an operator. Returns false if the connection limit

@@ -27,7 +27,14 @@ struct Cell;
 enum Call {
     Get,
     Put(Option<i64>),
-    Swap { expected: Option<i64>, new: i64 },
+    Swap {
+        expected: Option<i64>,
+        new: i64,
+    },
+    /// Writes only if the key has a value.
+    Replace(i64),
+    /// Writes, and returns the previous value.
+    Exchange(i64),
     Add(i64),
     Expire(i64),
 }
@@ -51,7 +58,9 @@ impl Specification for Cell {
             Call::Get => (*value, Reply::Values(value.iter().copied().collect())),
             Call::Put(new) => (new, Reply::Done),
             Call::Swap { expected, new } if expected == *value => (Some(new), Reply::Done),
-            Call::Swap { .. } => (*value, Reply::Mismatched),
+            Call::Replace(new) if value.is_some() => (Some(new), Reply::Done),
+            Call::Swap { .. } | Call::Replace(_) => (*value, Reply::Mismatched),
+            Call::Exchange(new) => (Some(new), Reply::Values(value.iter().copied().collect())),
             Call::Add(amount) => {
                 let sum = value.unwrap_or(0).wrapping_add(amount);
                 (Some(sum), Reply::Number(sum))
@@ -66,9 +75,13 @@ impl Specification for Cell {
 
     fn effect(call: &Call, reply: Option<&Reply>) -> Effect<Option<i64>> {
         match (*call, reply) {
-            (Call::Get, _) | (Call::Swap { .. }, Some(Reply::Mismatched)) => Effect::Reads,
+            (Call::Get, _) | (Call::Swap { .. } | Call::Replace(_), Some(Reply::Mismatched)) => {
+                Effect::Reads
+            }
             (Call::Put(new), None | Some(Reply::Done)) => Effect::Overwrites(new),
-            (Call::Swap { new, .. }, _) => Effect::Replaces(Some(new)),
+            (Call::Swap { new, .. } | Call::Replace(new) | Call::Exchange(new), _) => {
+                Effect::Replaces(Some(new))
+            }
             (Call::Add(_), Some(Reply::Number(sum))) => Effect::Replaces(Some(*sum)),
             (Call::Expire(_), None) => Effect::Replaces(None),
             (Call::Put(_) | Call::Add(_) | Call::Expire(_), _) => Effect::ANY,
@@ -130,7 +143,9 @@ fn entry(record: &Record) -> Entry<'_> {
             expected: operation.expected,
             new,
         },
-        (Verb::Add, _) => Call::Add(operation.number.into()),
+        (Verb::Replace, Some(new)) => Call::Replace(new),
+        (Verb::Exchange, Some(new)) => Call::Exchange(new),
+        (verb, _) if verb.adds() => Call::Add(operation.amount()),
         (verb, _) if verb.is_read() => Call::Get,
         (_, written) => Call::Put(written),
     };

@@ -25,12 +25,9 @@ use super::socket::MemberSocket;
 use crate::member::Member;
 use crate::member::requests::Request;
 use crate::member::summary;
-use crate::ports::redis::listener::Listener;
+use crate::ports::redis::listener::{Listener, WAIT_MAX};
 use crate::served::Served;
 
-/// The longest wait of the event loop. It bounds the delay with which the loop notices a stop flag
-/// that a signal has set, new settings, and calls that have timed out.
-const WAIT_MAX: Duration = Duration::from_millis(100);
 /// The maximum time that a starting member waits for encrypted sessions with the others.
 const SESSION_WAIT_MAX: Duration = Duration::from_millis(50);
 
@@ -131,16 +128,7 @@ impl<M: Served> Driver<M> {
         if batches < member.event_loop().io().transport.counters.batches {
             member.record_batch_time(self.started.elapsed().saturating_sub(now));
         }
-        self.listener.use_keyspace(member.keyspace().is_some());
-        self.listener.deliver_replies();
-        let leadership = member.event_loop().machine().leadership(member.state());
-        if leadership.is_some_and(|it| it.leader == Some(self.node))
-            && let Some(keyspace) = member.keyspace()
-        {
-            let is_clock_trusted = member.clock_doubt().is_none();
-            self.listener
-                .submit_chore(keyspace, is_clock_trusted, member.needs_a_write(now));
-        }
+        self.listener.follow(member, now);
         self.iterated.notify_waiters();
         Ok(())
     }

@@ -55,26 +55,28 @@ use tokio::sync::{Notify, Semaphore, mpsc, oneshot};
 use tokio::task::spawn_local;
 use tokio::time::timeout_at;
 
-use crate::member::Chaos;
-use crate::member::Value;
 use crate::member::metrics::CommandMetrics;
 use crate::member::requests::{Reply, Request, RequestKind};
+use crate::member::{Chaos, Member, Value};
 use crate::ports::connections::{self, Connections, Role, Slot};
 use crate::ports::redis::resp::Version;
 use crate::served::imported::{self, ForeignRequest};
-use crate::served::{Answer, Command, MemberChange};
+use crate::served::{Answer, Command, MemberChange, Served};
 use crate::settings::Cluster;
 use crate::settings::connections::OWN_BYTES;
 use crate::settings::credentials::Admission;
 use crate::settings::keys::Password;
-use crate::{locked, random};
+use crate::{clock, locked};
 use buffers::Buffers;
+use chores::Chores;
 use commands::{Cursors, NAMES, NOT_A_NUMBER, Plan, done, error};
 use link::Link;
 use patience::Patience;
 use pipeline::Pending;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::bytes::Bytes;
+use quorate_runtime::journal::Flush;
+use quorate_runtime::net::Socket;
 
 mod buffers;
 mod channel;
@@ -102,6 +104,9 @@ const PLANS_MAX: usize = 512;
 /// The maximum length of an argument, in bytes, except in the commands on a keyspace.
 const TEXT_BYTES_MAX: usize = 4096;
 
+/// The longest time between two iterations of the event loop. It bounds the delay with which the
+/// loop notices commands that have timed out, a stop flag that a signal has set, and new settings.
+pub(crate) const WAIT_MAX: Duration = Duration::from_millis(100);
 /// The start of the error for a request id that the store no longer remembers.
 pub(crate) const FORGOTTEN: &str = "UNKNOWN forgotten";
 /// The maximum number of read and compare-and-swap rounds for a `SET` with options.
@@ -149,9 +154,15 @@ pub(crate) struct LocalCall {
 /// channel that will carry its calls.
 pub(crate) type LocalClients = mpsc::UnboundedSender<mpsc::Receiver<LocalCall>>;
 
+/// The source of the numbers from which the ids of clients are made.
+pub(crate) type Random = Rc<dyn Fn() -> io::Result<u64>>;
+
 /// The state that all connections share.
 struct Shared {
+    random: Random,
     settings: ConnectionSettings,
+    /// True if the protocol has a full Redis keyspace, as `raft` and `pbft` do. Commands then reach
+    /// the node as batches of transactions, and otherwise as commands on single keys.
     has_keyspace: Cell<bool>,
     /// The reason why the member is not ready, if there is one.
     obstacle: RefCell<Option<String>>,
@@ -166,9 +177,7 @@ struct Shared {
 /// The event loop's side of the clients' tasks.
 pub(crate) struct Listener {
     shared: Rc<Shared>,
-    occupied: chores::Occupied,
-    /// Wakes the event loop.
-    wake: Arc<Notify>,
+    chores: Chores,
 }
 
 impl Listener {
@@ -177,10 +186,13 @@ impl Listener {
         settings: ConnectionSettings,
         metrics: CommandMetrics,
         wake: &Arc<Notify>,
+        random: Random,
     ) -> Self {
-        let queue = queue::Queue::new(Arc::clone(wake), settings.command_timeout);
+        let timeout = settings.command_timeout;
+        let queue = queue::Queue::new(Arc::clone(wake), timeout, Rc::clone(&random));
         let limits = locked(&settings.cluster).connection_limits;
         let shared = Rc::new(Shared {
+            random,
             settings,
             has_keyspace: Cell::new(false),
             obstacle: RefCell::default(),
@@ -192,8 +204,7 @@ impl Listener {
         });
         Self {
             shared,
-            occupied: Rc::default(),
-            wake: Arc::clone(wake),
+            chores: Chores::PausedUntil(clock::instant()),
         }
     }
 
@@ -201,28 +212,17 @@ impl Listener {
     pub(crate) fn accept(&self, port: TcpListener, slots: Arc<Connections>) -> io::Result<()> {
         let shared = Rc::clone(&self.shared);
         SockRef::from(&port).listen(BACKLOG)?;
-        spawn_local(
-            slots.accept(connections::register(port)?, move |slot: Slot| {
-                let Ok(id) = random() else { return };
-                let connection = Connection {
-                    id,
-                    link: Link::new(slot, &shared.buffers),
-                    shared: Rc::clone(&shared),
-                    pipeline: pipeline::Pipeline::default(),
-                    settled: 0,
-                    version: Version::Two,
-                    name: None,
-                    role: Role::Anonymous,
-                    wrong_passwords: 0,
-                    has_session: false,
-                    is_closing: false,
-                    foreign: None,
-                    waits_since: Instant::now(),
-                };
+        spawn_local(slots.accept(connections::register(port)?, move |slot| {
+            if let Ok(connection) = Connection::new(&shared, slot) {
                 spawn_local(connection.serve());
-            }),
-        );
+            }
+        }));
         Ok(())
+    }
+
+    /// Returns the task that serves one connection. Fails if there are no random numbers.
+    pub(super) fn serve(&self, slot: Slot) -> io::Result<impl Future<Output = ()> + use<>> {
+        Connection::new(&self.shared, slot).map(Connection::serve)
     }
 
     /// Serves clients in this process, as tasks of the current `LocalSet`.
@@ -237,11 +237,24 @@ impl Listener {
         clients
     }
 
-    /// Sets whether the protocol has a full Redis keyspace, as `raft` and `pbft` do. If it has,
-    /// commands reach the node as batches of transactions, and otherwise as commands on single
-    /// keys.
-    pub(crate) fn use_keyspace(&self, has_keyspace: bool) {
-        self.shared.has_keyspace.set(has_keyspace);
+    /// Acts on the batch that the member has run at the uptime `now`: delivers its replies, and
+    /// submits the chores of a leader.
+    pub(crate) fn follow<M: Served, F: Flush<M>, S: Socket>(
+        &mut self,
+        member: &Member<M, F, S>,
+        now: Duration,
+    ) {
+        self.shared.has_keyspace.set(member.keyspace().is_some());
+        self.deliver_replies();
+        self.chores.advance();
+        let event_loop = member.event_loop();
+        let leadership = event_loop.machine().leadership(event_loop.state());
+        if leadership.is_some_and(|it| it.leader == Some(event_loop.node_id()))
+            && let Some(keyspace) = member.keyspace()
+        {
+            let is_clock_trusted = member.clock_doubt().is_none();
+            self.submit_chore(keyspace, is_clock_trusted, member.needs_a_write(now));
+        }
     }
 
     /// The reason why clients would reject the member's certificate, if there is one.
@@ -277,7 +290,9 @@ impl Listener {
 
 /// Executes the calls of a client in this process, one after the other and in one session.
 async fn serve_local(shared: Rc<Shared>, mut calls: mpsc::Receiver<LocalCall>) {
-    let Ok(session) = random() else { return };
+    let Ok(session) = (shared.random)() else {
+        return;
+    };
     while let Some(LocalCall { command, reply_to }) = calls.recv().await {
         let kind = RequestKind::Command(command);
         let patience = Patience::from_now();
@@ -331,6 +346,24 @@ struct Connection {
 }
 
 impl Connection {
+    fn new(shared: &Rc<Shared>, slot: Slot) -> io::Result<Self> {
+        Ok(Self {
+            id: (shared.random)()?,
+            link: Link::new(slot, &shared.buffers),
+            shared: Rc::clone(shared),
+            pipeline: pipeline::Pipeline::default(),
+            settled: 0,
+            version: Version::Two,
+            name: None,
+            role: Role::Anonymous,
+            wrong_passwords: 0,
+            has_session: false,
+            is_closing: false,
+            foreign: None,
+            waits_since: clock::instant(),
+        })
+    }
+
     async fn serve(mut self) {
         let tls = locked(&self.shared.settings.admission).tls.clone();
         if let Some(config) = tls
@@ -694,7 +727,7 @@ impl Connection {
         let reply = match foreign {
             // A new session begins, because the current one may belong to another client that used
             // this connection before.
-            Some(_) => random().map_or_else(
+            Some(_) => (self.shared.random)().map_or_else(
                 |why| error(&format!("ERR {why}")),
                 |id| {
                     self.end_session();
@@ -923,7 +956,7 @@ impl Connection {
             },
             [what, ms] if what.eq_ignore_ascii_case("CLOCK") => match ms.parse() {
                 Ok(ms) => {
-                    crate::clock::set_error(ms);
+                    clock::set_error(ms);
                     done()
                 }
                 Err(_) => error("ERR give milliseconds, such as -5000"),

@@ -10,12 +10,11 @@ use std::sync::Arc;
 
 use rustls::{ServerConfig, ServerConnection};
 use socket2::SockRef;
-use tokio::io::Interest;
-use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 
 use crate::ports::redis::resp::TLS_HANDSHAKE;
+use crate::ports::stream::Stream;
 use crate::settings::connections::OWN_BYTES;
 
 /// The number of bytes that a connection may read before the others get their turn.
@@ -28,7 +27,7 @@ const TLS_REQUIRED: &[u8] = b"-ERR this port requires TLS: use redis-cli --tls, 
     or the table [tls] in quorate's settings\r\n";
 
 pub(super) struct Channel {
-    stream: Arc<TcpStream>,
+    stream: Arc<Stream>,
     tls: Option<Box<ServerConnection>>,
 }
 
@@ -45,7 +44,7 @@ pub(super) enum Inflow {
 
 impl Channel {
     /// Creates a channel without TLS.
-    pub(super) fn new(stream: Arc<TcpStream>) -> Self {
+    pub(super) fn new(stream: Arc<Stream>) -> Self {
         Self { stream, tls: None }
     }
 
@@ -56,7 +55,7 @@ impl Channel {
         config: Arc<ServerConfig>,
         turns: &Semaphore,
     ) -> io::Result<()> {
-        let stream = &*self.stream;
+        let stream = self.stream.tcp()?;
         let mut first = [0];
         if stream.peek(&mut first).await? == 0 {
             return Err(ErrorKind::UnexpectedEof.into());
@@ -68,7 +67,7 @@ impl Channel {
         let mut tls = Box::new(ServerConnection::new(config).map_err(io::Error::other)?);
         while tls.is_handshaking() {
             stream.readable().await?;
-            match unless_blocked(tls.read_tls(&mut Socket::new(stream)))? {
+            match unless_blocked(tls.read_tls(&mut Socket::new(&self.stream)))? {
                 None => continue,
                 Some(0) => return Err(ErrorKind::UnexpectedEof.into()),
                 Some(_) => {}
@@ -80,7 +79,7 @@ impl Channel {
             // After an error, this sends the alert.
             while tls.wants_write() {
                 stream.writable().await?;
-                unless_blocked(tls.write_tls(&mut Socket::new(stream)))?;
+                unless_blocked(tls.write_tls(&mut Socket::new(&self.stream)))?;
             }
             processed.map_err(io::Error::other)?;
         }
@@ -94,11 +93,12 @@ impl Channel {
     /// Ends the output, and discards input until the client closes too. Closing a socket with
     /// unread input resets the connection, and the client might never see why it was refused.
     pub(super) async fn linger(&self) -> io::Result<()> {
-        SockRef::from(&*self.stream).shutdown(Shutdown::Write)?;
+        let stream = self.stream.tcp()?;
+        SockRef::from(stream).shutdown(Shutdown::Write)?;
         let mut discarded = 0;
         while discarded < TURN_BYTES {
-            self.stream.readable().await?;
-            match unless_blocked(self.stream.try_read(&mut [0; 1024]))? {
+            stream.readable().await?;
+            match unless_blocked(stream.try_read(&mut [0; 1024]))? {
                 Some(0) => break,
                 count => discarded += count.unwrap_or(0),
             }
@@ -193,13 +193,13 @@ pub(super) fn unless_blocked<T>(outcome: io::Result<T>) -> io::Result<Option<T>>
 
 /// A socket whose reads and writes never wait.
 struct Socket<'a> {
-    stream: &'a TcpStream,
+    stream: &'a Stream,
     /// True if the last read did not fill its buffer.
     is_drained: bool,
 }
 
 impl<'a> Socket<'a> {
-    fn new(stream: &'a TcpStream) -> Self {
+    fn new(stream: &'a Stream) -> Self {
         let is_drained = false;
         Self { stream, is_drained }
     }
@@ -207,17 +207,8 @@ impl<'a> Socket<'a> {
 
 impl Read for Socket<'_> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let mut outcome = Err(ErrorKind::WouldBlock.into());
-        let filled = self.stream.try_io(Interest::READABLE, || {
-            outcome = (&*SockRef::from(self.stream)).read(buffer);
-            // A short read has drained the socket. Telling tokio so saves a system call for each
-            // command; tokio still remembers if the client has closed its side.
-            match outcome {
-                Ok(count) if count == buffer.len() => Ok(()),
-                Ok(_) | Err(_) => Err(io::Error::from(ErrorKind::WouldBlock)),
-            }
-        });
-        self.is_drained = filled.is_err();
+        let outcome = self.stream.try_read(buffer);
+        self.is_drained = !matches!(outcome, Ok(count) if count == buffer.len());
         outcome
     }
 }
@@ -228,7 +219,7 @@ impl Write for Socket<'_> {
     }
 
     fn write_vectored(&mut self, records: &[IoSlice<'_>]) -> io::Result<usize> {
-        self.stream.try_write_vectored(records)
+        self.stream.tcp()?.try_write_vectored(records)
     }
 
     fn flush(&mut self) -> io::Result<()> {

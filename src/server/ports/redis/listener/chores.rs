@@ -5,38 +5,64 @@
 //! the same way. A leader whose clock is wrong still sets its quota, but makes no key expire.
 //! That is left to the batches that other members timestamp.
 
-use std::cell::Cell;
-use std::rc::Rc;
-use std::sync::Arc;
-use std::time::Duration;
+use std::pin::Pin;
+use std::task::{Context, Poll, Waker};
+use std::time::{Duration, Instant};
 
 use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::keyspace::Keyspace;
 use quorate_protocols::values::transaction::{Action, Outcome};
-use tokio::task::spawn_local;
 
 use super::Listener;
 use super::patience::Patience;
+use super::queue::Verdicts;
 use crate::{clock, locked};
 
-/// The wait before the next chore, so that keys which expire one by one share an entry.
+/// The least wait before the next chore, so that keys which expire one by one share an entry.
 const PAUSE: Duration = Duration::from_millis(100);
 /// The wait after a chore that was refused or not answered.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_secs(1);
 
-/// True while a chore is under way, and during the pause after it.
-pub(super) type Occupied = Rc<Cell<bool>>;
+/// The progress of the chores, of which at most one is under way.
+pub(super) enum Chores {
+    UnderWay(Pin<Box<dyn Future<Output = Verdicts>>>),
+    PausedUntil(Instant),
+}
+
+impl Chores {
+    /// Begins the pause if the chore under way has ended.
+    pub(super) fn advance(&mut self) {
+        // The event loop itself delivers the verdicts, and then calls this, so nobody needs waking.
+        if let Self::UnderWay(verdicts) = self
+            && let Poll::Ready(verdicts) = verdicts
+                .as_mut()
+                .poll(&mut Context::from_waker(Waker::noop()))
+        {
+            let pause = match verdicts.as_deref() {
+                // More expired keys are left, so the next chore follows at once. Clients' commands
+                // still run between the two entries.
+                Ok([Ok(outcomes)]) if matches!(outcomes[..], [Outcome::Number(1..)]) => {
+                    Duration::ZERO
+                }
+                Ok(_) => PAUSE,
+                Err(_) => PAUSE_AFTER_FAILURE,
+            };
+            *self = Self::PausedUntil(clock::instant() + pause);
+        }
+    }
+}
 
 impl Listener {
     /// Submits the next chore of a leader with this keyspace, if one is due. If `must_write` is set
     /// and none is due, sets the quota again, which changes nothing.
-    pub(crate) fn submit_chore(
-        &self,
+    pub(super) fn submit_chore(
+        &mut self,
         keyspace: &Keyspace,
         is_clock_trusted: bool,
         must_write: bool,
     ) {
-        if self.occupied.replace(true) {
+        let instant = clock::instant();
+        if !matches!(self.chores, Chores::PausedUntil(end) if end <= instant) {
             return;
         }
         let quota = locked(&self.shared.settings.cluster).quota_bytes;
@@ -44,28 +70,10 @@ impl Listener {
         let now = if is_clock_trusted { clock::now() } else { 0 };
         let chore = keyspace.chore(now, quota);
         let chore = chore.or(must_write.then(|| (Bytes::default(), Action::SetQuota(quota))));
-        let verdicts = chore.map(|step| {
+        self.chores = chore.map_or(Chores::PausedUntil(instant + PAUSE), |step| {
             let mut queue = self.shared.queue.borrow_mut();
-            queue.submit(vec![[step].into()], Patience::from_now())
-        });
-        let occupied = Rc::clone(&self.occupied);
-        let wake = Arc::clone(&self.wake);
-        spawn_local(async move {
-            let pause = match verdicts {
-                None => PAUSE,
-                Some(verdicts) => match verdicts.await.as_deref() {
-                    // More expired keys are left, so the next chore follows at once. Clients'
-                    // commands still run between the two entries.
-                    Ok([Ok(outcomes)]) if matches!(outcomes[..], [Outcome::Number(1..)]) => {
-                        Duration::ZERO
-                    }
-                    Ok(_) => PAUSE,
-                    Err(_) => PAUSE_AFTER_FAILURE,
-                },
-            };
-            tokio::time::sleep(pause).await;
-            occupied.set(false);
-            wake.notify_one();
+            let verdicts = queue.submit(vec![[step].into()], Patience::from_now());
+            Chores::UnderWay(Box::pin(verdicts))
         });
     }
 }

@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 
 use rustls::ServerConfig;
-use tokio::io::ReadBuf;
+use tokio::net::TcpStream;
 use tokio::sync::Semaphore;
 use tokio::task::yield_now;
 use tokio::time::{timeout, timeout_at};
@@ -19,6 +19,7 @@ use tokio::time::{timeout, timeout_at};
 use super::buffers::{Buffers, Loan};
 use super::channel::{Channel, Inflow, TURN_BYTES, unless_blocked};
 use super::patience::Peer;
+use crate::clock;
 use crate::member::Value;
 use crate::ports::connections::{Slot, WRITE_TIMEOUT};
 use crate::ports::redis::resp::{Malformed, Parser, Version, Words};
@@ -68,9 +69,9 @@ impl Link {
         Self {
             channel: Channel::new(Arc::clone(&slot.stream)),
             peer: Rc::new(Peer::new(Arc::clone(&slot.stream))),
-            arrived: Instant::now(),
+            arrived: clock::instant(),
             unread_since: None,
-            progressed: Instant::now(),
+            progressed: clock::instant(),
             slot,
             inflow: Inflow::Drained,
             received: 0,
@@ -95,7 +96,7 @@ impl Link {
         turns: &Semaphore,
     ) -> bool {
         let deadline = (Instant::now() + HANDSHAKE_TIMEOUT).into();
-        let client = self.slot.stream.peer_addr();
+        let client = self.slot.stream.tcp().and_then(TcpStream::peer_addr);
         let outcome = timeout_at(deadline, self.channel.accept_tls(config, turns)).await;
         let Err(error) = outcome.unwrap_or(Err(ErrorKind::TimedOut.into())) else {
             self.inflow = Inflow::Flowing;
@@ -125,7 +126,7 @@ impl Link {
 
     /// Notes that a command has been executed: see [`Link::start_of_wait`].
     pub(super) fn note_progress(&mut self) {
-        self.progressed = Instant::now();
+        self.progressed = clock::instant();
     }
 
     /// True if the last read took all the bytes that the client had sent.
@@ -198,7 +199,7 @@ impl Link {
     /// True if the connection has stalled with room that others need.
     fn is_in_the_way(&self) -> bool {
         let is_wanted = self.requests.is_wanted_back() || self.replies.is_wanted_back();
-        let is_silent = WRITE_TIMEOUT < self.start_of_wait(self.arrived).elapsed();
+        let is_silent = WRITE_TIMEOUT < clock::instant() - self.start_of_wait(self.arrived);
         is_wanted && (self.has_stopped_reading() || is_silent && !self.has_unsent())
     }
 
@@ -227,7 +228,7 @@ impl Link {
         let before = self.filled;
         self.inflow = self.channel.receive(&mut self.input, &mut self.filled);
         self.received = self.received.saturating_add(self.filled - before);
-        self.arrived = self.unread_since.take().unwrap_or_else(Instant::now);
+        self.arrived = self.unread_since.take().unwrap_or_else(clock::instant);
         // With TLS, one read can bring both the last commands and the end.
         Poll::Ready(before < self.filled || self.inflow != Inflow::Ended)
     }
@@ -305,12 +306,8 @@ impl Link {
             self.send(context);
             let outcome = future.as_mut().poll(context);
             if outcome.is_pending() && self.unread_since.is_none() {
-                let mut byte = [0];
-                let unread = self
-                    .slot
-                    .stream
-                    .poll_peek(context, &mut ReadBuf::new(&mut byte));
-                self.unread_since = unread.is_ready().then(Instant::now);
+                let unread = self.slot.stream.poll_unread(context);
+                self.unread_since = unread.is_ready().then(clock::instant);
             }
             outcome
         })

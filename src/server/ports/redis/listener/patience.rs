@@ -5,14 +5,12 @@
 //! more.
 
 use std::cell::Cell;
-use std::pin::pin;
 use std::rc::Rc;
 use std::sync::Arc;
-use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-use tokio::io::Interest;
-use tokio::net::TcpStream;
+use crate::clock;
+use crate::ports::stream::Stream;
 
 /// The time that a command must have waited before a closed connection means that its client has
 /// given up. A tool such as `nc` closes its side right after its last command, and still expects
@@ -21,26 +19,15 @@ const CLOSE_GRACE: Duration = Duration::from_millis(250);
 
 /// The other end of a connection.
 pub(super) struct Peer {
-    stream: Arc<TcpStream>,
+    stream: Arc<Stream>,
     /// Once true, no further command of the connection is started.
     pub(super) has_left: Cell<bool>,
 }
 
 impl Peer {
-    pub(super) fn new(stream: Arc<TcpStream>) -> Self {
+    pub(super) fn new(stream: Arc<Stream>) -> Self {
         let has_left = Cell::new(false);
         Self { stream, has_left }
-    }
-
-    /// True if the client has closed or reset its side, even if unread bytes precede that. This
-    /// asks only what tokio has already seen, and costs no system call.
-    fn is_closed(&self) -> bool {
-        let readiness = pin!(self.stream.ready(Interest::READABLE));
-        match readiness.poll(&mut Context::from_waker(Waker::noop())) {
-            Poll::Ready(Ok(ready)) => ready.is_read_closed(),
-            Poll::Ready(Err(_)) => true,
-            Poll::Pending => false,
-        }
     }
 }
 
@@ -56,7 +43,7 @@ impl Patience {
     /// A wait that begins now, and that does not end if a connection closes.
     pub(super) fn from_now() -> Self {
         Self {
-            since: Instant::now(),
+            since: clock::instant(),
             peer: None,
         }
     }
@@ -79,13 +66,13 @@ impl Timekeeper {
     pub(super) fn new(timeout: Duration) -> Self {
         Self {
             timeout,
-            now: Instant::now(),
+            now: clock::instant(),
             resumed: None,
         }
     }
 
     pub(super) fn advance(&mut self) {
-        let now = Instant::now();
+        let now = clock::instant();
         if Self::PAUSE_MIN < now - self.now {
             self.resumed = Some(now);
         }
@@ -116,7 +103,7 @@ impl Timekeeper {
         // A command that is read just after a pause may have waited in the kernel all that time.
         let follows_pause = self.resumed.is_some_and(|it| self.now - it < CLOSE_GRACE);
         let has_waited = follows_pause || CLOSE_GRACE <= self.now - patience.since;
-        if has_waited && peer.is_closed() {
+        if has_waited && peer.stream.is_closed() {
             peer.has_left.set(true);
         }
         peer.has_left.get()

@@ -264,7 +264,9 @@ impl Connection {
             } else {
                 None
             };
-            self.shared.metrics.observe(label, code, since.elapsed());
+            self.shared
+                .metrics
+                .observe(label, code, clock::instant() - since);
             self.link.write(reply, self.version).await;
         }
         self.pipeline.plan_bytes = 0;

@@ -13,11 +13,12 @@ use std::time::Duration;
 use quorate_protocols::values::transaction::{Batch, Transaction, Verdict, size, writes};
 use tokio::sync::{Notify, oneshot};
 
+use super::Random;
 use super::patience::{Patience, Timekeeper};
+use crate::clock;
 use crate::member::Value;
 use crate::member::requests::{REQUESTS_MAX, Reply, Request, RequestKind};
 use crate::served::{Answer, Command};
-use crate::{clock, random};
 
 /// The maximum size of a batch of several transactions, in bytes.
 pub(super) const BATCH_BYTES_MAX: usize = 256 << 10;
@@ -96,12 +97,13 @@ pub(super) struct Queue {
     jobs: [VecDeque<Job>; 2],
     sent: Vec<Sent>,
     idle_sessions: Vec<u64>,
+    random: Random,
 }
 
 impl Queue {
     /// Creates an empty queue. `timeout` is the longest time from a command's arrival to its
     /// answer.
-    pub(super) fn new(wake: Arc<Notify>, timeout: Duration) -> Self {
+    pub(super) fn new(wake: Arc<Notify>, timeout: Duration, random: Random) -> Self {
         Self {
             wake,
             time: Timekeeper::new(timeout),
@@ -111,6 +113,7 @@ impl Queue {
             jobs: Default::default(),
             sent: Vec::new(),
             idle_sessions: Vec::new(),
+            random,
         }
     }
 
@@ -231,7 +234,7 @@ impl Queue {
         if !self.can_send(is_logged) {
             return None;
         }
-        let session = self.idle_sessions.pop().or_else(|| random().ok())?;
+        let session = self.idle_sessions.pop().or_else(|| (self.random)().ok())?;
         let waiting = &mut self.jobs[usize::from(is_logged)];
         let count = fitting(waiting.iter().map(|job| job.bytes));
         let jobs: Vec<Job> = waiting.drain(..count).collect();
