@@ -14,6 +14,9 @@ use quorate_server::settings::profile::{Deduplication, Profile};
 const VALUE_STEP: i64 = 1_000_000;
 /// The name of the only key of a store that has no `GET`: a log, or a resource.
 const ONLY_KEY: &str = "log";
+/// The padding of the values of a resource, in bytes. A resource takes few writes, so they have to
+/// exceed a disk sector for a power cut to tear any.
+const RESOURCE_PADDING: usize = 600;
 /// The number of items that a client reads from a log at a time.
 pub(super) const PAGE: u32 = 40;
 /// The consistency levels that stores are asked about.
@@ -146,6 +149,16 @@ pub(super) struct Key {
 }
 
 impl Key {
+    /// The key of [`Class::Only`], in a store that takes these commands.
+    pub(super) fn only(forms: &[Form]) -> Self {
+        let is_resource = forms.iter().any(|form| form.verb == Verb::Set);
+        Self {
+            number: 0,
+            class: Class::Only,
+            padding: if is_resource { RESOURCE_PADDING } else { 0 },
+        }
+    }
+
     /// The text of a value of this key.
     pub(super) fn text(self, value: i64) -> String {
         let padding = if value % 3 == 0 { self.padding } else { 0 };
@@ -352,11 +365,7 @@ impl Repertoire {
         has_level: &dyn Fn(&str) -> bool,
     ) -> Self {
         let accepted = |verbs: &[Verb], level| -> Vec<Form> {
-            let key = Key {
-                number: 0,
-                class: Class::Only,
-                padding: 0,
-            };
+            let key = Key::only(&[]);
             let forms = verbs.iter().map(|verb| Form::at(*verb, level));
             let is_accepted = |form: &Form| accepts(Operation::new(*form, key, 1).command());
             forms.filter(is_accepted).collect()
@@ -405,10 +414,13 @@ impl Repertoire {
 
     /// A key of the default class.
     pub(super) fn key(&self, number: u64) -> Key {
-        let class = self.0[0].0;
+        let (class, forms) = &self.0[0];
+        if *class == Class::Only {
+            return Key::only(forms);
+        }
         Key {
-            number: if class == Class::Only { 0 } else { number },
-            class,
+            number,
+            class: *class,
             padding: 0,
         }
     }

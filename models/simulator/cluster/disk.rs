@@ -150,12 +150,15 @@ impl SimulatedDisk {
     pub(super) fn lose_power(&self, rng: &mut Rng) {
         let mut content = self.0.borrow_mut();
         let mut begun = std::mem::take(&mut content.pending);
-        begun.truncate(rng.usize(..=begun.len()));
+        // The moment between a write and its flush is the one that can tear, so it is preferred.
+        let is_write = |change: &Change| matches!(change, Change::Write { .. });
+        let last_write = begun.iter().rposition(is_write).filter(|_| rng.bool());
+        begun.truncate(last_write.map_or_else(|| rng.usize(..=begun.len()), |at| at + 1));
         let never_flushes = content.bug == Some(Bug::NoFlush);
         let is_flush = |change: &Change| matches!(change, Change::Sync) && !never_flushes;
         let flushed = begun.iter().rposition(is_flush).unwrap_or(0);
         // Torn writes keep no sector (0), every sector (1), or a random subset of their sectors.
-        let sectors = rng.u32(..4);
+        let sectors = rng.u32(..8);
         for (number, change) in begun.into_iter().enumerate() {
             if number < flushed {
                 content.apply(change);

@@ -262,7 +262,7 @@ impl Simulation {
             return;
         };
         let mut rng = self.rng(("power", node, millis(self.now)));
-        if self.phase == Phase::Faults && (self.nodes[node].disk.can_tear() || one_in(&mut rng, 8))
+        if self.phase == Phase::Faults && (self.nodes[node].disk.can_tear() || one_in(&mut rng, 16))
         {
             self.nodes[node].power_cut_in_flush = None;
             self.tally.count("power cuts in a flush");

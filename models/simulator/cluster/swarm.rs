@@ -398,8 +398,12 @@ impl Swarm<'_> {
             }
         }
         if self.rng.bool() {
+            // The workers of a service hardly ever flush. Its lease and its data are at the last two
+            // nodes.
+            let is_service = self.protocol.promises().guarantee == Guarantee::SingleService;
+            let first = if is_service { size - 2 } else { 0 };
             self.repeat(&[20, 60, 400], |rng| {
-                let node = rng.usize(..size);
+                let node = rng.usize(first..size);
                 let nodes = victims(rng, node);
                 let lasts = up_to(rng, downtime);
                 Action::PowerCutInFlush { node, nodes, lasts }
@@ -565,11 +569,7 @@ impl Usage {
         let forms = some_forms(rng, forms);
         let is_counter = forms.iter().any(|form| form.verb.adds());
         let key = match class {
-            Class::Only => Key {
-                number: 0,
-                class,
-                padding: 0,
-            },
+            Class::Only => Key::only(&forms),
             Class::Strongest | Class::Timed | Class::Paired | Class::Levelled => Key {
                 number,
                 class,
