@@ -11,7 +11,7 @@
 
 use std::cell::Cell;
 use std::sync::LazyLock;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 /// The largest step that is accepted at once, in milliseconds.
@@ -21,6 +21,7 @@ const PROBATION: Duration = Duration::from_secs(60);
 
 /// The error injected into this process's clock, in milliseconds.
 static ERROR_MS: AtomicI64 = AtomicI64::new(0);
+static IS_ERROR_FORCED: AtomicBool = AtomicBool::new(false);
 /// The moment from which the monotonic clock counts its milliseconds.
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
@@ -31,8 +32,15 @@ std::thread_local! {
 }
 
 /// Injects an error into this process's clock, for demonstrations and tests.
-pub(crate) fn set_error(ms: i64) {
+pub(crate) fn set_error(ms: i64, is_forced: bool) {
     ERROR_MS.store(ms, Ordering::Relaxed);
+    IS_ERROR_FORCED.store(is_forced, Ordering::Relaxed);
+}
+
+/// True if the member is to stamp commands with its own clock whatever the other clocks show, as a
+/// Byzantine member could.
+pub(crate) fn is_error_forced() -> bool {
+    IS_ERROR_FORCED.load(Ordering::Relaxed)
 }
 
 /// Runs `action` under a simulated clock. On this thread, the monotonic clock then reads `ms`

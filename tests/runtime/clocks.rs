@@ -285,7 +285,7 @@ fn the_tolerance_is_a_setting() {
     assert_refuses(&members, 1, "ahead of");
 }
 
-/// A member with a boundless tolerance checks nothing, as a Byzantine member would not.
+/// A member with a boundless tolerance and a forced clock checks nothing, like a Byzantine member.
 #[test]
 fn replicas_of_pbft_ignore_a_member_that_signs_times_from_the_future() {
     // n0 is the first primary.
@@ -295,7 +295,8 @@ fn replicas_of_pbft_ignore_a_member_that_signs_times_from_the_future() {
         members.add_settings(faulty, "clock_tolerance_ms = 4000000000");
         members.serve(faulty, "");
         await_ready(&members, faulty);
-        set_clock(&members, faulty, THIRTY_DAYS_MS);
+        let force = format!("CHAOS CLOCK {THIRTY_DAYS_MS} FORCE");
+        assert_eq!(members.ask(faulty, &force), "OK");
         let reply = members.ask(faulty, "SET lock second NX EX 60");
         assert!(reply.starts_with("UNKNOWN"), "{reply}");
         assert_nothing_expired(&members, 1);

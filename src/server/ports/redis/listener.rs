@@ -28,7 +28,7 @@
 //! | `MULTI` | refused, and so is everything until `EXEC` or `DISCARD` |
 //! | `CHAOS CUT id ...`, `CHAOS LOSE percent`, `CHAOS DELAY ms`, `CHAOS HEAL` | drops all datagrams between this node and those, drops or delays some of those it sends, or ends this; only with `--chaos` |
 //! | `CHAOS DEAF id ...` | drops the datagrams from those nodes, and none to them |
-//! | `CHAOS CLOCK ms` | adds an error to this node's clock |
+//! | `CHAOS CLOCK ms [FORCE]` | adds an error to this node's clock. `FORCE`: the node also stamps commands with that clock unchecked, as a Byzantine one could |
 //! | `PING ECHO HELLO CLIENT COMMAND CONFIG SELECT QUIT` | as far as libraries need them |
 //!
 //! Any member of `raft`, `pbft` and `store` takes any command on keys.
@@ -954,13 +954,15 @@ impl Connection {
                 Ok(ms) => self.request(RequestKind::Chaos(Chaos::Delay(ms))).await,
                 Err(_) => error("ERR give milliseconds, up to 65535"),
             },
-            [what, ms] if what.eq_ignore_ascii_case("CLOCK") => match ms.parse() {
-                Ok(ms) => {
-                    clock::set_error(ms);
-                    done()
+            [what, ms] | [what, ms, "FORCE"] if what.eq_ignore_ascii_case("CLOCK") => {
+                match ms.parse() {
+                    Ok(ms) => {
+                        clock::set_error(ms, rest.len() == 3);
+                        done()
+                    }
+                    Err(_) => error("ERR give milliseconds, such as -5000"),
                 }
-                Err(_) => error("ERR give milliseconds, such as -5000"),
-            },
+            }
             [what, names @ ..] if what.eq_ignore_ascii_case("CUT") && !names.is_empty() => {
                 self.cut_links(names, Chaos::Cut).await
             }
