@@ -79,9 +79,9 @@ pub use tally::Tally;
 #[cfg(feature = "built-in")]
 pub use walk::{Walk, WalkError, Walked};
 
-use calls::Record;
+use calls::{AttemptId, Record};
 use checks::Terms;
-use clients::{AttemptId, Client};
+use clients::Client;
 use commands::{Key, Repertoire};
 use connections::Connection;
 use load::Loading;

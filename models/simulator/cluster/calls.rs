@@ -13,6 +13,9 @@ use super::schedule::Time;
 /// forgotten the request id.
 const FORGOTTEN: &str = "UNKNOWN forgotten";
 
+/// The position of a call in the history, and the number of one of its attempts.
+pub(super) type AttemptId = (usize, u32);
+
 /// A call, with all its attempts.
 #[derive(Clone, Debug)]
 pub(super) struct Record {

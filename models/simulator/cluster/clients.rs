@@ -21,7 +21,7 @@ use quorate_server::member::requests::{self, CALL_TIMEOUT, Request, RequestKind}
 use quorate_server::served::Command;
 use quorate_server::settings::profile::Deduplication;
 
-use super::calls::{Outcome, Record, Reply, WATCH_ENDED, is_refusal, values_in};
+use super::calls::{AttemptId, Outcome, Record, Reply, WATCH_ENDED, is_refusal, values_in};
 use super::chance::{pick, up_to};
 use super::commands::{Class, Form, Key, Operation, Verb, Words, words};
 use super::connections::Session;
@@ -34,9 +34,6 @@ const SCRIPT_PATIENCE: Duration = Duration::from_millis(800);
 const ATTEMPTS_MAX: u32 = 3;
 /// The longest time for which a client of a steady load holds a token before it sends the command.
 const TOKEN_AGE_MAX: Duration = Duration::from_millis(100);
-
-/// The position of a call in the history, and the number of one of its attempts.
-pub(super) type AttemptId = (usize, u32);
 
 #[derive(Default)]
 pub(super) struct Client {

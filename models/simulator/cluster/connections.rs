@@ -10,7 +10,7 @@ use quorate_server::member::Value;
 use quorate_server::ports::redis::resp::{self, write_request};
 use quorate_server::ports::redis::simulated::ClientEnd;
 
-use super::clients::AttemptId;
+use super::calls::AttemptId;
 use super::commands::{Key, Words};
 use super::schedule::Sharing;
 use super::{Event, Phase, Simulation, Violation};
