@@ -398,8 +398,8 @@ impl Swarm<'_> {
             }
         }
         if self.rng.bool() {
-            // The workers of a service hardly ever flush. Its lease and its data are at the last two
-            // nodes.
+            // The workers of a service hardly ever flush. Its lease and its data are at the last
+            // two nodes.
             let is_service = self.protocol.promises().guarantee == Guarantee::SingleService;
             let first = if is_service { size - 2 } else { 0 };
             self.repeat(&[20, 60, 400], |rng| {
