@@ -51,6 +51,7 @@ mod load;
 mod network;
 mod nodes;
 mod observer;
+mod port_bugs;
 mod process;
 mod promises;
 mod quiet_suffix;

@@ -29,13 +29,16 @@ pub(crate) fn effect(command: &Command, answer: Answer) -> Effect {
         Answer::Value(value) | Answer::Aged { value, .. } => Effect::Applied(Reply::Value(value)),
         Answer::Number(number) => Effect::Applied(Reply::Value(Some(number.to_string()))),
         Answer::Swapped(false) => Effect::Applied(Reply::Mismatched),
-        Answer::NotLeader(_) | Answer::Busy | Answer::Refused(_) | Answer::Unanswered => {
-            Effect::Nothing
-        }
+        Answer::NotLeader(_)
+        | Answer::Busy
+        | Answer::Declined(_)
+        | Answer::Refused(_)
+        | Answer::Unanswered => Effect::Nothing,
         Answer::Siblings(_)
         | Answer::Items(_)
         | Answer::Batch(_)
         | Answer::Unknown
+        | Answer::UnknownForGood
         | Answer::Forgotten => {
             if command.is_read() {
                 Effect::Nothing
@@ -61,7 +64,9 @@ pub(crate) fn operation(command: &Command) -> Option<Operation> {
         }),
         Command::Delete { key } => Some(Operation::Delete { key }),
         Command::Add { key, by } => Some(Operation::Increment { key, by }),
-        Command::Members(_)
+        // A recording has a read and a write in place of an exchange.
+        Command::Exchange { .. }
+        | Command::Members(_)
         | Command::TransferLeadership(_)
         | Command::Append { .. }
         | Command::Batch(_)

@@ -35,6 +35,7 @@ use quorate_server::command::loopback::free_addresses;
 use quorate_server::member::Value;
 use quorate_server::ports::redis::remote::{Remote, display};
 use quorate_server::served::BuiltIn;
+use quorate_server::settings::profile::Writes;
 use tempfile::TempDir;
 
 use crate::cluster::Subject;
@@ -74,7 +75,7 @@ pub struct Plan {
     pub clients: usize,
     /// The pause of a client after an answer.
     pub pause: Duration,
-    /// The seed of the faults.
+    /// The seed of the faults. With an odd seed, the writes of `database` are agreed.
     pub seed: u64,
     /// The length of the fault phase.
     pub fault_phase: Duration,
@@ -412,7 +413,10 @@ impl<'a> Members<'a> {
             .zip(client_addresses.clone())
             .collect();
         let cluster_id = rng.u64(..1 << 62);
-        let protocol = plan.protocol.profile();
+        let mut protocol = plan.protocol.profile();
+        if plan.seed % 2 == 1 {
+            protocol = protocol.with_writes(Writes::Agreed).unwrap_or(protocol);
+        }
         let mut local = LocalCluster::create(program, directory, cluster_id, protocol, &addresses)
             .map_err(environment)?;
         local.recordings = Some(Vec::new());

@@ -167,7 +167,8 @@ enum Command {
 }
 
 /// The arguments that `--help` hides, because only built-in protocols need them.
-const HIDDEN: &str = "protocol protocols lease_drift_ms quota_bytes replication_factor racks";
+const HIDDEN: &str =
+    "protocol protocols lease_drift_ms quota_bytes writes replication_factor racks";
 
 fn main(checks: &[check::Suite], served: &Registry, tested: &Protocols) -> ExitCode {
     let program = quorate_checker::cli::program();

@@ -210,6 +210,8 @@ fn is_answer(event: &ClientEvent) -> bool {
             | Answer::Refused(_)
             | Answer::Unanswered
             | Answer::Unknown
+            | Answer::UnknownForGood
+            | Answer::Declined(_)
             | Answer::Forgotten
     )
 }
@@ -473,7 +475,10 @@ impl Protocols {
     }
 
     fn known(&self, profile: Profile) -> &Known {
-        let found = self.0.iter().find(|it| it.subject.profile() == profile);
+        let found = self
+            .0
+            .iter()
+            .find(|it| it.subject.profile().name == profile.name);
         found.expect("the profile was selected among these")
     }
 }
@@ -578,7 +583,7 @@ fn check_quorum_reads(events: Vec<ClientEvent>) -> Result<Checked, String> {
                 }
             }
             Answer::Done => writes += 1,
-            Answer::Unknown | Answer::Forgotten => {
+            Answer::Unknown | Answer::UnknownForGood | Answer::Forgotten => {
                 unknown += usize::from(!command.is_read());
                 continue;
             }
@@ -589,6 +594,7 @@ fn check_quorum_reads(events: Vec<ClientEvent>) -> Result<Checked, String> {
             | Answer::Swapped(_)
             | Answer::NotLeader(_)
             | Answer::Busy
+            | Answer::Declined(_)
             | Answer::Refused(_)
             | Answer::Items(_)
             | Answer::Batch(_)
@@ -616,6 +622,7 @@ fn quorum_key(command: &Command) -> Option<&str> {
         Command::Delete { .. }
         | Command::CompareAndSwap { .. }
         | Command::Add { .. }
+        | Command::Exchange { .. }
         | Command::Members(_)
         | Command::Call(_)
         | Command::Batch(_)

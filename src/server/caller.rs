@@ -45,7 +45,7 @@
 //! the machine's events.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use serde::{Deserialize, Serialize};
@@ -53,10 +53,10 @@ use serde::{Deserialize, Serialize};
 use crate::member::Value;
 use crate::ports::redis::remote::display;
 use crate::ports::redis::resp::reply;
+use crate::random;
 use crate::settings::Cluster;
 use crate::settings::credentials::Credentials;
 use crate::settings::profile::{Deduplication, Profile};
-use crate::{locked, random};
 use quorate_machine::{CallId, Input, NodeId};
 use quorate_protocols::clients::service::{
     BreakerLimits, Call, Durable, Event, Message, Outcome, Refusal, Request, RequestId,
@@ -82,12 +82,6 @@ const ME: NodeId = NodeId(1);
 const INPUTS_PER_TURN_MAX: usize = 256;
 /// The pause between attempts of a client.
 const PAUSE: Duration = Duration::from_millis(10);
-/// The age at which an idle client discards its session: the token that holds its next request id.
-/// The cluster may have forgotten the request ids of an older session, and would then refuse a
-/// command that carries one.
-const SESSION_AGE_MAX: Duration = Duration::from_secs(10);
-/// The maximum number of sessions of dropped clients that are kept for new clients to reuse.
-const SPARE_SESSIONS_MAX: usize = 64;
 /// The maximum wait when no timer is set.
 const WAIT_MAX: Duration = Duration::from_secs(3600);
 
@@ -96,11 +90,11 @@ const WAIT_MAX: Duration = Duration::from_secs(3600);
 pub struct ClusterRequest {
     /// The id of the `Client` that sends the request.
     pub client: u64,
-    /// The client's session token, as `SESSION` returned it, by which the cluster recognises a
-    /// retry. This is `None` if retries need not be recognised.
-    pub session: Option<String>,
-    /// The member to which the request must go, because no other member knows the session. With
-    /// `None`, any member will do.
+    /// The request id, as `REQUESTID` returned it, by which the cluster recognises a retry. This is
+    /// `None` if retries need not be recognised.
+    pub request_id: Option<String>,
+    /// The member to which the request must go, because no other member can execute a command with
+    /// this request id. With `None`, any member will do.
     pub at: Option<NodeId>,
     /// True if the command must not be sent twice.
     pub once: bool,
@@ -113,8 +107,6 @@ pub struct ClusterRequest {
 pub struct ClusterReply {
     /// The reply in RESP.
     pub reply: Vec<u8>,
-    /// The client's new session, if it has one.
-    pub session: Option<String>,
     /// The member that replied.
     pub by: NodeId,
 }
@@ -151,26 +143,19 @@ pub struct Policy {
     /// The extent to which the cluster recognises retries. It determines which commands are safe to
     /// send again.
     pub deduplication: Deduplication,
+    /// True if the cluster has transactions on several keys.
+    pub has_transactions: bool,
 }
 
 impl Deduplication {
-    /// True if a session holds nothing but request ids, so that it can be passed on from one client
-    /// to the next. In other protocols a session may also hold the versions that its client has
-    /// seen.
-    fn shares_sessions(self) -> bool {
-        matches!(self, Self::PerClient | Self::PerMember | Self::PerKey)
-    }
-
     /// Returns how `commands` may be retried after an attempt with an unknown outcome.
     fn retry(self, commands: &Commands) -> Retry {
         match self {
             _ if commands.is_read() => Retry::Safe,
             _ if commands.is_of_operators() => Retry::Never,
             Self::None => Retry::Never,
-            Self::PerAgreedKey if commands.writes_plainly() => Retry::Never,
-            Self::PerKey | Self::PerAgreedKey if commands.takes_rounds() => Retry::Never,
-            Self::PerClient | Self::PerKey | Self::PerAgreedKey => Retry::ByRequestId,
-            Self::PerMember => Retry::ByRequestIdAtMember,
+            Self::AtAnyMember => Retry::ByRequestId,
+            Self::AtIssuer => Retry::ByRequestIdAtMember,
         }
     }
 }
@@ -183,11 +168,11 @@ impl Policy {
         // If the cluster recognises no retries, there is only one attempt, so that attempt gets a
         // long timeout.
         let (attempts_max, wait_ms) = match deduplication {
-            Deduplication::PerClient | Deduplication::PerKey => (4, half_ms.min(150)),
+            Deduplication::AtAnyMember => (4, half_ms.min(150)),
             // Here a retry only shows whether the first member is still waiting for other members.
             // A command that must not be sent twice gets a single attempt, and waits for it as long
             // as all four attempts would take.
-            Deduplication::PerMember | Deduplication::PerAgreedKey => (4, half_ms.min(500)),
+            Deduplication::AtIssuer => (4, half_ms.min(500)),
             Deduplication::None => (1, half_ms),
         };
         Self {
@@ -206,6 +191,7 @@ impl Policy {
             },
             share: 64,
             deduplication,
+            has_transactions: protocol.has_keyspace(),
         }
     }
 }
@@ -315,9 +301,6 @@ pub struct Caller {
     commands: Sender<Command>,
     policy: Policy,
     router: Arc<Router>,
-    /// The sessions of dropped clients, kept for reuse because a new session would cost a new
-    /// connection.
-    spare_sessions: Mutex<Vec<ClusterSession>>,
 }
 
 impl Caller {
@@ -374,7 +357,6 @@ impl Caller {
             commands: sender,
             policy,
             router,
-            spare_sessions: Mutex::default(),
         })
     }
 
@@ -389,7 +371,6 @@ impl Caller {
             tenant,
             id: random()?,
             serial: 0,
-            session: locked(&self.spare_sessions).pop(),
         })
     }
 }
@@ -409,31 +390,6 @@ pub struct Client<'a> {
     /// The client's id in the retry machine.
     id: u64,
     serial: u64,
-    /// The client's session at the cluster.
-    session: Option<ClusterSession>,
-}
-
-/// A client's session at the cluster, which holds its next request id.
-#[derive(Clone, Debug)]
-struct ClusterSession {
-    /// The session token that the `SESSION` command returned.
-    text: String,
-    /// The member that returned the token.
-    by: NodeId,
-    since: Instant,
-    /// The key for which the request id is valid, or `None` if it is valid for every key.
-    key: Option<Bytes>,
-}
-
-impl ClusterSession {
-    fn from_reply(response: &ClusterReply, key: Option<&Bytes>) -> Option<Self> {
-        Some(Self {
-            text: response.session.clone()?,
-            by: response.by,
-            since: Instant::now(),
-            key: key.cloned(),
-        })
-    }
 }
 
 impl ClusterReply {
@@ -459,16 +415,7 @@ impl ClusterReply {
 
 impl Drop for Client<'_> {
     fn drop(&mut self) {
-        if self.caller.policy.deduplication.shares_sessions() {
-            // The session is safe to pass on, because a client holds one only while no command has
-            // used its next request id.
-            let mut spare = locked(&self.caller.spare_sessions);
-            if spare.len() < SPARE_SESSIONS_MAX {
-                spare.extend(self.session.take());
-            }
-        } else {
-            self.caller.router.pool.close_client(self.id);
-        }
+        self.caller.router.pool.close_client(self.id);
     }
 }
 
@@ -508,11 +455,8 @@ impl Client<'_> {
         commands: &[impl AsRef<[Word]>],
         timeout: Duration,
     ) -> Result<Vec<Result<Value, ServerError>>, CallError> {
-        match self.caller.policy.deduplication {
-            Deduplication::PerClient | Deduplication::PerMember => {}
-            Deduplication::PerKey | Deduplication::PerAgreedKey | Deduplication::None => {
-                return Err(Unsupported::NoTransactions.into());
-            }
+        if !self.caller.policy.has_transactions {
+            return Err(Unsupported::NoTransactions.into());
         }
         let checked = commands.iter().map(|it| command::checked(it.as_ref()));
         let transaction = Commands::Transaction(checked.collect::<Result<_, _>>()?);
@@ -552,84 +496,47 @@ impl Client<'_> {
         }
     }
 
-    /// A request without a session.
+    /// A request without a request id.
     fn request(&self, commands: Commands) -> ClusterRequest {
         ClusterRequest {
             client: self.id,
-            session: None,
+            request_id: None,
             at: None,
             once: false,
             commands,
         }
     }
 
-    /// Asks the cluster for a session with a request id for the next command. If request ids are
-    /// per key, `key` is the key of that command.
-    fn start_session(
-        &mut self,
-        before: Option<ClusterSession>,
-        key: Option<&Bytes>,
-        until: Option<Instant>,
-    ) -> Result<ClusterSession, CallError> {
-        let mut words = vec![Bytes::from("SESSION")];
-        let mut session = None;
-        if let Some(key) = key {
-            words.extend([Bytes::from("KEY"), key.clone()]);
-            // The previous session is passed along to keep the client id, because the records of a
-            // new client id would displace those of other clients.
-            session = before.map(|before| before.text);
-        }
-        let request = ClusterRequest {
-            session,
-            ..self.request(Commands::Single(words))
-        };
-        let response = self.call_until(request, until, Retry::Safe)?;
-        let value = response.value()?;
-        // Without a session, a retry of the command would take effect again.
-        ClusterSession::from_reply(&response, key).ok_or_else(|| {
-            CallError::Server(ServerError {
-                kind: ServerErrorKind::Other,
-                text: format!("the reply to SESSION is no session: {}", display(&value)),
-            })
-        })
-    }
-
-    /// Sends a command with a request id, after starting a session if the client has none.
+    /// Gets a request id for a command, and sends the command with it.
     fn by_request_id(
         &mut self,
         commands: &Commands,
         until: Option<Instant>,
         retry: Retry,
     ) -> Result<ClusterReply, CallError> {
-        let key = match self.caller.policy.deduplication {
-            Deduplication::PerKey | Deduplication::PerAgreedKey => commands.key(),
-            Deduplication::PerClient | Deduplication::PerMember | Deduplication::None => None,
+        let mut words = vec![Bytes::from("REQUESTID")];
+        if !self.caller.policy.has_transactions {
+            words.push(commands.key().cloned().unwrap_or_default());
+        }
+        let issued = self.call_until(self.request(Commands::Single(words)), until, Retry::Safe)?;
+        let value = issued.value()?;
+        let Value::Bulk(request_id) = value else {
+            return Err(CallError::Server(ServerError {
+                kind: ServerErrorKind::Other,
+                text: format!("the reply to REQUESTID is no id: {}", display(&value)),
+            }));
         };
-        // With `PerAgreedKey`, a plain write to a key invalidates the request ids that were issued
-        // for the key before. So a session is never reused.
-        let lasts = self.caller.policy.deduplication != Deduplication::PerAgreedKey;
-        let fresh = |session: &ClusterSession| {
-            lasts && session.since.elapsed() < SESSION_AGE_MAX && session.key.as_ref() == key
-        };
-        // After a call with an unknown outcome, the cluster must not mistake the next call for a
-        // retry. So the session is removed here, and only a reply provides the next one.
-        let session = match self.session.take() {
-            Some(session) if fresh(&session) => session,
-            before => self.start_session(before, key, until)?,
-        };
+        let at = (retry == Retry::ByRequestIdAtMember).then_some(issued.by);
         let request = ClusterRequest {
-            at: (retry == Retry::ByRequestIdAtMember).then_some(session.by),
-            session: Some(session.text),
+            at,
+            request_id: Some(request_id),
             ..self.request(commands.clone())
         };
-        let at = request.at;
         let response = self.call_until(request, until, retry);
         if let (Err(CallError::NotDone(_)), Some(at)) = (&response, at) {
             self.caller.router.suspect(at);
         }
-        let response = response?;
-        self.session = ClusterSession::from_reply(&response, key);
-        Ok(response)
+        response
     }
 
     fn call_until(

@@ -9,7 +9,7 @@ use std::fmt;
 use std::ops::Bound;
 use std::time::Duration;
 
-use crate::served::{Answer, Command, MemberChange, Members, Served, Stored};
+use crate::served::{Answer, Command, IssuedId, MemberChange, Members, Served, Stored};
 use changes::{ChangeLog, Readiness};
 use clock_guard::ClockGuard;
 use departure::Departure;
@@ -87,6 +87,7 @@ struct Held {
     /// The time at which the batch goes on without a trusted time.
     until: Duration,
     connection: u64,
+    request_id: Option<IssuedId>,
     batch: Batch,
     reply_to: SyncSender<Reply>,
 }
@@ -254,7 +255,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             return Ok(None);
         };
         let transfer = Command::TransferLeadership(to);
-        self.call(now, OWN_CONNECTION, transfer, reply_to)
+        self.call(now, OWN_CONNECTION, (None, transfer), reply_to)
     }
 
     /// Runs one batch of the event loop without blocking. Takes no requests while too many batches
@@ -414,16 +415,18 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         self.clock_guard.as_ref()?.doubt()
     }
 
-    /// Takes a batch of transactions from a client.
-    fn take_batch(
+    /// Takes a command from a client. A batch of transactions first gets its timestamp.
+    fn take_command(
         &mut self,
         now: Duration,
         connection: u64,
-        batch: Batch,
+        (request_id, command): (Option<IssuedId>, Command),
         reply_to: SyncSender<Reply>,
     ) -> Result<Option<M::Call>, Stop> {
-        let (Some(guard), Some(keyspace)) = (&self.clock_guard, self.keyspace()) else {
-            return self.call(now, connection, Command::Batch(batch), reply_to);
+        let (Command::Batch(batch), Some(guard), Some(keyspace)) =
+            (&command, &self.clock_guard, self.keyspace())
+        else {
+            return self.call(now, connection, (request_id, command), reply_to);
         };
         // The keyspace would refuse all of this batch, but it would record that refusal under the
         // request id, and so repeat it to a client that tries again at another member.
@@ -438,13 +441,14 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             let _ = reply_to.try_send(Reply::Value(Value::Error(refusal)));
             return Ok(None);
         }
-        let first_round = guard.first_round_for(&batch);
+        let first_round = guard.first_round_for(batch);
         let held = Held {
             first_round,
             // The rest of the client's time is left for the protocol.
             until: guard.start_of_wait(first_round, now) + self.requests.timeout / 3,
             connection,
-            batch,
+            request_id,
+            batch: batch.clone(),
             reply_to,
         };
         self.stamp_and_call(now, held)
@@ -469,7 +473,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         self.call(
             now,
             held.connection,
-            Command::Batch(held.batch),
+            (held.request_id, Command::Batch(held.batch)),
             held.reply_to,
         )
     }
@@ -525,9 +529,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
                 continue;
             };
             if let Some(recorder) = &mut self.event_loop.io_mut().recorder.file {
-                for (id, answer) in
-                    projection::replies(due.call_id, due.batch.as_ref(), &due.answer)
-                {
+                for (id, answer) in projection::replies(due.call_id, &due.command, &due.answer) {
                     recorder
                         .reply::<M>(clock(), id, answer)
                         .map_err(Stop::Recording)?;
@@ -699,13 +701,6 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         })
     }
 
-    /// Returns the token of the connection's session.
-    fn token(&mut self, connection: u64, key: Option<&str>) -> Value {
-        let node = (self.event_loop.machine(), self.event_loop.state());
-        let token = self.requests.session_token(connection, node, key);
-        Value::Bulk(token)
-    }
-
     fn forget(&mut self, node: NodeId) -> Value {
         let me = self.event_loop.node_id();
         let members = self.event_loop.machine().as_members();
@@ -766,7 +761,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
 
     fn fetch_requests(&mut self, connection: u64) -> Value {
         let Some(state) = self.exports.get(&connection) else {
-            return done(Err("begin with EXPORT without a key".into()));
+            return done(Err("begin with EXPORT without a key"));
         };
         let ids = self.event_loop.machine().as_request_ids();
         let requests = ids.map(|it| it.remembered(state)).unwrap_or_default();
@@ -798,7 +793,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             self.exports.insert(connection, self.state().clone());
         }
         let Some(state) = self.exports.get(&connection) else {
-            return done(Err("begin with EXPORT without a key".into()));
+            return done(Err("begin with EXPORT without a key"));
         };
         let machine = self.event_loop.machine();
         if let Some(transactions) = machine.as_transactions() {
@@ -866,25 +861,30 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             kind,
             reply_to,
         } = request;
-        if matches!(
-            kind,
-            RequestKind::Command(_) | RequestKind::Export(_) | RequestKind::FetchDisk(..)
-        ) && let Some(exclusion) = self.exclusion()
+        let is_command = matches!(kind, RequestKind::Command(_) | RequestKind::Once(..));
+        let is_copy = matches!(kind, RequestKind::Export(_) | RequestKind::FetchDisk(..));
+        if (is_command || is_copy)
+            && let Some(exclusion) = self.exclusion()
         {
             let refusal = Value::Error(format!("UNANSWERED {exclusion}"));
             let _ = reply_to.try_send(Reply::Value(refusal));
             return Ok(None);
         }
         let is_draining = self.departure.as_ref().is_some_and(Departure::is_draining);
+        let machine = self.event_loop.machine();
         let value = match kind {
-            RequestKind::Command(_) if is_draining => Value::Error(format!(
-                "BUSY {} is stopping, and the command was not executed: use another member",
-                self.event_loop.node_id()
-            )),
-            RequestKind::Command(Command::Batch(batch)) => {
-                return self.take_batch(now, connection, batch, reply_to);
+            RequestKind::Command(_) | RequestKind::Once(..) if is_draining => {
+                Value::Error(format!(
+                    "BUSY {} is stopping, and the command was not executed: use another member",
+                    self.event_loop.node_id()
+                ))
             }
-            RequestKind::Command(command) => return self.call(now, connection, command, reply_to),
+            RequestKind::Command(command) => {
+                return self.take_command(now, connection, (None, command), reply_to);
+            }
+            RequestKind::Once(id, command) => {
+                return self.take_command(now, connection, (Some(id), command), reply_to);
+            }
             RequestKind::GaveUp => {
                 self.held.retain(|held| held.connection != connection);
                 self.requests.give_up(connection);
@@ -897,14 +897,17 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
                 self.fetches.remove(&connection);
                 return Ok(None);
             }
-            RequestKind::Session(key) => self.token(connection, key.as_deref()),
-            RequestKind::Resume(token) => {
-                let resumed = self.requests.resume(connection, &token);
-                done(resumed.map_err(|error| error.to_string()))
+            RequestKind::RequestId(draft, key) => {
+                let node = (machine, self.state());
+                requests::issue(node, self.event_loop.node_id(), draft, &key)
             }
-            RequestKind::Consistency(chosen) => {
-                let set = self.requests.set_consistency(connection, &chosen);
-                done(set.map_err(|error| error.to_string()))
+            RequestKind::Session => {
+                let token = self.requests.session_token(machine, connection);
+                token.map_or_else(|why| done(Err(why)), Value::Bulk)
+            }
+            RequestKind::Resume(token) => done(self.requests.resume(machine, connection, &token)),
+            RequestKind::Consistency(level) => {
+                done(self.requests.set_consistency(machine, connection, &level))
             }
             RequestKind::Status => Value::Bulk(self.status()),
             RequestKind::Metrics => Value::Bulk(self.metrics()),
@@ -928,7 +931,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         &mut self,
         now: Duration,
         connection: u64,
-        command: Command,
+        (request_id, command): (Option<IssuedId>, Command),
         reply_to: SyncSender<Reply>,
     ) -> Result<Option<M::Call>, Stop> {
         if let Some(refusal) = self.refusal_to_add(&command) {
@@ -940,7 +943,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         let node = (self.event_loop.machine(), self.event_loop.state());
         let call = self
             .requests
-            .begin(node, now, connection, command, reply_to);
+            .begin(node, now, connection, (request_id, command), reply_to);
         let recorder = self.event_loop.io_mut().recorder.file.as_mut();
         if let (Some(recorder), Some(command), Some(_)) = (recorder, asked, &call) {
             for (id, command) in projection::requests(self.requests.last_call_id(), &command) {
@@ -1070,7 +1073,7 @@ fn page(keyspace: &Keyspace, after: Option<Bytes>) -> Value {
     Value::Array(page)
 }
 
-fn done(outcome: Result<(), String>) -> Value {
+fn done(outcome: Result<(), impl fmt::Display>) -> Value {
     match outcome {
         Ok(()) => Value::Simple("OK".into()),
         Err(why) => Value::Error(format!("ERR {why}")),

@@ -23,11 +23,20 @@ pub enum ParseError {
         known: Vec<&'static str>,
     },
     /// The text is not a session token.
-    #[error("that is no session of {protocol}: give what SESSION printed")]
+    #[error("that is no session of this cluster of {protocol}: give what SESSION printed")]
     Session {
         /// The name of the served machine.
         protocol: &'static str,
     },
+    /// The protocol has no sessions that a client could take to another member.
+    #[error(
+        "this cluster has no sessions: only causal has them, and database where the last write \
+         wins; to repeat a command safely, use REQUESTID and ONCE"
+    )]
+    NoSessions,
+    /// The text is not a request id.
+    #[error("that is no request id: give what REQUESTID printed")]
+    RequestId,
     /// The text is not a call of a protocol of your own.
     #[error("that is no call ({reason}): give the name of a call and its fields, or JSON")]
     Call {

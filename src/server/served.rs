@@ -8,7 +8,8 @@
 //! |---|---|---|
 //! | [`Calls`] | the translation of commands into calls, and of events into answers | all |
 //! | [`Health`] | readiness, and the lines of `INFO` | all |
-//! | [`RequestIds`] | retries that take effect once | `raft`, `pbft`, `store`, `database` |
+//! | [`RequestIds`] | retries that take effect once | `raft`, `pbft`, `store`; `database` with agreed writes |
+//! | [`Sessions`] | causal guarantees for a client that changes members | `causal`; `database` where the last write wins |
 //! | [`Members`] | changing members, and the return of one with an empty disk | `raft`, `pbft`, `database`, `membership`, `cache`, `log` |
 //! | [`Export`] | the list of keys | `register`, `store`, `gossip`, `causal`, `database` |
 //! | [`Transactions`] | a keyspace with transactions and expiring keys | `raft`, `pbft` |
@@ -41,14 +42,14 @@ mod request_ids;
 #[cfg(feature = "built-in")]
 pub(crate) use built_in::maelstrom;
 pub use built_in::{BuiltIn, Visitor, pbft};
-pub use calls::{Audit, Calls};
+pub use calls::{Audit, Calls, Sessions};
 pub use commands::{Answer, Command, MemberChange};
 pub use export::{Export, Salvaged, Transactions};
 pub use factory::{Factory, FromSettings};
 pub use health::{Health, Leadership, Limit, Progress, Stored};
 pub(crate) use members::Mark;
 pub use members::{Members, RebuildRefusal, Rebuilder};
-pub use request_ids::{RememberedRequest, RequestIds};
+pub use request_ids::{IssuedId, RememberedRequest, RequestIds, Serials};
 
 /// A machine that a cluster runs for clients outside the cluster. Every item has a default.
 pub trait Served: Calls + Health {
@@ -98,6 +99,11 @@ pub trait Served: Calls + Health {
 
     /// This machine, if it recognises retries.
     fn as_request_ids(&self) -> Option<&dyn RequestIds<Self>> {
+        None
+    }
+
+    /// This machine, if its clients can take their sessions to other members.
+    fn as_sessions(&self) -> Option<&dyn Sessions<Self>> {
         None
     }
 

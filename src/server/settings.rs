@@ -25,6 +25,7 @@
 //! # quota_bytes = 2147483648 # raft, pbft: see [`Settings::quota_bytes`]
 //! # lease_drift_ms = 30      # raft: lease reads, see [`Settings::lease_drift_ms`]
 //! # clock_tolerance_ms = 500 # raft, pbft: see [`Settings::clock_tolerance_ms`]
+//! # writes = "agreed"        # database: see [`Settings::writes`]
 //! # replication_factor = 3   # database: the number of replicas of each key
 //! # racks = { east = [0, 1], west = [2] }  # database: see [`Settings::racks`]
 //! spares = []                # raft, database: nodes that can become members later
@@ -51,7 +52,7 @@ use crate::ParseError;
 use connections::ConnectionLimits;
 use keys::{KeyError, Password, PublicKey, SecretKey};
 use placement::{Placement, PlacementError};
-use profile::{MemberChanges, Profile};
+use profile::{MemberChanges, Profile, Writes};
 use quorate_machine::{NodeId, NodeSet, QuorumError, Quorums};
 use quorate_protocols::values::group::{self, Group};
 use quorate_protocols::values::keyspace::{Limits, QUOTA_BYTES_DEFAULT};
@@ -128,6 +129,9 @@ pub struct Settings {
     /// Raft only: the ids of nodes that were added to `members` after the cluster first started.
     /// Unlike `spares`, this list may change.
     pub added: Option<Vec<u64>>,
+    /// The way in which `database` writes: `"last-write-wins"`, which is the default, or
+    /// `"agreed"`. It cannot change after the first start.
+    pub writes: Option<Writes>,
     /// The number of replicas of each key of `database`, from 1 to the number of members that are
     /// not spares. The default is three, or that number if it is less. The factor cannot change
     /// after the first start.
@@ -361,6 +365,9 @@ pub enum ConfigurationError {
         /// A description of the value that the setting needs.
         give: &'static str,
     },
+    /// The protocol with this name has only one way to write.
+    #[error("{0} has only one way to write: leave out `writes`, which only database supports")]
+    NoChoiceOfWrites(&'static str),
     /// The protocol does not exist; the text names those that do.
     #[error("{0}")]
     UnknownProtocol(ParseError),
@@ -600,6 +607,7 @@ impl Settings {
             members: self.members.or(others.members),
             spares: self.spares.or(others.spares),
             added: self.added.or(others.added),
+            writes: self.writes.or(others.writes),
             replication_factor: self.replication_factor.or(others.replication_factor),
             racks: self.racks.or(others.racks),
             key: self.key.or(others.key),
@@ -630,6 +638,10 @@ impl Settings {
         })?;
         let protocol = Profile::select(protocols, self.protocol.as_deref())
             .map_err(ConfigurationError::UnknownProtocol)?;
+        let protocol = self
+            .writes
+            .map_or(Some(protocol), |it| protocol.with_writes(it))
+            .ok_or(ConfigurationError::NoChoiceOfWrites(protocol.name))?;
         let members = with_names(|names| self.members(protocol, names))?;
         let count = members.len();
         if !protocol.members().contains(&count) {

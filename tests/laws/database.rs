@@ -69,6 +69,7 @@ proptest! {
         conflicts in prop_oneof![
             2 => Just(Conflicts::LastWriterWins),
             1 => Just(Conflicts::Siblings),
+            2 => Just(Conflicts::Agreement),
         ],
         quorum_mode in prop_oneof![Just(QuorumMode::Strict), Just(QuorumMode::Sloppy)],
         read_repair in prop_oneof![Just(ReadRepair::Blocking), Just(ReadRepair::Off)],

@@ -35,8 +35,8 @@ proptest! {
             let id = RequestId { client, serial, since };
             let operation = Operation::Delete { key: KEYS[key].into() };
             let moment = last + 1;
-            let excerpt = expired.excerpt(KEYS[key], client, &kept[key], last);
-            let recalled = Expired::from_excerpt(KEYS[key], client, excerpt);
+            let excerpt = expired.excerpt(KEYS[key], &[client], &kept[key], last);
+            let recalled = Expired::from_excerpt(KEYS[key], excerpt);
             let seen = expired.look(&kept[key], id, &operation, moment);
             let seen_by_another = recalled.look(&kept[key], id, &operation, moment);
             let mut later = executed.range(step..=(key, client, u64::MAX));

@@ -438,7 +438,7 @@ fn version(value: &str) -> Version {
     Version {
         stamp: stamp(1),
         value: Some(value.into()),
-        completions: None,
+        lineage: None,
     }
 }
 

@@ -73,6 +73,7 @@ WORDS = dict(S=SCRIPTS, A=[1, -7, 0],
 
 class Cluster(unittest.TestCase):
     protocol, size = "raft", 3
+    flags = ()
 
     def spawn(self, *command):
         process = self.enterContext(subprocess.Popen(map(str, command), stdin=subprocess.PIPE, stdout=subprocess.PIPE))
@@ -88,7 +89,8 @@ class Cluster(unittest.TestCase):
         """Starts a cluster, and connects to a member that does not lead."""
         network = f"127.{random.randint(1, 250)}.{random.randint(1, 250)}"
         hosts = [f"{network}.{id + 1}" for id in range(self.size)]
-        subprocess.check_output([QUORATE, "init", self.folder / name, "--protocol", self.protocol, *(f"--host={it}" for it in hosts)])
+        subprocess.check_output([QUORATE, "init", self.folder / name, "--protocol", self.protocol, *self.flags,
+                                 *(f"--host={it}" for it in hosts)])
         options = self.secure(self.folder / name, hosts)
         self.members = [self.serve(name, id, "--chaos") for id in range(self.size)]
         self.all = [self.enterContext(redis.Redis(host, PORT, **options)) for host in hosts]
@@ -265,6 +267,45 @@ class Raft(Cluster):
 
 class Pbft(Raft):
     protocol, size = "pbft", 4
+
+
+def from_the_book():
+    """The function `once` of "Retrying safely"."""
+    page = (Path(__file__).parent / "../../models/book/reference/errors.md").read_text()
+    names = dict(redis=redis, time=time)
+    exec(page.split("```python\n")[1].split("```")[0], names)
+    return names["once"]
+
+
+class RetriesAtRaft(Cluster):
+    def test_a_retry_gets_the_first_reply_and_leaves_nothing_in_the_pool(self):
+        client = self.all[self.leader]
+        self.assertEqual(from_the_book()(self.all, "n", "SET", "n", 0), b"OK")
+        ids = [client.execute_command("REQUESTID", "n") for _ in range(2)]
+        # Each of these clients keeps one connection of the pool until the block ends.
+        with client.client() as first, client.client() as second:
+            for id, words, expected in zip(ids, [("GETSET", "n", 100), ("INCR", "n")], [b"0", 101]):
+                for connection in first, second:
+                    self.assertEqual(patiently(connection.execute_command, "ONCE", id, *words), expected)
+        with ThreadPoolExecutor(2) as threads:
+            sums = threads.map(lambda _: client.incr("n"), range(100))
+            self.assertEqual(sorted(sums), list(range(102, 202)))
+            locked = threads.map(lambda _: client.set("lock", 1, nx=True), range(2))
+            self.assertEqual(set(locked), {True, None})
+
+    def test_the_function_of_the_book_outlasts_a_member(self):
+        once = from_the_book()
+        self.assertEqual(once(self.all, "n", "INCR", "n"), 1)
+        self.members[0].kill()
+        self.assertEqual(once(self.all, "n", "INCR", "n"), 2)
+
+
+class RetriesAtStore(RetriesAtRaft):
+    protocol = "store"
+
+
+class RetriesAtDatabase(RetriesAtRaft):
+    protocol, flags = "database", ["--writes=agreed"]
 
 
 class Tls(Cluster):

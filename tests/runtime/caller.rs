@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::members::{Members, eventually};
+use crate::members::{Members, eventually, profile};
 use crate::observed::{Breaker, ObservedCaller};
 use crate::resp::request;
 use quorate_protocols::clients::service::{BreakerLimits, RetryLimits, Tenant};
@@ -71,32 +71,34 @@ impl FakeMember {
         }
     }
 
-    /// A member with sessions, whose tokens are all `token`.
-    fn with_sessions(
-        token: &'static str,
+    /// A member that issues request ids: `prefix` and a number, which counts from 0.
+    fn with_ids(
+        prefix: &'static str,
         mut handler: impl FnMut(&str) -> Option<Value> + Send + 'static,
     ) -> Self {
-        Self::new(move |command| session(command, token).or_else(|| handler(command)))
+        let mut ids = (0..).map(move |count: u32| bulk(&format!("{prefix}{count}")));
+        Self::new(move |command| {
+            if command.starts_with("REQUESTID") {
+                ids.next()
+            } else {
+                handler(command)
+            }
+        })
     }
 
     fn received(&self) -> Vec<String> {
         self.received.lock().unwrap().clone()
     }
 
-    /// The commands that the member received, except those about sessions and connections.
+    /// The commands on keys that the member received, without their request ids.
     fn commands(&self) -> Vec<String> {
         let mut commands = self.received();
-        commands.retain(|command| !command.starts_with("SESSION") && command != "PING");
-        commands
-    }
-}
-
-/// The reply to a command about sessions.
-fn session(command: &str, token: &str) -> Option<Value> {
-    match command.split(' ').collect::<Vec<_>>()[..] {
-        ["SESSION"] | ["SESSION", "KEY", _] => Some(bulk(token)),
-        ["SESSION", _] => Some(ok()),
-        _ => None,
+        commands.retain(|command| !command.starts_with("REQUESTID") && command != "PING");
+        let bare = |command: &String| match command.strip_prefix("ONCE ") {
+            Some(rest) => rest.split_once(' ').unwrap().1.to_owned(),
+            None => command.clone(),
+        };
+        commands.iter().map(bare).collect()
     }
 }
 
@@ -146,6 +148,7 @@ fn policy_with_wait(deduplication: Deduplication, wait_ms: u64) -> Policy {
         },
         share: 1,
         deduplication,
+        has_transactions: true,
     }
 }
 
@@ -192,25 +195,22 @@ fn error(text: &str) -> Value {
 #[test]
 fn a_command_with_a_request_id_is_retried_with_the_same_id() {
     let mut increments = 0;
-    let member = FakeMember::new(move |command| {
-        let token = if increments == 0 { "a0" } else { "a1" };
-        session(command, token).or_else(|| {
-            increments += 1;
-            (increments > 1).then_some(Value::Number(1))
-        })
+    let member = FakeMember::with_ids("a", move |_| {
+        increments += 1;
+        (increments > 1).then_some(Value::Number(1))
     });
-    let caller = caller(&[&member], unhurried(Deduplication::PerClient));
+    let caller = caller(&[&member], unhurried(Deduplication::AtAnyMember));
     let mut client = caller.client(Tenant(0));
     for _ in 0..2 {
         let sum = client.call(&["INCR", "n"], LONG);
         assert_eq!(sum, Ok(Value::Number(1)));
     }
-    let received = member.received();
-    let tokens = received.iter();
-    let tokens: Vec<_> = tokens
-        .filter_map(|it| it.strip_prefix("SESSION "))
-        .collect();
-    assert_eq!(tokens, ["a0", "a0", "a1"], "{received:?}");
+    let mut received = member.received();
+    received.retain(|it| it != "REQUESTID");
+    assert_eq!(
+        received,
+        ["ONCE a0 INCR n", "ONCE a0 INCR n", "ONCE a1 INCR n"]
+    );
     assert_eq!(caller.counts().retries, 1);
 }
 
@@ -226,11 +226,11 @@ fn a_refused_retry_of_a_write_leaves_its_outcome_unknown() {
             ("GET n", "REFUSED not now", false),
         ] {
             let mut attempts = 0;
-            let member = FakeMember::with_sessions("a0", move |_| {
+            let member = FakeMember::with_ids("a", move |_| {
                 attempts += 1;
                 (attempts > 1).then(|| error(text))
             });
-            let mut policy = policy(Deduplication::PerClient);
+            let mut policy = policy(Deduplication::AtAnyMember);
             policy.retry.attempts_max = attempts_max;
             policy.retry.granted_percent = 200;
             let failure = call(&caller(&[&member], policy), command, LONG).unwrap_err();
@@ -248,17 +248,13 @@ fn a_refused_retry_of_a_write_leaves_its_outcome_unknown() {
 fn a_command_without_a_request_id_is_sent_once() {
     for (deduplication, command, times) in [
         (Deduplication::None, "SET colour green", 1),
-        (Deduplication::PerClient, "MEMBERS REMOVE 3", 1),
-        (Deduplication::PerAgreedKey, "SET colour green", 1),
-        (Deduplication::PerAgreedKey, "DEL colour", 1),
-        (Deduplication::PerKey, "GETSET colour green", 1),
-        (Deduplication::PerKey, "SET colour green XX", 1),
+        (Deduplication::AtAnyMember, "MEMBERS REMOVE 3", 1),
         // These have one, or change nothing.
-        (Deduplication::PerAgreedKey, "INCR n", 3),
-        (Deduplication::PerAgreedKey, "SET colour green NX", 3),
-        (Deduplication::PerAgreedKey, "GET colour", 3),
+        (Deduplication::AtAnyMember, "INCR n", 3),
+        (Deduplication::AtAnyMember, "GETSET colour green", 3),
+        (Deduplication::AtAnyMember, "GET colour", 3),
     ] {
-        let member = FakeMember::with_sessions("a0", |_| None);
+        let member = FakeMember::with_ids("a", |_| None);
         let caller = caller(&[&member], unhurried(deduplication));
         let reply = call(&caller, command, 2 * SECOND);
         assert_eq!(reply, Err(CallError::Unknown), "{command}");
@@ -268,8 +264,8 @@ fn a_command_without_a_request_id_is_sent_once() {
 
 #[test]
 fn retries_are_limited_by_a_budget() {
-    let member = FakeMember::with_sessions("a0", |_| None);
-    let mut policy = policy(Deduplication::PerClient);
+    let member = FakeMember::with_ids("a", |_| None);
+    let mut policy = policy(Deduplication::AtAnyMember);
     policy.retry.granted_percent = 200;
     policy.breaker.failures_max = 1_000;
     let caller = caller(&[&member], policy);
@@ -365,7 +361,7 @@ fn a_tenant_that_exceeds_its_share_does_not_affect_others() {
 #[test]
 fn a_request_id_that_only_one_member_knows_is_retried_there() {
     let mut increments = 0;
-    let first = FakeMember::with_sessions("a0", move |_| {
+    let first = FakeMember::with_ids("a", move |_| {
         increments += 1;
         match increments {
             1 => None,
@@ -374,7 +370,7 @@ fn a_request_id_that_only_one_member_knows_is_retried_there() {
         }
     });
     let other = FakeMember::new(|_| Some(Value::Number(2)));
-    let caller = caller(&[&first, &other], unhurried(Deduplication::PerMember));
+    let caller = caller(&[&first, &other], unhurried(Deduplication::AtIssuer));
     assert_eq!(call(&caller, "INCR n", LONG), Ok(Value::Number(1)));
     assert_eq!(first.commands(), ["INCR n"; 3]);
     assert_eq!(other.commands(), [""; 0]);
@@ -383,13 +379,11 @@ fn a_request_id_that_only_one_member_knows_is_retried_there() {
 #[test]
 fn a_command_that_its_member_did_not_execute_gets_a_new_id_at_another() {
     let busy = error("BUSY too much is under way");
-    let first = FakeMember::with_sessions("a0", move |_| Some(busy.clone()));
-    let other = FakeMember::with_sessions("b0", |_| Some(Value::Number(1)));
-    let caller = caller(&[&first, &other], policy(Deduplication::PerMember));
+    let first = FakeMember::with_ids("a", move |_| Some(busy.clone()));
+    let other = FakeMember::with_ids("b", |_| Some(Value::Number(1)));
+    let caller = caller(&[&first, &other], policy(Deduplication::AtIssuer));
     assert_eq!(call(&caller, "INCR n", LONG), Ok(Value::Number(1)));
-    let received = other.received();
-    assert!(received.contains(&"SESSION b0".to_owned()), "{received:?}");
-    assert!(!received.contains(&"SESSION a0".to_owned()), "{received:?}");
+    assert_eq!(other.received(), ["REQUESTID", "ONCE b0 INCR n"]);
 }
 
 #[test]
@@ -409,26 +403,14 @@ fn patient(deduplication: Deduplication) -> Policy {
 }
 
 #[test]
-fn many_calls_of_many_clients_use_two_connections() {
-    let member = FakeMember::with_sessions("a0", |_| Some(ok()));
-    let caller = caller(&[&member], patient(Deduplication::PerClient));
+fn many_calls_of_many_clients_use_one_connection() {
+    let member = FakeMember::with_ids("a", |_| Some(ok()));
+    let caller = caller(&[&member], patient(Deduplication::AtAnyMember));
     for _ in 0..50 {
         assert_eq!(call(&caller, "SET colour green", LONG), Ok(ok()));
         assert_eq!(call(&caller, "GET colour", LONG), Ok(ok()));
     }
-    assert_eq!(member.connections(), 2, "one with sessions, one without");
-}
-
-/// A second `SESSION` on one connection would give two clients the same request ids.
-#[test]
-fn concurrent_clients_get_their_sessions_from_different_connections() {
-    let member = FakeMember::with_sessions("a0", |_| Some(ok()));
-    let caller = caller(&[&member], patient(Deduplication::PerClient));
-    let mut clients = [0, 1].map(|_| caller.client(Tenant(0)));
-    for client in &mut clients {
-        assert_eq!(client.call(&["SET", "colour", "green"], LONG), Ok(ok()));
-    }
-    assert_eq!(member.connections(), 2);
+    assert_eq!(member.connections(), 1);
 }
 
 #[test]
@@ -480,8 +462,8 @@ fn an_error_reply_is_an_error() {
         ("NOPERM for operators", ServerErrorKind::Unauthorized),
         ("NOSCRIPT No matching script", ServerErrorKind::Other),
     ] {
-        let member = FakeMember::with_sessions("a0", move |_| Some(error(text)));
-        let caller = caller(&[&member], patient(Deduplication::PerClient));
+        let member = FakeMember::with_ids("a", move |_| Some(error(text)));
+        let caller = caller(&[&member], patient(Deduplication::AtAnyMember));
         for command in ["GET n", "INCR n"] {
             let text = text.into();
             let expected = CallError::Server(ServerError { kind, text });
@@ -494,27 +476,27 @@ fn an_error_reply_is_an_error() {
 #[test]
 fn a_member_without_room_for_a_client_is_passed_over() {
     let full = FakeMember::new(|_| Some(error("ERR max number of clients reached")));
-    let healthy = FakeMember::with_sessions("a0", |_| Some(Value::Number(1)));
+    let healthy = FakeMember::with_ids("a", |_| Some(Value::Number(1)));
     for command in ["GET n", "INCR n"] {
-        let caller = caller(&[&full, &healthy], patient(Deduplication::PerClient));
+        let caller = caller(&[&full, &healthy], patient(Deduplication::AtAnyMember));
         assert_eq!(call(&caller, command, LONG), Ok(Value::Number(1)));
     }
     assert!(!full.received().is_empty());
 }
 
 #[test]
-fn a_write_is_not_sent_if_its_session_is_refused() {
+fn a_write_is_not_sent_if_it_gets_no_request_id() {
     let member = FakeMember::new(|_| Some(error("ERR unknown command")));
-    let caller = caller(&[&member], patient(Deduplication::PerClient));
+    let caller = caller(&[&member], patient(Deduplication::AtAnyMember));
     let reply = call(&caller, "INCR n", LONG);
     assert!(matches!(reply, Err(CallError::Server(_))), "{reply:?}");
-    assert_eq!(member.received(), ["SESSION"]);
+    assert_eq!(member.received(), ["REQUESTID"]);
 }
 
 #[test]
 fn unsupported_calls_are_refused_without_a_connection() {
     let member = FakeMember::new(|_| Some(ok()));
-    let raft = caller(&[&member], policy(Deduplication::PerClient));
+    let raft = caller(&[&member], policy(Deduplication::AtAnyMember));
     let mut client = raft.client(Tenant(0));
     for name in ["WATCH", "SELECT", "HELLO", "SESSION", "CONSISTENCY"] {
         let expected = CallError::from(Unsupported::ConnectionState { name: name.into() });
@@ -522,12 +504,15 @@ fn unsupported_calls_are_refused_without_a_connection() {
         assert_eq!(client.call(&words, LONG), Err(expected.clone()));
         assert_eq!(client.transaction(&[words], LONG), Err(expected));
     }
+    let own_id = client.call(&["ONCE", "a0", "INCR", "n"], LONG);
+    assert_eq!(own_id, Err(Unsupported::OwnRequestId.into()));
     for name in ["MULTI", "EXEC", "DISCARD"] {
         let expected = Unsupported::PartOfTransaction { name: name.into() };
         assert_eq!(client.call(&[name], LONG), Err(expected.into()));
     }
     assert_eq!(client.call(&[""; 0], LONG), Err(Unsupported::Empty.into()));
-    let store = caller(&[&member], policy(Deduplication::PerKey));
+    let policy = Policy::of(profile("store"), LONG);
+    let store = caller(&[&member], policy);
     let replies = store.client(Tenant(0)).transaction(&[["INCR", "n"]], LONG);
     assert_eq!(replies, Err(Unsupported::NoTransactions.into()));
     assert_eq!(member.connections(), 0);

@@ -304,7 +304,7 @@ fn an_unusable_journal_is_refused_and_unchanged() {
             &whole,
             &two_members,
             2,
-            "written when the members or the quorum sizes were others",
+            "written under other settings of the cluster",
         ),
         (&damaged, &same, 1, "is damaged at byte"),
         (b"something else", &same, 2, "is no journal of quorate"),

@@ -72,7 +72,7 @@ fn five_thousand_idle_clients_take_little_memory_while_another_is_served() {
     let mut members = members;
     members.signal(0, "STOP");
     drop(idle);
-    let mut late = send(&members, b"SESSION\r\n");
+    let mut late = send(&members, b"GET count\r\n");
     members.signal(0, "CONT");
     let mut sign = [0];
     late.read_exact(&mut sign).unwrap();

@@ -21,8 +21,10 @@ use quorate_protocols::consensus::{
 use quorate_protocols::membership::Membership;
 use quorate_protocols::storage::{gossip::Gossip, rebalance::Rebalance, register::Register, store};
 use quorate_protocols::values::clock::HybridTime;
-use quorate_server::served::{Answer, BuiltIn, Calls as _, Command, FromSettings, RequestIds as _};
+use quorate_server::served::{Answer, BuiltIn, Command, FromSettings};
 use quorate_server::settings::{Member, Settings};
+
+use crate::members::{AGREED, profile};
 
 const LAST: u64 = u64::MAX;
 
@@ -42,7 +44,8 @@ impl<M: FromSettings> Cluster<M> {
         };
         let settings = Settings {
             cluster: Some(7),
-            protocol: Some(protocol.into()),
+            protocol: Some(profile(protocol).name.into()),
+            writes: profile(protocol).writes,
             members: Some((0..3).map(member).collect()),
             ..Settings::default()
         };
@@ -87,9 +90,9 @@ impl<M: FromSettings> Cluster<M> {
 
     fn ask(&mut self, command: Command) -> Option<Answer> {
         let mut session = M::session(fastrand::u64(..));
-        let call = self.machines[1].call(0, &mut session, &self.states[1], command);
+        let call = self.machines[1].call(0, &mut session, &self.states[1], command.clone());
         let event = self.give(1, Input::Call(call.unwrap()))?;
-        Some(M::answer(event, &mut session, &self.states[1]))
+        Some(M::answer(event, &mut session, &self.states[1]).to(&command))
     }
 
     fn writes(&mut self) -> bool {
@@ -220,15 +223,15 @@ fn gossip_refuses_writes_after_the_last_time() {
 
 #[test]
 fn the_counter_of_a_stamp_carries_until_its_48_bits_of_time_end() {
-    let at = |physical, counter| {
-        Cluster::<Rebalance>::boot("database", 1, |durable| {
+    let at = |protocol, physical, counter| {
+        Cluster::<Rebalance>::boot(protocol, 1, |durable| {
             durable.database.time = HybridTime { physical, counter }
         })
     };
     let end = (1 << 48) - 1;
-    // No member issues a counter beyond 16 bits, but the token of a client may bring one.
+    // No member issues a counter beyond 16 bits, but a request id or a token may bring one.
     for counter in [65_533, 66_000, u32::MAX] {
-        let mut cluster = at(end - 1, counter);
+        let mut cluster = at(AGREED, end - 1, counter);
         for count in 1..5 {
             let key = "n".into();
             let by = 1;
@@ -238,16 +241,6 @@ fn the_counter_of_a_stamp_carries_until_its_48_bits_of_time_end() {
             );
         }
     }
-    let mut cluster = at(end, 65_534);
+    let mut cluster = at("database", end, 65_534);
     assert_eq!([cluster.writes(), cluster.writes()], [true, false]);
-}
-
-#[test]
-fn the_last_serial_number_of_a_session_wraps() {
-    let cluster = Cluster::<Server>::boot("raft", 1, |_| {});
-    let mut token = serde_json::to_value(Server::session(1)).unwrap();
-    token["serial"] = LAST.into();
-    let mut session = serde_json::from_value(token).unwrap();
-    cluster.machines[1].assign_request_id(&mut session, &cluster.states[1], None);
-    assert_eq!(serde_json::to_value(session).unwrap()["serial"], 0);
 }

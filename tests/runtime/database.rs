@@ -17,7 +17,7 @@ use quorate_server::ports::redis::remote::Remote;
 use quorate_server::served::FromSettings as _;
 
 use crate::SetOnDrop;
-use crate::members::{LONG_DEADLINE, Members, ask, eventually};
+use crate::members::{AGREED, LONG_DEADLINE, Members, ask, eventually};
 use crate::operations::acquainted;
 
 const NIL: &str = "(nothing)";
@@ -31,6 +31,10 @@ const COLLECTION_MAX: Duration = Duration::from_secs(10);
 
 fn start(count: usize, options: &str) -> Members {
     acquainted(&format!("database --chaos {options}"), count)
+}
+
+fn start_agreed(count: usize) -> Members {
+    acquainted(&format!("{AGREED} --chaos"), count)
 }
 
 /// The replicas of a key in a cluster of five, and the other two members.
@@ -97,14 +101,14 @@ fn an_increment_that_spans_a_collection_does_not_revive_a_deleted_value() {
 /// Stages that increment. `collect_ms` is the timeout of the replica that misses the delete.
 fn increment_across_a_collection(collect_ms: u32) {
     let options = format!("--chaos {LONG_DEADLINE} {PATIENT}");
-    let mut members = Members::prepare("database", 5, &options);
+    let mut members = Members::prepare(AGREED, 5, &options);
     let ([stale, second, third], [calling, idle]) = placement(&members, "k");
     for id in 0..5 {
         let ms = if id == stale { collect_ms } else { 200 };
         members.serve(id, &format!("--timeout=collect_ms={ms}"));
     }
     let mut client = members.connect_patiently(second);
-    assert_eq!(ask(&mut client, "SET k@SERIAL 100"), "OK");
+    assert_eq!(ask(&mut client, "SET k 100"), "OK");
     eventually("the value at all replicas", || {
         [stale, second, third]
             .iter()
@@ -113,9 +117,8 @@ fn increment_across_a_collection(collect_ms: u32) {
 
     cut(&members, stale, &[second, third, idle]);
     cut(&members, calling, &[second, third, idle]);
-    ask(&mut client, "SESSION KEY k");
     assert_eq!(ask(&mut client, "DEL k"), "1");
-    assert_eq!(ask(&mut client, "GET k@SERIAL"), NIL);
+    assert_eq!(ask(&mut client, "GET k"), NIL);
 
     let increment = begin(&members, calling, "INCR k");
     heal(&members, stale);
@@ -123,7 +126,7 @@ fn increment_across_a_collection(collect_ms: u32) {
     heal(&members, calling);
 
     assert_eq!(increment.join().unwrap(), "1");
-    assert_eq!(ask(&mut client, "GET k@SERIAL"), "1");
+    assert_eq!(ask(&mut client, "GET k"), "1");
 }
 
 /// One replica never gets the key, and answers the read last, after it has collected the tombstone
@@ -198,7 +201,7 @@ fn race(members: &Members, keys: impl Iterator<Item = String>) -> Vec<Race> {
         });
         let mut holder = String::new();
         eventually("a read of the lock", || {
-            holder = ask(&mut clients[0], &format!("GET {key}@SERIAL"));
+            holder = ask(&mut clients[0], &format!("GET {key}"));
             holder == NIL || holder.parse::<usize>().is_ok()
         });
         Race { replies, holder }
@@ -217,16 +220,65 @@ fn assert_none(races: &[Race], what: &str, is_wrong: impl Fn(&Race) -> bool) {
 
 #[test]
 fn three_members_race_for_a_lock_without_errors() {
-    let members = start(3, "");
+    let members = start_agreed(3);
     let races = race(&members, (0..100).map(|round| format!("lock{round}")));
     assert_none(&races, "have a wrong reply", |it| !it.is_truthful());
     assert_none(&races, "have an error", Race::has_error);
 }
 
+/// Runs the lines under "What a wrong clock costs" in the book.
+#[test]
+fn what_a_wrong_clock_costs() {
+    let page = include_str!("../../models/book/protocols/database.md");
+    let (_, rest) = page.split_once("```text\n").unwrap();
+    let (lines, _) = rest.split_once("```").unwrap();
+    let agreed = lines.replace("-> green", "-> red");
+    for (members, lines) in [(start(5, ""), lines), (start_agreed(5), &agreed)] {
+        assert_eq!(members.ask(2, "CHAOS CLOCK -60000"), "OK");
+        members.check_replies(lines);
+    }
+}
+
+/// If a clock stamped the delete, the delete would be older than the lock, which would stay.
+#[test]
+fn an_agreed_delete_frees_a_lock_at_a_member_whose_clock_is_behind() {
+    let members = start_agreed(3);
+    assert_eq!(members.ask(1, "CHAOS CLOCK -5000"), "OK");
+    for _ in 0..20 {
+        members.check_replies(
+            "n0: SET lock A NX -> OK
+             n1: DEL lock -> 1
+             n2: GET lock -> (nothing)",
+        );
+    }
+}
+
+#[test]
+fn an_agreed_write_is_not_lost_beside_the_increments_of_another_client() {
+    const STEP: usize = 1_000_000;
+    let members = acquainted(&format!("{AGREED} {LONG_DEADLINE}"), 3);
+    let stop = &AtomicBool::new(false);
+    thread::scope(|scope| {
+        let _stop = SetOnDrop(stop);
+        let mut counter = members.connect_patiently(1);
+        scope.spawn(move || {
+            while !stop.load(Ordering::Relaxed) {
+                ask(&mut counter, "INCR n");
+            }
+        });
+        let mut client = members.connect_patiently(0);
+        for round in 1..=100 {
+            assert_eq!(ask(&mut client, &format!("SET n {}", round * STEP)), "OK");
+            let value: usize = ask(&mut client, "GET n").parse().unwrap();
+            assert_eq!(value / STEP, round);
+        }
+    });
+}
+
 #[test]
 fn a_client_at_a_member_that_is_no_replica_gets_its_share_of_a_key() {
     const TOTAL: usize = 1000;
-    let members = start(5, "");
+    let members = start_agreed(5);
     let ([replica, ..], [other, _]) = placement(&members, "n");
     let sent = &AtomicUsize::new(0);
     let start = &Barrier::new(2);
@@ -365,7 +417,7 @@ mod long {
     #[ignore = "takes minutes: a wrong reply needs a rare order of three ballots"]
     fn the_holder_of_a_lock_is_never_told_that_it_lost() {
         const LANES: usize = 30;
-        let members = &start(5, "");
+        let members = &start_agreed(5);
         delay(members, 120);
         // Races for different keys are independent, so many run side by side.
         let races: Vec<Race> = thread::scope(|scope| {

@@ -98,7 +98,7 @@ fn commands_behind_an_unanswered_one_do_not_get_a_deadline_of_their_own() {
             assert!(reply.starts_with("-BUSY "), "{protocol}: {reply}");
         }
         heal(&members);
-        assert_eq!(members.ask(0, "EXISTS second third"), "0", "{protocol}");
+        members.check_replies("n0: EXISTS second -> 0\nn0: EXISTS third -> 0");
     }
 }
 

@@ -3,15 +3,15 @@
 use std::sync::Barrier;
 use std::thread;
 
-use crate::members::{LONG_DEADLINE, Members, ask, eventually};
+use crate::members::{AGREED, LONG_DEADLINE, Members, ask, eventually};
 
 const INCREMENTS: usize = 3;
 
-/// Increments a new key from many connections at one member, and checks that each succeeds.
-fn assert_all_succeed(members: &Members, at: usize, connections: usize) {
-    let key = format!("counter-{at}-{connections}");
+/// Increments a new key from many connections at these members, and checks that each succeeds.
+fn assert_all_succeed(members: &Members, at: &[usize], connections: usize) {
+    let key = format!("counter-{connections}");
     eventually("a write", || {
-        members.ask(at, &format!("SET {key} 0")) == "OK"
+        members.ask(at[0], &format!("SET {key} 0")) == "OK"
     });
     let barrier = Barrier::new(connections);
     let increment = |mut remote| {
@@ -19,7 +19,7 @@ fn assert_all_succeed(members: &Members, at: usize, connections: usize) {
         [(); INCREMENTS].map(|()| ask(&mut remote, &format!("INCR {key}")))
     };
     let remotes: Vec<_> = (0..connections)
-        .map(|_| members.connect_patiently(at))
+        .map(|client| members.connect_patiently(at[client % at.len()]))
         .collect();
     let replies: Vec<String> = thread::scope(|scope| {
         let clients = remotes.into_iter().map(|it| scope.spawn(|| increment(it)));
@@ -35,21 +35,20 @@ fn assert_all_succeed(members: &Members, at: usize, connections: usize) {
     assert_eq!(sums, (1..=connections * INCREMENTS).collect::<Vec<_>>());
 }
 
-/// Takes 50 tokens for a new key from all members, and only then uses one after the other, at the
-/// members `at` in turn. Each increment must succeed, and its retry must get the same reply.
-fn assert_all_tokens_are_good(members: &Members, at: &[usize]) {
-    let key = format!("with-tokens-{}", at.len());
+/// Takes 50 request ids for a new key from all members, and only then uses one after the other, at
+/// the members `at` in turn. Each increment must succeed, and its retry must get the same reply.
+fn assert_all_ids_are_good(members: &Members, at: &[usize]) {
+    let key = format!("with-ids-{}", at.len());
     eventually("a write", || {
         members.ask(at[0], &format!("SET {key} 0")) == "OK"
     });
-    let tokens: Vec<String> = (0..50)
-        .map(|client| members.ask(client % 3, &format!("SESSION KEY {key}")))
+    let ids: Vec<String> = (0..50)
+        .map(|client| members.ask(client % 3, &format!("REQUESTID {key}")))
         .collect();
     for attempt in 0..2 {
-        for (client, token) in tokens.iter().enumerate() {
+        for (client, id) in ids.iter().enumerate() {
             let mut remote = members.connect_patiently(at[(client + attempt) % at.len()]);
-            assert_eq!(ask(&mut remote, &format!("SESSION {token}")), "OK");
-            let reply = ask(&mut remote, &format!("INCR {key}"));
+            let reply = ask(&mut remote, &format!("ONCE {id} INCR {key}"));
             assert_eq!(reply, (client + 1).to_string(), "attempt {attempt}");
         }
     }
@@ -63,14 +62,15 @@ fn the_strong_store_executes_every_increment() {
         "--timeout=election_ms=1500 --timeout=quorum_check_ms=5000 --timeout=give_up_ms=40000";
     let members = Members::start("store", 3, &format!("{LONG_DEADLINE} {timeouts}"));
     let leader = members.leader();
-    assert_all_succeed(&members, leader, 50);
-    assert_all_succeed(&members, (leader + 1) % 3, 200);
-    assert_all_tokens_are_good(&members, &[leader]);
-    assert_all_tokens_are_good(&members, &[0, 1, 2]);
+    assert_all_succeed(&members, &[leader], 50);
+    assert_all_succeed(&members, &[(leader + 1) % 3], 200);
+    assert_all_ids_are_good(&members, &[leader]);
+    assert_all_ids_are_good(&members, &[0, 1, 2]);
 }
 
 #[test]
-fn the_database_honours_old_tokens_at_every_replica() {
-    let members = Members::start("database", 3, LONG_DEADLINE);
-    assert_all_tokens_are_good(&members, &[0, 1, 2]);
+fn the_database_executes_every_increment() {
+    let members = Members::start(AGREED, 3, LONG_DEADLINE);
+    assert_all_succeed(&members, &[0, 1, 2], 200);
+    assert_all_ids_are_good(&members, &[0, 1, 2]);
 }

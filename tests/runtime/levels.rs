@@ -2,16 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use quorate_server::ports::redis::remote::Remote;
 use quorate_server::served::BuiltIn;
-use quorate_server::settings::profile::KeySuffixes;
+use quorate_server::settings::profile::Writes;
 
-use crate::members::{LONG_DEADLINE, Members, ask, eventually};
-use crate::operations::{acquainted, succeeds};
+use crate::members::{AGREED, LONG_DEADLINE, Members, ask, eventually};
+use crate::operations::acquainted;
 
 /// The way in which a command uses its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Kind {
+pub(crate) enum Kind {
     Reads,
     Overwrites,
     /// The command writes, and depends on the previous value.
@@ -21,11 +20,11 @@ enum Kind {
 /// A command on the key `KEY`, its kind, the value before it, its reply, and the value after it.
 type Row = (&'static str, Kind, &'static str, &'static str, &'static str);
 
-const NIL: &str = "(nothing)";
+pub(crate) const NIL: &str = "(nothing)";
 
-const COMMANDS: [Row; 19] = [
+pub(crate) const COMMANDS: [Row; 24] = [
     ("GET KEY", Kind::Reads, "10", "10", "10"),
-    ("MGET KEY KEY", Kind::Reads, "10", "10\n10", "10"),
+    ("MGET KEY", Kind::Reads, "10", "10", "10"),
     ("EXISTS KEY", Kind::Reads, "10", "1", "10"),
     ("TYPE KEY", Kind::Reads, "10", "string", "10"),
     ("STRLEN KEY", Kind::Reads, "10", "2", "10"),
@@ -43,20 +42,39 @@ const COMMANDS: [Row; 19] = [
     ("SET KEY 5 XX", Kind::Depends, "10", "OK", "5"),
     ("SET KEY 5 GET", Kind::Depends, "10", "10", "5"),
     ("GETSET KEY 5", Kind::Depends, "10", "10", "5"),
+    ("GETSET KEY 5", Kind::Depends, NIL, NIL, "5"),
+    ("SET KEY 5 XX", Kind::Depends, NIL, NIL, NIL),
+    ("SET KEY 5 NX", Kind::Depends, "10", NIL, "10"),
+    ("SET KEY 5 NX GET", Kind::Depends, "10", "10", "10"),
+    ("SET KEY 5 XX GET", Kind::Depends, "10", "10", "5"),
 ];
 
 /// The other commands of a store of texts, none of which names a key of a key-value store.
 const WITHOUT_KEY: &str = "RPUSH LRANGE CALL PING ECHO";
 
-/// A database of one member. Its key has one replica, so every level but `TWO` is met at once.
-fn single_database() -> Members {
-    Members::start("database", 1, LONG_DEADLINE)
-}
-
-/// Gives a new key the value that a row begins with.
-fn prepare(client: &mut Remote, key: &str, value: &str) {
-    if value != NIL {
-        assert_eq!(ask(client, &format!("SET {key}@ALL {value}")), "OK");
+/// Sends every command with this suffix of its key, and checks the reply and the value that another
+/// member then reads. The commands for which `refusal` has a text must be refused with it.
+fn try_all(members: &Members, suffix: &str, refusal: fn(Kind) -> Option<&'static str>) {
+    let mut client = members.connect_patiently(0);
+    let mut other = members.connect_patiently(1);
+    // Where the last write wins, a read at `ONE` sees only what all replicas have.
+    let is_agreed = members.cluster.protocol.writes == Some(Writes::Agreed);
+    let all = if is_agreed { "" } else { "@ALL" };
+    for (row, (command, kind, before, reply, after)) in COMMANDS.into_iter().enumerate() {
+        let key = format!("k{}.{row}", suffix.replace('@', ""));
+        let command = command.replace("KEY", &format!("{key}{suffix}"));
+        if before != NIL {
+            assert_eq!(ask(&mut client, &format!("SET {key}{all} {before}")), "OK");
+        }
+        let answer = ask(&mut client, &command);
+        let value = ask(&mut other, &format!("GET {key}{all}"));
+        if let Some(advice) = refusal(kind) {
+            let is_refused = answer.starts_with("REFUSED") && answer.contains(advice);
+            assert!(is_refused, "{command}: {answer}");
+            assert_eq!(value, before, "{command}");
+        } else {
+            assert_eq!((&*answer, &*value), (reply, after), "{command}");
+        }
     }
 }
 
@@ -65,11 +83,11 @@ fn the_table_has_every_command_and_every_store_with_levels() {
     // A profile names only the suffixes that quorate's own tools append. They ask a cache for no
     // freshness, so the cache has its test below, but no suffix in its profile.
     let profiles = BuiltIn::profiles().into_iter();
-    let with_levels = profiles.filter(|it| it.suffixes != KeySuffixes::NONE);
+    let with_levels = profiles.filter(|it| !it.default_level.is_empty());
     assert!(with_levels.map(|it| it.name).eq(["database"]));
 
     // The error lists the commands on data first, and ends them with ECHO.
-    let error = single_database().ask(0, "NOTHING");
+    let error = Members::start("database", 1, "").ask(0, "NOTHING");
     let (_, listed) = error.split_once(": use ").unwrap();
     let (listed, _) = listed.split_at(listed.find("ECHO").unwrap() + "ECHO".len());
     let tried = COMMANDS.iter().filter_map(|row| row.0.split(' ').next());
@@ -78,85 +96,27 @@ fn the_table_has_every_command_and_every_store_with_levels() {
 }
 
 #[test]
-fn the_database_takes_every_command_at_serial_and_plain_ones_at_every_level() {
+fn where_the_last_write_wins_no_command_depends_on_the_previous_value() {
     let members = acquainted(&format!("database {LONG_DEADLINE}"), 3);
-    let mut client = members.connect_patiently(0);
-    let mut other = members.connect_patiently(1);
-    let levels = ["@ONE", "@TWO", "@QUORUM", "@ALL"];
-    for (column, suffix) in ["", "@SERIAL"].iter().chain(&levels).enumerate() {
-        for (row, (command, kind, before, reply, after)) in COMMANDS.into_iter().enumerate() {
-            let key = format!("k{column}.{row}");
-            let command = command.replace("KEY", &format!("{key}{suffix}"));
-            prepare(&mut client, &key, before);
-            let answer = ask(&mut client, &command);
-            let value = ask(&mut other, &format!("GET {key}@ALL"));
-            if kind == Kind::Depends && levels.contains(suffix) {
-                assert!(answer.starts_with("REFUSED a majority agrees"), "{command}");
-                assert_eq!(value, before, "{command}");
-            } else {
-                assert_eq!((&*answer, &*value), (reply, after), "{command}");
-            }
-        }
+    for suffix in ["", "@ONE", "@TWO", "@QUORUM", "@ALL"] {
+        try_all(&members, suffix, |kind| {
+            (kind == Kind::Depends).then_some("--writes agreed")
+        });
     }
-    let refusal = ask(&mut client, "GET key@SERAIL");
-    assert!(refusal.ends_with("ALL SERIAL"), "{refusal}");
-}
-
-/// The writes that one request id covers. The others take several rounds.
-fn retriable() -> impl Iterator<Item = Row> {
-    let takes_rounds = |command: &str| command.contains("GET") || command.contains("XX");
-    let rows = COMMANDS.into_iter();
-    rows.filter(move |row| row.1 != Kind::Reads && !takes_rounds(row.0))
+    let refusal = members.ask(0, "GET key@SERIAL");
+    assert!(refusal.ends_with("QUORUM ALL"), "{refusal}");
 }
 
 #[test]
-fn a_retry_takes_effect_once_wherever_serial_is_written() {
-    let members = single_database();
-    let suffixes = [
-        ("", ""),
-        ("", "@SERIAL"),
-        ("@SERIAL", ""),
-        ("@SERIAL", "@SERIAL"),
-    ];
-    for (column, (of_session, of_command)) in suffixes.into_iter().enumerate() {
-        for (row, (command, _, before, reply, _)) in retriable().enumerate() {
-            let key = format!("k{column}.{row}");
-            let command = command.replace("KEY", &format!("{key}{of_command}"));
-            let mut other = members.connect_patiently(0);
-            prepare(&mut other, &key, before);
-            let token = members.ask(0, &format!("SESSION KEY {key}{of_session}"));
-            for attempt in ["first", "second"] {
-                let mut client = members.connect_patiently(0);
-                assert_eq!(ask(&mut client, &format!("SESSION {token}")), "OK");
-                assert_eq!(ask(&mut client, &command), reply, "{attempt} {command}");
-                if attempt == "first" {
-                    assert_eq!(ask(&mut other, &format!("SET {key}@SERIAL 77")), "OK");
-                }
-            }
-            let value = ask(&mut other, &format!("GET {key}@SERIAL"));
-            assert_eq!(value, "77", "{command} after SESSION KEY {key}{of_session}");
-        }
+fn where_writes_are_agreed_every_command_is_taken_at_one_level() {
+    let members = acquainted(&format!("{AGREED} {LONG_DEADLINE}"), 3);
+    for suffix in ["", "@QUORUM"] {
+        try_all(&members, suffix, |_| None);
     }
-}
-
-#[test]
-fn a_retry_at_serial_takes_effect_once_after_an_export_and_an_import() {
-    let old = single_database();
-    let token = old.ask(0, "SESSION KEY visits@SERIAL");
-    let increment = |members: &Members| {
-        let mut client = members.connect_patiently(0);
-        assert_eq!(ask(&mut client, &format!("SESSION {token}")), "OK");
-        ask(&mut client, "INCR visits@SERIAL")
-    };
-    assert_eq!(increment(&old), "1");
-    succeeds(&old, "export all");
-    let mut new = Members::prepare("database", 1, LONG_DEADLINE);
-    new.edit_settings(0, "cluster = 7", "cluster = 8");
-    new.serve_all("");
-    let file = old.directory.path().join("all");
-    succeeds(&new, &format!("import {}", file.display()));
-    assert_eq!(increment(&new), "1");
-    assert_eq!(new.ask(0, "GET visits@SERIAL"), "1");
+    for suffix in ["@ONE", "@ALL"] {
+        try_all(&members, suffix, |_| Some("leave out the level"));
+    }
+    members.check_replies("n0: CONSISTENCY ONE -> ERR a majority agrees");
 }
 
 #[test]

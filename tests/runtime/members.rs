@@ -15,7 +15,7 @@ use quorate_server::command::loopback::free_addresses;
 use quorate_server::member::Value;
 use quorate_server::ports::redis::remote::{Remote, display};
 use quorate_server::served::BuiltIn;
-use quorate_server::settings::profile::Profile;
+use quorate_server::settings::profile::{Profile, Writes};
 use tempfile::TempDir;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
@@ -26,6 +26,16 @@ const WAIT_MAX: Duration = Duration::from_secs(60);
 /// An option of `quorate serve` for tests that need the outcome of every command. On a busy machine
 /// a command can outlast the default of three seconds, and is then answered with `UNKNOWN`.
 pub(crate) const LONG_DEADLINE: &str = "--timeout=command_ms=50000";
+/// The name by which tests ask for a cluster of `database` whose writes are agreed.
+pub(crate) const AGREED: &str = "agreed-database";
+
+/// The profile of a built-in protocol, or of [`AGREED`].
+pub(crate) fn profile(protocol: &str) -> Profile {
+    if protocol == AGREED {
+        return profile("database").with_writes(Writes::Agreed).unwrap();
+    }
+    Profile::select(&BuiltIn::profiles(), Some(protocol)).unwrap()
+}
 
 /// The `quorate` command with these arguments, separated by spaces.
 pub(crate) fn quorate(arguments: &str) -> Command {
@@ -118,7 +128,7 @@ impl Members {
         let addresses = free_addresses(count).unwrap();
         let directory = TempDir::new().unwrap();
         let program = Path::new(PROGRAM);
-        let protocol = Profile::select(&BuiltIn::profiles(), Some(protocol)).unwrap();
+        let protocol = profile(protocol);
         let local = LocalCluster::create(program, directory.path(), 7, protocol, &addresses);
         Self::new(local.unwrap(), directory, options)
     }

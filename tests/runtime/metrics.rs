@@ -7,11 +7,9 @@ use std::time::Duration;
 
 use quorate_server::command::loopback::free_addresses;
 use quorate_server::member::CommandMetrics;
-use quorate_server::served::BuiltIn;
-use quorate_server::settings::profile::Profile;
 use quorate_simulator::recordings::{Protocols, check_history, replay};
 
-use crate::members::{Finished, Members, eventually, http};
+use crate::members::{Finished, Members, eventually, http, profile};
 
 /// Runs Prometheus's linter on a page. The variable `PROMTOOL` may name the program.
 fn lint(page: &str) {
@@ -62,9 +60,7 @@ const PROTOCOLS: [&str; 5] = ["raft", "pbft", "store", "database", "membership"]
 
 /// The metrics of one member of a new cluster, after a write.
 fn page_of_live_member(protocol: &str) -> String {
-    let count = Profile::select(&BuiltIn::profiles(), Some(protocol))
-        .unwrap()
-        .usual_size;
+    let count = profile(protocol).usual_size;
     let mut members = Members::prepare(protocol, count, "");
     let admin = free_addresses(1).unwrap()[0].1;
     members.serve(0, &format!("--admin={admin}"));

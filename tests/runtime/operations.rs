@@ -13,7 +13,7 @@ use quorate_server::command::loopback::free_addresses;
 use quorate_server::served::BuiltIn;
 use tempfile::TempDir;
 
-use crate::members::{Finished, Members, ask, eventually, http, quorate, run};
+use crate::members::{AGREED, Finished, Members, ask, eventually, http, quorate, run};
 
 #[test]
 fn the_commands_of_the_guide_work() {
@@ -509,8 +509,8 @@ fn only_members_without_the_one_copy_of_the_data_are_replaced() {
 #[test]
 fn a_command_that_is_retried_after_an_import_takes_effect_once() {
     let mut export = None;
-    let mut tokens = Vec::<[String; 2]>::new();
-    for protocol in ["raft", "store", "database", "pbft", "gossip"] {
+    let mut ids = Vec::<[String; 2]>::new();
+    for protocol in ["raft", "store", AGREED, "pbft", "gossip"] {
         let members = Members::start(protocol, if protocol == "pbft" { 4 } else { 1 }, "");
         let file = |name| members.directory.path().join(name);
         if let Some(export) = &export {
@@ -518,27 +518,20 @@ fn a_command_that_is_retried_after_an_import_takes_effect_once() {
             succeeds(&members, "import old");
         }
         let mut client = members.connect(members.leader());
-        for (sum, [executed, unused]) in (1..).zip(&tokens) {
-            for (token, command, reply) in [
+        for (sum, [executed, unused]) in (1..).zip(&ids) {
+            for (id, command, reply) in [
                 (executed, "INCR n", sum.to_string().as_str()),
-                (executed, "DEL n", "REFUSED this session already used"),
+                (executed, "DEL n", "UNKNOWN forgotten"),
                 (unused, "INCR n", "UNKNOWN forgotten"),
             ] {
-                let owner = |token: String| token.split('-').nth(1).map(String::from);
-                let before = owner(ask(&mut client, "SESSION KEY n"));
-                assert_eq!(ask(&mut client, &format!("SESSION {token}")), "OK");
-                assert_eq!(ask(&mut client, "GET n"), tokens.len().to_string());
-                let answer = ask(&mut client, command);
+                let answer = ask(&mut client, &format!("ONCE {id} {command}"));
                 assert!(answer.starts_with(reply), "{protocol}, {sum}: {answer}");
-                // The old session executes nothing more, and the next is not that of an earlier
-                // client.
-                assert!(ask(&mut client, "INCR n").starts_with("UNKNOWN forgotten"));
-                assert!(before.is_none() || before != owner(ask(&mut client, "SESSION KEY n")));
+                assert_eq!(ask(&mut client, "GET n"), ids.len().to_string());
             }
         }
-        let executed = ask(&mut client, "SESSION KEY n");
-        ask(&mut client, "INCR n");
-        tokens.push([executed, ask(&mut client, "SESSION KEY n")]);
+        let [executed, unused] = [(); 2].map(|()| ask(&mut client, "REQUESTID n"));
+        ask(&mut client, &format!("ONCE {executed} INCR n"));
+        ids.push([executed, unused]);
         succeeds(&members, "export new");
         export = fs::read(file("new")).ok();
     }
@@ -582,7 +575,9 @@ fn keys_move_through_every_store_though_a_disk_is_lost() {
             .contains("another value for \"7\"")
     );
     drop(first);
-    for protocol in "register store database pbft gossip causal".split(' ') {
+    for protocol in [
+        "register", "store", "database", AGREED, "pbft", "gossip", "causal",
+    ] {
         let mut members = acquainted(protocol, 3 + usize::from(protocol == "pbft"));
         fs::write(file(&members, "all"), &all).unwrap();
         succeeds(&members, "import all");

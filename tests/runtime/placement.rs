@@ -67,14 +67,22 @@ fn an_invalid_factor_or_rack_is_refused_with_advice() {
         let error = cluster("raft", lines).unwrap_err().to_string();
         assert!(error.starts_with("raft has no hash ring"), "{error}");
     }
+    let error = cluster("raft", "writes = 'agreed'")
+        .unwrap_err()
+        .to_string();
+    assert!(error.starts_with("raft has only one way"), "{error}");
 }
 
 #[test]
-fn the_identity_changes_exactly_if_the_placement_does() {
+fn the_identity_changes_exactly_if_the_placement_or_the_way_to_write_does() {
     let identity = |lines| Rebalance::identity(&cluster("database", lines).unwrap(), NodeId(0));
     let placements = [
-        ["", "replication_factor = 3\nracks.all = [3, 2, 1, 0]"],
+        [
+            "writes = 'last-write-wins'",
+            "replication_factor = 3\nracks.all = [3, 2, 1, 0]",
+        ],
         ["replication_factor = 1"; 2],
+        ["writes = 'agreed'"; 2],
         ["replication_factor = 4"; 2],
         [
             "racks = { a = [0, 1], b = [2, 3] }",
@@ -261,7 +269,7 @@ fn a_member_is_ready_while_every_key_has_a_quorum() {
     eventually("readiness without the rack", || {
         members.info(0, "reachable") == "{n0, n1}" && members.info(0, "ready") == "yes"
     });
-    members.check_replies("n0: INCR k7 -> 8");
+    members.check_replies("n0: GET k7 -> 7\nn0: SET k7 8 -> OK");
     members.kill(1);
     members.serve(2, "");
     eventually("unreadiness, since n3 and n4 have keys too", || {

@@ -6,6 +6,8 @@ use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::thread;
 
+use quorate_server::served::IssuedId;
+
 use crate::members::{Members, TIMEOUT, ask, quorate, run};
 
 fn stream(members: &Members) -> TcpStream {
@@ -20,15 +22,16 @@ fn commands_are_executed_or_refused_with_a_reason() {
     members.check_replies(
         "n1: SET colour green -> OK
          n1: GET colour -> green
-         n1: MGET colour shape -> green (nothing)
+         n1: MGET colour -> green
+         n1: MGET colour shape -> REFUSED only raft and pbft read several keys
          n1: get -> ERR wrong number of arguments for 'GET'
          n1: INCR colour -> REFUSED register has no increment:
          n1: SET colour red NX -> REFUSED register has no compare-and-swap:
          n1: LPUSH x y -> ERR unknown command 'LPUSH'
          n1: RPUSH x y -> REFUSED register has no log: use log
-         n1: EXISTS colour shape colour -> 2
+         n1: EXISTS colour -> 1
          n1: SET colour red EX -> ERR SET supports
-         n1: SESSION zz -> ERR that is no session of register
+         n1: SESSION zz -> ERR this cluster has no sessions
          n1: CHAOS CUT 1 -> ERR fault injection is disabled:
          n1: STRLEN colour -> 5
          n1: TYPE shape -> none
@@ -50,7 +53,7 @@ fn without_a_quorum_reads_are_unanswered_and_writes_have_an_unknown_outcome() {
     members.kill(2);
     thread::scope(|scope| {
         let set = scope.spawn(|| members.ask(0, "SET key value"));
-        let get = scope.spawn(|| members.ask(0, "MGET key other"));
+        let get = scope.spawn(|| members.ask(0, "MGET key"));
         // Other clients do not wait for them.
         assert_eq!(members.ask(0, "PING"), "PONG");
         assert!(!set.is_finished() && !get.is_finished());
@@ -132,9 +135,6 @@ fn members_serve_with_lost_and_late_datagrams_and_a_wrong_clock() {
             number.to_string()
         );
     }
-    // A transaction is ordered after the writes of a clock that is ahead.
-    assert_eq!(members.ask(1, "INCR k7"), "8");
-    assert_eq!(members.ask(2, "GET k7"), "8");
     members.check_replies(
         "n0: CHAOS LOSE 101 -> ERR give a percentage
          n0: CHAOS DELAY x -> ERR give milliseconds
@@ -221,13 +221,14 @@ fn clients_execute_neither_commands_of_operators_nor_parts_of_transactions() {
 }
 
 #[test]
-fn the_id_of_a_session_says_nothing_about_the_next() {
+fn a_request_id_says_nothing_about_the_next() {
     let members = Members::start("raft", 1, "");
     let id = || {
-        let token = members.ask(0, "SESSION");
-        let byte = |at| u8::from_str_radix(&token[at..at + 2], 16).unwrap();
-        let bytes: Vec<u8> = (0..token.find('-').unwrap()).step_by(2).map(byte).collect();
-        postcard::take_from_bytes::<u64>(&bytes).unwrap().0
+        members
+            .ask(0, "REQUESTID")
+            .parse::<IssuedId>()
+            .unwrap()
+            .client
     };
     let first = id();
     let changed = (0..64).fold(0, |changed, _| changed | (id() ^ first));

@@ -259,7 +259,7 @@ fn nodes_with_other_quorum_sizes_are_ignored() {
     let address = members.cluster.members[&NodeId(0)];
     socket.send_to(&datagram.unwrap(), address).unwrap();
     eventually("a refusal", || {
-        members.log(0).contains("other members, quorum sizes")
+        members.log(0).contains("other members, quorums")
     });
     assert_eq!(members.info(0, "keys"), "0");
 }

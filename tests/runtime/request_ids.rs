@@ -5,17 +5,19 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use quorate_machine::{Machine, NodeId, boot};
 use quorate_protocols::clients::service::Tenant;
-use quorate_protocols::consensus::pbft::Pbft;
 use quorate_server::caller::Policy;
 use quorate_server::member::Value;
-use quorate_server::served::pbft::KeyRing;
-use quorate_server::served::{Calls as _, Command, FromSettings as _, RequestIds as _};
+use quorate_server::ports::redis::remote::Remote;
+use quorate_server::ports::redis::simulated::NOT_THIS_ATTEMPT;
 
-use crate::members::{Members, ask};
+use crate::levels::{COMMANDS, NIL};
+use crate::members::{AGREED, LONG_DEADLINE, Members, ask, eventually};
 use crate::observed::ObservedCaller;
+use crate::operations::acquainted;
 
+/// The stores that have request ids, each with a number of members.
+const STORES: [(&str, usize); 4] = [("store", 3), (AGREED, 3), ("raft", 3), ("pbft", 4)];
 const TIMEOUT: Duration = Duration::from_secs(60);
 const CLIENTS: u32 = 4;
 
@@ -81,161 +83,207 @@ fn increment_while_members_restart(protocol: &str, count: usize) {
     }
 }
 
-/// Runs all protocols at once, because they mostly wait.
+/// Runs a test for all stores at once, because they mostly wait.
+fn at_every_store(test: fn(&str, usize)) {
+    thread::scope(|scope| {
+        for (protocol, count) in STORES {
+            scope.spawn(move || test(protocol, count));
+        }
+    });
+}
+
 #[test]
 fn each_increment_takes_effect_once_while_members_restart() {
-    let clusters = [("store", 3), ("database", 3), ("raft", 3), ("pbft", 4)];
-    thread::scope(|scope| {
-        for (protocol, count) in clusters {
-            scope.spawn(move || increment_while_members_restart(protocol, count));
+    at_every_store(increment_while_members_restart);
+}
+
+/// Sends a command until its reply is not `UNKNOWN`, as the book tells clients to.
+fn until_known(client: &mut Remote, command: &str) -> String {
+    let started = Instant::now();
+    loop {
+        let reply = ask(client, command);
+        if !reply.starts_with("UNKNOWN") || started.elapsed() > TIMEOUT {
+            return reply;
         }
-    });
-}
-
-/// More clients than the database remembers per key. The outcome of each increment is known all the
-/// same.
-#[test]
-fn many_clients_increment_one_key_of_the_database() {
-    const CLIENTS: usize = 24;
-    const INCREMENTS: usize = 8;
-    let members = Members::start("database", 3, "");
-    let increment = |client| {
-        let mut remote = members.connect_patiently(usize::from(client == 0));
-        let mut sums = Vec::new();
-        let started = Instant::now();
-        while sums.len() < INCREMENTS {
-            match remote.ask(&["INCR", "n"]).unwrap() {
-                Value::Number(sum) => sums.push(sum),
-                // The member was too busy to start it.
-                Value::Error(error) if error.starts_with("UNANSWERED") => {}
-                other => panic!("{other:?}"),
-            }
-            assert!(started.elapsed() < 2 * TIMEOUT);
-        }
-        sums
-    };
-    let sums: BTreeSet<i64> = thread::scope(|scope| {
-        let increment = &increment;
-        let clients = (0..CLIENTS).map(|client| scope.spawn(move || increment(client)));
-        let clients: Vec<_> = clients.collect();
-        clients
-            .into_iter()
-            .flat_map(|it| it.join().unwrap())
-            .collect()
-    });
-    let total = i64::try_from(CLIENTS * INCREMENTS).unwrap();
-    assert!(sums.into_iter().eq(1..=total));
-}
-
-/// The request id is remembered per client. As after a lost reply, a second connection continues
-/// the session and sends the command again.
-#[test]
-fn raft_executes_a_repeated_command_once() {
-    let members = Members::start("raft", 1, "");
-    let leader = members.leader();
-    let [mut one, mut two] = [0, 1].map(|_| members.connect(leader));
-    let session = ask(&mut one, "SESSION");
-    assert_eq!(ask(&mut one, "INCR n"), "1");
-    assert_eq!(ask(&mut two, &format!("SESSION {session}")), "OK");
-    assert_eq!(ask(&mut two, "INCR n"), "1");
-    assert_eq!(ask(&mut two, "INCR n"), "2");
-    // Another command with a used id is refused.
-    let session = ask(&mut two, "SESSION");
-    assert_eq!(ask(&mut two, "INCR n"), "3");
-    assert_eq!(ask(&mut one, &format!("SESSION {session}")), "OK");
-    let refusal = ask(&mut one, "SET n 0");
-    let expected = "REFUSED this session already used";
-    assert!(refusal.starts_with(expected), "{refusal}");
-    assert_eq!(ask(&mut one, "GET n"), "3");
-}
-
-/// The request id is remembered per key.
-#[test]
-fn the_store_executes_a_repeated_command_once() {
-    let members = Members::start("store", 1, "");
-    let leader = members.leader();
-    let [mut one, mut two] = [0, 1].map(|_| members.connect(leader));
-    let session = ask(&mut one, "SESSION KEY n");
-    assert_eq!(ask(&mut one, "INCR n"), "1");
-    assert_eq!(ask(&mut two, &format!("SESSION {session}")), "OK");
-    assert_eq!(ask(&mut two, "INCR n"), "1");
-    assert_eq!(ask(&mut two, "INCR n"), "2");
-    // An old id has no effect on its key, and does not concern others.
-    assert_eq!(ask(&mut one, &format!("SESSION {session}")), "OK");
-    assert_eq!(ask(&mut one, "INCR other"), "1");
-    let outcome = ask(&mut one, "SET n 0");
-    assert!(outcome.starts_with("UNKNOWN "), "{outcome}");
-    let session = ask(&mut two, "SESSION");
-    assert_eq!(ask(&mut two, "INCR n"), "3");
-    assert_eq!(ask(&mut one, &format!("SESSION {session}")), "OK");
-    let refusal = ask(&mut one, "SET n 0");
-    let expected = "REFUSED this session already used";
-    assert!(refusal.starts_with(expected), "{refusal}");
-    assert_eq!(ask(&mut one, "GET n"), "3");
-}
-
-/// The request id is remembered per key, at any member, until a plain write replaces the value.
-#[test]
-fn the_database_executes_a_repeated_command_once() {
-    let members = Members::start("database", 3, "");
-    let mut one = members.connect(0);
-    let mut two = members.connect(1);
-    let session = ask(&mut one, "SESSION KEY n");
-    assert_eq!(ask(&mut one, "INCR n"), "1");
-    assert_eq!(ask(&mut two, &format!("SESSION {session}")), "OK");
-    assert_eq!(ask(&mut two, "INCR n"), "1");
-    assert_eq!(ask(&mut two, "INCR n"), "2");
-    for (command, reply) in [
-        ("SET n 7", "OK"),
-        ("DEL n", "1"),
-        ("SET n 5 NX", "OK"),
-        ("CAS n 5 6", "1"),
-    ] {
-        let mut one = members.connect(0);
-        let session = ask(&mut one, "SESSION KEY n@ONE");
-        assert_eq!(ask(&mut one, command), reply, "{command}");
-        assert_eq!(ask(&mut two, &format!("SESSION {session}")), "OK");
-        assert_eq!(ask(&mut two, command), reply, "{command}, repeated");
     }
-    assert_eq!(ask(&mut one, "GET n"), "6");
-    let refusal = ask(&mut one, "INCR n@ONE");
-    assert!(
-        refusal.starts_with("REFUSED a majority agrees on"),
-        "{refusal}"
-    );
-    let mut one = members.connect(0);
-    let session = ask(&mut one, "SESSION KEY n");
-    assert_eq!(ask(&mut one, "INCR n"), "7");
-    assert_eq!(members.ask(1, "SET n@ALL 40"), "OK");
-    assert_eq!(ask(&mut two, &format!("SESSION {session}")), "OK");
-    let outcome = ask(&mut two, "INCR n");
-    assert!(outcome.starts_with("UNKNOWN "), "{outcome}");
-    assert_eq!(ask(&mut two, "INCR n"), "41");
 }
 
-/// The replicas record a read that they have to order. If its id came from the token, the same read
-/// would get the old reply after the token is resumed, and the write would count as overtaken.
+/// Returns the words that give a command on `key` a new request id, followed by the command.
+fn named(client: &mut Remote, key: &str, command: &str) -> String {
+    let id = ask(client, &format!("REQUESTID {key}"));
+    format!("ONCE {id} {command}")
+}
+
+/// Sends a command under a request id of its own, until it has a reply.
+fn once(client: &mut Remote, key: &str, command: &str) -> String {
+    let command = named(client, key, command);
+    until_known(client, &command)
+}
+
+/// Between a command and its repetitions, another client overwrites the key.
 #[test]
-fn reads_of_pbft_take_no_ids_from_a_session_token() {
-    type Replica = Pbft<KeyRing>;
-    let members = Members::start("pbft", 4, "");
-    let replica = Replica::machine(&members.cluster, NodeId(0));
-    let state = boot(&replica, <Replica as Machine>::Durable::default()).state;
-    let mut session = Replica::session(7);
-    replica.assign_request_id(&mut session, &state, None);
-    let token = postcard::to_stdvec(&session).unwrap();
-    let read_and_write = |call_id| {
-        let mut resumed = postcard::from_bytes(&token).unwrap();
-        let key = String::from("key");
-        let commands = [Command::Get { key: key.clone() }, Command::Delete { key }];
-        commands.map(|command| {
-            let call = replica.call(call_id, &mut resumed, &state, command);
-            call.unwrap().request_id
-        })
+fn every_command_gets_its_first_reply_again_at_every_member() {
+    at_every_store(|protocol, count| {
+        let members = Members::start(protocol, count, LONG_DEADLINE);
+        let mut client = members.connect_patiently(members.leader());
+        let mut others: Vec<_> = (0..count).map(|id| members.connect_patiently(id)).collect();
+        for (row, (command, _, before, reply, after)) in COMMANDS.into_iter().enumerate() {
+            let key = &format!("k{row}");
+            let command = command.replace("KEY", key);
+            if before != NIL {
+                once(&mut client, key, &format!("SET {key} {before}"));
+            }
+            let named = named(&mut client, key, &command);
+            let first = until_known(&mut client, &named);
+            // Only the stores with a keyspace tell whether a deleted key had existed.
+            let is_count = before == NIL && command.starts_with("DEL");
+            assert!(first == reply || is_count, "{protocol}: {command}: {first}");
+            let get = format!("GET {key}");
+            assert_eq!(once(&mut client, key, &get), after, "{protocol}: {command}");
+            once(&mut client, key, &format!("SET {key} 77"));
+            for other in &mut others {
+                assert_eq!(until_known(other, &named), first, "{protocol}: {command}");
+            }
+            assert_eq!(once(&mut client, key, &get), "77", "{protocol}: {command}");
+        }
+    });
+}
+
+/// As in a pool, the connections of both attempts stay open, and serve other commands later.
+#[test]
+fn a_repetition_leaves_nothing_behind_on_its_connections() {
+    at_every_store(|protocol, count| {
+        let members = Members::start(protocol, count, LONG_DEADLINE);
+        let leader = members.leader();
+        let mut pool = [0, 1].map(|_| members.connect_patiently(leader));
+        let first = named(&mut pool[0], "n", "INCR n");
+        for client in &mut pool {
+            assert_eq!(until_known(client, &first), "1", "{protocol}");
+        }
+        for sum in 2..=21 {
+            let reply = ask(&mut pool[sum % 2], "INCR n");
+            assert_eq!(reply, sum.to_string(), "{protocol}");
+        }
+        let locked = pool.each_mut().map(|it| ask(it, "SET lock 1 NX"));
+        assert_eq!(locked, ["OK", NIL], "{protocol}");
+    });
+}
+
+#[test]
+fn an_id_that_names_one_command_executes_no_other() {
+    at_every_store(|protocol, count| {
+        let members = Members::start(protocol, count, LONG_DEADLINE);
+        let mut client = members.connect_patiently(members.leader());
+        let id = named(&mut client, "n", "");
+        assert_eq!(until_known(&mut client, &format!("{id}INCR n")), "1");
+        for other in ["SET n 0", "INCRBY n 2", "GET n", "INCR m"] {
+            let reply = until_known(&mut client, &format!("{id}{other}"));
+            let is_refused = reply.starts_with("REFUSED that request id");
+            assert!(is_refused, "{protocol}: {other}: {reply}");
+        }
+        assert_eq!(once(&mut client, "n", "GET n"), "1", "{protocol}");
+        assert_eq!(once(&mut client, "m", "GET m"), NIL, "{protocol}");
+    });
+}
+
+#[test]
+fn a_transaction_has_one_id_unless_it_watches_keys() {
+    let members = Members::start("raft", 1, LONG_DEADLINE);
+    let mut client = members.connect_patiently(members.leader());
+    let exec = named(&mut client, "n", "EXEC");
+    let mut transact = |before: &[&str], exec: &str| {
+        for command in [before, &["MULTI", "INCR n", "INCR m"]].concat() {
+            ask(&mut client, command);
+        }
+        ask(&mut client, exec)
     };
-    let [first_read, write] = read_and_write(100);
-    let [second_read, repeated_write] = read_and_write(200);
-    assert_eq!(write, repeated_write);
-    assert_ne!(first_read, second_read);
-    assert_ne!(first_read.client, write.client);
+    assert_eq!(transact(&[], &exec), "1\n1");
+    assert_eq!(transact(&[], &exec), "1\n1");
+    let refusal = transact(&["WATCH n"], &exec);
+    assert!(refusal.contains("watches keys cannot have"), "{refusal}");
+    let refusal = transact(&[], "ONCE nonsense EXEC");
+    assert!(refusal.starts_with("EXECABORT"), "{refusal}");
+    assert_eq!(transact(&[], "EXEC"), "2\n2");
+}
+
+#[test]
+fn a_failed_watch_does_not_abort_the_next_transaction() {
+    let mut members = Members::prepare("raft", 3, "");
+    members.serve(0, "");
+    let mut client = members.connect_patiently(0);
+    assert_ne!(ask(&mut client, "WATCH n"), "OK", "there is no majority");
+    members.serve(1, "");
+    members.leader();
+    let exec = named(&mut client, "n", "EXEC");
+    eventually("a known outcome", || {
+        ask(&mut client, "MULTI");
+        ask(&mut client, "INCR n");
+        let reply = ask(&mut client, &exec);
+        assert!(reply == "1" || reply.starts_with("UNKNOWN"), "{reply}");
+        reply == "1"
+    });
+}
+
+/// The issuer's clock is ahead, so another member cannot execute the command yet. It must not call
+/// the id forgotten, since the issuer still executes it.
+#[test]
+fn an_id_from_the_future_is_declined_only_for_the_time_being() {
+    let members = acquainted(&format!("{AGREED} --chaos {LONG_DEADLINE}"), 3);
+    assert_eq!(members.ask(1, "CHAOS CLOCK 100000"), "OK");
+    let mut issuer = members.connect_patiently(1);
+    let increment = named(&mut issuer, "n", "INCR n");
+    let reply = members.ask(0, &increment);
+    let is_declined = reply.starts_with(NOT_THIS_ATTEMPT) && reply.contains("the clock of n1");
+    assert!(is_declined, "{reply}");
+    assert_eq!(until_known(&mut issuer, &increment), "1");
+    assert_eq!(
+        until_known(&mut members.connect_patiently(0), &increment),
+        "1"
+    );
+}
+
+#[test]
+fn an_id_of_the_store_outlasts_many_commands_and_its_leader() {
+    let mut members = acquainted(&format!("store {LONG_DEADLINE}"), 3);
+    let leader = members.leader();
+    let mut client = members.connect_patiently(leader);
+    let first = named(&mut client, "n", "INCR n");
+    assert_eq!(until_known(&mut client, &first), "1");
+    for _ in 0..50 {
+        once(&mut client, "n", "INCR n");
+    }
+    members.kill(leader);
+    let mut client = members.connect_patiently(members.leader());
+    assert_eq!(until_known(&mut client, &first), "1");
+}
+
+/// Long replies are dropped once they exceed a quarter of the quota.
+#[test]
+fn raft_says_when_it_has_forgotten_an_id() {
+    let members = Members::start("raft", 1, &format!("--quota-bytes=4000000 {LONG_DEADLINE}"));
+    let mut client = members.connect_patiently(members.leader());
+    eventually("the quota", || members.info(0, "maxmemory") == "4000000");
+    once(&mut client, "k", &format!("SET k {}", "v".repeat(300_000)));
+    let first = named(&mut client, "k", "GET k");
+    until_known(&mut client, &first);
+    for _ in 0..8 {
+        once(&mut client, "k", "GET k");
+    }
+    assert!(ask(&mut client, &first).starts_with("UNKNOWN forgotten"));
+}
+
+#[test]
+fn misuse_of_request_ids_is_refused_with_advice() {
+    let members = Members::start("store", 1, "");
+    members.leader();
+    members.check_replies(
+        "n0: REQUESTID -> ERR name the key of the command
+         n0: ONCE -> ERR wrong number of arguments
+         n0: ONCE 1-2-3 INCR n -> ERR that is no request id
+         n0: ONCE 1-2-3-4-5 PING -> ERR ONCE takes the EXEC
+         n0: ONCE 1-2-3-4-5 INCR n -> UNKNOWN forgotten
+         n0: SESSION -> ERR this cluster has no sessions
+         n0: GET n -> (nothing)",
+    );
+    Members::start("database", 1, "").check_replies("n0: REQUESTID n -> REFUSED");
 }

@@ -4,14 +4,13 @@ use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 use quorate_machine::{NodeId, boot};
-use quorate_protocols::consensus::raft::{self, server::Server};
 use quorate_protocols::storage::rebalance::{self, Rebalance};
 use quorate_protocols::storage::register::{self, Register};
 use quorate_server::clock::with_clock_at;
 use quorate_server::member::requests::{CALL_TIMEOUT, Reply, RequestTable, WAITING_MAX};
 use quorate_server::served::{Answer, Command, FromSettings as _};
 
-use crate::members::Members;
+use crate::members::{Members, ask};
 
 #[test]
 fn pending_calls_are_limited_in_number_and_time() {
@@ -22,7 +21,8 @@ fn pending_calls_are_limited_in_number_and_time() {
     let mut get = |now| {
         let (sender, receiver) = sync_channel(1);
         let key = "key".to_owned();
-        let call = requests.begin((&machine, &state), now, 1, Command::Get { key }, sender);
+        let read = (None, Command::Get { key });
+        let call = requests.begin((&machine, &state), now, 1, read, sender);
         (call.is_some(), receiver.try_recv().ok())
     };
     for _ in 0..WAITING_MAX {
@@ -35,26 +35,25 @@ fn pending_calls_are_limited_in_number_and_time() {
 
 #[test]
 fn each_connection_has_a_session_until_it_closes() {
-    let cluster = Members::prepare("raft", 1, "").cluster.clone();
-    let machine = Server::machine(&cluster, NodeId(0));
-    let state = boot(&machine, raft::Durable::default()).state;
-    let node = (&machine, &state);
-    let mut requests: RequestTable<Server> = RequestTable::new(1);
-    let one = requests.session_token(1, node, None);
-    let two = requests.session_token(2, node, None);
-    assert_ne!(one, two);
-    let command = Command::Delete { key: "key".into() };
-    let call = requests.begin(node, Duration::ZERO, 1, command, sync_channel(1).0);
-    assert!(call.is_some());
-    let next = requests.session_token(1, node, None);
-    assert_ne!(next, one, "a command used the request id");
-    requests.disconnect(1);
-    assert_eq!(requests.session_token(1, node, None), one);
-    assert!(requests.resume(1, &two).is_ok());
-    for wrong in ["", "0", "zz", &two.replacen('-', "00-", 1), "+1"] {
-        assert!(requests.resume(1, wrong).is_err(), "{wrong}");
+    let members = Members::start("database", 1, "");
+    let mut client = members.connect(0);
+    ask(&mut client, "SET colour green");
+    let token = ask(&mut client, "SESSION");
+    // The port adds the cluster's checksum.
+    let (token, _) = token.split_once('.').unwrap();
+
+    let machine = &Rebalance::machine(&members.cluster, NodeId(0));
+    let mut requests = RequestTable::new(1);
+    let empty = requests.session_token(machine, 1).unwrap();
+    assert_ne!(token, empty);
+    assert!(requests.resume(machine, 1, token).is_ok());
+    for wrong in ["", "0", "zz", &format!("{token}00"), "+1"] {
+        assert!(requests.resume(machine, 1, wrong).is_err(), "{wrong}");
     }
-    assert_eq!(requests.session_token(1, node, None), two);
+    assert_eq!(requests.session_token(machine, 1).unwrap(), token);
+    assert_eq!(requests.session_token(machine, 2).unwrap(), empty);
+    requests.disconnect(1);
+    assert_eq!(requests.session_token(machine, 1).unwrap(), empty);
 }
 
 #[test]
@@ -78,7 +77,7 @@ fn a_step_of_the_clock_is_believed_after_a_minute_in_either_direction() {
     ] {
         with_clock_at(seconds * 1000, hours * 3_600_000, || {
             let now = Duration::from_secs(seconds);
-            let write = Command::Delete { key: "key".into() };
+            let write = (None, Command::Delete { key: "key".into() });
             requests.watch_clock(now);
             let call = is_taken
                 .map(|_| requests.begin((&machine, &state), now, 1, write, sync_channel(1).0));

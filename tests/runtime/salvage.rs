@@ -61,11 +61,8 @@ fn survives(prepared: Members) {
             ["OK", "0", "1"].contains(&ask(&mut client, command).as_str())
         });
     }
-    let token = ask(&mut client, "SESSION");
-    eventually("an increment", || {
-        ask(&mut client, &format!("SESSION {token}"));
-        ask(&mut client, "INCR visits") == "1"
-    });
+    let increment = format!("ONCE {} INCR visits", ask(&mut client, "REQUESTID"));
+    eventually("an increment", || ask(&mut client, &increment) == "1");
     eventually("a copy at n1", || old.info(1, "keys") == "7");
     old.kill(1);
     eventually("a leader", || old.info(0, "ready") == "yes");
@@ -116,11 +113,7 @@ fn survives(prepared: Members) {
     eventually("the deadline", || {
         new.ask(1, "PEXPIRETIME lock") == "99999999999999"
     });
-    eventually("the reply to a retry", || {
-        let mut client = new.connect(1);
-        ask(&mut client, &format!("SESSION {token}"));
-        ask(&mut client, "INCR visits") == "1"
-    });
+    eventually("the reply to a retry", || new.ask(1, &increment) == "1");
     assert_eq!(get(&new, "visits"), "1");
     put(&new, "colour blue");
 }

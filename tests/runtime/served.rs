@@ -84,7 +84,7 @@ fn the_ring_changes_without_the_first_member_and_the_exit_status_is_true() {
 fn the_database_refuses_writes_while_its_clock_has_jumped_ahead() {
     Members::start("database", 1, "--chaos").check_replies(
         "n0: CHAOS CLOCK 3600500 -> OK
-         n0: SET colour red -> REFUSED this member's clock has jumped
+         n0: SET colour red -> BUSY this member's clock has jumped
          n0: GET colour -> (nothing)
          n0: CHAOS CLOCK -3600000 -> OK
          n0: SET colour blue -> OK

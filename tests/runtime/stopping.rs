@@ -10,7 +10,7 @@ use quorate_server::member::Value;
 use quorate_server::ports::redis::remote::display;
 
 use crate::SetOnDrop;
-use crate::members::{LONG_DEADLINE, Members, ask, eventually};
+use crate::members::{AGREED, LONG_DEADLINE, Members, ask, eventually};
 use crate::operations::{acquainted, get, put};
 
 #[test]
@@ -100,7 +100,7 @@ fn a_member_without_a_quorum_stops_too_and_a_second_signal_does_not_wait() {
 #[test]
 fn a_rolling_restart_under_load_and_with_delays_fails_no_command() {
     const PATIENCE: Duration = Duration::from_secs(30);
-    for (protocol, count) in [("raft", 3), ("pbft", 4), ("store", 3), ("database", 3)] {
+    for (protocol, count) in [("raft", 3), ("pbft", 4), ("store", 3), (AGREED, 3)] {
         let mut members = acquainted(&format!("{protocol} --chaos"), count);
         let delay = |members: &Members, id| ask(&mut members.connect(id), "CHAOS DELAY 10");
         (0..count).for_each(|id| drop(delay(&members, id)));

@@ -134,14 +134,14 @@ fn caught_by(bug: Bug) -> Option<(BuiltIn, Range<u64>)> {
         | Bug::RenameBeforeFlush => (BuiltIn::Log, 0..1_000),
         Bug::ReplyBeforeFlush => (BuiltIn::Gossip, 0..200),
         Bug::DamageCut => (BuiltIn::Register, 0..1_000),
-        Bug::FailedSessionPooled | Bug::RoundsRetried => (BuiltIn::Store, 0..1_000),
-        Bug::ClientIdsReused => (BuiltIn::Store, 0..100),
+        Bug::IdStaysOnConnection | Bug::ExchangeTakesRounds => (BuiltIn::Store, 0..1_000),
+        Bug::ClientIdsReused => (BuiltIn::Raft, 0..100),
         // Refinement finds these two at the step that makes the mistake.
         Bug::PromiseAcrossCollection | Bug::OwnProposalForgotten => (BuiltIn::Database, 0..100),
         // This bug needs a message that is many terms late: see `walk.rs`.
         Bug::StaleAcknowledgement => return None,
-        Bug::AbsentTakenForDeleted => known(863),
-        Bug::TrustsEveryStamp => known(692),
+        Bug::AbsentTakenForDeleted => known(1_651),
+        Bug::TrustsEveryStamp => known(2_058),
     })
 }
 

@@ -17,7 +17,7 @@ use quorate_protocols::consensus::{pbft::Pbft, pbft::Sizes, raft::server::Server
 use quorate_protocols::membership::Membership;
 use quorate_protocols::storage::{gossip::Gossip, rebalance::Rebalance, register::Register, store};
 use quorate_server::served::{BuiltIn, Factory, FromSettings, Visitor};
-use quorate_server::settings::profile::{Deduplication, MemberChanges};
+use quorate_server::settings::profile::{Deduplication, MemberChanges, Writes};
 use quorate_server::settings::{Cluster, Member, Settings};
 
 /// The fields that name nodes or hold their keys. They are not compared, except for the sizes of
@@ -105,8 +105,8 @@ impl Visitor for Build {
     }
 }
 
-/// The settings that are served by default, and those that a lease, a spare or many members lead
-/// to.
+/// The settings that are served by default, and those that a lease, a spare, agreed writes or many
+/// members lead to.
 ///
 /// An operator can also give the register other quorums and regular reads. The worlds of `register`
 /// have those under other names.
@@ -137,8 +137,19 @@ fn clusters(protocol: BuiltIn) -> Vec<Cluster> {
         members: Some((0..count).map(member).collect()),
         ..default.clone()
     };
-    let clusters = [default, with_lease, with_spare, large]
-        .map(|settings| settings.cluster(&BuiltIn::profiles()));
+    let [agreed, agreed_with_spare] = [&default, &with_spare].map(|settings| Settings {
+        writes: Some(Writes::Agreed),
+        ..settings.clone()
+    });
+    let clusters = [
+        default,
+        with_lease,
+        with_spare,
+        large,
+        agreed,
+        agreed_with_spare,
+    ]
+    .map(|settings| settings.cluster(&BuiltIn::profiles()));
     clusters.into_iter().flatten().collect()
 }
 
@@ -154,14 +165,13 @@ impl Visitor for KeepsProfile {
     type Output = ();
 
     fn visit<M: FromSettings>(self, factory: Factory<M>) {
-        let profile = factory.profile();
+        let profile = self.0.protocol;
         let name = profile.name;
         let machine = factory.machine(&self.0, NodeId(0));
         let has_transactions = machine.as_transactions().is_some();
         assert_eq!(has_transactions, profile.has_keyspace(), "{name}");
-        if profile.deduplication != Deduplication::None {
-            assert!(machine.as_request_ids().is_some(), "{name}");
-        }
+        let has_ids = profile.deduplication != Deduplication::None;
+        assert_eq!(machine.as_request_ids().is_some(), has_ids, "{name}");
         if profile.member_changes != MemberChanges::Never {
             assert!(machine.as_members().is_some(), "{name}");
         }
@@ -171,7 +181,9 @@ impl Visitor for KeepsProfile {
 #[test]
 fn machines_have_the_capabilities_that_their_profiles_promise() {
     for protocol in BuiltIn::ALL {
-        protocol.visit(KeepsProfile(clusters(protocol).swap_remove(0)));
+        for cluster in clusters(protocol) {
+            protocol.visit(KeepsProfile(cluster));
+        }
     }
 }
 

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::fmt;
 
 use quorate_machine::{CallId, Value};
-use quorate_values::kv::{Operation, Records, Reply};
+use quorate_values::kv::{Operation, Presence, Records, Reply};
 
 use quorate_checker::histories::{self, History, OperationId, Specification};
 
@@ -81,6 +81,12 @@ impl Specification for OneStore {
                 };
                 (Some(sum.to_string()), Reply::Value(Some(sum.to_string())))
             }
+            Operation::Exchange { new, presence, .. } => match (presence, part) {
+                (Presence::Absent, Some(_)) | (Presence::Present, None) => {
+                    unchanged(Reply::Value(part.clone()))
+                }
+                _ => (Some(new.clone()), Reply::Value(part.clone())),
+            },
         }
     }
 
@@ -105,6 +111,7 @@ impl Specification for OneStore {
             | Operation::Delete { .. }
             | Operation::CompareAndSwap { .. }
             | Operation::Increment { .. }
+            | Operation::Exchange { .. }
             | Operation::Batch(_) => false,
         }
     }

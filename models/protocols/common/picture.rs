@@ -43,7 +43,10 @@ pub fn assignment(key: &str, value: Option<&str>) -> String {
 pub fn operation(operation: &Operation) -> String {
     short(&match operation.single().as_ref().unwrap_or(operation) {
         Operation::Get { key } => format!("{key}?"),
-        Operation::Put { key, value } => assignment(key, Some(value)),
+        Operation::Put { key, value }
+        | Operation::Exchange {
+            key, new: value, ..
+        } => assignment(key, Some(value)),
         Operation::Delete { key } => assignment(key, None),
         Operation::CompareAndSwap { key, expected, new } => {
             format!("{}→{new}", assignment(key, expected.as_deref()))

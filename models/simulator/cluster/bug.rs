@@ -42,10 +42,10 @@ pub enum Bug {
     UnknownReportedAsFailed,
     /// A command of unknown outcome is retried as a new command
     BlindRetry,
-    /// A connection on which a command with a request id has failed goes back into the pool
-    FailedSessionPooled,
-    /// A command that the port imitates by several rounds is retried with its request id
-    RoundsRetried,
+    /// A request id stays on its connection, and later commands get the ids that follow it
+    IdStaysOnConnection,
+    /// The port imitates GETSET and SET XX by a read and a compare-and-swap
+    ExchangeTakesRounds,
     /// The receiver of a datagram is not checked
     ReceiverUnchecked,
     /// The checksum of a datagram is not checked
@@ -111,8 +111,8 @@ impl Bug {
             | Self::ClientIdsReused
             | Self::UnknownReportedAsFailed
             | Self::BlindRetry
-            | Self::FailedSessionPooled
-            | Self::RoundsRetried
+            | Self::IdStaysOnConnection
+            | Self::ExchangeTakesRounds
             | Self::ReceiverUnchecked
             | Self::ChecksumUnchecked => None,
         }

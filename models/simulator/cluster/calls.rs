@@ -5,13 +5,10 @@ use std::fmt;
 use std::time::Duration;
 
 use quorate_server::member::Value;
+use quorate_server::ports::redis::simulated::{FORGOTTEN, NOT_THIS_ATTEMPT};
 
 use super::commands::{Class, Key, Operation, Verb};
 use super::schedule::Time;
-
-/// The start of the error by which a store says that this attempt had no effect, because it has
-/// forgotten the request id.
-const FORGOTTEN: &str = "UNKNOWN forgotten";
 
 /// The position of a call in the history, and the number of one of its attempts.
 pub(super) type AttemptId = (usize, u32);
@@ -67,6 +64,11 @@ pub(super) enum Reply {
 impl Outcome {
     /// The meaning of the reply to the last request of `operation`.
     pub(super) fn of(operation: &Operation, reply: &Value) -> Self {
+        if let Value::Error(error) = reply
+            && let Some(why) = error.strip_prefix(NOT_THIS_ATTEMPT)
+        {
+            return Self::NotExecuted(why.into());
+        }
         match reply {
             Value::Error(why) if is_refusal(why) => Self::NotExecuted(why.clone()),
             Value::Error(why) if why.starts_with("UNKNOWN") => Self::Unknown,

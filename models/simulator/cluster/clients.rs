@@ -7,9 +7,12 @@
 //! says. An *attempt* goes through the [stages](Stage) that its call needs, on one connection:
 //!
 //! ```text
-//! first attempt   SESSION KEY k2 -> a token        INCR k2 -> UNKNOWN
-//! second attempt  SESSION token  -> OK             INCR k2 -> 1
+//! first attempt   REQUESTID k2 -> ID     ONCE ID INCR k2 -> UNKNOWN
+//! second attempt                         ONCE ID INCR k2 -> 1
 //! ```
+//!
+//! A connection goes back into its pool whatever its replies were. Only one on which a reply is
+//! still missing is closed.
 
 use std::collections::VecDeque;
 use std::mem::replace;
@@ -19,7 +22,6 @@ use std::time::Duration;
 use quorate_server::member::Value;
 use quorate_server::member::requests::{self, CALL_TIMEOUT, Request, RequestKind};
 use quorate_server::served::Command;
-use quorate_server::settings::profile::Deduplication;
 
 use super::calls::{AttemptId, Outcome, Record, Reply, WATCH_ENDED, is_refusal, values_in};
 use super::chance::{pick, up_to};
@@ -32,8 +34,8 @@ use super::{Bug, Event, Phase, Simulation};
 const SCRIPT_PATIENCE: Duration = Duration::from_millis(800);
 /// The most attempts of one call.
 const ATTEMPTS_MAX: u32 = 3;
-/// The longest time for which a client of a steady load holds a token before it sends the command.
-const TOKEN_AGE_MAX: Duration = Duration::from_millis(100);
+/// The longest time for which a client of a steady load holds a request id before it uses it.
+const ID_AGE_MAX: Duration = Duration::from_millis(100);
 
 #[derive(Default)]
 pub(super) struct Client {
@@ -64,13 +66,12 @@ struct Pending {
     attempts: u32,
     /// True if an earlier attempt may have taken effect.
     is_in_doubt: bool,
-    /// The session with the call's request id, once the member has given it one.
-    token: Option<Token>,
+    /// The call's request id, once a member has issued one.
+    request_id: Option<String>,
     stage: Stage,
 }
 
 /// A session as a member has printed it.
-#[derive(Clone)]
 struct Token {
     text: String,
     session: Session,
@@ -84,7 +85,7 @@ enum Stage {
     Leaving,
     /// The `OK` with which a new connection continues this session.
     Resuming(Session),
-    /// The token with a request id.
+    /// A request id.
     AskingForId,
     /// The value of the key, after `WATCH`.
     Watching,
@@ -171,7 +172,7 @@ impl Simulation {
             is_scripted,
             attempts: 0,
             is_in_doubt: false,
-            token: None,
+            request_id: None,
             stage: Stage::Paused,
         });
         self.begin_attempt(client);
@@ -216,8 +217,8 @@ impl Simulation {
     /// there is one.
     fn connect(&mut self, client: usize, token: Option<Token>) {
         let operation = self.record(client).operation;
-        let is_plain = token.is_none() && !operation.form.has_id && !operation.watches();
-        if is_plain && self.sharing() == Sharing::Pipelines {
+        let is_stateless = token.is_none() && !operation.watches();
+        if is_stateless && self.sharing() == Sharing::Pipelines {
             self.disconnect(client);
         } else if !self.take_connection(client, operation.key) {
             return self.end_attempt(client, not_executed("the member is down"));
@@ -236,13 +237,14 @@ impl Simulation {
         let Record {
             operation, text, ..
         } = self.record(client).clone();
-        if operation.form.has_id && self.pending(client).token.is_none() {
-            let request = words(["SESSION", "KEY", &operation.key.to_string()]);
+        let request_id = self.pending(client).request_id.clone();
+        if operation.form.has_id && request_id.is_none() {
+            let request = words(["REQUESTID", &operation.key_with_level()]);
             self.begin_stage(client, Stage::AskingForId, &[request]);
         } else if operation.watches() {
             self.begin_stage(client, Stage::Watching, &operation.watch());
         } else {
-            let mut requests = operation.requests();
+            let mut requests = operation.requests(request_id.as_deref());
             if operation.form.verb == Verb::Own {
                 requests[0].push(text);
             }
@@ -284,22 +286,27 @@ impl Simulation {
         let stage = replace(&mut self.pending(client).stage, Stage::Paused);
         match (stage, reply) {
             (Stage::Commanding, _) => {
+                // With a request id, an error other than `UNKNOWN` speaks for all attempts. The
+                // client takes the port at its word, so the history shows if that is wrong.
+                let is_final = operation.form.has_id
+                    && matches!(reply, Value::Error(why) if !why.starts_with("UNKNOWN"));
                 let outcome = Outcome::of(&operation, reply);
-                // The port still has the request id if the command never reached the machine, and
-                // shares the session with the connection that retries. So the book says to close.
-                let is_spoilt = operation.form.has_id && !matches!(outcome, Outcome::Applied(_));
-                if is_spoilt && self.plan.bug != Some(Bug::FailedSessionPooled) {
-                    self.disconnect(client);
+                if is_final {
+                    self.return_connection(client);
+                    self.end_call(client, outcome);
+                } else {
+                    self.end_attempt(client, outcome);
                 }
-                self.end_attempt(client, outcome);
             }
             (Stage::Leaving, _) => {
                 let token = self.token_in(client, reply);
                 self.disconnect(client);
                 self.connect(client, token);
             }
-            (_, Value::Error(why)) => {
-                self.disconnect(client);
+            (stage, Value::Error(why)) => {
+                if matches!((stage, &replies[0]), (Stage::Watching, Value::Simple(_))) {
+                    self.send_and_forget(client, words(["UNWATCH"]));
+                }
                 // A `WATCH` goes through the log, so even its outcome may be unknown. But the
                 // command itself was not sent.
                 let outcome = if is_refusal(why) || why.starts_with("UNKNOWN") {
@@ -317,7 +324,7 @@ impl Simulation {
             (Stage::AskingForId, _) => self.on_request_id(client, reply),
             (Stage::Watching, _) => {
                 if values_in(operation.key, reply) == operation.expected.as_slice() {
-                    self.begin_stage(client, Stage::Commanding, &operation.requests());
+                    self.begin_stage(client, Stage::Commanding, &operation.requests(None));
                 } else {
                     self.send_and_forget(client, words(["UNWATCH"]));
                     self.end_attempt(client, Outcome::Applied(Reply::Mismatched));
@@ -338,16 +345,15 @@ impl Simulation {
     }
 
     fn on_request_id(&mut self, client: usize, reply: &Value) {
-        let Some(token) = self.token_in(client, reply) else {
-            self.disconnect(client);
-            return self.end_attempt(client, not_executed("the member gave no token"));
+        let Value::Bulk(request_id) = reply else {
+            return self.end_attempt(client, not_executed("the member gave no request id"));
         };
-        self.pending(client).token = Some(token);
-        if self.plan.protocol.promises().keeps_tokens_good && self.loading.is_some() {
-            // Other clients write the key before this one uses its token, on a new connection.
+        self.pending(client).request_id = Some(request_id.clone());
+        if self.loading.is_some() {
+            // Other clients write the key before this one uses its id, on a new connection.
             self.disconnect(client);
             let number = self.record(client).operation.number;
-            let age = up_to(&mut self.rng(("token", number)), TOKEN_AGE_MAX);
+            let age = up_to(&mut self.rng(("request id", number)), ID_AGE_MAX);
             let node = self.clients[client].node;
             self.schedule(age, Event::Retry { client, node });
         } else {
@@ -393,13 +399,8 @@ impl Simulation {
         if let Some(node) = next.filter(|_| pending.attempts < ATTEMPTS_MAX) {
             return self.schedule(Duration::from_micros(100), Event::Retry { client, node });
         }
-        // Most errors speak only of one attempt. But a store that refuses a request id for good
-        // says that its command was never executed, and the client takes it at its word.
-        let is_for_good = |why: &str| pending.token.is_some() && why.starts_with("REFUSED");
         let outcome = match outcome {
-            Outcome::NotExecuted(why) if pending.is_in_doubt && !is_for_good(&why) => {
-                Outcome::Unknown
-            }
+            Outcome::NotExecuted(_) if pending.is_in_doubt => Outcome::Unknown,
             Outcome::Applied(_) | Outcome::NotExecuted(_) | Outcome::Unknown => outcome,
         };
         self.end_call(client, outcome);
@@ -407,22 +408,21 @@ impl Simulation {
 
     /// The member at which the client sends its command again after this outcome, if it does.
     fn next_member(&mut self, client: usize, outcome: &Outcome) -> Option<usize> {
-        if let Outcome::NotExecuted(why) = outcome {
-            let leader = why.strip_prefix("NOTLEADER n")?.parse().ok()?;
-            return (leader < self.nodes.len()).then_some(leader);
+        if let Outcome::NotExecuted(why) = outcome
+            && let Some(leader) = why.strip_prefix("NOTLEADER n")
+        {
+            return leader.parse().ok().filter(|it| *it < self.nodes.len());
         }
-        let operation = self.record(client).operation;
-        let is_one_command = self.cluster.protocol.has_keyspace()
-            || !operation.form.verb.takes_rounds()
-            || self.plan.bug == Some(Bug::RoundsRetried);
-        let has_id = self.pending(client).token.is_some() && is_one_command;
-        let may_repeat = has_id || self.plan.bug == Some(Bug::BlindRetry);
-        if *outcome != Outcome::Unknown || !may_repeat || self.phase != Phase::Faults {
+        let has_id = self.pending(client).request_id.is_some();
+        let may_repeat = match outcome {
+            Outcome::Applied(_) => false,
+            Outcome::NotExecuted(_) => has_id,
+            Outcome::Unknown => has_id || self.plan.bug == Some(Bug::BlindRetry),
+        };
+        if !may_repeat || self.phase != Phase::Faults {
             return None;
         }
-        if self.cluster.protocol.deduplication == Deduplication::PerMember {
-            return Some(self.clients[client].node);
-        }
+        let operation = self.record(client).operation;
         let attempt = (operation.number, self.pending(client).attempts);
         let node = self.rng(("retry", attempt)).usize(..self.nodes.len());
         Some(self.permitted_node(client, node))
@@ -432,8 +432,7 @@ impl Simulation {
     pub(super) fn retry(&mut self, client: usize, node: usize) {
         self.clients[client].node = node;
         self.begin_attempt(client);
-        let token = self.pending(client).token.clone();
-        self.connect(client, token);
+        self.connect(client, None);
     }
 
     fn end_call(&mut self, client: usize, mut outcome: Outcome) {

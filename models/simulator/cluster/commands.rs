@@ -6,8 +6,9 @@
 
 use std::fmt;
 
+use quorate_protocols::values::kv::Presence;
 use quorate_server::served::Command;
-use quorate_server::settings::profile::{Deduplication, Profile};
+use quorate_server::settings::profile::{Deduplication, Profile, Writes};
 
 /// The factor between the number of a call and the value that it writes. Increments fit between two
 /// such values.
@@ -49,8 +50,8 @@ pub(super) enum Verb {
 }
 
 impl Verb {
-    /// The verbs for which machines have a command of their own.
-    pub(super) const OF_MACHINES: [Self; 7] = [
+    /// The verbs that stores are asked about.
+    const OF_STORES: [Self; 10] = [
         Self::Get,
         Self::Set,
         Self::Delete,
@@ -58,9 +59,10 @@ impl Verb {
         Self::Create,
         Self::Add,
         Self::Append,
+        Self::Replace,
+        Self::Exchange,
+        Self::Increment,
     ];
-    /// The further verbs, which the port expresses by those commands.
-    const OF_THE_PORT: [Self; 3] = [Self::Replace, Self::Exchange, Self::Increment];
 
     pub(super) fn is_read(self) -> bool {
         matches!(self, Self::Get | Self::Page(_))
@@ -68,12 +70,6 @@ impl Verb {
 
     pub(super) fn adds(self) -> bool {
         matches!(self, Self::Add | Self::Increment)
-    }
-
-    /// True if the port of a store without a keyspace imitates the command, by rounds of a read and
-    /// a compare-and-set.
-    pub(super) fn takes_rounds(self) -> bool {
-        matches!(self, Self::Replace | Self::Exchange)
     }
 }
 
@@ -133,7 +129,7 @@ pub(super) enum Class {
     /// The key has a twin, and each call is a transaction that does the same to both. So the two
     /// replies must be equal. A compare-and-set is made of `WATCH`, a read, and such a transaction.
     Paired,
-    /// Commands come at the weaker levels of a store that also has a linearizable one.
+    /// The last write wins, and commands come at any of the store's consistency levels.
     Levelled,
     /// The key is the only one of a store without `GET`.
     Only,
@@ -248,12 +244,19 @@ impl Operation {
     }
 
     /// The requests that carry the operation out. The reply to the last one has its outcome.
-    pub(super) fn requests(&self) -> Vec<Words> {
+    pub(super) fn requests(&self, request_id: Option<&str>) -> Vec<Words> {
+        let once = request_id.map_or_else(Words::new, |id| words(["ONCE", id]));
         if self.key.class != Class::Paired {
-            return vec![self.request(&format!("{}{}", self.key, self.form.level))];
+            return vec![[once, self.request(&self.key_with_level())].concat()];
         }
         let [first, second] = self.twins().map(|key| self.request(&key));
-        vec![words(["MULTI"]), first, second, words(["EXEC"])]
+        let exec = [once, words(["EXEC"])].concat();
+        vec![words(["MULTI"]), first, second, exec]
+    }
+
+    /// The key as the command names it.
+    pub(super) fn key_with_level(&self) -> String {
+        format!("{}{}", self.key, self.form.level)
     }
 
     fn twins(&self) -> [String; 2] {
@@ -295,16 +298,26 @@ impl Operation {
             .map_or_else(String::new, |it| self.key.text(it))
     }
 
-    /// The command that a machine without a keyspace gets for the operation, or the last one if it
-    /// [takes rounds](Verb::takes_rounds). That of [`Verb::Own`] still lacks its text.
+    /// The command that a machine without a keyspace gets for the operation. That of
+    /// [`Verb::Own`] still lacks its text.
     pub(super) fn command(&self) -> Command {
-        let key = format!("{}{}", self.key, self.form.level);
+        let key = self.key_with_level();
         let value = self.written_text();
         match self.form.verb {
             Verb::Get => Command::Get { key },
             Verb::Set => Command::Set { key, value },
             Verb::Delete => Command::Delete { key },
-            Verb::Swap | Verb::Create | Verb::Replace | Verb::Exchange => Command::CompareAndSwap {
+            Verb::Replace => Command::Exchange {
+                key,
+                new: value,
+                presence: Presence::Present,
+            },
+            Verb::Exchange => Command::Exchange {
+                key,
+                new: value,
+                presence: Presence::Any,
+            },
+            Verb::Swap | Verb::Create => Command::CompareAndSwap {
                 key,
                 expected: self.expected.map(|it| self.key.text(it)),
                 new: value,
@@ -370,35 +383,28 @@ impl Repertoire {
             let is_accepted = |form: &Form| accepts(Operation::new(*form, key, 1).command());
             forms.filter(is_accepted).collect()
         };
-        let suffixes = profile.suffixes;
-        let verbs = [&Verb::OF_MACHINES[..], &Verb::OF_THE_PORT].concat();
-        let mut strongest = accepted(&verbs, suffixes.linearizable);
+        let mut strongest = accepted(&Verb::OF_STORES, "");
         if !strongest.iter().any(|form| form.verb == Verb::Get) {
             return Self(vec![(Class::Only, strongest)]);
         }
         if profile.deduplication != Deduplication::None {
-            let writes = accepted(&verbs[1..], "");
             let has_id = true;
-            strongest.extend(writes.into_iter().map(|form| Form { has_id, ..form }));
+            let plain = strongest.clone().into_iter();
+            strongest.extend(plain.map(|form| Form { has_id, ..form }));
         }
         let plain = [Verb::Get, Verb::Set, Verb::Delete];
         let levels = LEVELS.into_iter().filter(|level| has_level(&level[1..]));
-        let at_levels = levels.flat_map(|level| accepted(&plain, level));
-        let mut others = Vec::new();
-        if suffixes.linearizable.is_empty() {
-            strongest.extend(at_levels);
-        } else {
-            // Quorum reads are linearizable too, on a key that is written only with agreement.
-            strongest.push(Form::at(Verb::Get, suffixes.quorum));
-            let forms = accepted(&plain, "").into_iter().chain(at_levels);
-            others.push((Class::Levelled, forms.collect()));
+        strongest.extend(levels.flat_map(|level| accepted(&plain, level)));
+        if profile.writes == Some(Writes::LastWriteWins) {
+            return Self(vec![(Class::Levelled, strongest)]);
         }
+        let mut others = Vec::new();
         if profile.has_keyspace() {
             // An increment keeps the deadline but changes the value, by which the check of the
             // history recognises an expiry.
             let forms = strongest.iter().filter(|form| !form.verb.adds());
             others.push((Class::Timed, forms.copied().collect()));
-            // A new watch makes a new transaction, so a request id cannot cover one.
+            // The port refuses a request id for a transaction that watches keys.
             let is_retried_watch = |form: &&Form| form.verb == Verb::Swap && form.has_id;
             let forms = strongest.iter().filter(|form| !is_retried_watch(form));
             others.push((Class::Paired, forms.copied().collect()));

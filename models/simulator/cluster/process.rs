@@ -28,6 +28,7 @@ use super::disk::SimulatedDisk;
 use super::flush::SimulatedFlush;
 use super::network::SimulatedSocket;
 use super::observer::Observer;
+use super::port_bugs;
 use super::schedule::Setup;
 use super::step_checker::{SharedVerdicts, StepChecker};
 use super::tally::Tally;
@@ -124,8 +125,8 @@ impl<M: Served> Deployment for Factory<M> {
             let call = machine.call(1, &mut M::session(1), &state, command);
             !matches!(call, Err(Answer::Refused(_)))
         };
-        let has_level = |level: &str| M::set_consistency(&mut M::session(1), level).is_ok();
-        Repertoire::ask(self.profile(), &accepts, &has_level)
+        let has_level = |level: &str| machine.set_consistency(&mut M::session(1), level).is_ok();
+        Repertoire::ask(cluster.protocol, &accepts, &has_level)
     }
 
     fn timeouts(&self, cluster: &Cluster) -> Vec<(&'static str, u32)> {
@@ -186,7 +187,12 @@ impl<M: Served> Deployment for Factory<M> {
         member.event_loop_mut().intercept(Box::new(observer));
         let ids = RefCell::new(about(seeds.client_ids, "connections"));
         let member = SimulatedMember::new(member, cluster, move || ids.borrow_mut().u64(..));
-        let member = member.map_err(|error| StartError::Stopped(error.into()))?;
+        let mut member = member.map_err(|error| StartError::Stopped(error.into()))?;
+        if bug == Some(Bug::IdStaysOnConnection) {
+            member.relay = port_bugs::id_stays_on_connection();
+        } else if bug == Some(Bug::ExchangeTakesRounds) {
+            member.relay = port_bugs::exchange_takes_rounds();
+        }
         Ok(Box::new(member))
     }
 }

@@ -9,8 +9,8 @@ use quorate_server::served::BuiltIn;
 /// checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Guarantee {
-    /// The store is linearizable. If it has consistency levels, that holds for the keys which are
-    /// written only at the linearizable level, and the others have the order of [`Order::STAMPS`].
+    /// The store is linearizable. But if it is set so that the last write wins, its keys
+    /// have the order of [`Order::STAMPS`].
     Linearizable,
     /// The writes of a key are in this order, and all members end with the same, newest values.
     Convergent(Order),
@@ -55,8 +55,6 @@ pub(crate) struct Promises {
     pub(super) concurrency: Concurrency,
     /// True if the protocol keeps items on purpose for longer than a steady load lasts.
     pub(super) keeps_items_long: bool,
-    /// True if a token stays good while other clients write its key, as long as nothing fails.
-    pub(super) keeps_tokens_good: bool,
     /// Events of this protocol that some run must meet, by their names in the report.
     pub(super) rare_events: &'static [&'static str],
 }
@@ -77,15 +75,10 @@ impl Promises {
             long_value: 600,
             concurrency: Concurrency::Anywhere,
             keeps_items_long: false,
-            keeps_tokens_good: false,
             rare_events: &[],
         };
         match protocol {
-            None | Some(BuiltIn::Register) => usual,
-            Some(BuiltIn::Store) => Self {
-                keeps_tokens_good: true,
-                ..usual
-            },
+            None | Some(BuiltIn::Register | BuiltIn::Store) => usual,
             Some(BuiltIn::Raft) => Self {
                 rare_events: &["event Installed", "starts apart"],
                 ..usual
@@ -95,7 +88,6 @@ impl Promises {
                 ..usual
             },
             Some(BuiltIn::Database) => Self {
-                keeps_tokens_good: true,
                 rare_events: &["tombstones freed inside a call"],
                 ..usual
             },

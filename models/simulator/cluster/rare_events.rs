@@ -1,7 +1,7 @@
 //! The events that some run of a protocol must meet. A simulation in which one of them never
 //! happens has not tested what it claims to test.
 
-use quorate_server::settings::profile::{Deduplication, MemberChanges};
+use quorate_server::settings::profile::MemberChanges;
 
 use super::commands::{Repertoire, Verb};
 use super::schedule::Damage;
@@ -41,14 +41,15 @@ pub(super) fn expect(tally: &mut Tally, protocol: &Subject, repertoire: &Reperto
     for event in OF_ALL_BUILT_IN.iter().chain(particular).chain(&damages) {
         tally.expect(event);
     }
-    for form in repertoire.0.iter().flat_map(|(_, forms)| forms) {
+    let forms = || repertoire.0.iter().flat_map(|(_, forms)| forms);
+    for form in forms() {
         tally.expect(&format!("command {form}"));
         if form.verb == Verb::Swap {
             tally.expect("conditions that were false");
         }
     }
     let profile = protocol.profile();
-    if profile.deduplication != Deduplication::None {
+    if forms().any(|form| form.has_id) {
         tally.expect("retries answered");
     }
     if profile.member_changes != MemberChanges::Never {

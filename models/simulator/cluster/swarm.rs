@@ -14,7 +14,7 @@ use fastrand::Rng;
 use quorate_machine::NodeSet;
 use quorate_server::served::{Command, MemberChange};
 use quorate_server::settings::Cluster;
-use quorate_server::settings::profile::{Deduplication, MemberChanges, Profile, Replication};
+use quorate_server::settings::profile::{MemberChanges, Profile, Replication, Writes};
 
 use super::bug::Bug;
 use super::chance::{about, any_magnitude, one_in, pick, pick_ms, subset, up_to};
@@ -30,8 +30,6 @@ use super::subject::Subject;
 const FIRST_KEY: u64 = 2;
 /// The number of the first key of a steady load.
 const FIRST_KEY_OF_LOAD: u64 = 10_000;
-/// The number of request ids that a key remembers, in the stores that keep them for each key.
-const REQUEST_IDS_MAX: usize = 16;
 /// The most nodes of a cluster.
 const NODES_MAX: usize = 7;
 /// A timeout that is longer than this outlasts every command, and so paces background work.
@@ -141,6 +139,9 @@ impl Swarm<'_> {
         if self.profile.has_keyspace() {
             setup.settings.clock_tolerance_ms = Some(pick(rng, &[20, 100, 1_000]));
         }
+        if self.profile.writes.is_some() {
+            setup.settings.writes = Some(pick(rng, &[Writes::LastWriteWins, Writes::Agreed]));
+        }
         if self.profile.has_lease_reads && one_in(rng, 6) {
             setup.settings.lease_drift_ms = Some(10);
         }
@@ -248,7 +249,9 @@ impl Swarm<'_> {
             stride: pick(rng, &[3, 4, 6, 10, 40]),
         };
         let moves = pick(rng, &[0, 10, 100]);
-        let may_carry = self.profile.deduplication != Deduplication::PerMember;
+        let guarantee = self.protocol.promises().guarantee;
+        let has_sessions = matches!(guarantee, Guarantee::Convergent(order) if order.by_session)
+            || repertoire.key(0).class == Class::Levelled;
         let padding = pick(rng, &[0, self.protocol.promises().long_value]);
         let crowded = one_in(rng, 6).then(|| rng.usize(..nodes));
         let homes = (0..self.setup.clients).map(|_| crowded.unwrap_or_else(|| rng.usize(..nodes)));
@@ -277,7 +280,7 @@ impl Swarm<'_> {
                 client,
                 node: homes[client],
                 operation,
-                carries_session: may_carry && rng.bool(),
+                carries_session: has_sessions && rng.bool(),
             });
             self.steps.push(Step { at, action });
         }
@@ -475,15 +478,11 @@ impl Swarm<'_> {
         let rng = &mut self.rng;
         let (class, forms) = &repertoire.0[rng.usize(..repertoire.0.len())];
         let clients = pick(rng, &[2, 3, 5, 16, 50, 50]);
-        let keeps_tokens_good = self.protocol.promises().keeps_tokens_good;
-        // At the other levels some clients are faster than others by right. And in some stores a
-        // token is good only while the key remembers the request ids that have followed it.
         let is_usual = |form: &&Form| {
-            let has_good_id = form.has_id && (keeps_tokens_good || clients <= REQUEST_IDS_MAX);
-            // A watch or a round fails by right if another client writes the key meanwhile.
-            let is_optimistic = (*class == Class::Paired && form.verb == Verb::Swap)
-                || (form.verb.takes_rounds() && !self.profile.has_keyspace());
-            !is_optimistic && (has_good_id || repertoire.form(*class, form.verb) == Some(**form))
+            // A watch fails by right if another client writes the key meanwhile.
+            let is_optimistic = *class == Class::Paired && form.verb == Verb::Swap;
+            // At the other levels some clients are faster than others by right.
+            !is_optimistic && (form.has_id || repertoire.form(*class, form.verb) == Some(**form))
         };
         let forms: Vec<Form> = forms.iter().filter(is_usual).copied().collect();
         let usage = Usage::draw(rng, FIRST_KEY_OF_LOAD, *class, &forms, 0);

@@ -14,9 +14,10 @@ use quorate_machine::{Coins, Input, Machine, NodeId, NodeSet, Output, State, han
 use quorate_server::clock::with_clock_at;
 use quorate_server::served::{BuiltIn, Factory, FromSettings, Served, Visitor};
 use quorate_server::settings::Cluster;
+use quorate_server::settings::profile::Writes;
 
 use super::bug::Bug;
-use super::commands::{Form, Operation, Repertoire, Verb};
+use super::commands::{Form, Operation, Repertoire};
 use super::process::Deployment as _;
 use super::schedule::{Setup, id};
 use super::step_checker::{SharedVerdicts, StepChecker};
@@ -87,6 +88,8 @@ impl Visitor for Walk {
         let profile = self.protocol.profile();
         let settings = &mut Setup::plain(profile.name, self.members, 0).settings;
         settings.snapshot_entries = Some(4);
+        // The database's specification is that of agreed writes.
+        settings.writes = profile.writes.map(|_| Writes::Agreed);
         let cluster = settings.cluster(&[profile]);
         let cluster = cluster.map_err(|error| WalkError::Settings(error.to_string()))?;
         let mut walker = Walker::new(self, &factory, &cluster)?;
@@ -222,7 +225,7 @@ impl<M: Served> Walker<M> {
 
     fn call(&mut self, at: usize) {
         // A walk has no port, and no client that could retry.
-        let is_plain = |form: &&Form| !form.has_id && Verb::OF_MACHINES.contains(&form.verb);
+        let is_plain = |form: &&Form| !form.has_id;
         let forms: Vec<&Form> = self.repertoire.0[0].1.iter().filter(is_plain).collect();
         let (Some(form), Some(state)) = (self.rng.choice(forms), &self.nodes[at].state) else {
             return;

@@ -9,7 +9,8 @@
 //!
 //! Replicas converge by *read repair*, by *hints* and by *anti-entropy*. Of two concurrent writes,
 //! either the one with the larger stamp wins, or both stay as siblings. Neither rule provides
-//! consensus. *Transactions* do: a transaction is a compare-and-set on one key, decided by Paxos
+//! consensus. A cluster that needs it is set to [agreement](Conflicts::Agreement), and then has no
+//! such reads and writes at all: every command runs in a *transaction* on one key, decided by Paxos
 //! among the key's replicas. To learn how, first read their specification, which is proved:
 //! `models/protocols/storage/database/database.spec`.
 //!
@@ -22,12 +23,13 @@
 //!   *Logical Physical Clocks*, OPODIS 2014, for stamps; RIFL ([`quorate_values::kv::Records`]) for
 //!   request ids.
 //! - **Guarantees.** If R + W > N, a read returns nothing older, by stamp, than any write that
-//!   returned before the read began. A key that only transactions write is linearizable. Deleted
-//!   keys stay deleted, and replicas converge once faults end.
+//!   returned before the read began. With agreement, every key is linearizable. Deleted keys stay
+//!   deleted, and replicas converge once faults end.
 //! - **Assumes.** Nodes crash and restart, and their disks keep what they acknowledged. Nothing is
 //!   assumed about the network, the failure detector or clocks.
 //! - **Leaves out.** Ring changes, which [`crate::rebalance`] adds; digest reads; speculative
-//!   retry. Clock drift is not bounded, so a later write may get an older stamp, and lose.
+//!   retry. Clock drift is not bounded, so without agreement a later write may get an older stamp,
+//!   and lose.
 //!
 //! The book's page `models/book/protocols/database.md` has all properties, assumptions and limits,
 //! and says what frees each thing that a node stores.
@@ -77,6 +79,7 @@
 //! | `hints.rs` | hinted handoff (§4.6) |
 //! | `anti_entropy.rs` | comparing Merkle trees (§4.7) |
 //! | `transaction.rs`, `acceptor.rs` | Paxos, at the coordinator and at a replica |
+//! | `commands.rs` | executing the commands of a transaction, each at most once |
 //! | `operation.rs` | what all calls share at their coordinator: admission, retries and failure |
 //!
 //! Each extension and each option has its own file:
@@ -86,8 +89,8 @@
 //! | `siblings.rs`, `sloppy.rs` | keeping concurrent writes (§4.4); sloppy quorums (§4.6) |
 //! | `session.rs` | session guarantees |
 //! | `collection.rs`, `leftovers.rs` | removing tombstones, and finding them |
-//! | `request_ids.rs` | commands that take effect at most once |
-//! | `queue.rs`, `turns.rs` | contention for a key, at one coordinator and among several |
+//! | `recall.rs` | request ids whose records a key has expired |
+//! | `queue.rs`, `turns.rs` | contention for a key: shared ballots at one coordinator, turns among several |
 //! | `orphans.rs` | finishing the proposals of dead coordinators |
 //! | `ring_change.rs`, `view.rs` | the database's part in [`crate::rebalance`] |
 //!
@@ -105,6 +108,7 @@ use quorate_values::timeouts::{spread, spread_by_fraction};
 mod acceptor;
 mod anti_entropy;
 mod collection;
+mod commands;
 mod hints;
 mod leftovers;
 mod level;
@@ -115,8 +119,8 @@ mod placement;
 mod queue;
 mod read;
 mod read_repair;
+mod recall;
 mod replica;
-mod request_ids;
 mod ring_change;
 mod session;
 mod settings;
@@ -131,12 +135,11 @@ mod write;
 
 pub use acceptor::{Accepted, Bid, Promise};
 pub use collection::{Backlog, Collection, Fence, may_be_deleted};
+pub use commands::{Command, Proposal};
 pub use hints::{Cleanup, Hint};
 pub use leftovers::Leftovers;
 pub use level::{Level, UnknownLevel};
-pub use message::{
-    Attempt, Call, CompareAndSet, Event, Failure, Message, OperationId, Refusal, Reply, Timer,
-};
+pub use message::{Call, Event, Failure, Message, OperationId, Refusal, Reply, Timer};
 pub use operation::{Pending, Task};
 pub use placement::Placement;
 pub use read::Read;
@@ -146,8 +149,8 @@ pub use settings::{
     Conflicts, Hints, Limits, Promises, QuorumMode, ReadRepair, Timeouts, Tombstones, Turns,
 };
 pub use state::{Change, Durable, Volatile};
-pub use table::{Cell, Stamp, Table, Value, Version, moment, physical};
-pub use transaction::{Decision, Outcome, Phase, Promised, Request, Transaction};
+pub use table::{Cell, Lineage, Stamp, Table, Value, Version, moment, physical};
+pub use transaction::{Phase, Promised, Transaction};
 pub use turns::{Answer, Ticket};
 pub use write::Write;
 
@@ -195,7 +198,7 @@ pub struct Database {
     /// half of this number.
     pub retries_max: Option<u32>,
     /// The maximum number of clients whose last command each key remembers, to recognize retries.
-    /// With 0, commands that write are refused.
+    /// With 0, commands with request ids are refused.
     pub clients_max: u32,
     /// Bounds on the work of this node.
     pub limits: Limits,
@@ -305,24 +308,15 @@ impl Database {
             Call::Transact {
                 call_id,
                 now,
-                key,
-                change,
-            } => {
-                let request = change.map_or(Request::Read, Request::CompareAndSet);
-                let begun = self.begin_transaction(state, call_id, now, key, request, out);
-                (call_id, begun)
-            }
-            Call::Command {
-                call_id,
-                now,
                 request_id,
-                attempt,
                 operation,
             } => {
-                let key = operation.key().clone();
-                let request = Request::of_command(request_id, attempt, operation);
-                let begun = self.begin_transaction(state, call_id, now, key, request, out);
-                (call_id, begun)
+                let command = Command {
+                    call_id,
+                    request_id,
+                    operation,
+                };
+                (call_id, self.take_command(state, now, command, out))
             }
             Call::Suspect { nodes } => {
                 state.volatile.suspects = nodes;
@@ -412,8 +406,8 @@ impl Database {
                 operation,
                 key,
                 ballot,
-                client,
-            } => self.on_recall(state, &key, bid(operation, ballot), client, out),
+                clients,
+            } => self.on_recall(state, &key, bid(operation, ballot), &clients, out),
             Message::Recalled {
                 operation,
                 ballot,

@@ -5,9 +5,8 @@
 //! from after [`RequestId::since`] has expired, these records cannot tell a new command from a
 //! retry. On a busy key that takes milliseconds.
 //!
-//! But a leader makes every write of its term, and a replica of the database stores every chosen
-//! version, so they see each record expire. They keep those records in memory, where they cost
-//! neither messages nor disk space:
+//! But a replica of the key stores one version after the other, so it sees each record expire. It
+//! keeps those records in memory, where they cost neither messages nor disk space:
 //!
 //! ```text
 //! moment     1 2 3 | 4 5 6 7 | 8 9     A request id with `since` of 3 or more is either found, and
@@ -20,13 +19,13 @@
 //! 1. **No gaps.** Records are kept with the interval of moments that they cover completely. A
 //!    command is new only if those intervals reach from its `since` to the key's own records.
 //! 2. **One history.** The records must come from versions on which the key's present version
-//!    builds. A replica notes only chosen versions, so its records stay valid. A leader notes its
-//!    writes before they are chosen, so it must drop the records when its term or epoch ends.
+//!    builds. So a replica takes them only from versions that it knows to be chosen.
 //!
-//! For the same reason a replica's records are valid at any other node. A coordinator of the
-//! database that lacks them asks the replicas for an [`Excerpt`].
+//! Such records stay valid whoever leads, and at any other node. A coordinator of the database that
+//! lacks them asks the replicas for an [`Excerpt`].
 
 use alloc::string::String;
+use alloc::vec::Vec;
 use core::fmt;
 use core::mem::take;
 
@@ -63,24 +62,24 @@ struct Interval {
     end: u64,
 }
 
-/// All that one node knows about the commands of one client on one key.
+/// All that one node knows about the commands of some clients on one key.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Excerpt {
     /// The node knows every command that was executed after this moment, up to `upto`.
     pub after: u64,
     /// The last moment that the excerpt covers.
     pub upto: u64,
-    /// The record of the client's latest command among those, if there is any.
-    pub latest: Option<Record>,
+    /// The record of each client's latest command among those, if there is any.
+    pub latest: Vec<(u64, Record)>,
 }
 
 impl Expired {
     /// The records of a node that knows nothing but this excerpt. They can tell only about the
-    /// commands of `client`.
-    pub fn from_excerpt(key: &str, client: u64, excerpt: Excerpt) -> Self {
+    /// commands of the clients for which the excerpt was made.
+    pub fn from_excerpt(key: &str, excerpt: Excerpt) -> Self {
         let mut records = Records::default();
         records.forget(excerpt.after);
-        if let Some(latest) = excerpt.latest {
+        for (client, latest) in excerpt.latest {
             records.insert(client, latest);
         }
         let mut expired = Self::default();
@@ -91,23 +90,26 @@ impl Expired {
         expired
     }
 
-    /// Sums up a client's records: those that are `kept` by the key's version of the moment `upto`,
-    /// and the expired ones before them, as far back as there is no gap.
-    pub fn excerpt(&self, key: &str, client: u64, kept: &Records<u64>, upto: u64) -> Excerpt {
+    /// Sums up the records of these clients: those that are `kept` by the key's version of the
+    /// moment `upto`, and the expired ones before them, as far back as there is no gap.
+    pub fn excerpt(&self, key: &str, clients: &[u64], kept: &Records<u64>, upto: u64) -> Excerpt {
         let mut after = kept.forgotten();
-        let mut latest = kept.get(&client);
+        let mut sources = alloc::vec![kept];
         for older in self.intervals(key) {
             if older.end < after {
                 break;
             }
             after = after.min(older.records.forgotten());
-            let both = latest.into_iter().chain(older.records.get(&client));
-            latest = both.max_by_key(|record| record.serial);
+            sources.push(&older.records);
         }
+        let latest = clients.iter().filter_map(|client| {
+            let records = sources.iter().filter_map(|source| source.get(client));
+            Some((*client, records.max_by_key(|it| it.serial)?.clone()))
+        });
         Excerpt {
             after,
             upto,
-            latest: latest.cloned(),
+            latest: latest.collect(),
         }
     }
 

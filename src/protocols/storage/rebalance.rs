@@ -596,6 +596,13 @@ impl Rebalance {
         })
     }
 
+    /// This node in a cluster whose replicas [agree](Conflicts::Agreement) on every command.
+    #[must_use]
+    pub fn with_agreement(mut self) -> Self {
+        self.database.conflicts = Conflicts::Agreement;
+        self
+    }
+
     /// The proposal that `node` join the ring of a deployment, in its own rack.
     pub fn join(&self, node: NodeId) -> Proposal {
         Proposal::Join {

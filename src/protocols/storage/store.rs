@@ -70,8 +70,8 @@
 //!   a *group* ([`Work::group`]), which shares the next round and whose effects become one version.
 //! - A *completion record* ([`quorate_values::kv::Records`]) is the reply to a [`Call::Command`].
 //!   It is written together with the value, and later writes carry it along, so that any leader
-//!   recognizes a retry. A key keeps only a few, so such a command ends its group. The leader
-//!   remembers the ones that [expire](crate::expired) in its term.
+//!   recognizes a retry. A key keeps only a few, so such a command ends its group. Each member
+//!   remembers the ones that it has seen [expire](crate::expired).
 //!
 //! # The files
 //!
@@ -95,6 +95,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use crate::expired::Expired;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 use quorate_values::timeouts::spread;
 
@@ -505,6 +506,8 @@ impl quorate_machine::Durable for Durable {
 pub struct Volatile {
     /// Role in the current term.
     pub role: Role,
+    /// The completion records that this member has seen expire.
+    pub expired: Expired,
 }
 
 /// Role of a member. A restarted member is a follower: it has lost the pending requests, and so
@@ -538,7 +541,10 @@ impl Machine for Store {
             out.set_timer(Timer::Election);
         }
         let role = Role::Follower { leader: None };
-        Volatile { role }
+        Volatile {
+            role,
+            expired: Expired::default(),
+        }
     }
 
     fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
@@ -561,17 +567,9 @@ impl Machine for Store {
                 operation,
             } => {
                 let key = operation.key().clone();
-                let action = match operation {
-                    // Reads are idempotent and need no completion record.
-                    Operation::Get { .. } => Action::Get,
-                    operation @ (Operation::Put { .. }
-                    | Operation::Delete { .. }
-                    | Operation::CompareAndSwap { .. }
-                    | Operation::Increment { .. }
-                    | Operation::Batch(_)) => Action::Once {
-                        request_id,
-                        operation,
-                    },
+                let action = Action::Once {
+                    request_id,
+                    operation,
                 };
                 (call_id, key, action)
             }

@@ -68,6 +68,34 @@ pub enum Operation {
     /// A batch of transactions, which only a [keyspace](super::keyspace) executes. Applied to a
     /// single value, it changes nothing and gives [`Reply::Mismatched`].
     Batch(Batch),
+    /// Returns the value, and replaces it by `new` if the key's presence is as required.
+    Exchange {
+        key: String,
+        new: String,
+        presence: Presence,
+    },
+}
+
+/// The state of a key in which an [`Operation::Exchange`] writes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Presence {
+    /// The key may have a value or none.
+    Any,
+    /// The key has no value.
+    Absent,
+    /// The key has a value.
+    Present,
+}
+
+impl Presence {
+    /// True if a key with this value is in the required state.
+    pub fn allows<T>(self, value: Option<T>) -> bool {
+        match self {
+            Self::Any => true,
+            Self::Absent => value.is_none(),
+            Self::Present => value.is_some(),
+        }
+    }
 }
 
 /// Result of an operation.
@@ -75,7 +103,8 @@ pub enum Operation {
 pub enum Reply {
     /// The write took effect.
     Done,
-    /// Value of the key, `None` if absent. For an increment, the new value.
+    /// Value of the key, `None` if absent. For an increment it is the new value, and for an
+    /// exchange the previous one.
     Value(Option<String>),
     /// The current value is not the expected one. Nothing changed.
     Mismatched,
@@ -174,8 +203,21 @@ impl Operation {
             | Self::Put { key, .. }
             | Self::Delete { key }
             | Self::CompareAndSwap { key, .. }
-            | Self::Increment { key, .. } => key,
+            | Self::Increment { key, .. }
+            | Self::Exchange { key, .. } => key,
         }
+    }
+
+    /// The values that the operation writes, or compares with the key's value. A batch has none.
+    pub fn values(&self) -> impl Iterator<Item = &String> {
+        let values = match self {
+            Self::Get { .. } | Self::Delete { .. } | Self::Increment { .. } | Self::Batch(_) => {
+                [None, None]
+            }
+            Self::Put { value, .. } | Self::Exchange { new: value, .. } => [Some(value), None],
+            Self::CompareAndSwap { expected, new, .. } => [Some(new), expected.as_ref()],
+        };
+        values.into_iter().flatten()
     }
 
     /// Applies the operation to a key's current value. Returns the key's new value and the reply.
@@ -199,6 +241,10 @@ impl Operation {
                     None => (value.cloned(), Reply::NotANumber),
                 }
             }
+            Self::Exchange { new, presence, .. } => {
+                let next = presence.allows(value).then_some(new).or(value);
+                (next.cloned(), Reply::Value(value.cloned()))
+            }
         }
     }
 
@@ -220,9 +266,11 @@ impl Operation {
                 (3, [Some(key.as_str()), Some(new), expected.as_deref()])
             }
             Self::Increment { key, .. } => (4, [Some(key.as_str()), None, None]),
+            Self::Exchange { key, new, .. } => (6, [Some(key.as_str()), Some(new), None]),
         };
-        let by = match self {
+        let number = match self {
             Self::Increment { by, .. } => *by,
+            Self::Exchange { presence, .. } => *presence as i64,
             Self::Get { .. }
             | Self::Put { .. }
             | Self::Delete { .. }
@@ -231,7 +279,7 @@ impl Operation {
         };
         let mut bytes = Vec::with_capacity(self.bytes() + 40);
         bytes.push(kind);
-        bytes.extend(by.to_le_bytes());
+        bytes.extend(number.to_le_bytes());
         for part in parts {
             // Each part is prefixed by its length, so that the encoding is injective.
             let length = part.map_or(u64::MAX, |part| part.len() as u64);
@@ -243,19 +291,11 @@ impl Operation {
 
     /// Length of key and values, in bytes.
     pub fn bytes(&self) -> usize {
-        let values = match self {
-            Self::Batch(batch) => batch
-                .transactions
-                .iter()
-                .map(|it| transaction::size(it))
-                .sum(),
-            Self::Get { .. } | Self::Delete { .. } | Self::Increment { .. } => 0,
-            Self::Put { value, .. } => value.len(),
-            Self::CompareAndSwap { expected, new, .. } => {
-                new.len() + expected.as_ref().map_or(0, String::len)
-            }
-        };
-        self.key().len() + values
+        if let Self::Batch(batch) = self {
+            let transactions = batch.transactions.iter();
+            return transactions.map(|it| transaction::size(it)).sum();
+        }
+        self.key().len() + self.values().map(String::len).sum::<usize>()
     }
 
     /// Executes the operation on a map of values.

@@ -23,7 +23,7 @@ pub enum Refusal {
     #[error("another cluster")]
     WrongCluster,
     /// Sent by a node that differs in a setting on which all members must agree.
-    #[error("another protocol, or other members, quorum sizes, replication factor or racks")]
+    #[error("another protocol, or other members, quorums, writes, replication factor or racks")]
     WrongParameters,
     /// Sent to another node, perhaps to one that had this address before.
     #[error("for another node")]

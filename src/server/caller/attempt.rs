@@ -7,11 +7,12 @@ use super::pool::{Pool, Usage};
 use super::{ClusterReply, ClusterRequest, Commands, Policy};
 use crate::locked;
 use crate::member::Value;
-use crate::ports::redis::listener::{FORGOTTEN, FULL};
-use crate::ports::redis::remote::{Remote, RemoteError, display};
+use crate::ports::redis::listener::{FORGOTTEN, FULL, NOT_THIS_ATTEMPT};
+use crate::ports::redis::remote::{Remote, RemoteError};
 use crate::ports::redis::resp::Version;
 use crate::settings::Cluster;
 use crate::settings::credentials::Credentials;
+use crate::settings::profile::Deduplication;
 use quorate_machine::NodeId;
 use quorate_protocols::values::bytes::Bytes;
 use std::sync::Mutex;
@@ -33,9 +34,9 @@ pub(super) struct Router {
     /// The member that executed the last command, or that another member named as leader.
     leader: AtomicU64,
     pub(super) pool: Pool,
-    /// True if a connection, with the session that the member keeps for it, may be passed on from
-    /// one client to the next.
-    shares_sessions: bool,
+    /// True if a connection may be passed on from one client to the next. The stores that have
+    /// request ids are linearizable, and so need not know what a client has seen.
+    shares_connections: bool,
     last_refusal: Mutex<String>,
 }
 
@@ -80,7 +81,7 @@ impl Router {
             reply_timeout: Duration::from_millis(retry.wait_ms_max.saturating_mul(2)),
             leader: AtomicU64::new(first),
             pool: Pool::default(),
-            shares_sessions: policy.deduplication.shares_sessions(),
+            shares_connections: policy.deduplication != Deduplication::None,
             last_refusal: Mutex::new("no member was contacted".into()),
         }
     }
@@ -147,10 +148,10 @@ impl Router {
     }
 
     fn send(&self, node: NodeId, request: &ClusterRequest) -> MemberOutcome {
-        let usage = match request.session {
-            Some(_) => Usage::Resuming,
-            None if self.shares_sessions => Usage::Shared,
-            None => Usage::Private(request.client),
+        let usage = if self.shares_connections {
+            Usage::Shared
+        } else {
+            Usage::Private(request.client)
         };
         let mut remote = match self.connection(node, usage, request) {
             Ok(remote) => remote,
@@ -164,49 +165,31 @@ impl Router {
             return MemberOutcome::Unknown;
         };
         match outcome {
-            // The member may still be executing the command in this connection's session.
+            // The member may still be executing the command for this connection.
             MemberOutcome::Unknown => {}
             // A member that has reached its connection limit closes the connection.
             MemberOutcome::NotExecuted(_, ref error) if error == FULL => {}
             MemberOutcome::Replied(_)
             | MemberOutcome::NotExecuted(..)
-            | MemberOutcome::Forgotten => {
-                // A session that was handed out belongs to its client from now on.
-                let is_handed_out = request.commands.is_session();
-                let usage = if is_handed_out {
-                    Usage::Resuming
-                } else {
-                    usage
-                };
-                self.pool.put(node, usage, remote);
-            }
+            | MemberOutcome::Forgotten => self.pool.put(node, usage, remote),
         }
         outcome
     }
 
-    /// Returns an idle or new connection to `node`, switched to the request's session if it has
-    /// one. The command itself is not sent yet.
+    /// Returns an idle or new connection to `node`. The command itself is not sent yet.
     fn connection(
         &self,
         node: NodeId,
         usage: Usage,
         request: &ClusterRequest,
     ) -> Result<Remote, RemoteError> {
-        let mut remote = if let Some(mut remote) = self.pool.take(node, usage) {
-            // An idle connection can be dead without any sign. A `PING` detects that, whereas a
-            // failure of the command, which cannot be retried, would leave its outcome unknown.
-            if request.once {
-                remote.ask(&["PING"])?;
-            }
-            remote
-        } else {
-            Remote::open(&self.cluster, &self.credentials(), node, self.reply_timeout)?
+        let Some(mut remote) = self.pool.take(node, usage) else {
+            return Remote::open(&self.cluster, &self.credentials(), node, self.reply_timeout);
         };
-        if let Some(session) = &request.session {
-            let reply = remote.ask(&["SESSION", session])?;
-            if !matches!(reply, Value::Simple(_)) {
-                return Err(RemoteError::Refused(display(&reply)));
-            }
+        // An idle connection can be dead without any sign. A `PING` detects that, whereas a failure
+        // of the command, which cannot be retried, would leave its outcome unknown.
+        if request.once {
+            remote.ask(&["PING"])?;
         }
         Ok(remote)
     }
@@ -227,42 +210,38 @@ impl Router {
         by: NodeId,
         request: &ClusterRequest,
     ) -> Result<MemberOutcome, RemoteError> {
+        let once = request.request_id.iter().flat_map(|id| ["ONCE", id]);
+        let once: Vec<Bytes> = once.map(Bytes::from).collect();
         let value = match &request.commands {
-            Commands::Single(words) => remote.ask(words)?,
-            Commands::Transaction(commands) => transaction(remote, commands)?,
+            Commands::Single(words) => remote.ask(&[once.as_slice(), words].concat())?,
+            Commands::Transaction(commands) => transaction(remote, commands, &once)?,
         };
         if let Value::Error(error) = &value {
+            // The caller keeps track of the other attempts itself.
+            let error = error.strip_prefix(NOT_THIS_ATTEMPT).unwrap_or(error);
             if is_not_executed(error) {
-                return Ok(MemberOutcome::NotExecuted(leader(error), error.clone()));
+                return Ok(MemberOutcome::NotExecuted(leader(error), error.into()));
             } else if error.starts_with(FORGOTTEN) {
                 return Ok(MemberOutcome::Forgotten);
             } else if error.starts_with("UNKNOWN") {
                 return Ok(MemberOutcome::Unknown);
             }
         }
-        let session = match (&request.session, &value) {
-            (_, Value::Bulk(text)) if request.commands.is_session() => Some(text.clone()),
-            (None, _) => None,
-            (Some(_), _) => {
-                let Value::Bulk(text) = remote.ask(&["SESSION"])? else {
-                    // The command was executed, but the member did not return the next session
-                    // token. A retry will return it.
-                    return Ok(MemberOutcome::Unknown);
-                };
-                Some(text)
-            }
-        };
         let mut reply = Vec::new();
         value.write(Version::Two, &mut reply);
-        Ok(MemberOutcome::Replied(ClusterReply { reply, session, by }))
+        Ok(MemberOutcome::Replied(ClusterReply { reply, by }))
     }
 }
 
-/// Sends `MULTI`, the commands and `EXEC` together. Returns the reply to `EXEC`, or the error that
-/// made the member discard the transaction.
-fn transaction(remote: &mut Remote, commands: &[Vec<Bytes>]) -> Result<Value, RemoteError> {
+/// Sends `MULTI`, the commands and `EXEC` together, the latter after the words of `once`. Returns
+/// the reply to `EXEC`, or the error that made the member discard the transaction.
+fn transaction(
+    remote: &mut Remote,
+    commands: &[Vec<Bytes>],
+    once: &[Bytes],
+) -> Result<Value, RemoteError> {
     let multi = [Bytes::from("MULTI")];
-    let exec = [Bytes::from("EXEC")];
+    let exec = [once, &[Bytes::from("EXEC")]].concat();
     let mut all = vec![multi.as_slice()];
     all.extend(commands.iter().map(Vec::as_slice));
     all.push(&exec);

@@ -15,6 +15,9 @@ const OF_TRANSACTIONS: &str = "MULTI EXEC DISCARD";
 const OF_CONNECTIONS: &str = "WATCH UNWATCH SELECT AUTH HELLO CLIENT QUIT RESET SESSION \
     CONSISTENCY EXPORT FETCH SUBSCRIBE PSUBSCRIBE SSUBSCRIBE MONITOR";
 
+/// The commands on request ids, which a caller sends by itself.
+const OF_REQUEST_IDS: &str = "REQUESTID ONCE";
+
 /// The content of a call. Each command is a name followed by arguments.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Commands {
@@ -45,6 +48,9 @@ pub enum Unsupported {
         /// The command's name, in capitals.
         name: String,
     },
+    /// The command is `REQUESTID` or `ONCE`.
+    #[error("a caller gives each command its request id: send the command without ONCE")]
+    OwnRequestId,
     /// The cluster's protocol has no transactions.
     #[error("only raft and pbft have transactions")]
     NoTransactions,
@@ -61,6 +67,9 @@ pub(super) fn checked(words: &[impl AsRef<[u8]>]) -> Result<Vec<Bytes>, Unsuppor
     }
     if let Some(name) = name_among(&words, OF_CONNECTIONS) {
         return Err(Unsupported::ConnectionState { name: name.into() });
+    }
+    if name_among(&words, OF_REQUEST_IDS).is_some() {
+        return Err(Unsupported::OwnRequestId);
     }
     Ok(words)
 }
@@ -97,23 +106,5 @@ impl Commands {
 
     pub(super) fn is_of_operators(&self) -> bool {
         self.is_among(OF_OPERATORS)
-    }
-
-    /// True for the caller's own requests for a session.
-    pub(super) fn is_session(&self) -> bool {
-        self.is_among("SESSION")
-    }
-
-    /// True for plain writes, which do not depend on the previous value.
-    pub(super) fn writes_plainly(&self) -> bool {
-        self.is_among("DEL UNLINK") || self.is_among("SET") && self.words().len() == 3
-    }
-
-    /// True for the writes that a member without transactions executes as rounds of a read and a
-    /// compare-and-swap. One request id does not cover those rounds.
-    pub(super) fn takes_rounds(&self) -> bool {
-        let options = self.words().get(3..).unwrap_or_default();
-        let needs_read = options.iter().any(|it| !it.eq_ignore_ascii_case(b"NX"));
-        self.is_among("GETSET") || self.is_among("SET") && needs_read
     }
 }

@@ -1,8 +1,7 @@
 //! The idle connections to each member.
 //!
-//! Connections are not interchangeable: the member keeps a session for each one. The session holds
-//! the next request id and, in some protocols, the versions that its client has seen. [`Usage`]
-//! says which requests may use a connection next. A connection enters the pool only after all its
+//! In some protocols a member keeps, for each connection, the versions that it has seen. [`Usage`]
+//! says which clients may use a connection next. A connection enters the pool only after all its
 //! replies have been read, so a late reply cannot be mistaken for the reply to another command.
 
 use std::collections::{BTreeMap, VecDeque};
@@ -21,13 +20,9 @@ const IDLE_TIME_MAX: Duration = Duration::from_secs(60);
 /// The requests that a connection may serve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Usage {
-    /// Requests that bring a session of their own, which replaces the connection's session. No
-    /// other request may use the connection: its current session belongs to some client, whose
-    /// request id would be used up.
-    Resuming,
-    /// Requests that bring no session, from any client.
+    /// The requests of any client.
     Shared,
-    /// Requests that bring no session, from the client with this id only.
+    /// The requests of the client with this id.
     Private(u64),
 }
 

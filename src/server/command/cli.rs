@@ -31,7 +31,7 @@ use crate::served::own::ELSEWHERE;
 use crate::settings::advice::ForOperators;
 use crate::settings::credentials::Credentials;
 use crate::settings::keys::create_key;
-use crate::settings::profile::Profile;
+use crate::settings::profile::{Profile, Writes};
 use crate::settings::tls::TlsFiles;
 use crate::settings::{Cluster, ConfigurationError, Settings};
 
@@ -172,7 +172,7 @@ enum Command {
         #[arg(long = "host", value_name = "HOST")]
         hosts: Vec<String>,
         #[command(flatten)]
-        placement: PlacementArguments,
+        database: DatabaseArguments,
     },
     /// Permit the first start of a member; run this once, on its host and as its user
     ///
@@ -248,7 +248,7 @@ impl Command {
                 protocol,
                 members,
                 hosts,
-                placement,
+                database,
             } => match Profile::select(protocols, protocol.as_deref()) {
                 Ok(protocol) => run_init(
                     registry,
@@ -257,8 +257,9 @@ impl Command {
                         protocol,
                         members,
                         hosts,
-                        replication_factor: placement.replication_factor,
-                        racks: placement.racks(),
+                        writes: database.writes,
+                        replication_factor: database.replication_factor,
+                        racks: database.racks(),
                     },
                 ),
                 Err(error) => fail_with(INVALID, &error),
@@ -282,7 +283,10 @@ impl Command {
 
 // A doc comment here would become the help text of the commands that flatten these arguments.
 #[derive(Clone, Debug, Args)]
-struct PlacementArguments {
+struct DatabaseArguments {
+    /// For database: the way in which all keys are written [default: last-write-wins]
+    #[arg(global = true, long, value_name = "WAY")]
+    writes: Option<Writes>,
     /// For database: the number of replicas of each key [default: 3, or all members if fewer]
     #[arg(global = true, long, value_name = "COUNT")]
     replication_factor: Option<u32>,
@@ -292,7 +296,7 @@ struct PlacementArguments {
     racks: Vec<(String, Vec<u64>)>,
 }
 
-impl PlacementArguments {
+impl DatabaseArguments {
     /// The racks, if any are given. Flags that name the same rack add up.
     fn racks(&self) -> Option<BTreeMap<String, Vec<u64>>> {
         let mut racks: BTreeMap<String, Vec<u64>> = BTreeMap::new();
@@ -377,7 +381,7 @@ pub(super) struct ClusterArguments {
     #[arg(global = true, long, value_name = "NAME")]
     protocol: Option<String>,
     #[command(flatten)]
-    placement: PlacementArguments,
+    database: DatabaseArguments,
     /// File with the password for operators, who alone may change the members
     #[arg(global = true, long, value_name = "FILE")]
     operator_password: Option<PathBuf>,
@@ -410,8 +414,9 @@ impl ClusterArguments {
     pub(super) fn settings(self) -> Result<Settings, ConfigurationError> {
         let flags = Settings {
             protocol: self.protocol,
-            replication_factor: self.placement.replication_factor,
-            racks: self.placement.racks(),
+            writes: self.database.writes,
+            replication_factor: self.database.replication_factor,
+            racks: self.database.racks(),
             operator_password: self.operator_password,
             tls: self.tls.files(),
             insecure: self.insecure.then_some(true),

@@ -196,6 +196,7 @@ impl LocalCluster {
             cluster: Some(cluster_id),
             protocol: Some(protocol.name.into()),
             members: Some(members.collect()),
+            writes: protocol.writes,
             ..Settings::default()
         };
         let settings = init::write(&directory.join("cluster"), settings, &[protocol])?;

@@ -1,5 +1,6 @@
 //! Projects a batch of transactions onto commands on single keys. Recordings need this form,
-//! because `check-history` checks each key separately.
+//! because `check-history` checks each key separately. An exchange is recorded like the
+//! transaction that does the same: as a read and a write.
 //!
 //! Keys and values are escaped to ASCII. A key's expiry is recorded as a deletion that is never
 //! answered, and so may take effect at any later time. Steps that concern lengths, expiry times,
@@ -90,6 +91,14 @@ fn command((key, action): &Step) -> Option<Command> {
 
 /// The requests to record for a command.
 pub(crate) fn requests(call_id: CallId, asked: &Command) -> Vec<(CallId, Command)> {
+    if let Command::Exchange { key, new, .. } = asked {
+        let read = Command::Get { key: key.clone() };
+        let write = Command::Set {
+            key: key.clone(),
+            value: new.clone(),
+        };
+        return vec![(call_id, read), (write_of_exchange(call_id), write)];
+    }
     let Command::Batch(batch) = asked else {
         return vec![(call_id, asked.clone())];
     };
@@ -105,13 +114,27 @@ pub(crate) fn requests(call_id: CallId, asked: &Command) -> Vec<(CallId, Command
     requests
 }
 
-/// The replies to record for the answer to a call. `batch` is the call's batch, if it was one.
-pub(crate) fn replies(
-    call_id: CallId,
-    batch: Option<&Batch>,
-    answer: &Answer,
-) -> Vec<(CallId, Answer)> {
-    let Some(batch) = batch else {
+/// The call id under which the write of an exchange is recorded.
+fn write_of_exchange(call_id: CallId) -> CallId {
+    call_id.wrapping_add(1 << 42)
+}
+
+/// The replies to record for the answer to a command.
+pub(crate) fn replies(call_id: CallId, asked: &Command, answer: &Answer) -> Vec<(CallId, Answer)> {
+    if let Command::Exchange { presence, .. } = asked {
+        let Answer::Value(old) = answer else {
+            let ids = [call_id, write_of_exchange(call_id)];
+            return ids.map(|id| (id, answer.clone())).into();
+        };
+        let written = if presence.allows(old.as_ref()) {
+            Answer::Done
+        } else {
+            Answer::Refused("no effect".into())
+        };
+        let write = (write_of_exchange(call_id), written);
+        return vec![(call_id, answer.clone()), write];
+    }
+    let Command::Batch(batch) = asked else {
         return vec![(call_id, answer.clone())];
     };
     let replies = steps(call_id, batch).filter_map(|numbered| {

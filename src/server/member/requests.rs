@@ -10,19 +10,23 @@ use super::chaos::Chaos;
 use crate::ParseError;
 use crate::clock::StepGuard;
 use crate::member::Value;
-use crate::served::{Answer, Command, Served};
+use crate::served::{Answer, Command, IssuedId, Served};
 use quorate_machine::{CallId, NodeId, State};
-use quorate_protocols::values::{bytes::Bytes, transaction::Batch};
+use quorate_protocols::values::bytes::Bytes;
 use std::sync::mpsc::SyncSender;
 
 /// The time after which a member without a client port gives a call up: under Maelstrom, and in
 /// the simulator. `quorate serve` uses `command_ms` instead.
 pub const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The maximum number of requests that wait for the node. Further ones are answered `-BUSY`.
+/// The maximum number of requests that the node takes in one batch.
 pub(crate) const REQUESTS_MAX: usize = 1024;
-/// The maximum number of calls that wait for their replies. Further calls are refused before they
-/// start.
+/// The maximum number of calls that wait for their replies, and of requests that wait for the node.
+/// Further ones are refused before they start.
 pub const WAITING_MAX: usize = 4096;
+
+/// The reason why a protocol refuses to issue or to take a request id.
+const NO_REQUEST_IDS: &str = "this cluster has no request ids: only raft, pbft and store have \
+    them, and database with agreed writes";
 
 /// A request of a connection.
 #[derive(Debug)]
@@ -41,10 +45,14 @@ pub struct Request {
 pub enum RequestKind {
     /// A client's command.
     Command(Command),
-    /// Returns the connection's session as a text token, with a request id for the next command.
-    /// Where request ids are per key, the field names that command's key.
-    Session(Option<String>),
-    /// Restores a session from its text.
+    /// A client's command with a request id.
+    Once(IssuedId, Command),
+    /// Returns a request id for a command on this key, as text. The member fills in the fields
+    /// `since` and `issuer`.
+    RequestId(IssuedId, String),
+    /// Returns the versions that the connection's session has seen, as a token.
+    Session,
+    /// Continues the session of a token.
     Resume(String),
     /// Sets the consistency of the client's commands.
     Consistency(String),
@@ -105,8 +113,7 @@ pub struct RequestTable<M: Served> {
 pub(crate) struct PendingReply {
     pub call_id: CallId,
     pub answer: Answer,
-    /// The command, if it was a batch.
-    pub(crate) batch: Option<Batch>,
+    pub(crate) command: Command,
     to: SyncSender<Reply>,
 }
 
@@ -119,7 +126,7 @@ impl PendingReply {
 
 #[derive(Debug)]
 struct Waiting {
-    batch: Option<Batch>,
+    command: Command,
     connection: u64,
     until: Duration,
     reply_to: SyncSender<Reply>,
@@ -147,14 +154,14 @@ impl<M: Served> RequestTable<M> {
         }
     }
 
-    /// Turns a client's command into a call of this machine, in this state. Returns `None` if the
-    /// command was answered at once.
+    /// Turns a client's command, with its request id if it has one, into a call of this machine in
+    /// this state. Returns `None` if the command was answered at once.
     pub fn begin(
         &mut self,
         (machine, state): (&M, &State<M>),
         now: Duration,
         connection: u64,
-        command: Command,
+        (request_id, command): (Option<IssuedId>, Command),
         reply_to: SyncSender<Reply>,
     ) -> Option<M::Call> {
         self.expire(now);
@@ -166,21 +173,22 @@ impl<M: Served> RequestTable<M> {
             && !command.is_read()
             && let Some(why) = self.clock.refusal(now)
         {
-            send(&reply_to, Answer::Refused(why));
+            let refusal = Value::Error(format!("BUSY {why}"));
+            let _ = reply_to.try_send(Reply::Value(refusal));
             return None;
         }
         self.next += 1;
         let call_id = self.next;
-        let batch = if let Command::Batch(batch) = &command {
-            Some(batch.clone())
-        } else {
-            None
+        let session = self.session(connection);
+        let call = match (request_id, machine.as_request_ids()) {
+            (None, _) => machine.call(call_id, session, state, command.clone()),
+            (Some(id), Some(ids)) => ids.call_once(call_id, id, state, command.clone()),
+            (Some(_), None) => Err(Answer::Refused(NO_REQUEST_IDS.into())),
         };
-        let call = machine.call(call_id, self.session(connection), state, command);
         match call {
             Ok(call) => {
                 let waiting = Waiting {
-                    batch,
+                    command,
                     connection,
                     until: now.saturating_add(self.timeout),
                     reply_to,
@@ -188,8 +196,8 @@ impl<M: Served> RequestTable<M> {
                 self.waiting.insert(call_id, waiting);
                 Some(call)
             }
-            Err(refusal) => {
-                send(&reply_to, refusal);
+            Err(answer) => {
+                send(&reply_to, answer.to(&command));
                 None
             }
         }
@@ -204,8 +212,8 @@ impl<M: Served> RequestTable<M> {
         let session = self.sessions.get_mut(&waiting.connection)?;
         Some(PendingReply {
             call_id,
-            answer: M::answer(event, session, state),
-            batch: waiting.batch,
+            answer: M::answer(event, session, state).to(&waiting.command),
+            command: waiting.command,
             to: waiting.reply_to,
         })
     }
@@ -231,39 +239,27 @@ impl<M: Served> RequestTable<M> {
         self.next
     }
 
-    /// Assigns a request id to the client's next command, and returns the client's session as a
-    /// hexadecimal token. Where request ids are per key, `key` is that command's key.
-    pub fn session_token(
-        &mut self,
-        connection: u64,
-        (machine, state): (&M, &State<M>),
-        key: Option<&str>,
-    ) -> String {
-        let session = self.session(connection);
-        let next = machine.as_request_ids().and_then(|ids| {
-            ids.assign_request_id(session, state, key);
-            ids.next_request(session)
-        });
-        let bytes = postcard::to_stdvec(session);
-        let bytes = bytes.expect("plain data in memory always has an encoding");
-        let next = next.map(|next| format!("-{next}"));
-        hex::encode(bytes) + &next.unwrap_or_default()
-    }
-
-    /// Replaces a client's session by the one in this text.
+    /// Returns the versions that a connection's session has seen, as a token in hexadecimal.
     ///
     /// # Errors
     ///
-    /// If the text is not a session. Nothing is changed.
-    pub fn resume(&mut self, connection: u64, text: &str) -> Result<(), ParseError> {
-        let session = text.split('-').next().unwrap_or_default();
-        let session = hex::decode(session).ok().and_then(|bytes| {
-            let (session, rest) = postcard::take_from_bytes::<M::Session>(&bytes).ok()?;
-            rest.is_empty().then_some(session)
-        });
-        let session = session.ok_or(ParseError::Session { protocol: M::NAME })?;
-        self.sessions.insert(connection, session);
-        Ok(())
+    /// If the protocol has no such sessions.
+    pub fn session_token(&mut self, machine: &M, connection: u64) -> Result<String, ParseError> {
+        let sessions = machine.as_sessions().ok_or(ParseError::NoSessions)?;
+        Ok(hex::encode(sessions.token(self.session(connection))))
+    }
+
+    /// Lets a connection continue the session of a token.
+    ///
+    /// # Errors
+    ///
+    /// If the protocol has no such sessions, or the text is no token. Nothing is changed.
+    pub fn resume(&mut self, machine: &M, connection: u64, token: &str) -> Result<(), ParseError> {
+        let sessions = machine.as_sessions().ok_or(ParseError::NoSessions)?;
+        match hex::decode(token) {
+            Ok(token) if sessions.resume(self.session(connection), &token) => Ok(()),
+            Ok(_) | Err(_) => Err(ParseError::Session { protocol: M::NAME }),
+        }
     }
 
     /// Sets the consistency of a client's commands.
@@ -273,10 +269,11 @@ impl<M: Served> RequestTable<M> {
     /// If the protocol has no such consistency. Nothing is changed.
     pub(crate) fn set_consistency(
         &mut self,
+        machine: &M,
         connection: u64,
         consistency: &str,
     ) -> Result<(), ParseError> {
-        M::set_consistency(self.session(connection), consistency)
+        machine.set_consistency(self.session(connection), consistency)
     }
 
     /// Drops a connection's session.
@@ -299,6 +296,24 @@ impl<M: Served> RequestTable<M> {
             oldest.remove();
         }
     }
+}
+
+/// Completes a request id for a command on `key`, at the member `issuer`.
+pub(super) fn issue<M: Served>(
+    (machine, state): (&M, &State<M>),
+    issuer: NodeId,
+    draft: IssuedId,
+    key: &str,
+) -> Value {
+    let Some(ids) = machine.as_request_ids() else {
+        return Value::Error(format!("REFUSED {NO_REQUEST_IDS}"));
+    };
+    let id = IssuedId {
+        since: ids.position(state, key),
+        issuer,
+        ..draft
+    };
+    Value::Bulk(id.to_string())
 }
 
 /// Sends an answer. The receiver may be gone.

@@ -255,7 +255,7 @@ fn parse(text: &str) -> Result<BTreeMap<Bytes, Stored>, String> {
 /// Returns the key as it must be written in a command. Some protocols would take the end of a key
 /// such as `key@ONE` for a consistency level, so they get an explicit level.
 fn escaped(operator: &Operator<'_>, key: &[u8]) -> Bytes {
-    let suffix = operator.cluster.protocol.suffixes.quorum;
+    let suffix = operator.cluster.protocol.default_level;
     Bytes::from(&[key, suffix.as_bytes()].concat())
 }
 

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use crate::operations::bootstrap;
 use crate::random;
 use crate::settings::keys::{KeyError, Password, SecretKey, generate_key, write_key};
-use crate::settings::profile::{Data, Profile};
+use crate::settings::profile::{Data, Profile, Writes};
 use crate::settings::{ConfigurationError, Member, PublicKeyOf, Settings};
 use quorate_machine::NodeId;
 use quorate_protocols::values::group::MEMBERS_MAX;
@@ -40,6 +40,8 @@ pub(crate) struct Plan {
     /// The host names or IP addresses of the members, one for each member. If the list is empty,
     /// all members run on this machine.
     pub hosts: Vec<String>,
+    /// The setting [`Settings::writes`].
+    pub writes: Option<Writes>,
     /// The setting [`Settings::replication_factor`].
     pub replication_factor: Option<u32>,
     /// The setting [`Settings::racks`].
@@ -171,6 +173,8 @@ pub(crate) fn init(directory: &Path, plan: &Plan) -> Result<Vec<PathBuf>, InitEr
         cluster: Some(random().map_err(failed)? >> 1),
         protocol: Some(plan.protocol.name.into()),
         members: Some(plan.members()),
+        // The files name the way even if it is the default, since it can never change.
+        writes: plan.writes.or(plan.protocol.writes),
         replication_factor: plan.replication_factor,
         racks: plan.racks.clone(),
         password: plan.is_exposed().then(|| CLIENTS_PASSWORD.into()),

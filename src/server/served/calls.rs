@@ -17,9 +17,8 @@ pub trait Calls: Machine {
     /// True if writes get their timestamps from the wall clock. The member then refuses writes for
     /// a while after its clock has jumped far ahead.
     const STAMPS_WRITES: bool = false;
-    /// The state that a client carries from command to command, also to other connections and
-    /// members.
-    type Session: Clone + Serialize + DeserializeOwned;
+    /// The state that a member keeps for a connection, from one command to the next.
+    type Session;
 
     /// A new session, for a client with this unique number.
     fn session(unique: u64) -> Self::Session;
@@ -29,7 +28,7 @@ pub trait Calls: Machine {
     /// # Errors
     ///
     /// If there is no such level, or the protocol has only one. Nothing was changed.
-    fn set_consistency(_: &mut Self::Session, _consistency: &str) -> Result<(), ParseError> {
+    fn set_consistency(&self, _: &mut Self::Session, _consistency: &str) -> Result<(), ParseError> {
         Err(ParseError::FixedConsistency {
             protocol: Self::NAME,
         })
@@ -54,6 +53,32 @@ pub trait Calls: Machine {
 
     /// Translates an event into the client's answer, and updates the client's session.
     fn answer(event: Self::Event, session: &mut Self::Session, state: &State<Self>) -> Answer;
+}
+
+/// The capability to keep the guarantees of a session (Terry et al., PDIS 1994) for a client that
+/// changes its connection or its member. A token holds the versions that the client has seen, and
+/// nothing else: any number of connections may continue from the same one.
+pub trait Sessions<M: Calls> {
+    /// Encodes the versions that a session has seen.
+    fn token(&self, session: &M::Session) -> Vec<u8>;
+
+    /// Replaces the versions that a session has seen by those of a token. Returns false, and
+    /// changes nothing, if the bytes are no token.
+    fn resume(&self, session: &mut M::Session, token: &[u8]) -> bool;
+}
+
+/// Encodes a value for [`Sessions::token`].
+pub(super) fn encode_token(seen: &impl Serialize) -> Vec<u8> {
+    postcard::to_stdvec(seen).expect("plain data in memory always has an encoding")
+}
+
+/// Implements [`Sessions::resume`] for a token that [`encode_token`] has made.
+pub(super) fn decode_token<T: DeserializeOwned>(seen: &mut T, token: &[u8]) -> bool {
+    let Ok((decoded, [])) = postcard::take_from_bytes(token) else {
+        return false;
+    };
+    *seen = decoded;
+    true
 }
 
 /// The capability of a protocol whose events show more than its answers do. The simulator checks

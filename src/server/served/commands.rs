@@ -2,6 +2,7 @@
 
 use quorate_machine::NodeId;
 pub use quorate_protocols::consensus::raft::MemberChange;
+use quorate_protocols::values::kv::Presence;
 use quorate_protocols::values::transaction::{self, Verdict};
 use serde::{Deserialize, Serialize};
 
@@ -65,6 +66,15 @@ pub enum Command {
     Call(String),
     /// Transactions on a keyspace.
     Batch(transaction::Batch),
+    /// Returns a key's value, and replaces it.
+    Exchange {
+        /// The key whose previous value is returned.
+        key: String,
+        /// The new value.
+        new: String,
+        /// The state in which the key is written. In any other it keeps its value.
+        presence: Presence,
+    },
 }
 
 impl Command {
@@ -77,10 +87,26 @@ impl Command {
             | Self::CompareAndSwap { .. }
             | Self::Delete { .. }
             | Self::Add { .. }
+            | Self::Exchange { .. }
             | Self::Append { .. }
             | Self::Members(_)
             | Self::Call(_)
             | Self::TransferLeadership(_) => false,
+        }
+    }
+
+    /// The key that the command names, if it names exactly one.
+    pub fn key_mut(&mut self) -> Option<&mut String> {
+        match self {
+            Self::Get { key }
+            | Self::Set { key, .. }
+            | Self::CompareAndSwap { key, .. }
+            | Self::Delete { key }
+            | Self::Add { key, .. }
+            | Self::Exchange { key, .. }
+            | Self::Append { key, .. }
+            | Self::Page { key, .. } => Some(key),
+            Self::Members(_) | Self::TransferLeadership(_) | Self::Call(_) | Self::Batch(_) => None,
         }
     }
 
@@ -92,6 +118,7 @@ impl Command {
             Self::CompareAndSwap { .. } => "compare-and-swap",
             Self::Delete { .. } => "delete",
             Self::Add { .. } => "increment",
+            Self::Exchange { .. } => "exchange",
             Self::Members(_) => "change of members",
             Self::TransferLeadership(_) => "transfer of leadership",
             Self::Append { .. } | Self::Page { .. } => "log",
@@ -141,4 +168,25 @@ pub enum Answer {
     Items(Vec<String>),
     /// The result of each transaction of a batch that was executed.
     Batch(std::sync::Arc<[Verdict]>),
+    /// The command was not executed, for this reason. Like [`Answer::Busy`], the reason may pass.
+    Declined(String),
+    /// The store no longer remembers the request id, and even this attempt may have taken effect.
+    /// No later attempt will.
+    UnknownForGood,
+}
+
+impl Answer {
+    /// This answer in the form that `command` calls for. The replies of a key-value store do not
+    /// tell a swap from a write, or a sum from a value.
+    #[must_use]
+    pub fn to(self, command: &Command) -> Self {
+        match (self, command) {
+            (Self::Done, Command::CompareAndSwap { .. }) => Self::Swapped(true),
+            (Self::Value(sum), Command::Add { .. }) => {
+                let sum = sum.and_then(|sum| sum.parse().ok());
+                sum.map_or(Self::Unknown, Self::Number)
+            }
+            (answer, _) => answer,
+        }
+    }
 }

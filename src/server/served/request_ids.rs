@@ -1,33 +1,146 @@
-//! Request ids, by which a retried command takes effect once, and the sessions that assign them.
+//! Request ids, by which a repeated command takes effect once.
 //!
-//! Raft and PBFT remember ids per client ([`ClientSession`]); the strong store and the database
-//! remember them per key ([`KeyedSession`]).
+//! ```text
+//! REQUESTID visits           -> ID      Any member issues an id, and keeps nothing.
+//! ONCE ID INCR visits        -> 1       The store records the reply under the id.
+//! ONCE ID INCR visits        -> 1       On any connection, this finds the record.
+//! ```
 //!
-//! A request id consists of the client's id, a serial number, and the *position* that the store had
-//! reached when the id was assigned, such as a log index or a key's version.
+//! An id names one command and travels with it. The stores keep
+//! [completion records](quorate_protocols::values::kv::Records) for *clients* that number their
+//! commands, and each id is such a client, with a single command. So two connections can never
+//! continue from the same id, and nothing about an id depends on a connection.
+
+use std::fmt;
+use std::str::FromStr;
 
 use serde::{Deserialize, Serialize};
 
 use super::calls::Calls;
 use super::commands::{Answer, Command};
-use quorate_machine::State;
+use crate::ParseError;
+use quorate_machine::{CallId, NodeId, State};
 use quorate_protocols::values::kv::{Operation, Record, Records, Reply, RequestId};
 
-/// The capability to recognise a retried command by its request id, so that it takes effect once.
+/// The capability to recognise a repeated command by its request id, so that it takes effect once.
 pub trait RequestIds<M: Calls> {
-    /// Assigns a request id to the client's next command, so that the client can retry it here or
-    /// at another member. Where request ids are per key, `key` selects the key; without one, the
-    /// previous key is used.
-    fn assign_request_id(&self, session: &mut M::Session, state: &State<M>, key: Option<&str>);
+    /// The position that the store has reached as far as this member knows, for a new request id.
+    /// It may be a log index, a time, or the version of `key`.
+    fn position(&self, state: &State<M>, key: &str) -> u64;
 
-    /// Formats the request id that is assigned to the next command, in a form that all protocols
-    /// share: the client id, the serial number and, if the id is for one key, that key. The parts
-    /// are in hexadecimal, and joined by `-`.
-    fn next_request(&self, session: &M::Session) -> Option<String>;
+    /// Translates a command with a request id into a call, as [`Calls::call`] does for any other.
+    /// The store must record the reply even if the command only reads.
+    ///
+    /// # Errors
+    ///
+    /// The answer, if no call is needed to give it.
+    fn call_once(
+        &self,
+        call_id: CallId,
+        id: IssuedId,
+        state: &State<M>,
+        command: Command,
+    ) -> Result<M::Call, Answer>;
 
     /// Returns the request ids that this member remembers. A command counts as executed if a quorum
     /// of members holds its record under the same ballot.
     fn remembered(&self, state: &State<M>) -> Vec<RememberedRequest>;
+}
+
+/// A request id as a member issues it to a client. As text, it is its five fields in hexadecimal,
+/// joined by `-`.
+///
+/// ```
+/// use quorate_server::served::IssuedId;
+///
+/// let id: IssuedId = "9f2c41d07be3a655-2a-1-0-7d1c90e4".parse()?;
+/// assert_eq!(id.request_id().since, 42);
+/// assert_eq!(id.to_string(), "9f2c41d07be3a655-2a-1-0-7d1c90e4");
+/// # Ok::<(), quorate_server::ParseError>(())
+/// ```
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct IssuedId {
+    /// The number under which the store records the reply. It is random, because whoever could
+    /// guess it could use it up.
+    pub client: u64,
+    /// The [position](RequestIds::position) of the store when the id was issued.
+    pub since: u64,
+    /// The member that issued the id.
+    pub issuer: NodeId,
+    /// A checksum of the command's key, or 0 if the id is good for any key. A store that keeps its
+    /// records with each key could not notice that an id was used for another one.
+    pub key: u32,
+    /// A checksum of the cluster. No other cluster executes a command with this id.
+    pub cluster: u32,
+}
+
+impl IssuedId {
+    /// The id as the store knows it.
+    pub fn request_id(self) -> RequestId {
+        RequestId {
+            client: self.client,
+            serial: 1,
+            since: self.since,
+        }
+    }
+}
+
+impl fmt::Display for IssuedId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self {
+            client,
+            since,
+            issuer: NodeId(issuer),
+            key,
+            cluster,
+        } = self;
+        write!(f, "{client:x}-{since:x}-{issuer:x}-{key:x}-{cluster:x}")
+    }
+}
+
+impl FromStr for IssuedId {
+    type Err = ParseError;
+
+    fn from_str(text: &str) -> Result<Self, ParseError> {
+        let parts = text.split('-').map(|it| u64::from_str_radix(it, 16).ok());
+        let parts: Option<Vec<u64>> = parts.collect();
+        let Some(&[client, since, issuer, key, cluster]) = parts.as_deref() else {
+            return Err(ParseError::RequestId);
+        };
+        Ok(Self {
+            client,
+            since,
+            issuer: NodeId(issuer),
+            key: key.try_into().or(Err(ParseError::RequestId))?,
+            cluster: cluster.try_into().or(Err(ParseError::RequestId))?,
+        })
+    }
+}
+
+/// The source of request ids for commands that come without one. A member of Raft or PBFT may send
+/// such a command several times itself. These ids never leave the cluster, so one client number
+/// serves a whole series of commands, and takes only one record.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Serials {
+    client: u64,
+    last: u64,
+}
+
+impl Serials {
+    /// A series under a client number that no other has.
+    pub(super) fn new(client: u64) -> Self {
+        Self { client, last: 0 }
+    }
+
+    /// The id of the next command. `since` is the position that the store has reached.
+    pub(super) fn next(&mut self, since: u64) -> RequestId {
+        self.last += 1;
+        RequestId {
+            client: self.client,
+            serial: self.last,
+            since,
+        }
+    }
 }
 
 /// A client's last command, as one member remembers it. `quorate export` receives these values
@@ -55,209 +168,38 @@ pub(super) fn remembered(records: &Records<u64>, ballot: u64) -> Vec<RememberedR
         .collect()
 }
 
-/// A client's id, its last serial number, and how to read the reply to its pending command.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ClientSession {
-    id: u64,
-    serial: u64,
-    /// The id already assigned to the next command. The client may have sent that command over
-    /// another connection with the same session.
-    next: Option<Assigned>,
-    expects: ReplyKind,
-}
-
-/// A request id without its client.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-struct Assigned {
-    serial: u64,
-    since: u64,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum ReplyKind {
-    Value,
-    Number,
-    Swap,
-}
-
-impl ClientSession {
-    /// A session with an id that no other client has.
-    pub(super) fn new(id: u64) -> Self {
-        Self {
-            id,
-            serial: 0,
-            next: None,
-            expects: ReplyKind::Value,
-        }
-    }
-
-    /// Assigns an id to the next command, unless it has one. `since` is the position that the store
-    /// has reached.
-    pub(super) fn assign(&mut self, since: u64) {
-        if self.next.is_none() {
-            self.next = Some(self.next_serial(since));
-        }
-    }
-
-    pub(super) fn next_request(&self) -> Option<String> {
-        Some(format!("{:x}-{:x}", self.id, self.next?.serial))
-    }
-
-    /// Discards the id assigned to the next command.
-    pub(super) fn clear(&mut self) {
-        self.next = None;
-    }
-
-    fn next_serial(&mut self, since: u64) -> Assigned {
-        // A client can resume a session with any serial. A serial that wraps around is refused as
-        // forgotten.
-        self.serial = self.serial.wrapping_add(1);
-        let serial = self.serial;
-        Assigned { serial, since }
-    }
-
-    /// Returns the request id for a command that is sent now: the id that was assigned in advance,
-    /// or else a new one. `now` is the position that the store has reached.
-    pub(super) fn issue(&mut self, operation: &Operation, now: u64) -> RequestId {
-        let assigned = self.next.take();
-        let assigned = assigned.unwrap_or_else(|| self.next_serial(now));
-        self.request_id(assigned, operation)
-    }
-
-    /// Returns a new request id for a command that is sent now. An id that was assigned in advance
-    /// is kept for a later command.
-    pub(super) fn issue_new(&mut self, operation: &Operation, now: u64) -> RequestId {
-        let assigned = self.next_serial(now);
-        self.request_id(assigned, operation)
-    }
-
-    fn expect_reply_to(&mut self, operation: &Operation) {
-        self.expects = match operation.single().as_ref().unwrap_or(operation) {
-            Operation::Increment { .. } => ReplyKind::Number,
-            Operation::CompareAndSwap { .. } => ReplyKind::Swap,
-            Operation::Batch(_)
-            | Operation::Get { .. }
-            | Operation::Put { .. }
-            | Operation::Delete { .. } => ReplyKind::Value,
-        };
-    }
-
-    fn request_id(&mut self, assigned: Assigned, operation: &Operation) -> RequestId {
-        self.expect_reply_to(operation);
-        RequestId {
-            client: self.id,
-            serial: assigned.serial,
-            since: assigned.since,
-        }
-    }
-
-    /// Prepares for the reply to a call without a request id.
-    pub(super) fn expect_value(&mut self) {
-        self.expects = ReplyKind::Value;
-    }
-
-    /// Translates the store's reply to the pending command into the client's answer.
-    pub(super) fn answer(&self, reply: Reply) -> Answer {
-        match (reply, self.expects) {
-            (Reply::Done, ReplyKind::Swap) => Answer::Swapped(true),
-            (Reply::Mismatched, _) => Answer::Swapped(false),
-            (Reply::Done, ReplyKind::Value | ReplyKind::Number) => Answer::Done,
-            (Reply::Value(value), ReplyKind::Number) => {
-                let number = value.and_then(|value| value.parse().ok());
-                number.map_or(Answer::Unknown, Answer::Number)
-            }
-            (Reply::Value(value), ReplyKind::Value | ReplyKind::Swap) => Answer::Value(value),
-            (Reply::NotANumber, _) => refused(
-                "the value is not an integer, or the sum does not fit 64 bits; nothing was changed",
-            ),
-            (Reply::Conflict, _) => refused(
-                "this session already used the request id for another command; this one was not \
-                 executed",
-            ),
-            (Reply::OverQuota, _) => refused(
-                "the quota is used up, and nothing was changed: delete keys, or raise \
-                 `quota_bytes`",
-            ),
-            (Reply::Batch(verdicts), _) => Answer::Batch(verdicts),
-            (Reply::Forgotten, _) => Answer::Unknown,
-        }
+/// Translates the reply of a key-value store. [`Answer::to`] then fits it to the command.
+pub(crate) fn answer(reply: Reply) -> Answer {
+    match reply {
+        Reply::Done => Answer::Done,
+        Reply::Mismatched => Answer::Swapped(false),
+        Reply::Value(value) => Answer::Value(value),
+        Reply::NotANumber => refused(
+            "the value is not an integer, or the sum does not fit 64 bits; nothing was changed",
+        ),
+        Reply::Conflict => refused(ANOTHER_COMMAND),
+        Reply::OverQuota => refused(
+            "the quota is used up, and nothing was changed: delete keys, or raise `quota_bytes`",
+        ),
+        Reply::Batch(verdicts) => Answer::Batch(verdicts),
+        // A member may have sent the command several times, so even this attempt may have run.
+        Reply::Forgotten => Answer::UnknownForGood,
     }
 }
 
-/// A client of a store that remembers request ids per key.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct KeyedSession {
-    client: ClientSession,
-    /// The key whose next command has an assigned id.
-    key: Option<String>,
-}
-
-impl KeyedSession {
-    /// A session with an id that no other client has.
-    pub(super) fn new(id: u64) -> Self {
-        Self {
-            client: ClientSession::new(id),
-            key: None,
-        }
-    }
-
-    /// Assigns a request id to the next command on `key`, or on the previous key if `key` is
-    /// `None`. `known` returns the latest version of a key that this member knows.
-    ///
-    /// An explicit key always gets a new id. The previous id may be so old that the store has
-    /// discarded the records by which it would recognise a retry.
-    pub(super) fn assign(&mut self, key: Option<&str>, known: impl FnOnce(&str) -> u64) {
-        if let Some(key) = key {
-            self.client.clear();
-            self.key = Some(key.into());
-        }
-        if let Some(key) = &self.key {
-            self.client.assign(known(key));
-        }
-    }
-
-    pub(super) fn next_request(&self) -> Option<String> {
-        let key = hex::encode(self.key.as_ref()?);
-        Some(format!("{}-{key}", self.client.next_request()?))
-    }
-
-    /// True if the client may have sent the next command on this key before, with the same id.
-    pub(super) fn may_be_retry(&self, key: &str) -> bool {
-        self.has_id_for(key) && self.client.next.is_some()
-    }
-
-    /// True if commands on this key carry request ids.
-    pub(super) fn has_id_for(&self, key: &str) -> bool {
-        self.key.as_deref() == Some(key)
-    }
-
-    /// Returns the request id for a command that is sent now. `known` is the latest version of the
-    /// command's key that this member knows.
-    pub(super) fn issue(&mut self, operation: &Operation, known: u64) -> RequestId {
-        if self.has_id_for(operation.key()) {
-            self.client.issue(operation, known)
-        } else {
-            self.client.issue_new(operation, known)
-        }
-    }
-
-    /// Prepares for the reply to a command, which need not have a request id.
-    pub(super) fn expect_reply_to(&mut self, operation: &Operation) {
-        self.client.expect_reply_to(operation);
-    }
-
-    /// Translates the store's reply to the pending command into the client's answer.
-    pub(super) fn answer(&self, reply: Reply) -> Answer {
-        self.client.answer(reply)
+/// Like [`answer`], for a store in which each call reaches the records only once. A command whose
+/// request id is forgotten is then certain to have had no effect in this attempt.
+pub(super) fn answer_of_one_attempt(reply: Reply) -> Answer {
+    if reply == Reply::Forgotten {
+        Answer::Forgotten
+    } else {
+        answer(reply)
     }
 }
 
-/// Translates the store's reply to `operation` into the client's answer.
-pub(crate) fn answer(operation: &Operation, reply: Reply) -> Answer {
-    let mut session = ClientSession::new(0);
-    session.issue(operation, 0);
-    session.answer(reply)
-}
+/// The reason for refusing a command whose request id has been used for a different one.
+const ANOTHER_COMMAND: &str = "that request id names another command, and this one was not \
+    executed: get a new id for each command";
 
 fn refused(why: &str) -> Answer {
     Answer::Refused(String::from(why))
@@ -270,6 +212,14 @@ pub(crate) fn operation_or_batch(command: Command) -> Result<Operation, Command>
     } else {
         operation(command)
     }
+}
+
+/// Makes a batch go through the log even if it only reads, so that its reply is recorded.
+pub(super) fn logged(mut operation: Operation) -> Operation {
+    if let Operation::Batch(batch) = &mut operation {
+        batch.is_logged = true;
+    }
+    operation
 }
 
 /// Converts a command into an operation on a key-value store.
@@ -286,6 +236,7 @@ pub(crate) fn operation(command: Command) -> Result<Operation, Command> {
             Operation::CompareAndSwap { key, expected, new }
         }
         Command::Add { key, by } => Operation::Increment { key, by },
+        Command::Exchange { key, new, presence } => Operation::Exchange { key, new, presence },
         Command::Members(_)
         | Command::TransferLeadership(_)
         | Command::Append { .. }

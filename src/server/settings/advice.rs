@@ -59,10 +59,10 @@ impl Display for ForOperators<'_, JournalError> {
             ),
             Problem::OtherParameters => write!(
                 f,
-                "the journal {path} was written when the members or the quorum sizes were others: \
-                 set `members`, `spares`, `replication_factor` and `racks` (or the settings of \
-                 leases, or the fields of your protocol) back, for what was acknowledged under \
-                 those may be missed under these"
+                "the journal {path} was written under other settings of the cluster: \
+                 set `members`, `spares`, `writes`, `replication_factor` and `racks` (or the \
+                 settings of leases, or the fields of your protocol) back, for what was \
+                 acknowledged under those may be missed under these"
             ),
             Problem::Damaged { offset, how } => write!(
                 f,

@@ -3,6 +3,8 @@
 
 use std::ops::RangeInclusive;
 
+use serde::{Deserialize, Serialize};
+
 use crate::ParseError;
 
 /// The name of a protocol, and the facts about it that need no machine.
@@ -37,8 +39,12 @@ pub struct Profile {
     pub deduplication: Deduplication,
     /// The changes of the members that a running cluster supports.
     pub member_changes: MemberChanges,
-    /// The suffixes that quorate's own tools append to a key, to ask for a consistency level.
-    pub suffixes: KeySuffixes,
+    /// The suffix of a key that asks for the default consistency level, such as `@QUORUM`, if keys
+    /// have such suffixes. quorate's own tools append it, so that the end of a key is not taken for
+    /// a level.
+    pub default_level: &'static str,
+    /// The way in which keys are written, if the setting `writes` can choose it.
+    pub writes: Option<Writes>,
     /// True if the protocol obeys the setting `lease_drift_ms`.
     pub has_lease_reads: bool,
     /// True if a member may get a new key.
@@ -61,7 +67,8 @@ impl Profile {
             replication: Replication::Majority,
             deduplication: Deduplication::None,
             member_changes: MemberChanges::Never,
-            suffixes: KeySuffixes::NONE,
+            default_level: "",
+            writes: None,
             has_lease_reads: false,
             can_change_keys: true,
         }
@@ -78,6 +85,18 @@ impl Profile {
         found.copied().ok_or_else(|| ParseError::Protocol {
             name: name.unwrap_or_default().to_owned(),
             known: protocols.iter().map(|protocol| protocol.name).collect(),
+        })
+    }
+
+    /// The profile of a cluster that writes in this way, or `None` if the protocol has no choice.
+    pub fn with_writes(self, writes: Writes) -> Option<Self> {
+        self.writes.map(|_| Self {
+            writes: Some(writes),
+            deduplication: match writes {
+                Writes::LastWriteWins => Deduplication::None,
+                Writes::Agreed => Deduplication::AtAnyMember,
+            },
+            ..self
         })
     }
 
@@ -128,16 +147,10 @@ pub enum Replication {
 /// The retries that a cluster recognises, so that a command sent twice takes effect once.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Deduplication {
-    /// The cluster recognises the retry of any command that carries a client's request id.
-    PerClient,
-    /// The cluster recognises a retry by its request id, but only if the retry goes through the
-    /// same member as the first attempt.
-    PerMember,
-    /// The cluster recognises a retry if its request id was issued for the command's key.
-    PerKey,
-    /// Like `PerKey`, but only for commands that depend on the previous value, such as increments
-    /// and compare-and-swap. Plain writes take effect each time they are sent.
-    PerAgreedKey,
+    /// A command with a request id may be repeated at any member.
+    AtAnyMember,
+    /// Only the member that has issued a request id can execute its command.
+    AtIssuer,
     /// The cluster recognises no retries, so only reads are retried.
     None,
 }
@@ -154,20 +167,14 @@ pub enum MemberChanges {
     Voters,
 }
 
-/// The suffixes by which a command's key asks for a consistency level, as in `colour@QUORUM`. A
-/// suffix is empty if the protocol needs none.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct KeySuffixes {
-    /// The suffix for the default level. It keeps the end of a key from being taken for a level.
-    pub quorum: &'static str,
-    /// The suffix that makes a read or a write linearizable.
-    pub linearizable: &'static str,
-}
-
-impl KeySuffixes {
-    /// The suffixes of a protocol whose keys the tools leave as they are.
-    pub const NONE: Self = Self {
-        quorum: "",
-        linearizable: "",
-    };
+/// The way in which a cluster of `database` writes its keys. It cannot change after the first
+/// start, and the two ways never mix: a write that a clock has stamped could overwrite an agreed
+/// one, or vanish under it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "kebab-case")]
+pub enum Writes {
+    /// The write with the later timestamp wins, and each command chooses its consistency level
+    LastWriteWins,
+    /// A majority of a key's replicas agrees on every command, by Paxos
+    Agreed,
 }

@@ -1,7 +1,8 @@
 //! Clients that make random calls of every kind, and judge the answers by the database's promises.
 //!
-//! Only transactions change an *agreed* key, so it must be linearizable. A *plain* key is written
-//! at any level, and a read must return nothing older than what its quorum or its session knows.
+//! In a cluster with agreement, every key must be linearizable. In any other, a *plain* key is
+//! written at any level, and a read must return nothing older than what its quorum or its session
+//! knows.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -9,7 +10,7 @@ use std::time::Duration;
 use quorate_checker::histories::{self, Limits, OperationId, Verdict, check_function};
 use quorate_machine::{CallId, NodeId};
 use quorate_protocols::storage::database::{
-    Attempt, Call, CompareAndSet, Event, Failure, Level, Outcome, Stamp, Token, moment,
+    Call, Conflicts, Event, Failure, Level, Stamp, Token, moment,
 };
 use quorate_protocols::storage::rebalance::{self, Rebalance};
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
@@ -48,8 +49,10 @@ struct Waiting {
 
 #[derive(Clone, Debug)]
 enum Purpose {
-    /// The operation at this position of the history, and whether it can be sent again.
-    Agreed(usize, Attempt),
+    /// The operation at this position of the history, which has no request id.
+    Agreed(usize),
+    /// An attempt at the operation at this position of the history, with its request id.
+    Attempt(usize),
     /// The write at this position among the plain writes.
     Write(usize, Level),
     /// A read of a plain key, and the stamp of the oldest version that it may return.
@@ -99,7 +102,8 @@ impl Clients {
         self.time += 1;
         let node = *cluster.any_of(&nodes);
         let now = u64::try_from(cluster.now.as_millis()).unwrap() + self.skews[&node];
-        let (call, purpose) = if self.all[client].retry.is_some() || cluster.below(2) == 0 {
+        let conflicts = cluster.members[&node].machine.database.conflicts;
+        let (call, purpose) = if conflicts == Conflicts::Agreement {
             self.agreed_call(cluster, client, node, now)
         } else {
             self.plain_call(cluster, client, now)
@@ -162,11 +166,10 @@ impl Clients {
         now: u64,
     ) -> (Call, Purpose) {
         let call_id = self.time as u64;
-        let command = |request_id, attempt, operation| Call::Command {
+        let command = |request_id, operation| Call::Transact {
             call_id,
             now,
             request_id,
-            attempt,
             operation,
         };
         if let Some((request_id, position)) = self.all[client].retry {
@@ -174,8 +177,10 @@ impl Clients {
                 self.all[client].retry = None;
             }
             let operation = self.history[position].operation.clone();
-            let call = command(request_id, Attempt::Retry, operation);
-            return (call, Purpose::Agreed(position, Attempt::Retry));
+            return (
+                command(Some(request_id), operation),
+                Purpose::Attempt(position),
+            );
         }
         let position = self.history.len();
         let operation = self.any_operation(cluster);
@@ -185,37 +190,18 @@ impl Clients {
             reply: None,
             may_have_effect: !operation.is_read(),
         });
-        let mut request_id = RequestId::new(client as u64, call_id);
-        let call = match (operation, cluster.below(2) == 0) {
-            (Operation::Get { key }, true) => Call::Read {
-                call_id,
-                key,
-                level: Level::Quorum,
-                token: Token::default(),
-            },
-            (Operation::CompareAndSwap { key, expected, new }, true) => {
-                let new = Some(new);
-                let change = Some(CompareAndSet { expected, new });
-                Call::Transact {
-                    call_id,
-                    now,
-                    key,
-                    change,
-                }
-            }
-            (operation, true) => {
-                request_id.since = moment(cluster.members[&node].state.durable.database.time);
-                self.all[client].retry = Some((request_id, position));
-                let call = command(request_id, Attempt::Retry, operation);
-                return (call, Purpose::Agreed(position, Attempt::Retry));
-            }
-            // An id that is used once has a client of its own, as its call may be overtaken.
-            (operation, false) => {
-                request_id.client = CLIENTS as u64 + call_id;
-                command(request_id, Attempt::First, operation)
-            }
+        if cluster.below(2) == 0 {
+            return (command(None, operation), Purpose::Agreed(position));
+        }
+        let request_id = RequestId {
+            since: moment(cluster.members[&node].state.durable.database.time),
+            ..RequestId::new(call_id, 1)
         };
-        (call, Purpose::Agreed(position, Attempt::First))
+        self.all[client].retry = Some((request_id, position));
+        (
+            command(Some(request_id), operation),
+            Purpose::Attempt(position),
+        )
     }
 
     fn any_operation(&self, cluster: &mut Cluster) -> Operation {
@@ -271,7 +257,6 @@ impl Clients {
     fn on_answer(&mut self, event: Event) {
         let (Event::Wrote { call_id, .. }
         | Event::Read { call_id, .. }
-        | Event::Transacted { call_id, .. }
         | Event::Replied { call_id, .. }
         | Event::Refused { call_id, .. }
         | Event::Failed { call_id, .. }) = event;
@@ -289,14 +274,14 @@ impl Clients {
                 },
             )
             | (
-                Purpose::Agreed(_, Attempt::Retry),
+                Purpose::Attempt(_),
                 Event::Replied {
                     reply: Reply::Forgotten,
                     ..
                 },
             ) => {}
             (
-                Purpose::Agreed(position, Attempt::First),
+                Purpose::Agreed(position),
                 Event::Refused { .. }
                 | Event::Failed {
                     failure: Failure::NoEffect,
@@ -307,8 +292,10 @@ impl Clients {
                 self.history[position].may_have_effect = false;
             }
             (_, Event::Refused { .. } | Event::Failed { .. }) => self.failures += 1,
-            (Purpose::Agreed(position, _), event) => {
-                let reply = reply_in(event);
+            (
+                Purpose::Agreed(position) | Purpose::Attempt(position),
+                Event::Replied { reply, .. },
+            ) => {
                 let first = &mut self.history[position].reply;
                 let (_, first) = first.get_or_insert((self.time, reply.clone()));
                 assert_eq!(*first, reply, "a command has one result");
@@ -415,19 +402,5 @@ fn overlap(cluster: &Cluster, one: Level, other: Level) -> bool {
         one + other > factor
     } else {
         one.min(other) > factor / 2
-    }
-}
-
-/// The answer to an operation on an agreed key, as a command would get it.
-fn reply_in(event: Event) -> Reply {
-    match event {
-        Event::Replied { reply, .. } => reply,
-        Event::Read { mut values, .. } => Reply::Value(values.pop()),
-        Event::Transacted { outcome, .. } => match outcome {
-            Outcome::Applied => Reply::Done,
-            Outcome::Unexpected(_) => Reply::Mismatched,
-            Outcome::Found(value) => Reply::Value(value),
-        },
-        Event::Wrote { .. } | Event::Refused { .. } | Event::Failed { .. } => panic!("{event:?}"),
     }
 }

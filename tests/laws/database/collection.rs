@@ -1,11 +1,9 @@
 //! The promises that hold after tombstones have been collected, with the deployed settings.
 
 use quorate_machine::{Input, NodeId, NodeSet};
-use quorate_protocols::storage::database::{
-    Attempt, Call, Database, Event, Level, Message, Timer, Token,
-};
+use quorate_protocols::storage::database::{Call, Database, Event, Level, Message, Timer, Token};
 use quorate_protocols::storage::rebalance::Rebalance;
-use quorate_protocols::values::kv::{Operation, RequestId};
+use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 
 use super::network::Network;
 use crate::prelude::*;
@@ -16,12 +14,38 @@ pub(super) const OUTSIDER: u64 = 3;
 
 /// Three replicas of every key, and the outsider.
 pub(super) fn members() -> Network<Database> {
-    let replicas = NodeSet::first(3);
-    let served = Rebalance::new(NodeId(0), replicas, NodeSet::EMPTY).expect("there is a member");
+    members_like(served())
+}
+
+/// Like [`members`], in a cluster that agrees on every command.
+pub(super) fn agreeing_members() -> Network<Database> {
+    members_like(served().with_agreement())
+}
+
+fn served() -> Rebalance {
+    Rebalance::new(NodeId(0), NodeSet::first(3), NodeSet::EMPTY).expect("there is a member")
+}
+
+fn members_like(served: Rebalance) -> Network<Database> {
     Network::new(4, |me| Database {
         me: NodeId(me),
         ..served.database.clone()
     })
+}
+
+/// A command without a request id.
+pub(super) fn command(now: u64, operation: Operation) -> Call {
+    Call::Transact {
+        call_id: 0,
+        now,
+        request_id: None,
+        operation,
+    }
+}
+
+/// The replies among these events.
+pub(super) fn replies(events: Vec<Event>) -> Vec<Reply> {
+    pick!(events, Event::Replied { reply, .. } => reply)
 }
 
 /// Makes a call at `node` while the member `away`, if any, is cut off. Returns the answers.
@@ -70,6 +94,10 @@ pub(super) fn read(
 /// Deletes [`DELETED`] at the time 20, and has its tombstone collected.
 pub(super) fn delete_and_collect(network: &mut Network<Database>) {
     ask(network, 0, None, write(20, DELETED, None));
+    collect(network);
+}
+
+fn collect(network: &mut Network<Database>) {
     for _ in 0..2 {
         network.give(0, Input::Timer(Timer::Collect));
         network.deliver(|_, _, _| true);
@@ -116,25 +144,25 @@ fn a_collected_key_takes_no_room_on_any_disk_or_in_any_memory() {
 
 #[test]
 fn a_retry_is_not_executed_again_after_its_key_was_deleted_and_collected() {
-    let increment = |now, attempt| Call::Command {
+    let key = || String::from(DELETED);
+    let increment = |now| Call::Transact {
         call_id: 0,
         now,
-        request_id: RequestId::new(7, 1),
-        attempt,
-        operation: Operation::Increment {
-            key: DELETED.into(),
-            by: 1,
-        },
+        request_id: Some(RequestId::new(7, 1)),
+        operation: Operation::Increment { key: key(), by: 1 },
     };
     for node in 0..3 {
-        let mut network = members();
-        ask(&mut network, 0, None, increment(10, Attempt::First));
-        let once = Some(vec![String::from("1")]);
-        assert_eq!(read(&mut network, node, None, DELETED), once);
-        delete_and_collect(&mut network);
-        let answers = ask(&mut network, node, None, increment(30, Attempt::Retry));
-        assert_eq!(answers.len(), 1, "{answers:?}");
-        assert_eq!(read(&mut network, node, None, DELETED), Some(Vec::new()));
+        let mut network = agreeing_members();
+        let first = ask(&mut network, 0, None, increment(10));
+        assert_eq!(replies(first), [Reply::Value(Some("1".into()))]);
+        let delete = command(20, Operation::Delete { key: key() });
+        ask(&mut network, 0, None, delete);
+        collect(&mut network);
+        let retry = ask(&mut network, node, None, increment(30));
+        assert_eq!(replies(retry), [Reply::Forgotten]);
+        let get = command(40, Operation::Get { key: key() });
+        let found = ask(&mut network, node, None, get);
+        assert_eq!(replies(found), [Reply::Value(None)]);
     }
 }
 

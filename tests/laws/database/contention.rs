@@ -6,9 +6,11 @@
 use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
-use quorate_protocols::storage::database::{Attempt, Call, Database, Event, Failure, Level, Token};
+use quorate_protocols::storage::database::{
+    Call, Conflicts, Database, Event, Failure, Level, Token,
+};
 use quorate_protocols::storage::rebalance::Rebalance;
-use quorate_protocols::values::kv::{Operation, Reply, RequestId};
+use quorate_protocols::values::kv::{Operation, Reply};
 
 use super::collection::write;
 use crate::simulation::{FAST, Simulation, Speed};
@@ -34,11 +36,10 @@ struct Outcomes {
 
 fn increment(simulation: &mut Simulation<Database>, node: NodeId) {
     let now = u64::try_from(simulation.now.as_millis()).unwrap();
-    simulation.call(node, |call_id| Call::Command {
+    simulation.call(node, |call_id| Call::Transact {
         call_id,
         now,
-        request_id: RequestId::new(call_id, 1),
-        attempt: Attempt::First,
+        request_id: None,
         operation: Operation::Increment {
             key: KEY.into(),
             by: 1,
@@ -76,7 +77,6 @@ fn compete(simulation: &mut Simulation<Database>, seconds: u64) -> Vec<Outcomes>
             Event::Failed { .. } => outcomes.unknown += 1,
             Event::Wrote { .. }
             | Event::Read { .. }
-            | Event::Transacted { .. }
             | Event::Replied { .. }
             | Event::Refused { .. } => panic!("{event:?}"),
         }
@@ -88,6 +88,7 @@ fn compete(simulation: &mut Simulation<Database>, seconds: u64) -> Vec<Outcomes>
 fn deployed(me: NodeId, members: NodeSet) -> Database {
     Rebalance::new(me, members, NodeSet::EMPTY)
         .unwrap()
+        .with_agreement()
         .database
 }
 
@@ -138,10 +139,29 @@ fn the_clients_of_a_key_take_turns_on_a_slow_network() {
     assert_fair(&compete(&mut start(&clients, FAR, 1), 20), &clients);
 }
 
+/// A ballot takes three round trips. A command waits for the one that its coordinator has under
+/// way, and then for its own. Before each of these, every other coordinator has a turn.
+#[test]
+fn the_time_of_a_command_does_not_grow_with_the_number_of_clients_of_its_key() {
+    const SECONDS: u64 = 4;
+    let clients = [200, 200, 200];
+    let all = compete(&mut start(&clients, NEAR, 1), SECONDS);
+    assert_fair(&all, &clients);
+    let longest_wait = 2 * 3 * 3 * NEAR.round_trip;
+    let calls_of_each = Duration::from_secs(SECONDS).div_duration_f64(longest_wait);
+    for outcomes in all {
+        let done = f64::from(u32::try_from(outcomes.done).unwrap());
+        assert!(done >= 200.0 * calls_of_each.floor(), "{outcomes:?}");
+    }
+}
+
 /// The read always finds replicas that differ, and its repair takes longer than a retry.
 #[test]
 fn a_key_that_is_written_all_the_time_can_be_read_on_a_very_slow_network() {
     let mut simulation = start(&[0; 3], FAR, 1);
+    for member in simulation.members.values_mut() {
+        member.machine.conflicts = Conflicts::LastWriterWins;
+    }
     simulation.speed.round_trip = Duration::from_millis(300);
     let mut events = Vec::new();
     for now in 1..50 {
@@ -176,8 +196,11 @@ fn no_call_fails_although_a_replica_is_down_and_messages_are_lost() {
 #[test]
 fn a_deaf_coordinator_leaves_the_key_to_the_others_and_gets_its_share_once_it_hears() {
     let clients = [2, 2, 12];
+    // The measure is the rate of the other clients when they have the key to themselves.
+    let alone = compete(&mut start(&[2, 2, 0], NEAR, 1), 2);
+    let healthy: usize = alone.iter().map(|it| it.done).sum();
     let mut simulation = start(&clients, NEAR, 1);
-    let healthy: usize = compete(&mut simulation, 2).iter().map(|it| it.done).sum();
+    compete(&mut simulation, 2);
     let deaf = NodeId(2);
     simulation
         .faults
@@ -197,6 +220,9 @@ fn a_deaf_coordinator_leaves_the_key_to_the_others_and_gets_its_share_once_it_he
 fn calls_that_wait_too_long_fail_without_effect() {
     for (clients, speed, seconds) in [(200, NEAR, 8), (40, FAR, 20)] {
         let mut simulation = start(&[clients, 1, 1], speed, 1);
+        for member in simulation.members.values_mut() {
+            member.machine.limits.commands_max = 1;
+        }
         let all = compete(&mut simulation, seconds);
         assert!(all[0].without_effect > 0, "{all:?}");
         assert!(all.iter().all(|it| it.done >= 10), "{all:?}");

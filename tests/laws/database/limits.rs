@@ -3,13 +3,13 @@
 
 use quorate_machine::{Input, Machine, Map, NodeId, NodeSet, Output, State, boot};
 use quorate_protocols::storage::database::{
-    Attempt, Call, Cell, CompareAndSet, Database, Durable, Event, Hints, KEY_BYTES_MAX, Level,
-    Message, OperationId, Refusal, Reply, Stamp, Timer, Token, VALUE_BYTES_MAX, Version,
-    WRITE_BYTES_MAX, WRITE_KEYS_MAX,
+    Call, Cell, Conflicts, Database, Durable, Event, Hints, KEY_BYTES_MAX, Level, Message,
+    OperationId, Refusal, Reply, Stamp, Timer, Token, VALUE_BYTES_MAX, Version, WRITE_BYTES_MAX,
+    WRITE_KEYS_MAX,
 };
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::clock::HybridTime;
-use quorate_protocols::values::kv::{Operation, RequestId};
+use quorate_protocols::values::kv::{Operation, Presence};
 use quorate_protocols::values::merkle::keyed::Place;
 
 use crate::prelude::*;
@@ -58,31 +58,30 @@ fn read(key: &str) -> Call {
 }
 
 fn set(key: &str, bytes: usize) -> Call {
-    Call::Transact {
-        call_id: 0,
-        now: 1,
+    command(Operation::CompareAndSwap {
         key: key.into(),
-        change: Some(CompareAndSet {
-            expected: None,
-            new: Some(text(bytes)),
-        }),
-    }
+        expected: None,
+        new: text(bytes),
+    })
 }
 
 fn command(operation: Operation) -> Call {
-    Call::Command {
-        call_id: 0,
-        now: 1,
-        request_id: RequestId::new(0, 0),
-        attempt: Attempt::First,
-        operation,
+    super::collection::command(1, operation)
+}
+
+/// A node like `machine`, in a cluster that takes this kind of call.
+fn taking(call: &Call, machine: &Database) -> Database {
+    let mut machine = machine.clone();
+    if let Call::Transact { .. } = call {
+        machine.conflicts = Conflicts::Agreement;
     }
+    machine
 }
 
 /// Makes a call, and returns its refusal, if any. A refused call must have no effect.
 fn refusal(machine: &Database, state: &mut State<Database>, call: Call) -> Option<Refusal> {
     let before = state.clone();
-    let outputs = give(machine, state, Input::Call(call));
+    let outputs = give(&taking(&call, machine), state, Input::Call(call));
     let [Output::Event(Event::Refused { refusal, .. })] = &outputs[..] else {
         return None;
     };
@@ -113,10 +112,10 @@ fn a_call_is_malformed_exactly_beyond_the_documented_sizes() {
                 key: "a".into(),
                 value: text(long),
             }),
-            command(Operation::CompareAndSwap {
+            command(Operation::Exchange {
                 key: "a".into(),
-                expected: None,
                 new: text(long),
+                presence: Presence::Any,
             }),
         ];
         for call in calls {
@@ -142,8 +141,8 @@ fn a_call_is_refused_if_its_level_needs_a_suspected_replica() {
     let unavailable = Some(Refusal::Unavailable);
     assert_eq!(suspecting(1, write(&[("a", 1)], Level::All)), unavailable);
     for call in [write(&[("a", 1)], Level::Quorum), read("a"), set("a", 1)] {
-        assert_eq!(suspecting(1, call.clone()), None);
-        assert_eq!(suspecting(2, call), unavailable);
+        assert_eq!(suspecting(2, call.clone()), unavailable);
+        assert_eq!(suspecting(1, call), None);
     }
 }
 
@@ -186,6 +185,17 @@ fn a_node_whose_peers_are_silent_keeps_a_bounded_number_of_calls_and_hints() {
     assert!(machine.holds(&state), "a busy node would be stopped");
 }
 
+#[test]
+fn the_commands_that_wait_for_one_key_leave_room_for_other_keys() {
+    let (mut machine, mut state) = node(3);
+    machine.limits.pending_max = 8;
+    machine.limits.commands_max = 3;
+    let refusals = (0..100).map(|_| refusal(&machine, &mut state, set("busy", 1)));
+    // One command runs, and half of the room holds full transactions that wait.
+    assert_eq!(refusals.filter(Option::is_none).count(), 1 + 8 / 2 * 3);
+    assert_eq!(refusal(&machine, &mut state, set("other", 1)), None);
+}
+
 fn assert_ignored(machine: &Database, state: &State<Database>, from: NodeId, message: &Message) {
     let mut after = state.clone();
     let input = Input::Message {
@@ -206,7 +216,7 @@ fn requests_to_store(key: &str, bytes: usize) -> [Message; 4] {
     let version = Version {
         stamp: STAMP,
         value: Some(text(bytes)),
-        completions: None,
+        lineage: None,
     };
     let cells = vec![(key.to_owned(), Cell::Last(version.clone()))];
     [

@@ -2,12 +2,12 @@
 
 use quorate_machine::{Input, NodeId, NodeSet};
 use quorate_protocols::storage::database::{
-    Attempt, Call, Database, Event, Hints, Level, Message, QuorumMode, Refusal, Timer, Token,
+    Call, Conflicts, Database, Event, Hints, Level, Message, QuorumMode, Refusal, Timer, Token,
 };
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::kv::{Operation, RequestId};
 
-use super::collection::{OUTSIDER, ask, finish, write};
+use super::collection::{OUTSIDER, agreeing_members, ask, command, finish, quorum_read, write};
 use super::network::Network;
 
 /// Three replicas of every key and the outsider, with the served settings except for `change`.
@@ -92,16 +92,28 @@ pub(super) fn assert_not_here(answers: &[Event]) {
 
 /// Such a node could not tell a retry from a new command.
 #[test]
-fn a_node_that_remembers_no_clients_refuses_commands_that_write() {
-    let mut network = members_with(|database| database.clients_max = 0);
-    let call = Call::Command {
+fn a_node_that_remembers_no_clients_refuses_request_ids() {
+    let mut network = members_with(|database| {
+        database.conflicts = Conflicts::Agreement;
+        database.clients_max = 0;
+    });
+    let call = Call::Transact {
         call_id: 0,
         now: 1,
-        request_id: RequestId::new(7, 1),
-        attempt: Attempt::First,
+        request_id: Some(RequestId::new(7, 1)),
         operation: Operation::Delete { key: "k".into() },
     };
     assert_not_here(&ask(&mut network, 0, None, call));
+}
+
+/// A plain write could overwrite an agreed one, or vanish under it.
+#[test]
+fn a_cluster_refuses_the_calls_of_the_other_way_to_write() {
+    let mut agreed = agreeing_members();
+    assert_not_here(&ask(&mut agreed, 0, None, write(1, "k", Some("A"))));
+    assert_not_here(&ask(&mut agreed, 0, None, quorum_read("k")));
+    let delete = command(1, Operation::Delete { key: "k".into() });
+    assert_not_here(&ask(&mut members_with(|_| {}), 0, None, delete));
 }
 
 /// A read that always wrote back would take twice as long, whichever settings are chosen.

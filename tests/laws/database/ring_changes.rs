@@ -208,7 +208,12 @@ fn a_call_that_a_step_of_the_ring_overtakes_begins_again_and_waits_for_no_timer(
     let proposal = Some(node(SPARE).join(SPARE));
     let stage = after_announcement(&node(SPARE)).1.stage();
     for call in [write(1, "k", None), quorum_read("k"), swap(1, None, "A")] {
-        let mut network = Network::new(5, |me| node(NodeId(me)));
+        let mut network = Network::new(5, |me| {
+            if let database::Call::Transact { .. } = call {
+                return node(NodeId(me)).with_agreement();
+            }
+            node(NodeId(me))
+        });
         network.give(0, Input::Call(Call::Database(call.clone())));
         for to in 0..5 {
             let from = NodeId(1);
@@ -221,7 +226,7 @@ fn a_call_that_a_step_of_the_ring_overtakes_begins_again_and_waits_for_no_timer(
             answers[..],
             [database::Event::Wrote { .. }
                 | database::Event::Read { .. }
-                | database::Event::Transacted { .. }]
+                | database::Event::Replied { .. }]
         );
         assert!(has_succeeded, "{call:?}: {answers:?}");
     }

@@ -21,7 +21,7 @@ fn answer(key: &str, physical: u64, holder: u64) -> Token {
     let cell = Cell::Last(Version {
         stamp,
         value: None,
-        completions: None,
+        lineage: None,
     });
     let mut token = Token::default();
     token.saw(key, &cell, NodeSet::from_iter([NodeId(holder)]));

@@ -3,8 +3,8 @@
 
 use quorate_machine::{Map, NodeSet};
 use quorate_protocols::storage::database::{
-    Accepted, Attempt, Call, Cell, CompareAndSet, Fence, Level, Message, OperationId, Reply, Stamp,
-    Timer, Token, Version,
+    Accepted, Call, Cell, Fence, Level, Lineage, Message, OperationId, Reply, Stamp, Timer, Token,
+    Version,
 };
 use quorate_protocols::storage::expired::Excerpt;
 use quorate_protocols::values::clock::HybridTime;
@@ -36,13 +36,14 @@ pub(crate) fn stamp() -> impl Strategy<Value = Stamp> {
     }
 }
 
-pub(crate) fn version() -> impl Strategy<Value = Version> {
-    let records = option::of(kv::records());
-    (stamp(), value(), records).prop_map(|(stamp, value, records)| Version {
-        stamp,
-        value,
-        completions: records.map(Box::new),
-    })
+fn lineage() -> impl Strategy<Value = Lineage> {
+    let made = vec(stamp().prop_map(|it| (it.writer, it.time)), 0..3).prop_map(Map::from_iter);
+    any_of! { Lineage { made: made, swept: option::of(stamp()), completions: kv::records() } }
+}
+
+pub(crate) fn version() -> BoxedStrategy<Version> {
+    let lineage = option::of(lineage().prop_map(Box::new));
+    any_of! { Version { stamp: stamp(), value: value(), lineage: lineage } }.boxed()
 }
 
 pub(crate) fn cell() -> impl Strategy<Value = Cell> {
@@ -57,7 +58,10 @@ fn excerpt() -> impl Strategy<Value = Excerpt> {
     (kv::records(), any::<u64>()).prop_map(|(records, upto)| Excerpt {
         after: records.forgotten(),
         upto,
-        latest: records.range(..).next().map(|(_, record)| record.clone()),
+        latest: records
+            .range(..)
+            .map(|(client, record)| (*client, record.clone()))
+            .collect(),
     })
 }
 
@@ -123,7 +127,7 @@ pub(crate) fn ballot_message() -> BoxedStrategy<Message> {
         Message::Preempted { operation, ballot: stamp(), promised: stamp() },
         Message::Commit { operation, key, ballot: stamp(), version },
         Message::Committed { operation, ballot: stamp() },
-        Message::Recall { operation, key, ballot: stamp(), client: 0..3_u64 },
+        Message::Recall { operation, key, ballot: stamp(), clients: vec(0..3_u64, 0..3) },
         Message::Recalled { operation, ballot: stamp(), excerpt: excerpt() },
         Message::Reserve { operation, key, ballot: stamp() },
         Message::Release { key, ballot: stamp() },
@@ -137,16 +141,13 @@ fn command_value() -> impl Strategy<Value = String> {
 pub(crate) fn call() -> BoxedStrategy<Call> {
     let now = || prop_oneof![8 => 0..40_u64, 1 => Just(u64::MAX)];
     let writes = vec((key(), value()), 0..4);
-    let change = any_of! { CompareAndSet { expected: value(), new: value() } };
     any_of! {
         4 => Call::Write { call_id, now, writes: writes, level, token },
         2 => Call::Read { call_id, key, level, token },
-        2 => Call::Transact { call_id, now, key, change: option::of(change) },
-        2 => Call::Command {
+        4 => Call::Transact {
             call_id,
             now,
-            request_id: kv::request_id(),
-            attempt: any_of! { Attempt::First, Attempt::Retry },
+            request_id: option::of(kv::request_id()),
             operation: kv::operation(key, command_value),
         },
         1 => Call::Suspect { nodes: group() },

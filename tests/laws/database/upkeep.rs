@@ -51,7 +51,7 @@ pub(super) fn disk(
     let cell = Cell::Last(Version {
         stamp,
         value: value.map(String::from),
-        completions: None,
+        lineage: None,
     });
     let mut disk = Durable::default();
     for key in keys {

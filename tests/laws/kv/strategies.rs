@@ -3,7 +3,7 @@
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
-use quorate_protocols::values::kv::{Operation, Record, Records, Reply, RequestId};
+use quorate_protocols::values::kv::{Operation, Presence, Record, Records, Reply, RequestId};
 
 pub(crate) fn operation<K, V>(
     key: impl Fn() -> K,
@@ -13,6 +13,11 @@ where
     K: Strategy<Value = String>,
     V: Strategy<Value = String>,
 {
+    let presence = prop_oneof![
+        Just(Presence::Any),
+        Just(Presence::Absent),
+        Just(Presence::Present),
+    ];
     prop_oneof![
         key().prop_map(|key| Operation::Get { key }),
         key().prop_map(|key| Operation::Delete { key }),
@@ -20,6 +25,11 @@ where
         (key(), -1..2_i64).prop_map(|(key, by)| Operation::Increment { key, by }),
         (key(), option::of(value()), value())
             .prop_map(|(key, expected, new)| Operation::CompareAndSwap { key, expected, new }),
+        (key(), value(), presence).prop_map(|(key, new, presence)| Operation::Exchange {
+            key,
+            new,
+            presence
+        }),
     ]
 }
 

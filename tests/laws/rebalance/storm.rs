@@ -7,7 +7,7 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use quorate_machine::{CallId, Durable as _, Machine, NodeId, NodeSet};
-use quorate_protocols::storage::database::{self, CompareAndSet, Hints, Level, Outcome, Token};
+use quorate_protocols::storage::database::{self, Conflicts, Hints, Level, Token};
 use quorate_protocols::storage::rebalance::{
     Call, Event, Message, Proposal, Rebalance, Stage, Step, View,
 };
@@ -20,11 +20,15 @@ use crate::harness::assert_fits;
 use crate::simulation::{FAST, Faults, Simulation};
 
 /// A deployed node with tiny limits. Without hints and anti-entropy, only the streams and the
-/// handing over of cells move data, so nothing covers up for them.
+/// handing over of cells move data, so nothing covers up for them. With an odd seed, the cluster
+/// has agreement.
 fn machine(me: NodeId, members: NodeSet, nodes: NodeSet, seed: u64) -> Rebalance {
     let mut machine = Rebalance::new(me, members, nodes.difference(members)).expect("a ring");
     let member = |node| (node, Member::new(node, Rack(0), 4));
     machine.first = Ring::new(3, members.iter().map(member)).expect("a ring");
+    if seed % 2 == 1 {
+        machine = machine.with_agreement();
+    }
     let database = &mut machine.database;
     database.hints = Hints::Off;
     database.anti_entropy = None;
@@ -47,7 +51,7 @@ struct Cluster {
     calls: CallId,
     /// The keys that clients have written, and the value last sent for each.
     written: BTreeMap<String, String>,
-    /// The key of each plain write that has not been acknowledged.
+    /// The key of each write that has not been acknowledged.
     writing: BTreeMap<CallId, String>,
     acknowledged: Vec<String>,
     replies: usize,
@@ -88,64 +92,67 @@ impl Cluster {
         *self.simulation.any_of(&nodes)
     }
 
-    fn call(&mut self, operation: Operation, call: impl FnOnce(CallId, u64) -> database::Call) {
-        self.calls += 1;
-        self.ledger.called(self.calls, operation);
-        let now = u64::try_from(self.simulation.now.as_millis()).unwrap();
-        let call = Call::Database(call(self.calls, now));
-        let node = self.any_node();
-        self.simulation.call(node, |_| call);
+    fn has_agreement(&self) -> bool {
+        let mut members = self.simulation.members.values();
+        members.all(|it| it.machine.database.conflicts == Conflicts::Agreement)
     }
 
-    /// Writes a new key at QUORUM. Few of these values fit in one chunk of a stream.
+    /// Executes an operation at any node: by a transaction, or else at QUORUM.
+    fn call(&mut self, operation: Operation) {
+        self.calls += 1;
+        let call_id = self.calls;
+        self.ledger.called(call_id, operation.clone());
+        let now = u64::try_from(self.simulation.now.as_millis()).unwrap();
+        let key = operation.key().clone();
+        let level = Level::Quorum;
+        let token = Token::default();
+        let call = if self.has_agreement() {
+            database::Call::Transact {
+                call_id,
+                now,
+                request_id: None,
+                operation,
+            }
+        } else if let Some(value) = operation.values().next() {
+            database::Call::Write {
+                call_id,
+                now,
+                writes: vec![(key, Some(value.clone()))],
+                level,
+                token,
+            }
+        } else {
+            database::Call::Read {
+                call_id,
+                key,
+                level,
+                token,
+            }
+        };
+        let node = self.any_node();
+        self.simulation.call(node, |_| Call::Database(call));
+    }
+
+    /// Writes a new key. Few of these values fit in one chunk of a stream.
     fn write(&mut self) {
-        let key = format!("plain {}", self.calls);
+        let key = format!("new {}", self.calls);
         let value = "v".repeat(*self.simulation.any_of(&[10, 300, 600]));
         self.written.insert(key.clone(), value.clone());
-        let writes = vec![(key.clone(), Some(value.clone()))];
-        let write = |call_id, now| database::Call::Write {
-            call_id,
-            now,
-            writes,
-            level: Level::Quorum,
-            token: Token::default(),
-        };
-        self.call(
-            Operation::Put {
-                key: key.clone(),
-                value,
-            },
-            write,
-        );
-        self.writing.insert(self.calls, key);
+        self.writing.insert(self.calls + 1, key.clone());
+        self.call(Operation::Put { key, value });
     }
 
-    /// Tries to replace the value that was last sent for the key, by a transaction.
+    /// Tries to replace the value that was last sent for the key, if the cluster can compare.
     fn swap(&mut self, key: String) {
-        let new = format!("{:0200}", self.calls);
-        let expected = self.written.insert(key.clone(), new.clone());
-        let operation = Operation::CompareAndSwap {
-            key: key.clone(),
-            expected: expected.clone(),
-            new: new.clone(),
-        };
-        let new = Some(new);
-        self.call(operation, |call_id, now| database::Call::Transact {
-            call_id,
-            now,
-            key,
-            change: Some(CompareAndSet { expected, new }),
-        });
+        if self.has_agreement() {
+            let new = format!("{:0200}", self.calls);
+            let expected = self.written.insert(key.clone(), new.clone());
+            self.call(Operation::CompareAndSwap { key, expected, new });
+        }
     }
 
     fn read(&mut self, key: String) {
-        let operation = Operation::Get { key: key.clone() };
-        self.call(operation, |call_id, _| database::Call::Read {
-            call_id,
-            key,
-            level: Level::Quorum,
-            token: Token::default(),
-        });
+        self.call(Operation::Get { key });
     }
 
     /// Asks `node` to add `subject` to its next ring, or to remove it from that ring. If the
@@ -263,11 +270,6 @@ impl Cluster {
                 mut values,
                 ..
             } => (call_id, Reply::Value(values.pop())),
-            database::Event::Transacted { call_id, outcome } => match outcome {
-                Outcome::Applied => (call_id, Reply::Done),
-                Outcome::Unexpected(_) => (call_id, Reply::Mismatched),
-                Outcome::Found(value) => (call_id, Reply::Value(value)),
-            },
             database::Event::Replied { call_id, reply } => (call_id, reply),
             database::Event::Refused { call_id, .. } => return self.ledger.refused(call_id),
             database::Event::Failed { .. } => return,
@@ -324,7 +326,7 @@ const LOSSES: [fn(&Message) -> bool; 5] = [
 
 fn storms(seeds: Range<u64>) {
     for seed in seeds {
-        let mut cluster = Cluster::new(3 + seed % 2, seed);
+        let mut cluster = Cluster::new(3 + seed / 2 % 2, seed);
         let round_trip = 1 + cluster.simulation.below(60);
         cluster.simulation.speed.round_trip = Duration::from_millis(round_trip);
         let mut subject = cluster.any_node();

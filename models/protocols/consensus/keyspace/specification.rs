@@ -558,7 +558,7 @@ fn as_batch(operation: &Operation) -> Operation {
     };
     let alone = |key: &String, action| [[(Bytes::from(key), action)].into()].into();
     let transactions = match operation {
-        Operation::Get { .. } => return operation.clone(),
+        Operation::Get { .. } | Operation::Exchange { .. } => return operation.clone(),
         Operation::Batch(batch) => batch.transactions.clone(),
         Operation::Put { key, value } => alone(key, set(value, Condition::Always)),
         Operation::Delete { key } => alone(key, Action::Delete(Condition::Always)),

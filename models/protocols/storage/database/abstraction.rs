@@ -2,24 +2,23 @@
 //!
 //! Each key is one instance of the specification. `instances.rs` finds the keys of a step.
 //!
-//! No node can know whether a key ever gets a plain write. So all keys are checked, and the version
-//! of a plain write is taken as if it had been chosen. Such a key must follow the same rules, but
-//! the safety properties of the specification say nothing about it.
+//! A cluster without agreement has no transactions, but collects tombstones by the same rules. So
+//! it is checked too, and the version of a plain write is taken as if it had been chosen. The
+//! safety properties of the specification say nothing about such a cluster.
 
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
 use std::marker::PhantomData;
 
 use quorate_checker::refinement::{StateRef, Step};
-use quorate_machine::{Machine, NodeId, NodeSet};
+use quorate_machine::{Machine, NodeId, NodeSet, Seq};
 use quorate_proofs::{
     Abstraction, Quorum, Refinement, Specification, Suggestions, Value, View, hashed, pair,
     specification,
 };
 use quorate_storage::database::{
-    self, Accepted, Call, Cell, Collection, Database, Durable, Event, Failure, Key, Level, Message,
-    OperationId, Outcome, Phase, Read, Repair, Request, Stamp, Task, Transaction, Version,
-    Volatile,
+    Accepted, Call, Cell, Collection, Command, Database, Durable, Event, Key, Level, Lineage,
+    Message, OperationId, Phase, Read, Repair, Stamp, Task, Transaction, Version, Volatile,
 };
 use quorate_values::clock::HybridTime;
 use quorate_values::kv::{Digest, Reply};
@@ -88,16 +87,16 @@ struct OneKey {
     operations: Vec<(NodeId, OperationId)>,
     /// The versions of the key that occur in the step.
     versions: Vec<Version>,
-    /// The requests of the transactions that run in the step.
-    requests: Vec<Request>,
-    /// The calls that the step answers.
+    /// The commands of each transaction that runs in the step.
+    commands: Vec<Seq<Command>>,
+    /// The transactions that the step ends.
     ended: Vec<Ended>,
 }
 
 /// The other fields only decide what the views contain.
 impl<M> Hash for KeyAbstraction<M> {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        (self.key.replicas, &self.key.versions, &self.key.requests).hash(hasher);
+        (self.key.replicas, &self.key.versions, &self.key.commands).hash(hasher);
     }
 }
 
@@ -111,18 +110,27 @@ fn name_of(version: Option<&Version>) -> Value {
     stamp(version.map(|it| it.stamp))
 }
 
-/// The value of a transaction's call. The lowest bit is set if the call has a request id.
-fn call(operation: OperationId, request: &Request) -> Value {
-    let has_id = matches!(request, Request::Command { .. });
-    let place = 2 * (operation.number + 1) - u64::from(has_id);
-    pair(operation.incarnation - 1, place)
+/// The value of a transaction, which the specification knows as a call.
+fn call(operation: OperationId) -> Value {
+    pair(operation.incarnation - 1, operation.number + 1)
+}
+
+/// The node that has issued a stamp.
+fn owner(stamp: Value) -> Value {
+    (stamp & Value::from(u64::MAX)).saturating_sub(1)
+}
+
+/// The stamps of the versions that a lineage names.
+fn named_in(lineage: &Lineage) -> impl Iterator<Item = Value> {
+    let made = lineage.made.iter();
+    made.map(|(&writer, &time)| stamp(Stamp { time, writer }))
 }
 
 /// A value that no earlier call of the node exceeds, and that every later call does.
 fn latest_call(state: &StateRef<'_, Database>) -> Value {
     let incarnation = state.durable.incarnation;
     match state.volatile {
-        Some(volatile) => pair(incarnation - 1, 2 * volatile.next),
+        Some(volatile) => pair(incarnation - 1, volatile.next),
         None => pair(incarnation, 0),
     }
 }
@@ -136,9 +144,9 @@ fn record_answer(client: u64, serial: u64, digest: Digest, reply: &Reply) -> Val
     hashed(&(client, serial, digest, reply))
 }
 
-/// A plain write carries no completion records, and every version of a transaction does.
+/// A plain write has no lineage, and every version of a transaction has one.
 fn is_plain(version: &Version) -> bool {
-    version.completions.is_none()
+    version.lineage.is_none()
 }
 
 fn add_content(version: Option<&Version>, view: &mut View<'_>) {
@@ -188,10 +196,10 @@ fn add_promises(
 
 fn add_transaction(operation: OperationId, transaction: &Transaction, view: &mut View<'_>) {
     let ballot = transaction.ballot;
-    view.local("call", call(operation, &transaction.request));
+    view.local("call", call(operation));
     view.local("active", ());
     for attempt in &transaction.proposed {
-        view.local("attempt", stamp(*attempt));
+        view.local("attempt", stamp(attempt.stamp));
     }
     let has_proposed = match &transaction.phase {
         Phase::Wait => false,
@@ -407,33 +415,36 @@ impl OneKey {
 
     fn event(&self, event: &Event, view: &mut View<'_>) {
         let call_id = super::answered_call(event);
-        let Some(ended) = self.ended.iter().find(|it| it.call_id == call_id) else {
-            return;
+        for ended in &self.ended {
+            let Some(command) = ended.commands.iter().find(|it| it.call_id == call_id) else {
+                continue;
+            };
+            if let Event::Replied { reply, .. } = event {
+                self.add_reply(ended, command, reply, view);
+            }
+            if ended.is_denied {
+                view.fact("unapplied", (self.me, call(ended.operation)));
+            }
+        }
+    }
+
+    /// Adds what the reply to one command of a transaction claims.
+    fn add_reply(&self, ended: &Ended, command: &Command, reply: &Reply, view: &mut View<'_>) {
+        let call = call(ended.operation);
+        let operation = &command.operation;
+        let Some(id) = command.request_id else {
+            // Either the decided value explains the reply, or the transaction's own version does.
+            let value = ended.decided.as_ref();
+            return if operation.apply(value) == (value.cloned(), reply.clone()) {
+                view.fact("told", (self.me, call, value_answer(value)));
+            } else {
+                view.fact("applied", (self.me, call));
+            };
         };
-        let call = call(ended.operation, &ended.request);
-        if let Event::Transacted { outcome, .. } = event {
-            match outcome {
-                Outcome::Applied => view.fact("applied", (self.me, call)),
-                Outcome::Found(value) | Outcome::Unexpected(value) => {
-                    view.fact("told", (self.me, call, value_answer(value.as_ref())));
-                }
-            }
-        }
-        if let Event::Replied { reply, .. } = event
-            && let Request::Command {
-                request_id: id,
-                operation,
-                ..
-            } = &ended.request
-            && ![Reply::Forgotten, Reply::Conflict].contains(reply)
-        {
-            let answer = record_answer(id.client, id.serial, operation.digest(), reply);
-            if !self.is_from_expired_record(id.since, answer) {
-                view.fact("told", (self.me, call, answer));
-            }
-        }
-        if is_denial(event) {
-            view.fact("unapplied", (self.me, call));
+        let answer = record_answer(id.client, id.serial, operation.digest(), reply);
+        let is_refusal = [Reply::Forgotten, Reply::Conflict].contains(reply);
+        if !is_refusal && !self.is_from_expired_record(id.since, answer) {
+            view.fact("told", (self.me, call, answer));
         }
     }
 
@@ -442,7 +453,7 @@ impl OneKey {
     /// left to the worlds' property "a command has one result".
     fn is_from_expired_record(&self, since: u64, answer: Value) -> bool {
         let mut versions = self.versions.iter();
-        let mut records = versions.clone().filter_map(|it| it.completions.as_ref());
+        let mut records = versions.clone().filter_map(Version::completions);
         records.any(|it| it.forgotten() > since)
             && !versions.any(|it| self.says(stamp(it.stamp), answer))
     }
@@ -455,7 +466,10 @@ impl OneKey {
         let Some(version) = self.version(name) else {
             return name == 0 && answer == value_answer(None);
         };
-        let mut records = version.completions.iter().flat_map(|it| it.range(..));
+        let mut records = version
+            .completions()
+            .into_iter()
+            .flat_map(|it| it.range(..));
         answer == value_answer(version.value.as_ref())
             || records.any(|(client, it)| {
                 answer == record_answer(*client, it.serial, it.digest, &it.reply)
@@ -468,12 +482,52 @@ impl OneKey {
         let (Some(before), Some(after)) = (before, self.version(new)) else {
             return false;
         };
-        self.requests.iter().any(|request| match request {
-            Request::CompareAndSet(database::CompareAndSet { expected, new }) => {
-                expected.as_ref() == before && *new == after.value
+        if new <= old || !self.inherits(old, new) {
+            return false;
+        }
+        self.commands.iter().any(|commands| {
+            let mut values = BTreeSet::from([before.cloned()]);
+            for command in commands {
+                let apply = |it: &Option<String>| command.operation.apply(it.as_ref()).0;
+                let next: Vec<_> = values.iter().map(apply).collect();
+                // A command with a request id may be a retry, which changes nothing.
+                if command.request_id.is_none() {
+                    values.clear();
+                }
+                values.extend(next);
             }
-            Request::Command { operation, .. } => operation.apply(before).0 == after.value,
-            Request::Read | Request::Finish => false,
+            values.contains(&after.value)
+        })
+    }
+
+    fn lineage(&self, name: Value) -> Option<&Lineage> {
+        self.version(name)?.lineage.as_deref()
+    }
+
+    /// True if `new` has the lineage of `old`, with itself in place of its coordinator's entry.
+    fn inherits(&self, old: Value, new: Value) -> bool {
+        let before = self.lineage(old);
+        let others = before.into_iter().flat_map(named_in);
+        let others = others.filter(|it| owner(*it) != owner(new));
+        let expected: BTreeSet<Value> = others.chain([new]).collect();
+        self.lineage(new).is_some_and(|after| {
+            expected == named_in(after).collect() && before.is_none_or(|it| it.swept == after.swept)
+        })
+    }
+
+    fn horizon(&self, version: Value) -> Value {
+        stamp(self.lineage(version).and_then(|it| it.swept))
+    }
+
+    fn names(&self, version: Value, ancestor: Value) -> bool {
+        let lineage = self.lineage(version);
+        lineage.is_some_and(|it| named_in(it).any(|named| named == ancestor))
+    }
+
+    fn admits(&self, version: Value, ancestor: Value) -> bool {
+        self.lineage(version).is_some_and(|lineage| {
+            let is_passed = |named| owner(named) == owner(ancestor) && ancestor <= named;
+            ancestor < self.horizon(version) || named_in(lineage).any(is_passed)
         })
     }
 
@@ -541,23 +595,13 @@ impl OneKey {
             let durable = step.after.durable;
             let ballot = durable.promises.get(key).map(|it| it.promised);
             let version = durable.table.cells.get(key).and_then(Cell::stamp);
-            suggestions.action("begin", call(ended.operation, &ended.request));
+            suggestions.action("begin", call(ended.operation));
             suggestions.action("accept", (stamp(ballot), stamp(version)));
         }
         if first.is_some() && last.is_some() && first != last {
-            let is_denied = step.events.iter().any(|event| is_denial(event));
+            let is_denied = self.ended.iter().any(|it| it.is_denied);
             suggestions.action(if is_denied { "deny" } else { "end" }, ());
         }
-    }
-}
-
-/// True if an event tells a client that its call has changed nothing, and never will.
-fn is_denial(event: &Event) -> bool {
-    match event {
-        Event::Transacted { outcome, .. } => matches!(outcome, Outcome::Unexpected(_)),
-        Event::Replied { reply, .. } => *reply == Reply::Forgotten,
-        Event::Failed { failure, .. } => *failure == Failure::NoEffect,
-        Event::Wrote { .. } | Event::Read { .. } | Event::Refused { .. } => false,
     }
 }
 
@@ -590,7 +634,8 @@ impl<M: HasDatabase> Abstraction for KeyAbstraction<M> {
         let mut replicas = self.key.replicas.iter();
         match (name, arguments) {
             ("replica", &[node]) => Some(replicas.any(|it| Value::from(it.0) == node)),
-            ("has_id", &[call]) => Some(call & 1 == 1),
+            ("names", &[version, ancestor]) => Some(self.key.names(version, ancestor)),
+            ("admits", &[version, ancestor]) => Some(self.key.admits(version, ancestor)),
             ("says", &[version, answer]) => Some(self.key.says(version, answer)),
             ("yields", &[old, new]) => Some(self.key.yields(old, new)),
             _ => None,
@@ -599,7 +644,8 @@ impl<M: HasDatabase> Abstraction for KeyAbstraction<M> {
 
     fn function(&self, name: &str, arguments: &[Value]) -> Option<Value> {
         match (name, arguments) {
-            ("owner", &[stamp]) => Some((stamp & Value::from(u64::MAX)).saturating_sub(1)),
+            ("owner", &[stamp]) => Some(owner(stamp)),
+            ("horizon", &[version]) => Some(self.key.horizon(version)),
             ("nothing", []) => Some(value_answer(None)),
             _ => None,
         }

@@ -11,8 +11,8 @@
 )]
 
 use quorate_storage::database::{
-    Call, Cell, Database, Decision, Durable, Event, Fence, Hint, Level, Message, OperationId,
-    Pending, Phase, Placement, Repair, Request, Stamp, Table, Task, Timer, Token, Volatile, Write,
+    Call, Cell, Database, Durable, Event, Fence, Hint, Level, Message, OperationId, Pending, Phase,
+    Placement, Repair, Stamp, Table, Task, Timer, Token, Transaction, Volatile, Write,
 };
 
 use super::KEY;
@@ -234,7 +234,7 @@ impl Bug {
         let transaction = |operation: &OperationId| {
             let pending = state.volatile.pending.get(&operation.number)?;
             match &pending.task {
-                Task::Transact(transaction) => Some(transaction),
+                Task::Transact(transaction) => Some(&**transaction),
                 _ => None,
             }
         };
@@ -247,7 +247,9 @@ impl Bug {
                     ..
                 },
             ) => {
-                if transaction(operation).is_some_and(|it| it.request == Request::Read) {
+                let only_reads =
+                    |it: &Transaction| it.commands.iter().all(|it| it.operation.is_read());
+                if transaction(operation).is_some_and(only_reads) {
                     *accepted = None;
                 }
             }
@@ -295,22 +297,23 @@ fn answer_without_proposal(
 ) {
     let changes_nothing = |(number, pending): (&u64, &Pending)| match &pending.task {
         Task::Transact(it)
-            if matches!(it.phase, Phase::Propose { .. }) && !it.proposed.contains(&it.ballot) =>
+            if matches!(it.phase, Phase::Propose { .. })
+                && it.proposed.iter().all(|own| own.stamp != it.ballot) =>
         {
-            Some((*number, pending.call_id, it.decision.clone()?))
+            let reply = it.replies.as_ref()?.first()?;
+            Some((*number, it.commands.first()?.call_id, reply.clone()))
         }
         _ => None,
     };
     let mut pending = state.volatile.pending.iter();
-    let Some((number, call_id, Decision::Outcome(outcome))) = pending.find_map(changes_nothing)
-    else {
+    let Some((number, call_id, reply)) = pending.find_map(changes_nothing) else {
         return;
     };
     state.volatile.pending.remove(&number);
     state.durable.promises = before.durable.promises.clone();
     outputs.clear();
     outputs.push(Output::CancelTimer(Timer::Retry(number)));
-    outputs.push(Output::Event(Event::Transacted { call_id, outcome }));
+    outputs.push(Output::Event(Event::Replied { call_id, reply }));
 }
 
 /// Answers a read when its repair begins instead of when the repair is complete.

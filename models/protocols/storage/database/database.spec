@@ -1,8 +1,9 @@
 # Paxos for one key, with the collection of its tombstones, for any number of nodes and ballots.
 # Lamport, "Paxos Made Simple", 2001, §2.2; Rystsov, "CASPaxos", 2018, §2.2 and §3.1.
 #
-# Only transactions write the key, and its replicas are fixed. A version is named by the ballot that
-# made it, and 0 is "no version". A collection has a stamp too. Facts are what messages have said.
+# Only transactions write the key, and its replicas are fixed. A *call* is one transaction, with all
+# the commands that share it. A version is named by the ballot that made it, and 0 is "no version".
+# A collection has a stamp too. Facts are what messages have said.
 
 sort node
 ordered sort stamp
@@ -13,12 +14,18 @@ sort content
 quorum majority
 immutable relation replica(node)
 immutable function owner(stamp): node
-immutable relation has_id(call)           # completion records recognize its earlier proposals
 immutable relation yields(stamp, stamp)   # a version, and what a call has made of it
+immutable relation names(stamp, stamp)    # a version's lineage has this version as an ancestor,
+immutable relation admits(stamp, stamp)   # or does not rule it out
+immutable function horizon(stamp): stamp  # the collections before the first ancestor of a version
 immutable relation says(stamp, answer)
 immutable constant nothing: answer        # what a tombstone says
 axiom [majorities_meet] any majority meets any majority in M. replica(M)
 axiom [absent] says(0, R) <-> R = nothing
+# A new version inherits the lineage of the old one, and knows nothing of what was collected.
+axiom [ancestors] yields(S, V) & names(V, P) -> P = V | S != 0 & names(S, P)
+axiom [inherited] yields(S, V) & (P = V | admits(S, P)) -> admits(V, P)
+axiom [beyond] P < horizon(V) -> admits(V, P)
 
 local function cell(node): stamp          # a replica: the version that it stores,
 local function promised(node): stamp
@@ -56,7 +63,9 @@ definition leads(n: node, b, a: stamp) =
 # call can have been chosen, deleted and collected.
 definition finds(n: node, b, a, s: stamp) = (s = 0 | as_of(s, b))
     & ((exists V. unfinished(b, a, V) & V <= s) | exists W. settled(b, a, s, W)
-        & (s != 0 | has_id(call(n)) | forall P. attempt(n, P) -> W <= P))
+        & (s != 0 | forall P. attempt(n, P) -> W <= P))
+# No attempt of the call is among the ancestors of s.
+definition is_without_attempts(n: node, s: stamp) = forall P. attempt(n, P) -> s < P | !admits(s, P)
 
 action begin(n: node, c: call) {
     require !active(n) & call(n) < c
@@ -64,7 +73,8 @@ action begin(n: node, c: call) {
 }
 action change(n: node, b, a, s: stamp, x: content) {
     require leads(n, b, a) & finds(n, b, a, s) & s < b & yields(s, b)
-    require attempt(n, P) -> s < P | has_id(call(n))
+    require is_without_attempts(n, s)
+    require s = 0 -> settled(b, a, s, horizon(b))
     emit proposed(b, b);  emit holds(b, x)
     spent(n) := b;  proposing(n) := true;  attempt(n, b) := true
 }
@@ -113,14 +123,13 @@ action tell(n: node, v: stamp, r: answer) {
     require has_decided(n, v) & says(v, r)
     emit told(n, call(n), r)
 }
-action confirm(n: node, v: stamp) {
-    require attempt(n, v) & decided(spent(n), v)
+action confirm(n: node, v, p: stamp) {
+    require attempt(n, p) & decided(spent(n), v) & v != 0 & names(v, p)
     emit applied(n, call(n))
 }
 action deny(n: node) {
     require active(n)
-    require (forall P. !attempt(n, P))
-        | !has_id(call(n)) & exists V. has_decided(n, V) & forall P. attempt(n, P) -> V < P
+    require (forall P. !attempt(n, P)) | exists V. has_decided(n, V) & is_without_attempts(n, V)
     emit unapplied(n, call(n));  active(n) := false;  attempt(n, P) := false;  proposing(n) := false
 }
 action end(n: node) {                     # after an answer, by a timeout, or by a crash
@@ -195,4 +204,4 @@ safety [no_resurrection] replica(N) & collected(U, T) & cell(N) != 0 -> T <= cel
 safety [answers_are_current] told(N, C, R) -> during(N, C, R)
 safety [applied_is_true] applied(N, C) -> changed(N, C)
 safety [unapplied_is_true] unapplied(N, C) & made(N, C, V) -> !chosen(V)
-safety [at_most_once] made(N, C, V) & made(N, C, W) & chosen(V) & chosen(W) -> V = W | has_id(C)
+safety [at_most_once] made(N, C, V) & made(N, C, W) & chosen(V) & chosen(W) -> V = W

@@ -84,10 +84,7 @@ impl Ghost<Variant<Database>> for History {
                 let write = writes.iter().find(|(key, _)| key == KEY);
                 write.map(|(_, value)| value.clone())
             }
-            Call::Read { .. }
-            | Call::Transact { .. }
-            | Call::Command { .. }
-            | Call::Suspect { .. } => None,
+            Call::Read { .. } | Call::Transact { .. } | Call::Suspect { .. } => None,
         };
         let newest = self.newest;
         self.open.insert(call_id, OpenCall { newest, write });
@@ -103,7 +100,7 @@ impl Ghost<Variant<Database>> for History {
             Event::Read { values, token, .. } => {
                 self.on_read(call.newest, values, token.of(KEY).stamp);
             }
-            Event::Transacted { .. } | Event::Replied { .. } => {}
+            Event::Replied { .. } => {}
             Event::Refused { .. } => self.is_refused = true,
             Event::Failed { .. } => {
                 self.is_failed = true;

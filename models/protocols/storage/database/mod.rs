@@ -251,8 +251,7 @@ fn call_id(call: &Call) -> Option<CallId> {
     match call {
         Call::Write { call_id, .. }
         | Call::Read { call_id, .. }
-        | Call::Transact { call_id, .. }
-        | Call::Command { call_id, .. } => Some(*call_id),
+        | Call::Transact { call_id, .. } => Some(*call_id),
         Call::Suspect { .. } => None,
     }
 }
@@ -260,7 +259,6 @@ fn call_id(call: &Call) -> Option<CallId> {
 fn answered_call(event: &Event) -> CallId {
     let (Event::Wrote { call_id, .. }
     | Event::Read { call_id, .. }
-    | Event::Transacted { call_id, .. }
     | Event::Replied { call_id, .. }
     | Event::Refused { call_id, .. }
     | Event::Failed { call_id, .. }) = event;
@@ -285,9 +283,8 @@ pub(crate) fn is_served(event: &Event) -> bool {
         && matches!(
             event,
             Event::Wrote { .. }
-                | Event::Transacted { .. }
                 | Event::Replied {
-                    reply: kv::Reply::Value(_),
+                    reply: kv::Reply::Done | kv::Reply::Value(_),
                     ..
                 }
         )
@@ -406,7 +403,7 @@ pub(crate) fn worst_placed(cut: &Cut, nodes: NodeSet) -> NodeSet {
 }
 
 /// A world of three replicas, in which clients make a write and a read at the first two. A cut may
-/// begin at any point, and a new transaction must succeed while the cut lasts.
+/// begin at any point, and a new write must succeed while the cut lasts.
 fn under_cuts(name: &str, make: Make<'_, Database>) -> Model {
     let cluster = Cluster {
         coordinators: 0,
@@ -426,7 +423,7 @@ fn under_cuts(name: &str, make: Make<'_, Database>) -> Model {
                 running.all(|(_, state)| state.volatile.pending.is_empty())
             },
             move |suffix, cut| {
-                let call = transactions::new_transaction();
+                let call = new_write();
                 let contact = worst_placed(cut, replicas);
                 suffix
                     .without_history()
@@ -498,7 +495,7 @@ fn worlds() -> Vec<Check> {
         Check::holds(|| {
             under_cuts("lasting-cuts", &Variant::correct)
                 .never(kind!(fire Timer::Retry))
-                .describe("a cut begins during a write and a read, and a transaction follows")
+                .describe("a cut begins during a write and a read, and a write follows")
         }),
         Check::holds_by_subsumption(|| {
             correct("crash", QUORUM, &[&[Write("A")], &[Read, Read]])

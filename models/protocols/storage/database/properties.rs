@@ -51,9 +51,8 @@ pub(crate) const SETTLED: &str = "strictly linearizable";
 pub(super) const ONCE: &str = "a command has one result";
 /// The completion records (stored replies) of all replicas agree on when a command took effect.
 pub(super) const ONE_MOMENT: &str = "a command takes effect at one moment";
-/// A command whose request id is used for the first time is never told that the id has expired,
-/// unless the command's ballot is preempted. That holds for an id of any age at a replica that has
-/// stored every version of the key.
+/// A command whose request id is used for the first time is never told that the id has expired.
+/// That holds for an id of any age at a replica that has stored every version of the key.
 pub(super) const NEW: &str = "fresh request ids do not expire";
 /// No replica accepts a proposal of a value that is older than the tombstone that it has collected.
 /// Such a proposal could bring a deleted value back.

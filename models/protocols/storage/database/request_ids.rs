@@ -1,20 +1,20 @@
-//! Commands with request ids. Each command takes effect once, even if it is retried at another
-//! coordinator or after other writes and deletes.
+//! Commands that share a ballot, and commands with request ids. Each command takes effect once,
+//! even if its ballot is preempted, or if it is retried at another coordinator or after other
+//! writes and deletes.
 //!
 //! Each version of a key carries *completion records*: the latest reply to each of up to
 //! `clients_max` clients. A cluster *remembers* a client while it has that client's record.
 
 use quorate_checker::histories::OperationId;
 use quorate_storage::database::{
-    Attempt, Call, Database, Durable, Event, Failure, Level, Message, Outcome, Pending, Phase,
-    Task, Timer, Token, Version,
+    Call, Conflicts, Database, Durable, Event, Failure, Message, Task, Timer, Version, Volatile,
 };
 use quorate_values::clock::HybridTime;
 use quorate_values::kv::{self, Reply, RequestId};
 
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{
-    CALLS_RETURN, GONE_STAYS, LINEARIZABLE, NEW, ONCE, ONE_MOMENT, RETURN_ON_FAIR_RUNS, SERVED,
+    CALLS_RETURN, GONE_STAYS, LINEARIZABLE, NEW, ONCE, ONE_MOMENT, RETURN_ON_FAIR_RUNS,
     has_collected,
 };
 use super::repair::COLLECTED;
@@ -26,8 +26,8 @@ use crate::prelude::*;
 mod bugs;
 
 use super::script::CommandOp::{
-    DeleteAsOtherClient, DeleteWithSameId, FreshIncrement, Get, Increment, IncrementAsOtherClient,
-    Retry, SetClockBack, Write, WriteAtFullCounter,
+    BareIncrement, DeleteAsOtherClient, DeleteWithSameId, Get, Increment, IncrementAsOtherClient,
+    Retry, SetClockBack,
 };
 use super::script::CommandScript;
 use bugs::Bug;
@@ -40,6 +40,22 @@ const ALMOST_FULL: HybridTime = HybridTime {
     physical: 3_600_000,
     counter: 65_534,
 };
+
+/// Sets the hybrid clock of a node to [`ALMOST_FULL`] before its first boot.
+#[derive(Debug)]
+struct FullCounter;
+
+impl Modification<Database> for FullCounter {
+    fn boot(
+        &self,
+        correct: &dyn Fn(&mut Durable, &mut Outbox<Database>) -> Volatile,
+        durable: &mut Durable,
+        out: &mut Outbox<Database>,
+    ) -> Volatile {
+        durable.time = durable.time.max(ALMOST_FULL);
+        correct(durable, out)
+    }
+}
 
 /// Commands, their retries and their replies.
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -82,31 +98,17 @@ impl Ghost<Variant<Database>> for History {
     }
 
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
-        let (call_id, operation) = match call.clone() {
-            Call::Command {
-                call_id, operation, ..
-            } => (call_id, operation),
-            Call::Write {
-                call_id, writes, ..
-            } => {
-                let Some((key, Some(value))) = writes.into_iter().next() else {
-                    return;
-                };
-                (call_id, kv::Operation::Put { key, value })
-            }
-            Call::Read { .. } | Call::Transact { .. } | Call::Suspect { .. } => return,
-        };
-        self.calls.asked(operation_id(call_id), operation);
+        if let Call::Transact {
+            call_id, operation, ..
+        } = call
+        {
+            self.calls.asked(operation_id(*call_id), operation.clone());
+        }
     }
 
     fn on_event(&mut self, _: NodeId, event: &Event) {
         let (call_id, reply) = match event {
             Event::Replied { call_id, reply } => (call_id, reply.clone()),
-            Event::Wrote { call_id, .. } => (call_id, Reply::Done),
-            Event::Transacted {
-                call_id,
-                outcome: Outcome::Found(value),
-            } => (call_id, Reply::Value(value.clone())),
             // The command did not begin, or proposed nothing.
             Event::Refused { call_id, .. }
             | Event::Failed {
@@ -114,7 +116,8 @@ impl Ghost<Variant<Database>> for History {
                 failure: Failure::NoEffect,
             } => return self.calls.refused(operation_id(*call_id)),
             // The effect is unknown.
-            Event::Failed { .. } | Event::Read { .. } | Event::Transacted { .. } => return,
+            Event::Failed { .. } => return,
+            Event::Wrote { .. } | Event::Read { .. } => unreachable!("all calls are transactions"),
         };
         let id = operation_id(*call_id);
         if reply != Reply::Forgotten {
@@ -142,53 +145,36 @@ fn script(client: u64, ops: CommandScript, call_ids: &mut CallId) -> Vec<Call> {
         let call_id = *call_ids;
         let key = KEY.to_owned();
         *call_ids += 1;
-        if let Increment | FreshIncrement = op {
+        if op == Increment {
             serial += 1;
             incremented = call_id;
         }
-        let command = |call_id, client, operation| Call::Command {
-            call_id,
-            now,
-            request_id: RequestId::new(client, serial),
-            attempt: if op == FreshIncrement {
-                Attempt::First
-            } else {
-                Attempt::Retry
-            },
-            operation,
-        };
-        let write = |key, value: &str, time| Call::Write {
-            call_id,
-            now,
-            writes: vec![(key, Some(value.to_owned()))],
-            level: Level::Quorum,
-            token: Token {
-                time,
-                ..Token::default()
-            },
-        };
-        let by = 1;
-        calls.push(match op {
-            Increment | FreshIncrement => {
-                command(call_id, client, kv::Operation::Increment { key, by })
-            }
-            Retry => command(
-                incremented + RETRY,
-                client,
-                kv::Operation::Increment { key, by },
-            ),
-            IncrementAsOtherClient => {
-                command(call_id, client + 100, kv::Operation::Increment { key, by })
-            }
-            DeleteWithSameId => command(call_id, client, kv::Operation::Delete { key }),
-            DeleteAsOtherClient => command(call_id, client + 100, kv::Operation::Delete { key }),
-            Get => command(call_id, client, kv::Operation::Get { key }),
-            Write(value) => write(key, value, HybridTime::default()),
-            WriteAtFullCounter(value) => write(key, value, ALMOST_FULL),
+        let (client, operation) = match op {
+            Increment | Retry => (Some(client), increment()),
+            BareIncrement => (None, increment()),
+            IncrementAsOtherClient => (Some(client + 100), increment()),
+            DeleteWithSameId => (Some(client), kv::Operation::Delete { key }),
+            DeleteAsOtherClient => (Some(client + 100), kv::Operation::Delete { key }),
+            Get => (None, kv::Operation::Get { key }),
             SetClockBack => unreachable!("setting the clock makes no call"),
+        };
+        calls.push(Call::Transact {
+            call_id: if op == Retry {
+                incremented + RETRY
+            } else {
+                call_id
+            },
+            now,
+            request_id: client.map(|client| RequestId::new(client, serial)),
+            operation,
         });
     }
     calls
+}
+
+fn increment() -> kv::Operation {
+    let key = KEY.to_owned();
+    kv::Operation::Increment { key, by: 1 }
 }
 
 type Model = World<Variant<Database>, History>;
@@ -210,17 +196,13 @@ fn world(
     };
     let world =
         World::new(name, cluster.variants(make), History::default()).picture(super::picture::draw);
-    let increment = Call::Command {
+    let new_call = Call::Transact {
         call_id: NEW_CALL,
         now: NEW_CALL,
-        request_id: RequestId::new(NEW_CALL, 1),
-        attempt: Attempt::First,
-        operation: kv::Operation::Increment {
-            key: KEY.into(),
-            by: 1,
-        },
+        request_id: None,
+        operation: increment(),
     };
-    serving(scripts.fold(world, World::client), cluster, increment)
+    serving(scripts.fold(world, World::client), cluster, new_call)
         .contacts(contacts)
         .refines(refinement::<Database>())
         .always(observed(LINEARIZABLE), |seen| seen.ghost.calls.linearizable)
@@ -244,7 +226,7 @@ fn commands_have_one_moment(nodes: &[&NodeState<Variant<Database>>]) -> bool {
     let mut disks = nodes.iter().filter_map(|node| node.durable());
     disks.all(|durable| {
         let cell = durable.table.cell(KEY);
-        let records = cell.version().and_then(|it| it.completions.as_ref());
+        let records = cell.version().and_then(Version::completions);
         records.is_none_or(|records| {
             records.range(..).all(|(client, record)| {
                 let moment = moments.entry((*client, record.serial));
@@ -276,13 +258,22 @@ fn is_superseded(durable: &Durable, version: &Version) -> bool {
     version.value.is_some() && Some(version.stamp) < swept
 }
 
-/// True for a transaction that waits for another transaction at the same coordinator.
-fn is_queued(pending: &Pending) -> bool {
-    matches!(&pending.task, Task::Transact(transaction) if transaction.phase == Phase::Wait)
+/// Adds a `sometimes` property: this many commands share a ballot that has made a version.
+fn sees_sharing(world: Model, count: usize) -> Model {
+    world.sometimes("commands share a ballot", move |snapshot| {
+        let mut tasks = snapshot
+            .running()
+            .flat_map(|(_, it)| it.volatile.pending.values());
+        tasks.any(|pending| {
+            matches!(&pending.task, Task::Transact(it)
+                if it.commands.len() >= count && !it.proposed.is_empty())
+        })
+    })
 }
 
 /// Two replicas that collect tombstones.
 const SWEEPING: Cluster = Cluster {
+    conflicts: Conflicts::Agreement,
     anti_entropy: false,
     clients_max: 2,
     retries_max: Some(0),
@@ -322,18 +313,18 @@ const RETRYING: Cluster = Cluster {
     ..TWO
 };
 
-/// Two replicas that remember one client, and two ballots for each command.
-const RETRYING_AND_FORGETTING: Cluster = Cluster {
-    clients_max: 1,
-    ..RETRYING
-};
-
 /// A world in which commands queue at one coordinator. Clients call the first of two replicas,
-/// which remember one client. Commands are retried without limit.
-fn queued(name: &str, clients: &[CommandScript], make: Make<'_, Database>) -> Model {
+/// which remember this many clients. Commands are retried without limit.
+fn queued(
+    name: &str,
+    clients_max: u32,
+    clients: &[CommandScript],
+    make: Make<'_, Database>,
+) -> Model {
     let cluster = Cluster {
         retries_max: None,
-        ..FORGETTING
+        clients_max,
+        ..TWO
     };
     world(name, cluster, clients, make)
         .contacts(NodeSet::first(1))
@@ -355,31 +346,15 @@ fn recalling(name: &str, clients: &[CommandScript], make: Make<'_, Database>) ->
         .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
 }
 
-/// A world in which a client makes a plain write with a fast clock, and then increments twice with
-/// a slow clock.
-fn fast_clock(name: &str, make: Make<'_, Database>) -> Model {
-    world(
-        name,
-        THREE,
-        &[&[Write("5"), SetClockBack, FreshIncrement, FreshIncrement]],
-        make,
-    )
-}
-
-/// A world in which a client makes a write that fills the counter of the hybrid clock, and then
-/// increments.
-fn full_counter(name: &str, make: Make<'_, Database>) -> Model {
+/// A world in which a client increments twice, while the counters of all clocks are almost full.
+fn full_counter() -> Model {
     let patient = Cluster {
         retries_max: None,
-        ..THREE
+        ..FORGETTING
     };
-    world(
-        name,
-        patient,
-        &[&[WriteAtFullCounter("9"), FreshIncrement]],
-        make,
-    )
-    .contacts(NodeSet::first(1))
+    let words = "at the start, the counter of each clock is almost full";
+    let make = |database| Variant::correct(database).bounded(words, FullCounter);
+    world("counter-full", patient, &[&[Increment, Increment]], &make).contacts(NodeSet::first(1))
 }
 
 fn sees_retry(world: Model) -> Model {
@@ -394,27 +369,32 @@ fn sees_forgotten(world: Model) -> Model {
 pub(super) fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
-            queued(
-                "queued",
-                &[&[FreshIncrement], &[FreshIncrement], &[FreshIncrement]],
-                &Variant::correct,
-            )
-            // A retry only repeats messages that are already in the network.
+            let clients: &[CommandScript] = &[&[BareIncrement], &[BareIncrement], &[Get]];
+            sees_sharing(queued("shared-ballot", 1, clients, &Variant::correct), 2)
+                // A retry only repeats messages that are already in the network.
+                .never(kind!(fire Timer::Retry))
+                .describe("two clients increment and one reads at one replica, without request ids")
+        }),
+        Check::holds(|| {
+            let clients: &[CommandScript] = &[&[Increment, Retry], &[Increment], &[BareIncrement]];
+            sees_retry(sees_sharing(
+                queued("shared-ids", 8, clients, &Variant::correct),
+                2,
+            ))
             .never(kind!(fire Timer::Retry))
-            .sometimes("a client waits for another", |snapshot| {
-                let mut running = snapshot.running();
-                running.any(|(_, state)| state.volatile.pending.values().any(is_queued))
-            })
-            .describe("one client is remembered; three increment at one replica, by fresh ids")
+            .describe("three increment at one replica, two by request ids, and one retries")
         }),
         Check::holds(|| {
             queued(
                 "old-ids",
+                1,
                 &[&[Increment], &[Increment], &[Increment]],
                 &Variant::correct,
             )
             .never(kind!(fire Timer::Retry))
-            .describe("the same with request ids that were issued before the first increment")
+            .describe(
+                "one client is remembered; three increment at one replica, by old request ids",
+            )
         }),
         Check::holds(|| {
             let clients = &[LATE_RETRY, &[Increment]];
@@ -433,32 +413,26 @@ pub(super) fn worlds() -> Vec<Check> {
             .describe("a retry comes after its record has expired, at one of three replicas")
         }),
         Check::holds(|| {
-            full_counter("counter-full", &Variant::correct)
-                .crashes(THREE.nodes(), 1)
+            full_counter()
+                .crashes(TWO.nodes(), 1)
                 .never(kind!(fire Timer::Retry))
                 .always(observed(NEW), |seen| !seen.ghost.calls.forgotten)
                 .eventually(of_clients(RETURN_ON_FAIR_RUNS), nobody_waits)
-                .describe(
-                    "a clock was an hour ahead, 65,535 writes ago; a client increments; one crash",
-                )
+                .describe("a clock was an hour ahead, 65,535 writes ago; two increments; one crash")
         }),
         Check::holds_by_subsumption(|| {
             correct(
-                "fresh-ids-preempted",
-                RETRYING_AND_FORGETTING,
-                &[&[FreshIncrement], &[FreshIncrement]],
+                "overwritten",
+                RETRYING,
+                &[&[BareIncrement], &[BareIncrement]],
             )
-            .describe(
-                "one client is remembered; two increment by fresh request ids, in two ballots each",
-            )
-        })
-        .deep(),
+            .describe("two clients increment without request ids, in two ballots each")
+        }),
         Check::holds_by_subsumption(|| {
-            fast_clock("clock-ahead", &Variant::correct).describe(
-                "a client writes plainly by a fast clock, and then increments twice by a slow one",
-            )
-        })
-        .deep(),
+            let client: CommandScript = &[BareIncrement, SetClockBack, BareIncrement, Get];
+            correct("clock-set-back", RETRYING, &[client])
+                .describe("a client increments, and again by a clock that was set back, and reads")
+        }),
         Check::holds(|| {
             sees_retry(correct("retry-crash", THREE, &[&[Increment, Retry]]))
                 .crashes(THREE.nodes(), 1)
@@ -468,15 +442,6 @@ pub(super) fn worlds() -> Vec<Check> {
             correct("retry-preempted", RETRYING, &[&[Increment], &[Increment]]).describe(
                 "two clients increment; a preempted command learns whether it took effect",
             )
-        }),
-        Check::holds(|| {
-            sees_retry(sees_forgotten(correct(
-                "retry-between-writes",
-                TWO,
-                &[&[Increment, Retry], &[Write("5")]],
-            )))
-            .except(LINEARIZABLE)
-            .describe("a client increments and retries that, while another writes plainly")
         }),
         Check::holds(|| {
             correct("id-conflict", THREE, &[&[Increment, DeleteWithSameId]])
@@ -521,41 +486,33 @@ fn recall_bugs() -> Vec<Check> {
 
 fn coordination_bugs() -> Vec<Check> {
     vec![
-        Check::violates(SERVED, || {
-            full_counter("counter-saturates", &with(Bug::CounterSaturates)).describe(
-                "the 16 bits of the clock's counter saturate, and increments count as forgotten",
-            )
-        }),
-        Check::violates(NEW, || {
-            queued(
-                "fresh-id-taken-for-retry",
-                &[&[FreshIncrement], &[FreshIncrement], &[FreshIncrement]],
-                &with(Bug::FreshIdTakenForRetry),
-            )
-            .describe("a coordinator without expired records takes a fresh id for a possible retry")
-        }),
         Check::violates(NEW, || {
             let clients: &[CommandScript] = &[&[Increment], &[Increment], &[Increment]];
-            queued("expired-not-kept", clients, &with(Bug::ExpiredNotKept))
+            queued("expired-not-kept", 1, clients, &with(Bug::ExpiredNotKept))
                 .describe("a replica knows only the records that the key's version has")
         }),
-        Check::violates(ONCE, || {
+        Check::violates(ONE_MOMENT, || {
             buggy(MISSING, &[LATE_RETRY], Bug::MissedRecordsCountAsNone)
-                .only(&[ONCE])
+                .only(&[ONE_MOMENT])
                 .describe("a replica that has missed a version believes that it saw all records")
         }),
         Check::violates(LINEARIZABLE, || {
-            fast_clock("old-ballot", &with(Bug::OldBallot))
-                .describe("a coordinator keeps a ballot that is older than the version it finds")
-        }),
-        Check::violates(ONE_MOMENT, || {
-            let cluster = RETRYING_AND_FORGETTING;
             buggy(
-                cluster,
-                &[&[FreshIncrement], &[FreshIncrement]],
-                Bug::FreshAfterProposal,
+                RETRYING,
+                &[&[BareIncrement], &[BareIncrement]],
+                Bug::LineageDropped,
             )
-            .describe("a preempted command with a fresh request id is taken for not proposed")
+            .only(&[LINEARIZABLE])
+            .describe("a version does not name the ancestors that other coordinators have made")
+        }),
+        Check::violates(LINEARIZABLE, || {
+            buggy(
+                THREE,
+                &[&[Get], &[BareIncrement, Get]],
+                Bug::JoinsRunningBallot,
+            )
+            .only(&[LINEARIZABLE])
+            .describe("a read shares a ballot that has sent its proposal already")
         }),
     ]
 }
@@ -575,14 +532,6 @@ fn retry_bugs() -> Vec<Check> {
             .describe(
                 "a replica forgets its promise with the tombstone, and accepts an old proposal",
             )
-        }),
-        Check::violates(ONCE, || {
-            buggy(
-                TWO,
-                &[&[Increment, Write("5"), Retry]],
-                Bug::PlainWriteHidesExpiry,
-            )
-            .describe("a plain write does not note that it loses the records")
         }),
         Check::violates(LINEARIZABLE, || {
             buggy(

@@ -28,8 +28,8 @@ pub(crate) type CommandScript = &'static [CommandOp];
 pub(crate) enum CommandOp {
     /// Increments the value, under a new request id.
     Increment,
-    /// Increments the value, under a new request id that is declared a first attempt.
-    FreshIncrement,
+    /// Increments the value, without a request id.
+    BareIncrement,
     /// Sends the latest increment again, under the same request id.
     Retry,
     /// Deletes the value, under the request id of the previous command.
@@ -38,13 +38,8 @@ pub(crate) enum CommandOp {
     IncrementAsOtherClient,
     /// Deletes the value, under the request id of another client.
     DeleteAsOtherClient,
-    /// Gets the value.
+    /// Gets the value, without a request id.
     Get,
-    /// Writes this value, without a request id.
-    Write(&'static str),
-    /// Writes this value, and advances the hybrid logical clock to a time whose counter is almost
-    /// at its maximum.
-    WriteAtFullCounter(&'static str),
     /// Sets the client's clock back to 1. This makes no call.
     SetClockBack,
 }
@@ -59,8 +54,4 @@ pub(crate) enum TransactionOp {
     SetIfAbsent(&'static str),
     /// Reads the value in a transaction.
     SerialRead,
-    /// Writes this value without a transaction.
-    PlainWrite(&'static str),
-    /// Reads the value without a transaction.
-    PlainRead,
 }

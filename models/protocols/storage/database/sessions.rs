@@ -81,10 +81,7 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
                     self.read.insert(client, stamp);
                 }
             }
-            Event::Transacted { .. }
-            | Event::Replied { .. }
-            | Event::Refused { .. }
-            | Event::Failed { .. } => {}
+            Event::Replied { .. } | Event::Refused { .. } | Event::Failed { .. } => {}
         }
     }
 }

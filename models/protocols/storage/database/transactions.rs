@@ -1,22 +1,22 @@
-//! Transactions, mixed with plain reads and writes. All are checked as operations on one
-//! linearizable register.
+//! Transactions without request ids, checked as operations on one linearizable register.
 
 use quorate_checker::histories::{self, OperationId, Specification};
-use quorate_storage::database::{
-    Call, CompareAndSet, Database, Event, Failure, Level, Message, Outcome, Token, Value,
-};
+use quorate_storage::database::{Call, Conflicts, Database, Event, Failure, Message, Value};
+use quorate_values::kv::{self, Operation};
 
 use super::bugs::Bug;
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{LINEARIZABLE, RETURN_ONCE, SETTLED};
-use super::script::TransactionOp::{PlainRead, PlainWrite, SerialRead, SetIfAbsent};
+use super::script::TransactionOp::{SerialRead, SetIfAbsent};
 use super::script::{TransactionOp, TransactionScript};
 use super::{Cluster, KEY, NEW_CALL, QUORUM, answered_call, call_id, refinement, serving};
+use crate::kv::OneStore;
 use crate::prelude::*;
 
 /// A cluster in which a transaction gives up after two ballots.
 pub(super) const TWO_BALLOTS: Cluster = Cluster {
     coordinators: 0,
+    conflicts: Conflicts::Agreement,
     retries_max: Some(1),
     ..QUORUM
 };
@@ -62,61 +62,36 @@ impl fmt::Debug for History {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum Request {
-    /// A compare-and-set, or a serial read if the value is `None`.
-    Transact(Option<CompareAndSet>),
-    /// A plain write.
-    Put(Value),
-    /// A plain read.
-    Get,
-}
+struct Request(Operation);
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 enum Reply {
-    /// The reply to a transaction.
-    Outcome(Outcome),
-    /// The reply to a plain write.
-    Done,
-    /// The reply to a plain read.
-    Value(Value),
+    Given(kv::Reply),
     /// The reply to a change that timed out. The change may or may not have taken effect.
     TimedOut,
 }
 
-fn text(value: Option<&String>) -> &str {
-    value.map_or("nothing", String::as_str)
-}
-
 impl fmt::Display for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Transact(None) => write!(f, "serial read"),
-            Self::Transact(Some(CompareAndSet { expected, new })) => {
-                write!(f, "{} if {}", text(new.as_ref()), text(expected.as_ref()))
-            }
-            Self::Put(value) => write!(f, "put {}", text(value.as_ref())),
-            Self::Get => write!(f, "get"),
+        match self.0.values().next() {
+            Some(new) => write!(f, "{new} if nothing"),
+            None => f.write_str("serial read"),
         }
     }
 }
 
 impl fmt::Display for Reply {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Outcome(Outcome::Applied) => f.write_str("applied"),
-            Self::Outcome(Outcome::Unexpected(found)) => {
-                write!(f, "not applied, it has {}", text(found.as_ref()))
-            }
-            Self::Outcome(Outcome::Found(found)) | Self::Value(found) => {
-                f.write_str(text(found.as_ref()))
-            }
-            Self::Done => f.write_str("done"),
-            Self::TimedOut => f.write_str("timed out"),
-        }
+        f.write_str(match self {
+            Self::Given(kv::Reply::Done) => "applied",
+            Self::Given(kv::Reply::Value(found)) => found.as_deref().unwrap_or("nothing"),
+            Self::Given(_) => "not applied",
+            Self::TimedOut => "timed out",
+        })
     }
 }
 
-/// The specification: one register.
+/// The specification: one key of [`OneStore`], whose changes may time out.
 struct Register;
 
 impl Specification for Register {
@@ -134,23 +109,12 @@ impl Specification for Register {
     }
 
     fn apply(value: &Value, call: &Request) -> (Value, Reply) {
-        let kept = || value.clone();
-        match call {
-            Request::Get => (kept(), Reply::Value(kept())),
-            Request::Put(new) => (new.clone(), Reply::Done),
-            Request::Transact(None) => (kept(), Reply::Outcome(Outcome::Found(kept()))),
-            Request::Transact(Some(CompareAndSet { expected, new })) if expected == value => {
-                (new.clone(), Reply::Outcome(Outcome::Applied))
-            }
-            Request::Transact(Some(_)) => (kept(), Reply::Outcome(Outcome::Unexpected(kept()))),
-        }
+        let (next, reply) = OneStore::apply(value, &call.0);
+        (next, Reply::Given(reply))
     }
 
     fn only_reads(call: &Request) -> bool {
-        match call {
-            Request::Get | Request::Transact(None) => true,
-            Request::Put(_) | Request::Transact(Some(_)) => false,
-        }
+        OneStore::only_reads(&call.0)
     }
 
     fn allows(value: &Value, call: &Request, reply: Option<&Reply>) -> Option<Value> {
@@ -174,35 +138,25 @@ impl Ghost<Variant<Database>> for History {
     }
 
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
-        let (call_id, request) = match call {
-            Call::Write {
-                call_id, writes, ..
-            } => {
-                let value = writes.first().and_then(|(_, value)| value.clone());
-                (call_id, Request::Put(value))
-            }
-            Call::Read { call_id, .. } => (call_id, Request::Get),
-            Call::Transact {
-                call_id, change, ..
-            } => (call_id, Request::Transact(change.clone())),
-            Call::Command { .. } | Call::Suspect { .. } => return,
-        };
-        self.is_once &= self.calls.called(operation_id(*call_id), request).is_ok();
+        if let Call::Transact {
+            call_id, operation, ..
+        } = call
+        {
+            let request = Request(operation.clone());
+            self.is_once &= self.calls.called(operation_id(*call_id), request).is_ok();
+        }
     }
 
     fn on_event(&mut self, _: NodeId, event: &Event) {
         let (call_id, reply) = match event {
-            Event::Wrote { call_id, .. } => (call_id, Reply::Done),
-            Event::Read {
-                call_id, values, ..
-            } => (call_id, Reply::Value(values.first().cloned())),
-            Event::Transacted { call_id, outcome } => (call_id, Reply::Outcome(outcome.clone())),
+            Event::Replied { call_id, reply } => (call_id, Reply::Given(reply.clone())),
             Event::Failed {
                 call_id,
                 failure: Failure::TimedOut,
             } => return self.on_timeout(operation_id(*call_id)),
-            // The call did not begin, or its effect is unknown.
-            Event::Refused { .. } | Event::Failed { .. } | Event::Replied { .. } => return,
+            // The call has no effect.
+            Event::Refused { .. } | Event::Failed { .. } => return,
+            Event::Wrote { .. } | Event::Read { .. } => unreachable!("all calls are transactions"),
         };
         self.is_once &= self.calls.returned(operation_id(*call_id), reply).is_ok();
         self.evaluate();
@@ -218,7 +172,7 @@ impl History {
     }
 
     fn on_timeout(&mut self, id: OperationId) {
-        if matches!(self.request(id), Some(Request::Transact(Some(_)))) {
+        if self.request(id).is_some_and(|it| !Register::only_reads(it)) {
             self.is_once &= self.calls.returned(id, Reply::TimedOut).is_ok();
         }
     }
@@ -231,13 +185,12 @@ impl History {
         let timed_out: Vec<OperationId> = timeouts.map(histories::Event::id).collect();
         // A change that timed out may take effect at any later time, or never.
         self.is_linearizable = self.is_linearizable_if(|event| !is_timeout(event));
-        let is_plain = |id| !matches!(self.request(id), None | Some(Request::Transact(_)));
         // Each change that timed out either took effect before its timeout or never will. Try every
         // combination, one bit per change, until one explains the history.
         self.is_settled = (0..1_u32 << timed_out.len()).any(|effects| {
             self.is_linearizable_if(|event| {
                 let place = timed_out.iter().position(|id| *id == event.id());
-                place.is_none_or(|at| effects & (1 << at) != 0) && !is_plain(event.id())
+                place.is_none_or(|at| effects & (1 << at) != 0)
             })
         });
     }
@@ -257,76 +210,45 @@ impl History {
 
     fn has_applied(&self) -> bool {
         let operations = self.calls.operations();
-        let is_applied = |reply| matches!(reply, Some(&Reply::Outcome(Outcome::Applied)));
+        let is_applied = |reply| reply == Some(&Reply::Given(kv::Reply::Done));
         operations.iter().any(|one| is_applied(one.reply))
     }
 
-    /// True if a transaction saw the value of a compare-and-set that has not returned or has timed
-    /// out.
+    /// True if a transaction saw a value, although no compare-and-set has been told of its success.
     fn is_finished_by_another(&self) -> bool {
-        let operations = self.calls.operations();
-        operations.iter().any(|one| {
-            let Request::Transact(Some(CompareAndSet { new, .. })) = one.call else {
-                return false;
-            };
-            let sees = |other: &histories::Operation<'_, Request, Reply>| match other.reply {
-                Some(Reply::Outcome(Outcome::Found(found) | Outcome::Unexpected(found))) => {
-                    found == new
-                }
-                Some(
-                    Reply::Outcome(Outcome::Applied)
-                    | Reply::Value(_)
-                    | Reply::Done
-                    | Reply::TimedOut,
-                )
-                | None => false,
-            };
-            matches!(one.reply, None | Some(Reply::TimedOut)) && operations.iter().any(sees)
-        })
+        let sees_a_value = |one: &histories::Operation<'_, Request, Reply>| {
+            matches!(
+                one.reply,
+                Some(Reply::Given(
+                    kv::Reply::Mismatched | kv::Reply::Value(Some(_))
+                ))
+            )
+        };
+        !self.has_applied() && self.calls.operations().iter().any(sees_a_value)
     }
 }
 
 /// Translates a script into the calls of one client.
 pub(crate) fn script(ops: TransactionScript, call_ids: &mut CallId) -> Vec<Call> {
-    let call = |op: TransactionOp| {
-        let call_id = *call_ids;
+    let call = |op: &TransactionOp| {
         let key = KEY.to_owned();
-        let now = 10;
-        let level = Level::Quorum;
-        *call_ids += 1;
-        let token = Token::default();
-        let change = match op {
-            PlainRead => {
-                return Call::Read {
-                    call_id,
-                    key,
-                    level,
-                    token,
-                };
-            }
-            PlainWrite(value) => {
-                return Call::Write {
-                    call_id,
-                    now,
-                    writes: vec![(key, Some(value.to_owned()))],
-                    level,
-                    token,
-                };
-            }
-            SerialRead => None,
-            SetIfAbsent(value) => Some(CompareAndSet {
+        let operation = match *op {
+            SerialRead => Operation::Get { key },
+            SetIfAbsent(value) => Operation::CompareAndSwap {
+                key,
                 expected: None,
-                new: Some(value.to_owned()),
-            }),
+                new: value.to_owned(),
+            },
         };
+        *call_ids += 1;
         Call::Transact {
-            call_id,
-            now,
-            key,
-            change,
+            call_id: *call_ids - 1,
+            now: 10,
+            request_id: None,
+            operation,
         }
     };
-    ops.iter().copied().map(call).collect()
+    ops.iter().map(call).collect()
 }
 
 /// The transaction that is made once faults end, to check that the cluster serves again.
@@ -334,11 +256,11 @@ pub(crate) fn new_transaction() -> Call {
     Call::Transact {
         call_id: NEW_CALL,
         now: NEW_CALL,
-        key: KEY.into(),
-        change: Some(CompareAndSet {
-            expected: None,
-            new: Some("Z".into()),
-        }),
+        request_id: None,
+        operation: Operation::Put {
+            key: KEY.into(),
+            value: "Z".into(),
+        },
     }
 }
 
@@ -416,14 +338,6 @@ pub(super) fn worlds() -> Vec<Check> {
         .deep(),
         Check::holds_by_subsumption(|| {
             correct(
-                "plain-reads",
-                ONE_BALLOT,
-                &[&[SetIfAbsent("A")], &[SerialRead, PlainRead]],
-            )
-            .describe("one client sets a key, another reads it by a transaction and then plainly")
-        }),
-        Check::holds_by_subsumption(|| {
-            correct(
                 "serial-read-again",
                 TWO_BALLOTS,
                 &[&[SetIfAbsent("A")], &[SerialRead]],
@@ -472,17 +386,6 @@ pub(super) fn bugs() -> Vec<Check> {
                 Bug::AcceptsLowerBallot,
             )
             .describe("a replica accepts a ballot that is older than the one it has promised")
-        }),
-        Check::violates(LINEARIZABLE, || {
-            world(
-                "mixed",
-                TWO_BALLOTS,
-                &[&[SetIfAbsent("A")], &[PlainWrite("P"), PlainRead]],
-                &Variant::correct,
-            )
-            .describe("one client sets the key by a transaction, another writes it plainly")
-            .outside_specification("a key of transactions gets a plain write")
-            .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
     ]
 }

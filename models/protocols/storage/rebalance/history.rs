@@ -3,8 +3,9 @@
 //! A node's *stage* is the ring's epoch together with the last step of a ring change (announced,
 //! switched or settled) that the node has learned.
 
-use quorate_storage::database::{self, Database, Outcome};
+use quorate_storage::database::{self, Database};
 use quorate_storage::rebalance::{Call, Event, Rebalance, Stage, Step};
+use quorate_values::kv::Reply;
 
 use super::{FIRST, IN_ORDER};
 use crate::prelude::*;
@@ -54,12 +55,8 @@ impl<G> History<G> {
 fn returns_value(event: &database::Event) -> bool {
     match event {
         database::Event::Read { values, .. } => !values.is_empty(),
-        database::Event::Transacted { outcome, .. } => match outcome {
-            Outcome::Applied => true,
-            Outcome::Unexpected(value) | Outcome::Found(value) => value.is_some(),
-        },
+        database::Event::Replied { reply, .. } => *reply != Reply::Value(None),
         database::Event::Wrote { .. }
-        | database::Event::Replied { .. }
         | database::Event::Refused { .. }
         | database::Event::Failed { .. } => false,
     }

@@ -100,6 +100,7 @@ struct Scenario {
     /// this.
     factor: u32,
     change: Change,
+    conflicts: Conflicts,
     /// The calls of each client. The first client proposes the first change before its own calls.
     clients: &'static [Script],
     retries_max: Option<u32>,
@@ -120,6 +121,7 @@ const fn scenario(change: Change, clients: &'static [Script]) -> Scenario {
     Scenario {
         factor: 3,
         change,
+        conflicts: Conflicts::LastWriterWins,
         clients,
         retries_max: Some(0),
         level: Level::Quorum,
@@ -240,7 +242,7 @@ impl Scenario {
         Database {
             me,
             placement: Placement::from(self.first()),
-            conflicts: Conflicts::LastWriterWins,
+            conflicts: self.conflicts,
             read_repair: ReadRepair::Blocking,
             hints: if self.hints {
                 Hints::Kept { max: 2 }
@@ -325,10 +327,7 @@ fn changing<G: Ghost<Variant<Database>>>(
 ) -> Model<G> {
     let may_abort = scenario.change == Change::JoinAndLeave;
     let history = History::new(scenario.nodes().len(), may_abort, ghost);
-    let new_call = match scripts.iter().flatten().next() {
-        Some(database::Call::Transact { .. }) => new_transaction(),
-        Some(_) | None => new_write(),
-    };
+    let new_call = new_call(scenario.conflicts);
     let mut world = World::new(name, scenario.machines(make), history)
         .picture(of_rebalance)
         .outside_specification(RING_CHANGES)
@@ -382,6 +381,14 @@ fn changing<G: Ghost<Variant<Database>>>(
         .sometimes(OVER, move |snapshot| {
             stages(snapshot).all(|stage| stage == last)
         })
+}
+
+/// The call that is made once faults end, to check that the cluster serves again.
+fn new_call(conflicts: Conflicts) -> database::Call {
+    match conflicts {
+        Conflicts::Agreement => new_transaction(),
+        Conflicts::LastWriterWins | Conflicts::Siblings => new_write(),
+    }
 }
 
 /// The stage of a node with this disk.

@@ -20,10 +20,10 @@ use quorate_storage::rebalance::{Call, Durable, Event, Rebalance};
 use super::abstraction::refinement_after_first_boot;
 use super::history::History;
 use super::log::logged;
-use super::{IN_ORDER, RING_CHANGES, is_quiet, stage_on};
+use super::{IN_ORDER, RING_CHANGES, is_quiet, new_call, stage_on};
+use crate::database::is_served;
 use crate::database::picture::of_rebalance;
 use crate::database::properties::{CONVERGE, SERVED, SERVES_UNDER_CUTS, VISIBLE};
-use crate::database::{is_served, new_write};
 use crate::prelude::*;
 
 mod bugs;
@@ -86,6 +86,9 @@ fn world(
     let map = OneMap::after(&deployment.stored);
     let history = History::new(deployment.nodes().len(), true, map);
     let mut world = World::new(name, deployment.machines(make), history).picture(of_rebalance);
+    if let Some(machines) = deployment.patient_machines(make) {
+        world = world.quiet_suffix_machines(machines);
+    }
     let mut call_ids = 1..;
     for Client { contacts, calls } in clients {
         let calls = calls.into_iter().zip(&mut call_ids);
@@ -147,7 +150,7 @@ fn recovering(world: Model, deployment: &Deployment) -> Model {
                 .despite_if_any((deployment.factor - 1) / 2, all)
                 .then_serves(
                     all,
-                    Call::Database(new_write()),
+                    Call::Database(new_call(deployment.conflicts)),
                     |event| matches!(event, Event::Database(event) if is_served(event)),
                 )
         })
@@ -200,7 +203,7 @@ pub(super) fn bugs() -> Vec<Check> {
         seeded(Regression::OwnProposalForgotten, AS_ONE_MAP, proposed_twice),
         seeded(Bug::PromisesKept, RESTS, superseded),
         seeded(Bug::OpenProposalCollected, RESTS, superseded),
-        seeded(Bug::CollectedChangeRepeated, AS_ONE_MAP, |name, make| {
+        seeded(Bug::CollectedChangeRepeated, KEPT, |name, make| {
             contention::after_the_delete(collected_change(name, make))
         }),
         seeded(Bug::SentOnRetry, PROMPT, sizes::commands),

@@ -7,7 +7,7 @@
 use quorate_checker::prefix::{
     N0, N1, N2, N3, Pattern, PrefixStep, client_calls, deliver, fire, pattern,
 };
-use quorate_storage::database;
+use quorate_storage::database::{self, Conflicts};
 use quorate_storage::rebalance::{Call, Log, Message, Rebalance, Step, Timer};
 
 use super::bugs::Bug;
@@ -173,6 +173,7 @@ impl Contention {
     fn scenario(self) -> Scenario {
         let [first, second] = self.contacts;
         Scenario {
+            conflicts: Conflicts::Agreement,
             log: Some(Log::Node(NodeId(2))),
             first_contact: Some(NodeId(first)),
             ..scenario(Change::Join, &[]).at(second)
@@ -277,6 +278,7 @@ pub(super) fn soundness_check() -> SoundnessCheck {
     SoundnessCheck::obsolete("obsolete in transactions", || {
         let join = Scenario {
             factor: 2,
+            conflicts: Conflicts::Agreement,
             log: Some(Log::Node(NodeId(0))),
             ..scenario(Change::Join, &[])
         };

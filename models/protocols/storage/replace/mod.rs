@@ -364,7 +364,7 @@ fn transactions(plan: Plan) -> Model<Database> {
         &[database::Timer::Retry(0)],
         |_| true,
         &|me, members| Database {
-            clients_max: 2,
+            conflicts: database::Conflicts::Agreement,
             ..replica(me, members)
         },
     )

@@ -5,7 +5,7 @@ use quorate_machine::{CallId, NodeId};
 use quorate_storage::replace::Rebuild;
 use quorate_storage::{causal, database, gossip, rebalance, register, store};
 use quorate_values::clock::Vector;
-use quorate_values::kv::{self, Operation, RequestId};
+use quorate_values::kv::{self, Operation};
 use quorate_values::ring::Rack;
 use serde::{Deserialize, Serialize};
 
@@ -173,46 +173,40 @@ impl Convergent for causal::Causal {
 }
 
 impl Replica for database::Database {
-    /// Uses transactions if the database keeps request ids (`clients_max` is not 0), and plain
-    /// reads and writes otherwise.
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
-        use database::Call::{Command, Read, Transact, Write};
-        let key = KEY.into();
+        use database::Call::{Read, Transact, Write};
+        let key = String::from(KEY);
         let now = 1;
         let level = database::Level::Quorum;
         let token = database::Token::default();
-        match (value, self.clients_max) {
-            (None, 0) => Read {
+        match (value, self.conflicts == database::Conflicts::Agreement) {
+            (None, false) => Read {
                 call_id,
                 key,
                 level,
                 token,
             },
-            (None, _) => Transact {
-                call_id,
-                now,
-                key,
-                change: None,
-            },
-            (value, 0) => Write {
+            (value, false) => Write {
                 call_id,
                 now,
                 writes: vec![(key, value.filter(|it| it != DELETED))],
                 level,
                 token,
             },
-            (Some(value), _) => Command {
+            (value, true) => Transact {
                 call_id,
                 now,
-                request_id: RequestId::new(call_id, 1),
-                attempt: database::Attempt::First,
-                operation: Operation::Put { key, value },
+                request_id: None,
+                operation: match value {
+                    Some(value) => Operation::Put { key, value },
+                    None => Operation::Get { key },
+                },
             },
         }
     }
 
     fn reply(event: Self::Event) -> Option<(CallId, Reply)> {
-        use database::Event::{Failed, Read, Refused, Replied, Transacted, Wrote};
+        use database::Event::{Failed, Read, Refused, Replied, Wrote};
         Some(match event {
             Wrote { call_id, .. }
             | Replied {
@@ -222,12 +216,12 @@ impl Replica for database::Database {
             Read {
                 call_id, values, ..
             } => (call_id, Reply::Got(values.first().cloned())),
-            Transacted {
+            Replied {
                 call_id,
-                outcome: database::Outcome::Found(value),
+                reply: kv::Reply::Value(value),
             } => (call_id, Reply::Got(value)),
             Refused { call_id, .. } | Failed { call_id, .. } => (call_id, Reply::Unknown),
-            _ => return None,
+            Replied { .. } => return None,
         })
     }
 }

@@ -187,11 +187,11 @@ impl Modification<Store> for Bug {
         state: &mut State<Store>,
         mut outputs: Vec<Output<Store>>,
     ) -> Vec<Output<Store>> {
-        if let Role::Leader(leader) = &mut state.volatile.role
+        if let Role::Leader(leader) = &state.volatile.role
             && (*self == Self::IdsExpireInQueue
                 || (*self == Self::IdsExpireUnused && leader.work.is_empty()))
         {
-            leader.expired = Expired::default();
+            state.volatile.expired = Expired::default();
         }
         if *self != Self::ExpiredSessionAccepted {
             return outputs;

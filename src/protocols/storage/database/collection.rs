@@ -83,7 +83,7 @@ pub struct Fence {
 /// use quorate_values::clock::HybridTime;
 ///
 /// let at = |physical| Stamp { time: HybridTime { physical, counter: 0 }, writer: NodeId(0) };
-/// let cell = Cell::Last(Version { stamp: at(1), value: Some("A".into()), completions: None });
+/// let cell = Cell::Last(Version { stamp: at(1), value: Some("A".into()), lineage: None });
 /// // The holder answered before collection 5, which may have removed a tombstone of the key.
 /// assert!(may_be_deleted(&cell, Some(at(3)), Some(at(5))));
 /// // The holder still had the cell after it took part in that collection.

@@ -5,7 +5,7 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Accepted, Cell, Fence, Key, Level, Outcome, Stamp, Token, Value, Version};
+use super::{Accepted, Cell, Fence, Key, Level, Stamp, Token, Value, Version};
 use crate::expired::Excerpt;
 use quorate_machine::{CallId, Map, NodeId, NodeSet};
 use quorate_values::kv::{self, RequestId};
@@ -37,49 +37,19 @@ pub enum Call {
         /// The client's session token, or an empty token for no session.
         token: Token,
     },
-    /// Runs a transaction: compare-and-set, or a linearizable read.
+    /// Executes a command on one key, in a transaction.
     Transact {
         call_id: CallId,
         /// The physical time, in the same unit as for [`Call::Write`].
         now: u64,
-        key: Key,
-        /// The compare-and-set to apply, or `None` for a linearizable read.
-        change: Option<CompareAndSet>,
-    },
-    /// Executes a command at most once, by a transaction, however often and to whichever nodes it
-    /// is sent. A command that is a get needs no completion record, and is answered with
-    /// [`Event::Transacted`].
-    Command {
-        call_id: CallId,
-        /// The physical time, in the same unit as for [`Call::Write`].
-        now: u64,
-        /// The request id, which is the same in every retry. Its field `since` is the
-        /// [`moment`](super::moment) of some node's clock when the id was chosen.
-        request_id: RequestId,
-        /// First use of the request id, or a possible retry.
-        attempt: Attempt,
+        /// With a request id, the command is executed at most once, however often and to whichever
+        /// nodes it is sent. The field `since` is the [`moment`](super::moment) of some node's
+        /// clock when the id was chosen.
+        request_id: Option<RequestId>,
         operation: kv::Operation,
     },
     /// Replaces the set of nodes that the failure detector suspects.
     Suspect { nodes: NodeSet },
-}
-
-/// The caller's knowledge of whether a request id has been used before.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Attempt {
-    /// The request id was made for this call, and no other call carries it.
-    First,
-    /// An earlier call, here or at another node, may have carried the same request id.
-    Retry,
-}
-
-/// A conditional write, which takes effect only if the key has the expected value.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct CompareAndSet {
-    /// The value that the key must have; `None` requires an absent key.
-    pub expected: Value,
-    /// New value. `None` deletes.
-    pub new: Value,
 }
 
 /// Messages between nodes. A coordinator's request carries the id of its operation, and the
@@ -233,15 +203,15 @@ pub enum Message {
         /// The keys, each with the stamp of its tombstone if it has one.
         keys: Vec<(Key, Option<Stamp>)>,
     },
-    /// To a replica: report what you remember of this client's commands on the key.
+    /// To a replica: report what you remember of these clients' commands on the key.
     Recall {
         operation: OperationId,
         key: Key,
         ballot: Stamp,
-        /// The client that the command's request id names.
-        client: u64,
+        /// The clients that the request ids of the transaction name.
+        clients: Vec<u64>,
     },
-    /// From a replica: what it remembers of the client's commands.
+    /// From a replica: what it remembers of the clients' commands.
     Recalled {
         operation: OperationId,
         ballot: Stamp,
@@ -299,14 +269,9 @@ pub enum Event {
         /// The versions read. The client should merge this into its session token.
         token: Token,
     },
-    /// The transaction is decided.
-    Transacted {
-        call_id: CallId,
-        /// The result of the read or the compare-and-set.
-        outcome: Outcome,
-    },
-    /// The reply to a command. Either this call or an earlier one with the same request id executed
-    /// the command, or the reply says why this call did not execute it and never will.
+    /// The reply to the command of a [`Call::Transact`]. Either this call or an earlier one with
+    /// the same request id executed the command, or the reply says why this call did not execute it
+    /// and never will.
     Replied { call_id: CallId, reply: kv::Reply },
     /// The call was not begun and has no effect.
     Refused { call_id: CallId, refusal: Refusal },
@@ -325,9 +290,10 @@ pub enum Refusal {
     Busy,
     /// The key has fewer replicas than the level asks, or too many of them are suspected.
     Unavailable,
-    /// This node's configuration does not support the call. With siblings, only a replica of the
-    /// key can write, batches are not possible, and there are no transactions. With a `clients_max`
-    /// of 0, there are no commands that write.
+    /// This node's configuration does not support the call. There are transactions with
+    /// [agreement](super::Conflicts::Agreement), and plain reads and writes without it. With
+    /// siblings, only a replica of the key can write, and batches are not possible. With a
+    /// `clients_max` of 0, there are no request ids.
     NotHere,
     /// The clock has reached its last value.
     Exhausted,
@@ -336,9 +302,10 @@ pub enum Refusal {
 /// Reason why a call was given up.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Failure {
-    /// Too few replicas answered in time.
+    /// Too few replicas answered in time, or a transaction cannot tell whether its proposal was
+    /// chosen, because the key may have been deleted and collected since.
     TimedOut,
-    /// A transaction timed out before it proposed its change, which therefore never takes effect.
+    /// A transaction timed out before it proposed a change, so the command never takes effect.
     NoEffect,
     /// A replica has collected tombstones that are later than the stamp: this node's clock is far
     /// behind, or the write was delayed for long.

@@ -21,7 +21,7 @@ use quorate_values::clock::HybridTime;
 /// One operation under way at its coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Pending {
-    /// The call to answer. [`Request::Finish`](super::Request::Finish) answers none, and has 0.
+    /// The call that a write or a read answers. A transaction has 0, and a call for each command.
     pub call_id: CallId,
     /// The number of replicas that must answer.
     pub level: Level,

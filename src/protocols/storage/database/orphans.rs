@@ -3,15 +3,15 @@
 //! A coordinator that dies or gives up between proposing and committing leaves an *orphaned*
 //! proposal: replicas have accepted a version, and none knows whether it was chosen. A replica may
 //! not drop the version, and no [collection](super::collection) may free its key. So the replica
-//! runs a ballot of its own, as a linearizable read would. That ballot commits the version if it
+//! runs a transaction of its own, which has no commands. That ballot commits the version if it
 //! may have been chosen, and supersedes it otherwise. Cassandra's Paxos repair does the same
 //! (CEP-14).
 //!
 //! Any node may begin a ballot at any time, so safety does not depend on the timer. The timer only
 //! keeps replicas from preempting coordinators that are alive.
 
-use super::{Database, Durable, Promises, Request, Timer};
-use quorate_machine::{Outbox, State};
+use super::{Database, Durable, Promises, Timer};
+use quorate_machine::{Outbox, Seq, State};
 
 impl Database {
     /// Begins a ballot for each proposal that was already open when the timer last fired.
@@ -27,7 +27,7 @@ impl Database {
             // A transaction of this node on the key finishes the proposal anyway.
             if is_orphaned && !Self::has_transaction_on(state, key) {
                 // After a refusal the proposal is still open, so the next firing tries again.
-                _ = self.begin_transaction(state, 0, 0, key.clone(), Request::Finish, out);
+                _ = self.begin_transaction(state, 0, key.clone(), Seq::new(), out);
             }
         }
     }

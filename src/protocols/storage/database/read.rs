@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 
 use super::operation::Operation;
 use super::{
-    Cell, Database, Failure, Fence, KEY_BYTES_MAX, Key, Level, Message, OperationId, Refusal,
-    Repair, Seen, Stamp, Task, Token, may_be_deleted,
+    Cell, Conflicts, Database, Failure, Fence, KEY_BYTES_MAX, Key, Level, Message, OperationId,
+    Refusal, Repair, Seen, Stamp, Task, Token, may_be_deleted,
 };
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
 
@@ -45,6 +45,9 @@ impl Database {
     ) -> Result<(), Refusal> {
         if key.len() > KEY_BYTES_MAX {
             return Err(Refusal::Malformed);
+        }
+        if self.conflicts == Conflicts::Agreement {
+            return Err(Refusal::NotHere);
         }
         self.admit(&state.volatile, [&key].into_iter(), level)?;
         let operation = Operation::new(state, call_id, level);

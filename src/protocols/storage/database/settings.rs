@@ -4,13 +4,18 @@ use serde::{Deserialize, Serialize};
 
 use super::Database;
 
-/// Resolution of two concurrent writes of one key.
+/// Resolution of two concurrent writes of one key. It is the same for all keys and all nodes, and
+/// decides which calls they take: [`Call::Transact`](super::Call::Transact) with agreement, and
+/// otherwise [`Call::Write`](super::Call::Write) and [`Call::Read`](super::Call::Read).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Conflicts {
     /// The write with the larger stamp wins.
     LastWriterWins,
     /// Both writes stay as siblings, unless the client of one had read the other (Dynamo, §4.4).
     Siblings,
+    /// The replicas agree on the order of all commands on a key, reads included, by Paxos. No clock
+    /// decides which write wins.
+    Agreement,
 }
 
 /// Repair of stale replicas by reads.
@@ -83,7 +88,10 @@ pub struct Limits {
     /// The maximum number of operations that the node coordinates at once, at least 2. Further
     /// calls are refused as [busy](super::Refusal::Busy). The same number limits hints: with this
     /// many hints the node refuses batches, and with half as many it pauses handing over cells.
+    /// Commands that share a ballot count as one operation, and one key gets half of the room.
     pub pending_max: usize,
+    /// The maximum number of commands that share a ballot, at least 1.
+    pub commands_max: usize,
     /// The maximum number of hints sent to one replica in one round of delivery, at least 1. The
     /// limit avoids overloading a replica that returns after a long outage.
     pub delivered_max: usize,
@@ -102,6 +110,7 @@ impl Default for Limits {
     fn default() -> Self {
         Self {
             pending_max: 1024,
+            commands_max: 256,
             delivered_max: 256,
             handover_keys_max: 256,
             chunk_keys_max: 1024,

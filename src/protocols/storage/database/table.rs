@@ -66,17 +66,58 @@ const COUNTER_MAX: u64 = (1 << COUNTER_BITS) - 1;
 /// A written value. `None` is a tombstone.
 pub type Value = Option<String>;
 
-/// A write under [`Conflicts::LastWriterWins`](super::Conflicts::LastWriterWins).
+/// The value that a write or a transaction has given to a key.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Version {
     /// Position in the total order.
     pub stamp: Stamp,
     /// Written value.
     pub value: Value,
-    /// The completion records (RIFL) of the commands that led to this version, by which retries are
-    /// recognized. Each record is dated by the [`moment`] of its stamp. A plain write carries no
-    /// records.
-    pub completions: Option<Box<Records<u64>>>,
+    /// The past of a version that a transaction has made. A plain write has none.
+    pub lineage: Option<Box<Lineage>>,
+}
+
+/// All that a version says about the versions from which it descends. A coordinator learns from it
+/// whether its own proposal was chosen, and whether a command was executed before.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Lineage {
+    /// For each coordinator, the time of the latest version that it has made, among this version
+    /// and its ancestors. This is a version vector.
+    pub made: Map<NodeId, HybridTime>,
+    /// The stamp up to which tombstones had been collected when the first ancestor was made of an
+    /// absent key. Nothing is known of versions before that stamp.
+    pub swept: Option<Stamp>,
+    /// The completion records (RIFL) of the latest commands that had request ids. Each record is
+    /// dated by the [`moment`] of its version.
+    pub completions: Records<u64>,
+}
+
+impl Lineage {
+    /// The lineage on which a new version builds. `current` is the key's version, and `swept` the
+    /// stamp up to which tombstones have been collected. An absent key may have had a lineage that
+    /// went with its tombstone.
+    pub(super) fn after(current: Option<&Version>, swept: Option<Stamp>) -> Self {
+        if let Some(lineage) = current.and_then(|it| it.lineage.as_deref()) {
+            return lineage.clone();
+        }
+        let mut completions = Records::default();
+        completions.forget(swept.map_or(0, Stamp::moment));
+        Self {
+            made: Map::new(),
+            swept,
+            completions,
+        }
+    }
+
+    /// True if the version with this stamp is the latest ancestor that its coordinator has made.
+    pub fn names(&self, stamp: Stamp) -> bool {
+        self.made.get(&stamp.writer) == Some(&stamp.time)
+    }
+
+    /// False if the version with this stamp is certain to be no ancestor.
+    pub fn may_include(&self, stamp: Stamp) -> bool {
+        Some(&stamp.time) <= self.made.get(&stamp.writer) || Some(stamp) < self.swept
+    }
 }
 
 impl fmt::Debug for Version {
@@ -85,7 +126,7 @@ impl fmt::Debug for Version {
             Some(value) => write!(f, "{value:?} of {:?}", self.stamp)?,
             None => write!(f, "deleted at {:?}", self.stamp)?,
         }
-        let Some(completions) = &self.completions else {
+        let Some(completions) = self.completions() else {
             return Ok(());
         };
         for (client, last) in completions.range(..) {
@@ -99,32 +140,27 @@ impl fmt::Debug for Version {
 }
 
 impl Version {
-    /// Returns the completion records as of this version. A plain write has none, so every command
-    /// before it counts as forgotten.
-    pub(super) fn known_completions(&self) -> Records<u64> {
-        self.completions
-            .as_deref()
-            .map_or_else(|| forgotten_until(self.stamp), Records::clone)
+    /// The completion records, if a transaction has made this version.
+    pub fn completions(&self) -> Option<&Records<u64>> {
+        self.lineage.as_ref().map(|lineage| &lineage.completions)
     }
 
-    /// Approximate size in a message, in bytes: value and completion records.
+    /// Approximate size in a message, in bytes: value and lineage.
     pub fn size(&self) -> usize {
         let value = self.value.as_ref().map_or(0, String::len);
-        let completions = self.completions.as_deref().map_or(0, Records::len);
-        value + completions * COMPLETION_BYTES
+        let Some(lineage) = &self.lineage else {
+            return value;
+        };
+        let records = lineage.completions.range(..);
+        let records = records.map(|(_, record)| COMPLETION_BYTES + record.reply.bytes());
+        value + lineage.made.len() * STAMP_BYTES + records.sum::<usize>()
     }
 }
 
-/// The approximate size of a completion record, in bytes. The recorded reply holds at most a
-/// number.
-const COMPLETION_BYTES: usize = 60;
-
-/// Returns empty completion records in which everything up to `stamp` counts as forgotten.
-pub(super) fn forgotten_until(stamp: Stamp) -> Records<u64> {
-    let mut completions = Records::default();
-    completions.forget(stamp.moment());
-    completions
-}
+/// The approximate size of a completion record without the value in its reply, in bytes.
+const COMPLETION_BYTES: usize = 40;
+/// The approximate size of a stamp, in bytes.
+const STAMP_BYTES: usize = 10;
 
 /// State of a key at a replica.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -132,7 +168,7 @@ pub enum Cell {
     /// No write, or a collected tombstone.
     #[default]
     Empty,
-    /// The write with the largest stamp, under last-writer-wins.
+    /// The version with the largest stamp.
     Last(Version),
     /// Concurrent writes that no other has overwritten.
     Siblings(Siblings<Value>),
@@ -204,8 +240,7 @@ impl Cell {
         }
     }
 
-    /// True if the cell is a tombstone under last-writer-wins. A cell of siblings never counts as
-    /// one.
+    /// True if the cell is a tombstone. A cell of siblings never counts as one.
     pub fn is_tombstone(&self) -> bool {
         self.version()
             .is_some_and(|version| version.value.is_none())
@@ -216,7 +251,7 @@ impl Cell {
         self.values().iter().map(String::len).sum()
     }
 
-    /// Approximate size in a message, in bytes: values and completion records.
+    /// Approximate size in a message, in bytes: values and lineage.
     pub fn size(&self) -> usize {
         match self {
             Self::Last(version) => version.size(),

@@ -1,21 +1,21 @@
-//! Transactions: compare-and-set on one key, by Paxos among its replicas.
+//! Transactions: commands on one key, decided by Paxos among its replicas.
 //!
 //! # The protocol
 //!
 //! Each key is a register whose successive values are chosen by successive ballots, without a log
-//! (Rystsov, CASPaxos). A ballot is a [`Stamp`], and a version proposed in it bears that stamp. The
-//! order in which versions are chosen is thus the order of last-writer-wins, and replicas store a
-//! chosen version like any write. Cassandra's lightweight transactions have the same phases.
+//! (Rystsov, CASPaxos). A ballot is a [`Stamp`], and a version proposed in it bears that stamp. A
+//! later version thus has a larger stamp whatever the clocks show, and anti-entropy can spread
+//! chosen versions like plain writes. Cassandra's lightweight transactions have the same phases.
 //!
 //! 1. **Prepare** (Lamport, *Paxos Made Simple*, §2.2, phase 1). A majority promises the ballot and
 //!    each of its replicas returns its stored version and the proposal that it accepted last. If
 //!    the proposal accepted in the latest ballot is newer than every version returned, it may have
 //!    been chosen without being stored anywhere. The coordinator then proposes that version again,
-//!    and starts its own request afterwards. Otherwise the newest version returned is the current
-//!    value, and the condition is evaluated on it.
+//!    and starts its own commands afterwards. Otherwise the newest version returned is the current
+//!    value, and the [commands](super::commands) are executed on it.
 //! 2. **Propose** (phase 2). The result is chosen once a majority has accepted it.
-//! 3. **Commit.** Replicas store the chosen version. The client gets its answer once a majority has
-//!    it, so that a plain read at [`Level::Quorum`] sees it too.
+//! 3. **Commit.** Replicas store the chosen version. The clients get their answers once a majority
+//!    has it, so that whoever lists the keys of a majority finds every acknowledged one.
 //!
 //! This file has the coordinator's part. The replicas' part is in [`super::acceptor`].
 //!
@@ -30,68 +30,46 @@
 //!
 //! # Contention
 //!
-//! At one coordinator, transactions on one key are [queued](super::queue). Different coordinators
-//! [take turns](super::turns), but after a fault one may still preempt another. The preempted
-//! transaction starts a later ballot, and may propose its change again. Other coordinators may
-//! finish any of its proposals in the meantime, so it remembers all of them. If it finds one of
-//! them as the current version, the change was applied. If it finds a version that is later than
-//! one of them, only a [request id](super::request_ids) can tell whether the change was applied and
-//! overwritten.
+//! At one coordinator, the commands that wait for a key [share a ballot](super::queue). Different
+//! coordinators [take turns](super::turns), but after a fault one may still preempt another. The
+//! preempted transaction starts a later ballot, and may propose its changes again. Other
+//! coordinators may finish any of its proposals in the meantime, so it remembers all of them.
 
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use super::commands::Next;
 use super::operation::Operation;
 use super::{
-    Accepted, Attempt, CompareAndSet, Conflicts, Database, Event, Failure, KEY_BYTES_MAX, Key,
-    Level, Message, OperationId, Refusal, Stamp, Task, VALUE_BYTES_MAX, Value, Version,
+    Accepted, Command, Database, Event, Failure, Key, Level, Message, OperationId, Proposal,
+    Refusal, Stamp, Task, Version,
 };
-use crate::expired::Expired;
-use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
-use quorate_values::kv::{self, Reply, RequestId};
+use crate::expired::Excerpt;
+use quorate_machine::{NodeId, NodeSet, Outbox, Seq, State};
+use quorate_values::kv::Reply;
 
 /// Transaction at its coordinator.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Transaction {
     /// The key that the transaction reads or changes.
     pub key: Key,
-    /// Request of the client.
-    pub request: Request,
+    /// The commands that share the ballot, in their order. A transaction without any only finishes
+    /// an [orphaned](super::orphans) proposal.
+    pub commands: Seq<Command>,
     /// Current ballot.
     pub ballot: Stamp,
-    /// The stamps under which the client's change has been proposed, oldest first. At most one of
-    /// these proposals is ever chosen.
-    pub proposed: Vec<Stamp>,
-    /// The answer to give the client if this ballot succeeds. It is `None` until the request has
-    /// been evaluated, and while the ballot finishes another transaction's proposal.
-    pub decision: Option<Decision>,
+    /// The versions that the commands have made, oldest first. At most one of them is ever chosen.
+    pub proposed: Vec<Proposal>,
+    /// The reply to each command if this ballot succeeds. It is `None` until the commands have been
+    /// executed, and while the ballot finishes another transaction's proposal.
+    pub replies: Option<Seq<Reply>>,
     /// True once a replica has rejected the ballot because of a later one, or has rejected the
     /// commit because tombstones were collected past it. The next retry then begins a new ballot.
     pub is_preempted: bool,
     /// Phase of the ballot.
     pub phase: Phase,
-}
-
-/// Request that a transaction executes.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the types of the fields explain them")]
-pub enum Request {
-    /// Linearizable read.
-    Read,
-    /// A write that takes effect only if the key has the expected value.
-    CompareAndSet(CompareAndSet),
-    /// Command with a request id, to execute once.
-    Command {
-        /// The request id, which is the same in every retry.
-        request_id: RequestId,
-        /// First use of the request id, or a possible retry.
-        attempt: Attempt,
-        operation: kv::Operation,
-    },
-    /// A replica's own read, which finishes an orphaned proposal. No client waits for it.
-    Finish,
 }
 
 /// Phase of a ballot.
@@ -111,7 +89,7 @@ pub enum Phase {
         /// The latest stamp up to which any of those replicas has collected tombstones.
         swept: Option<Stamp>,
     },
-    /// A majority has promised, but the command's record may have expired. Waits for a replica that
+    /// A majority has promised, but a command's record may have expired. Waits for a replica that
     /// remembers. The first four fields are the result of [`Phase::Prepare`].
     Recall {
         /// Replicas that promised.
@@ -122,8 +100,10 @@ pub enum Phase {
         version: Option<Version>,
         /// The latest stamp up to which any of those replicas has collected tombstones.
         swept: Option<Stamp>,
-        /// Replicas that have answered, and could not tell whether the command is new.
+        /// Replicas that have answered, and could not tell whether all commands are new.
         answered: NodeSet,
+        /// The answer that reaches back furthest.
+        best: Option<Excerpt>,
     },
     /// Waits for a majority to accept.
     Propose {
@@ -139,26 +119,6 @@ pub enum Phase {
         /// The replicas that have stored the version.
         stored: NodeSet,
     },
-}
-
-/// Answer to the client.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Decision {
-    /// Answer to a read or a compare-and-set.
-    Outcome(Outcome),
-    /// Answer to a command.
-    Reply(Reply),
-}
-
-/// Outcome of a read or a compare-and-set.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Outcome {
-    /// The key had the expected value and has the new one.
-    Applied,
-    /// The key had this value instead and keeps it.
-    Unexpected(Value),
-    /// Value read.
-    Found(Value),
 }
 
 /// State that a replica returns with its promise.
@@ -177,22 +137,21 @@ impl Database {
     pub(super) fn begin_transaction(
         &self,
         state: &mut State<Self>,
-        call_id: CallId,
         now: u64,
         key: Key,
-        request: Request,
+        commands: Seq<Command>,
         out: &mut Outbox<Self>,
     ) -> Result<(), Refusal> {
-        self.admit_transaction(state, &key, &request)?;
+        self.admit(&state.volatile, [&key].into_iter(), Level::Quorum)?;
         let ballot = self.next_ballot(state, &key, now)?;
-        let operation = Operation::new(state, call_id, Level::Quorum);
+        let operation = Operation::new(state, 0, Level::Quorum);
         operation.set_timer(out);
         let transaction = Box::new(Transaction {
             key,
-            request,
+            commands,
             ballot,
             proposed: Vec::new(),
-            decision: None,
+            replies: None,
             is_preempted: false,
             phase: Phase::Wait,
         });
@@ -254,7 +213,7 @@ impl Database {
 
     /// Phase 2a: proposes the value of the latest proposal that the majority has reported, since
     /// that may have been chosen. If there is none to finish, the coordinator is free to propose
-    /// the result of its own request.
+    /// the result of its own commands.
     fn end_prepare(
         &self,
         state: &mut State<Self>,
@@ -280,20 +239,21 @@ impl Database {
         Self::keep_expired(state, &transaction.key, current);
         let expired = &state.volatile.expired;
         let next = transaction.next(self.clients_max, expired, current, found.swept);
-        if transaction.needs_recall(self.clients_max, current, &next) {
+        if transaction.needs_recall(current, &next) {
             let phase = Phase::Recall {
                 promised,
                 accepted: found.accepted,
                 version: found.version,
                 swept: found.swept,
                 answered: NodeSet::EMPTY,
+                best: None,
             };
             return self.begin_phase(state, operation, transaction, phase, out);
         }
         self.propose_result(state, operation, transaction, found.version, next, out);
     }
 
-    /// Phase 2a for the transaction's own request, whose result on the `current` version is `next`.
+    /// Phase 2a for the transaction's commands, whose result on the `current` version is `next`.
     pub(super) fn propose_result(
         &self,
         state: &mut State<Self>,
@@ -303,15 +263,18 @@ impl Database {
         next: Next,
         out: &mut Outbox<Self>,
     ) {
-        let (version, decision) = match next {
-            Next::Propose(version, decision) => {
-                transaction.proposed.push(version.stamp);
-                (Some(version), decision)
+        let (version, replies) = match next {
+            Next::Propose(version, replies) => {
+                transaction.proposed.push(Proposal {
+                    stamp: version.stamp,
+                    replies: replies.clone(),
+                });
+                (Some(version), replies)
             }
-            Next::Keep(decision) => (current, decision),
+            Next::Keep(replies) => (current, replies),
             Next::Unknown => return self.give_up(state, operation, &transaction, out),
         };
-        transaction.decision = Some(decision);
+        transaction.replies = Some(replies);
         transaction.phase = Phase::propose(version);
         self.refund_retries(&mut operation, &transaction);
         operation.keep(state, Task::Transact(transaction.clone()));
@@ -342,9 +305,9 @@ impl Database {
         if is_chosen && let Some(version) = version.take() {
             // §2.3: the replicas learn the chosen value from the coordinator.
             self.begin_phase(state, operation, transaction, Phase::commit(version), out);
-        } else if is_chosen && let Some(decision) = transaction.decision.take() {
+        } else if is_chosen && let Some(replies) = transaction.replies.take() {
             // The key stays empty, so the replicas have nothing to store.
-            Self::decide(state, operation, &transaction, decision, out);
+            Self::decide(state, operation, &transaction, &replies, out);
         } else {
             operation.keep(state, Task::Transact(transaction));
         }
@@ -373,21 +336,21 @@ impl Database {
             return operation.keep(state, Task::Transact(transaction));
         }
         let version = version.clone();
-        if let Some(decision) = transaction.decision.take() {
-            return Self::decide(state, operation, &transaction, decision, out);
+        if let Some(replies) = transaction.replies.take() {
+            return Self::decide(state, operation, &transaction, &replies, out);
         }
-        // Another transaction's proposal is finished. The client's request is next.
+        // Another transaction's proposal is finished. This one's commands are next.
         if transaction.is_too_early(version.stamp) {
             return self.begin_ballot(state, operation, transaction, out);
         }
         let expired = &state.volatile.expired;
         let next = transaction.next(self.clients_max, expired, Some(&version), None);
-        if transaction.needs_recall(self.clients_max, Some(&version), &next) {
+        if transaction.needs_recall(Some(&version), &next) {
             return self.begin_ballot(state, operation, transaction, out);
         }
         match next {
             Next::Propose(..) => self.begin_ballot(state, operation, transaction, out),
-            Next::Keep(decision) => Self::decide(state, operation, &transaction, decision, out),
+            Next::Keep(replies) => Self::decide(state, operation, &transaction, &replies, out),
             Next::Unknown => self.give_up(state, operation, &transaction, out),
         }
     }
@@ -454,7 +417,7 @@ impl Database {
             return self.give_up(state, operation, &transaction, out);
         };
         transaction.ballot = ballot;
-        transaction.decision = None;
+        transaction.replies = None;
         transaction.is_preempted = false;
         transaction.phase = Phase::prepare();
         operation.keep(state, Task::Transact(transaction.clone()));
@@ -504,26 +467,25 @@ impl Database {
         }
     }
 
-    /// Ends the transaction, and answers its client.
+    /// Ends the transaction, and answers its commands.
     fn decide(
         state: &mut State<Self>,
         operation: Operation,
         transaction: &Transaction,
-        decision: Decision,
+        replies: &Seq<Reply>,
         out: &mut Outbox<Self>,
     ) {
         operation.end(state, out);
         Self::leave_queue(state, transaction);
-        if transaction.has_client() {
-            let call_id = operation.call_id;
-            out.emit(match decision {
-                Decision::Outcome(outcome) => Event::Transacted { call_id, outcome },
-                Decision::Reply(reply) => Event::Replied { call_id, reply },
+        for (command, reply) in transaction.commands.iter().zip(replies) {
+            out.emit(Event::Replied {
+                call_id: command.call_id,
+                reply: reply.clone(),
             });
         }
     }
 
-    /// Ends the transaction without a decision.
+    /// Ends the transaction without replies.
     pub(super) fn give_up(
         &self,
         state: &mut State<Self>,
@@ -533,109 +495,20 @@ impl Database {
     ) {
         operation.end(state, out);
         Self::leave_queue(state, transaction);
-        if transaction.has_client() {
-            // Finishing the proposals of others does not count as an effect.
-            let failure = if transaction.proposed.is_empty() {
-                Failure::NoEffect
-            } else {
-                Failure::TimedOut
-            };
-            let call_id = operation.call_id;
+        // Finishing the proposals of others does not count as an effect.
+        let failure = if transaction.proposed.is_empty() {
+            Failure::NoEffect
+        } else {
+            Failure::TimedOut
+        };
+        for &Command { call_id, .. } in &transaction.commands {
             out.emit(Event::Failed { call_id, failure });
         }
         self.give_up_turn(state, transaction, out);
     }
-
-    /// Refuses a transaction that is malformed, that the settings rule out, or that this node
-    /// cannot take on now.
-    fn admit_transaction(
-        &self,
-        state: &State<Self>,
-        key: &Key,
-        request: &Request,
-    ) -> Result<(), Refusal> {
-        if is_too_long(key, request.new_value()) {
-            return Err(Refusal::Malformed);
-        }
-        let needs_record = matches!(request, Request::Command { .. });
-        if self.conflicts == Conflicts::Siblings || (needs_record && self.clients_max == 0) {
-            return Err(Refusal::NotHere);
-        }
-        self.admit(&state.volatile, [key].into_iter(), Level::Quorum)
-    }
-}
-
-/// Next step of a transaction, given the state of a majority.
-pub(super) enum Next {
-    /// Propose this version.
-    Propose(Version, Decision),
-    /// Propose the current state as it is.
-    Keep(Decision),
-    /// One of the transaction's own proposals may have been chosen and overwritten since. Its
-    /// outcome is unknown.
-    Unknown,
 }
 
 impl Transaction {
-    /// Evaluates the request against `version`, the newest version in a majority that has no
-    /// unfinished proposal. `swept` is the latest stamp up to which any replica of that majority
-    /// has collected tombstones.
-    pub(super) fn next(
-        &self,
-        clients_max: u32,
-        expired: &Expired,
-        version: Option<&Version>,
-        swept: Option<Stamp>,
-    ) -> Next {
-        let is_own = version.is_some_and(|version| self.proposed.contains(&version.stamp));
-        // The latest change of the key: the version, or else a tombstone that may have been there.
-        let changed = stamp_of(version).or(swept);
-        let may_be_overwritten = self.proposed.iter().any(|own| Some(*own) < changed);
-        let value = || version.and_then(|it| it.value.clone());
-        let leave = |outcome| Next::Keep(Decision::Outcome(outcome));
-        match &self.request {
-            Request::Read | Request::Finish => leave(Outcome::Found(value())),
-            // Another coordinator finished one of this transaction's proposals.
-            Request::CompareAndSet(_) if is_own => leave(Outcome::Applied),
-            Request::CompareAndSet(_) if may_be_overwritten => Next::Unknown,
-            Request::CompareAndSet(CompareAndSet { expected, .. }) if *expected != value() => {
-                leave(Outcome::Unexpected(value()))
-            }
-            Request::CompareAndSet(CompareAndSet { new, .. }) => {
-                let changed = Version {
-                    stamp: self.ballot,
-                    value: new.clone(),
-                    completions: Some(Box::new(Self::known_completions(version, swept))),
-                };
-                Next::Propose(changed, Decision::Outcome(Outcome::Applied))
-            }
-            Request::Command {
-                request_id,
-                attempt,
-                operation,
-            } => self.execute_once(
-                clients_max,
-                expired,
-                (*request_id, *attempt),
-                operation,
-                version,
-                swept,
-            ),
-        }
-    }
-
-    /// True if the request needs a later ballot, because the key may have changed at `latest`.
-    fn is_too_early(&self, latest: Stamp) -> bool {
-        match self.request {
-            Request::Read | Request::Finish => false,
-            // A plain write from a node with a fast clock would win over the proposal.
-            Request::CompareAndSet(_) => self.ballot < latest,
-            // Completion records are dated without the writer. A command with the same time as a
-            // change that lost records would count as forgotten.
-            Request::Command { .. } => self.ballot.time <= latest.time,
-        }
-    }
-
     /// The request of the current phase, and the replicas that have answered it.
     fn request_to_replicas(&self, operation: OperationId) -> Option<(Message, NodeSet)> {
         let key = self.key.clone();
@@ -655,7 +528,7 @@ impl Transaction {
                     operation,
                     key,
                     ballot,
-                    client: self.request.id()?.client,
+                    clients: self.request_ids().map(|it| it.client).collect(),
                 };
                 Some((request, answered))
             }
@@ -684,11 +557,6 @@ impl Transaction {
     pub(super) fn awaits_commit_at(&self, replica: NodeId) -> bool {
         matches!(self.phase, Phase::Commit { stored, .. } if !stored.contains(replica))
     }
-
-    /// True unless the node began the transaction itself.
-    fn has_client(&self) -> bool {
-        self.request != Request::Finish
-    }
 }
 
 impl Phase {
@@ -716,24 +584,6 @@ impl Phase {
     }
 }
 
-impl Request {
-    /// Value that the request may write.
-    fn new_value(&self) -> Option<&str> {
-        match self {
-            Self::CompareAndSet(change) => change.new.as_deref(),
-            Self::Command { operation, .. } => match operation {
-                kv::Operation::Put { value, .. } => Some(value),
-                kv::Operation::CompareAndSwap { new, .. } => Some(new),
-                kv::Operation::Get { .. }
-                | kv::Operation::Delete { .. }
-                | kv::Operation::Increment { .. }
-                | kv::Operation::Batch(_) => None,
-            },
-            Self::Read | Self::Finish => None,
-        }
-    }
-}
-
 /// The transaction with this id, if `ballot` is still its ballot.
 pub(super) fn find_ballot(
     state: &State<Database>,
@@ -752,8 +602,4 @@ fn ballot_of(accepted: Option<&Accepted>) -> Option<Stamp> {
 
 fn stamp_of(version: Option<&Version>) -> Option<Stamp> {
     version.map(|version| version.stamp)
-}
-
-fn is_too_long(key: &str, value: Option<&str>) -> bool {
-    key.len() > KEY_BYTES_MAX || value.is_some_and(|value| value.len() > VALUE_BYTES_MAX)
 }

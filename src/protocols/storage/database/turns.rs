@@ -1,8 +1,7 @@
 //! Coordinators take turns on a key, so that they do not preempt each other.
 //!
 //! In plain Paxos the latest ballot wins. Two busy coordinators then spoil each other's ballots,
-//! one of them may starve, and a compare-and-set that is preempted after its proposal often cannot
-//! learn its outcome. So a replica that has promised a ballot *delays* every later
+//! and one of them may starve. So a replica that has promised a ballot *delays* every later
 //! [`Message::Prepare`] of that key until the ballot has ended, and then answers the earliest one.
 //! This resembles conservative timestamp ordering (Bernstein and Goodman, *Concurrency Control in
 //! Distributed Database Systems*, 1981), except that a latecomer is rejected and not waited for.
@@ -19,9 +18,9 @@
 //! too, but it would leave their outcome unknown whenever that replica fails.
 //!
 //! A node runs one transaction of a key at a time, and *reserves* a place for the next one. Each
-//! transaction got its ballot when its call began, so clients are served in the order of their
-//! calls, however many of them share a node. Only if a ballot is rejected do the transactions of
-//! its node go to the end of the queue.
+//! transaction got its ballot when its last command arrived, so clients are served roughly in the
+//! order of their calls, however many of them share a node. Only if a ballot is rejected do the
+//! transactions of its node go to the end of the queue.
 
 use alloc::vec::Vec;
 
@@ -292,7 +291,8 @@ impl Database {
     /// However long the transaction has waited for its turn, it needs time to finish. If it timed
     /// out after its proposal, its client would be left in doubt.
     pub(super) fn refund_retries(&self, operation: &mut Operation, transaction: &Transaction) {
-        if transaction.proposed == [transaction.ballot]
+        if let [first] = &transaction.proposed[..]
+            && first.stamp == transaction.ballot
             && let Some(max) = self.retries_max
         {
             operation.retries = operation.retries.min(max.div_ceil(2));

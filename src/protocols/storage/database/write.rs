@@ -42,6 +42,7 @@ impl Database {
         let cells = match self.conflicts {
             Conflicts::LastWriterWins => stamped(writes, self.next_stamp(state, now, token.time)?),
             Conflicts::Siblings => self.write_sibling(state, writes, token)?,
+            Conflicts::Agreement => return Err(Refusal::NotHere),
         };
         let write = self.store_locally(state, cells);
         let operation = Operation::new(state, call_id, level);
@@ -205,7 +206,7 @@ fn stamped(writes: &[(Key, Value)], stamp: Stamp) -> Vec<(Key, Cell)> {
         Cell::Last(Version {
             stamp,
             value: value.clone(),
-            completions: None,
+            lineage: None,
         })
     };
     writes

@@ -3,7 +3,8 @@
 use alloc::string::String;
 
 use super::record::{is_forged, too_long};
-use super::{Durable, Message, Record, Role, Store, Term};
+use super::{Durable, Message, Record, Role, Status, Store, Term};
+use crate::expired::{EXPIRED_MIN, Expired};
 use quorate_machine::{NodeId, Outbox, State};
 
 impl Durable {
@@ -14,9 +15,33 @@ impl Durable {
             self.records.insert(key, record);
         }
     }
+
+    /// Notes the completion records that this member's record of `key` has, and that the `later`
+    /// record has expired.
+    pub(super) fn note_expired(&self, key: &str, later: &Record, expired: &mut Expired) {
+        let Some(own) = self.records.get(key) else {
+            return;
+        };
+        // A leader prepares a version only once it knows the previous one to be decided.
+        let is_decided = own.status == Status::Committed
+            || (own.term == later.term && own.version < later.version);
+        // Otherwise a command that this member has missed may be among the expired ones.
+        let has_seen_all = later.sessions.forgotten() <= own.version;
+        if is_decided && has_seen_all {
+            expired.note(key, &own.sessions, &later.sessions, EXPIRED_MIN);
+        }
+    }
 }
 
 impl Store {
+    /// Stores a record that another member has sent, as [`Durable::keep`] does.
+    pub(super) fn receive(state: &mut State<Self>, key: String, record: Record) {
+        state
+            .durable
+            .note_expired(&key, &record, &mut state.volatile.expired);
+        state.durable.keep(key, record);
+    }
+
     /// Answers an inquiry with this member's record of the key. The members that report also reject
     /// older terms, so an older record that none of a majority has reported can no longer be
     /// decided in its own term. The report also confirms that this member has promised no later
@@ -62,7 +87,7 @@ impl Store {
         if is_forged(&key, &record, self.clients_max) {
             return; // No correct leader sends this, and it would not fit in a report.
         }
-        state.durable.keep(key.clone(), record);
+        Self::receive(state, key.clone(), record);
         // `Sealed` releases the acknowledgement once the record is on disk.
         out.send(from, Message::Prepared { term, number, key });
     }
@@ -81,7 +106,7 @@ impl Store {
         if is_forged(&key, &record, self.clients_max) {
             return; // No correct leader sends this, and it would not fit in a report.
         }
-        state.durable.keep(key, record);
+        Self::receive(state, key, record);
     }
 }
 

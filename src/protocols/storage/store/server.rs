@@ -30,6 +30,7 @@ use super::{
     CLIENTS_MAX, Call, Durable, ELECTION_DOUBLINGS_MAX, Event, Message, Record, Refusal, Role,
     Status, Store, Timeouts, Timer,
 };
+use crate::expired::Expired;
 
 mod growth;
 mod leadership;
@@ -49,6 +50,8 @@ pub struct Server(pub Store);
 pub struct Volatile {
     /// The role in the store.
     pub role: Role,
+    /// The store's expired completion records.
+    pub expired: Expired,
     /// The unanswered calls by slot, each with a flag that is true if the call has been sent to a
     /// leader.
     pub pending: Map<u16, (Call, bool)>,
@@ -86,8 +89,10 @@ impl Machine for Server {
 
     fn boot(&self, durable: &mut Durable, out: &mut Outbox<Self>) -> Volatile {
         let mut inner = Outbox::default();
+        let super::Volatile { role, expired } = self.0.boot(durable, &mut inner);
         let mut volatile = Volatile {
-            role: self.0.boot(durable, &mut inner).role,
+            role,
+            expired,
             pending: Map::new(),
             serials: Map::new(),
             slots: Map::new(),
@@ -319,12 +324,14 @@ impl Server {
         let leader = self.leader(state);
         let role = replace(&mut state.volatile.role, Role::Follower { leader: None });
         let durable = take(&mut state.durable);
-        let volatile = super::Volatile { role };
+        let expired = take(&mut state.volatile.expired);
+        let volatile = super::Volatile { role, expired };
         let mut store = State { durable, volatile };
         let mut inner = Outbox::default();
         handler(&mut store, &mut inner);
         state.durable = store.durable;
         state.volatile.role = store.volatile.role;
+        state.volatile.expired = store.volatile.expired;
         pass_on(&mut state.volatile, term, inner, out);
         if term != state.durable.term {
             state.volatile.serials = Map::new();
@@ -347,7 +354,8 @@ impl Server {
 fn inner(state: &State<Server>) -> State<Store> {
     let durable = state.durable.clone();
     let role = state.volatile.role.clone();
-    let volatile = super::Volatile { role };
+    let expired = state.volatile.expired.clone();
+    let volatile = super::Volatile { role, expired };
     State { durable, volatile }
 }
 

@@ -9,7 +9,6 @@ use super::{
     Event, KEYS_MAX, Leader, Message, Phase, Purpose, Record, Refusal, Request, Role, Status,
     Store, Term, Timer, Work, Write,
 };
-use crate::expired::EXPIRED_MIN;
 use quorate_machine::{NodeId, NodeSet, Outbox, Seq, State};
 
 impl Store {
@@ -73,8 +72,9 @@ impl Store {
             (record.term, record.status) == (state.durable.term, Status::Committed)
         });
         if is_known
-            && let Some(leader) = leader(state)
-            && let (answers, Some(write)) = work.execute(own, &leader.expired, self.clients_max)
+            && leader(state).is_some()
+            && let (answers, Some(write)) =
+                work.execute(own, &state.volatile.expired, self.clients_max)
         {
             work.answers = answers;
             return self.prepare(state, key, work, write, Purpose::Request, out);
@@ -94,14 +94,10 @@ impl Store {
         purpose: Purpose,
         out: &mut Outbox<Self>,
     ) {
-        // If this write is not decided, the term ends, and the leader's expired records with it.
-        if purpose == Purpose::Request
-            && let Some(current) = state.durable.records.get(key)
-            && let Role::Leader(Leader { expired, .. }) = &mut state.volatile.role
-        {
-            expired.note(key, &current.sessions, &write.sessions, EXPIRED_MIN);
-        }
         let record = Record::prepared(state.durable.term, write);
+        state
+            .durable
+            .note_expired(key, &record, &mut state.volatile.expired);
         state.durable.records.insert(key.clone(), record);
         work.phase = Phase::Preparing {
             prepared: NodeSet::from_iter([self.me]),
@@ -177,7 +173,7 @@ impl Store {
                 self.prepare(state, key, work, prepared.write(), Purpose::Finish, out);
             }
             Some(committed) => {
-                state.durable.keep(key.clone(), committed);
+                Self::receive(state, key.clone(), committed);
                 self.answer(state, key, out);
             }
             None => self.answer(state, key, out),
@@ -242,11 +238,10 @@ impl Store {
     /// Answers the group, or starts its write. The key's record is decided, and a majority has
     /// confirmed the term since the group's requests arrived.
     fn answer(&self, state: &mut State<Self>, key: &String, out: &mut Outbox<Self>) {
-        let Some((work, expired)) =
-            leader(state).and_then(|leader| Some((leader.work.get(key)?, &leader.expired)))
-        else {
+        let Some(work) = leader(state).and_then(|leader| leader.work.get(key)) else {
             return;
         };
+        let expired = &state.volatile.expired;
         match work.execute(state.durable.records.get(key), expired, self.clients_max) {
             (answers, Some(write)) => {
                 let work = Work {

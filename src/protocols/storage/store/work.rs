@@ -18,8 +18,6 @@ pub struct Leader {
     pub next: u64,
     /// Pending work by key.
     pub work: Map<String, Work>,
-    /// The completion records that the writes of this term have expired.
-    pub expired: Expired,
 }
 
 /// Pending requests of one key.
@@ -196,16 +194,11 @@ impl Action {
             Self::CompareAndSwap { expected, new } => {
                 too_long(key, new) || expected.as_deref().is_some_and(|old| too_long(key, old))
             }
-            Self::Once { operation, .. } | Self::Apply(operation) => match operation {
-                Operation::Get { key }
-                | Operation::Delete { key }
-                | Operation::Increment { key, .. } => too_long(key, ""),
-                Operation::Batch(_) => true,
-                Operation::Put { key, value } => too_long(key, value),
-                Operation::CompareAndSwap { key, expected, new } => {
-                    too_long(key, new) || expected.as_deref().is_some_and(|old| too_long(key, old))
-                }
-            },
+            Self::Once { operation, .. } | Self::Apply(operation) => {
+                matches!(operation, Operation::Batch(_))
+                    || too_long(key, "")
+                    || operation.values().any(|value| too_long(key, value))
+            }
         }
     }
 }

@@ -93,14 +93,12 @@ fn expect(cluster: &DemoCluster, leader: &mut NodeId, command: &str, expected: &
 fn execute(cluster: &DemoCluster, node: &mut NodeId, command: &str) -> Result<Value> {
     let asking = format!("ask {command}");
     let failed = &cannot(&asking);
-    let token = cluster.text(*node, &format!("SESSION KEY {}", words(command)[1]))?;
+    let id = cluster.text(*node, &format!("REQUESTID {}", words(command)[1]))?;
+    let once = format!("ONCE {id} {command}");
     eventually(command, "a result", || {
         let mut remote =
             Remote::operator(&cluster.members.cluster, *node, TIMEOUT).map_err(failed)?;
-        if let Value::Error(why) = remote.ask(&["SESSION", &token]).map_err(failed)? {
-            return Ok(Err(why));
-        }
-        let reply = remote.ask(&words(command)).map_err(failed)?;
+        let reply = remote.ask(&words(&once)).map_err(failed)?;
         if let Value::Error(why) = reply {
             *node = leader(cluster)?;
             return Ok(Err(why));

@@ -203,8 +203,8 @@ impl Reloader {
         let old = locked(&self.cluster);
         // Both identities are those of the running protocol, so they do not show a change of it.
         if new.protocol != old.protocol || (self.identity)(&new) != (self.identity)(&old) {
-            let why = "the cluster, its protocol, its first members, its replication factor or \
-                       its racks differ";
+            let why = "the cluster, its protocol, its first members, its way to write, its \
+                       replication factor or its racks differ";
             return Err(why.into());
         }
         let has_no_key =

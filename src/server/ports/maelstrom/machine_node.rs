@@ -319,13 +319,13 @@ pub(super) fn failure(answer: Answer) -> Failure {
     let (code, text) = match answer {
         Answer::NotLeader(Some(_)) => (Code::TemporarilyUnavailable, "another node is the leader"),
         Answer::NotLeader(None) => (Code::TemporarilyUnavailable, "this node knows no leader"),
-        Answer::Busy => (
+        Answer::Busy | Answer::Declined(_) => (
             Code::TemporarilyUnavailable,
             "too many requests are in progress",
         ),
         Answer::Unanswered => (Code::TemporarilyUnavailable, "no quorum answered"),
         Answer::Refused(why) => return Failure::new(Code::NotSupported, &why),
-        Answer::Unknown | Answer::Forgotten => (
+        Answer::Unknown | Answer::UnknownForGood | Answer::Forgotten => (
             Code::Crash,
             "unknown outcome: the request may have taken effect, or may do so later",
         ),
@@ -369,6 +369,8 @@ pub(super) fn done(answer: Answer, kind: &'static str) -> Result<Reply, Failure>
         | Answer::Items(_)
         | Answer::Batch(_)
         | Answer::Forgotten
+        | Answer::UnknownForGood
+        | Answer::Declined(_)
         | Answer::Unknown => Err(failure(answer)),
     }
 }

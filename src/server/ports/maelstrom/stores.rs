@@ -74,8 +74,7 @@ impl<M: Served> MachineWorkload for Stored<M> {
     type RequestKind = Message;
 
     fn begin(&self, request: &Message, _: &State<M>) -> Result<Started<Message>, Failure> {
-        let level = self.protocol.suffixes.linearizable;
-        let key = || request.json("key").map(|key| key + level);
+        let key = || request.json("key");
         let command = match (request.kind(), self.workload == Workload::LinKv) {
             ("read", true) => Command::Get { key: key()? },
             ("write", true) => Command::Set {

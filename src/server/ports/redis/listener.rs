@@ -6,10 +6,8 @@
 //! | command | |
 //! |---|---|
 //! | `GET key` | the value, or nil; several values if concurrent writes conflict |
-//! | `MGET key ...` | the values of several keys, read one after the other and not atomically |
 //! | `SET key value [NX] [XX] [GET]` | `NX`: only if the key has no value; `XX`: only if it has one; otherwise nil. `GET`: return the previous value |
-//! | `GETSET`, `STRLEN`, `TYPE` | as in Redis |
-//! | `EXISTS key ...` | the number of these keys that have a value |
+//! | `GETSET`, `STRLEN`, `TYPE`; `MGET` and `EXISTS` with one key | as in Redis |
 //! | `CAS key old new` | 1 if the key had the old value and now has the new one, else 0 |
 //! | `DEL key`, `UNLINK key` | 1, whether or not the key had a value |
 //! | `INCR key`, `INCRBY key n`, `DECR key`, `DECRBY key n` | the new number |
@@ -19,8 +17,9 @@
 //! | `FENCE id journal`, `FETCH DISK id journal`, `FETCH REQUESTS`, `FETCH NEXT` | further steps of those two, for operators |
 //! | `TRANSFER id` | transfers leadership to that member |
 //! | `CONSISTENCY level` | sets this connection's default consistency; for `database` and `cache` |
-//! | `SESSION [text]` | returns the client's session, to continue it at another member; with a text, continues that session |
-//! | `SESSION KEY key` | the same where request ids are per key: assigns one to the next command on this key |
+//! | `REQUESTID key` | returns a request id for one command on this key |
+//! | `ONCE id command ...` | executes the command, unless it was executed under this id before: then returns the first reply |
+//! | `SESSION [token]` | returns the versions that the connection has seen; with a token, continues from those. For `causal` and `database` |
 //! | `RPUSH log item`, `LRANGE log first last` | appends to and reads the log of `log` |
 //! | `CALL Put a`, `CALL {"Put":"a"}` | makes a call of a registered protocol, and returns the reply as JSON |
 //! | `INFO` | the node's status; `INFO replication` says `role:master` at every member, for libraries |
@@ -34,8 +33,8 @@
 //! Any member of `raft`, `pbft` and `store` takes any command on keys.
 //! Commands that a protocol does not support are refused. An error says what is known of the
 //! outcome. After `-UNKNOWN` the command may or may not have taken effect. After `-NOTLEADER`,
-//! `-BUSY`, `-REFUSED` and `-UNANSWERED` it did not. After `-UNKNOWN forgotten` this attempt did
-//! not, but an earlier one with the same request id may have. Every command is answered within
+//! `-BUSY`, `-REFUSED` and `-UNANSWERED` it did not. Under `ONCE`, every reply but `-UNKNOWN` is
+//! final: it holds for all attempts with that request id. Every command is answered within
 //! `command_ms` of its arrival: see [`crate::settings::timeouts`].
 //!
 //! Each connection is a task on the node's own thread, and runs between its batches. The number of
@@ -60,7 +59,6 @@ use crate::member::requests::{Reply, Request, RequestKind};
 use crate::member::{Chaos, Member, Value};
 use crate::ports::connections::{self, Connections, Role, Slot};
 use crate::ports::redis::resp::Version;
-use crate::served::imported::{self, ForeignRequest};
 use crate::served::{Answer, Command, MemberChange, Served};
 use crate::settings::Cluster;
 use crate::settings::connections::OWN_BYTES;
@@ -69,7 +67,7 @@ use crate::settings::keys::Password;
 use crate::{clock, locked};
 use buffers::Buffers;
 use chores::Chores;
-use commands::{Cursors, NAMES, NOT_A_NUMBER, Plan, done, error};
+use commands::{Cursors, NAMES, Plan, done, error};
 use link::Link;
 use patience::Patience;
 use pipeline::Pending;
@@ -77,22 +75,22 @@ use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::bytes::Bytes;
 use quorate_runtime::journal::Flush;
 use quorate_runtime::net::Socket;
+use single_keys::{TEXT_NAMES, texts};
 
 mod buffers;
 mod channel;
 mod chores;
 mod commands;
 mod link;
+mod once;
 mod patience;
 mod pipeline;
 mod queue;
+mod single_keys;
 
-/// The commands on keys of the protocols without a keyspace.
-const TEXT_NAMES: &str = "GET SET SETNX GETSET MGET CAS DEL UNLINK EXISTS TYPE STRLEN INCR INCRBY \
-    DECR DECRBY RPUSH LRANGE CALL";
 /// The commands that concern the connection or the member.
-const OTHER_NAMES: &str =
-    "AUTH HELLO CLIENT COMMAND CONFIG SELECT QUIT INFO SESSION CONSISTENCY MEMBERS TRANSFER";
+const OTHER_NAMES: &str = "AUTH HELLO CLIENT COMMAND CONFIG SELECT QUIT INFO REQUESTID ONCE \
+    SESSION CONSISTENCY MEMBERS TRANSFER";
 /// The commands on transactions.
 const TRANSACTION_NAMES: &str = "MULTI EXEC DISCARD WATCH UNWATCH";
 /// The commands that `COMMAND LIST` leaves out, because they are for quorate's own tools.
@@ -101,16 +99,17 @@ const UNLISTED_NAMES: &str = "EXPORT FENCE FETCH CHAOS";
 const UNKNOWN_LABEL: &str = "unknown";
 /// The number of unanswered commands at which a connection stops reading ahead.
 const PLANS_MAX: usize = 512;
-/// The maximum length of an argument, in bytes, except in the commands on a keyspace.
-const TEXT_BYTES_MAX: usize = 4096;
 
 /// The longest time between two iterations of the event loop. It bounds the delay with which the
 /// loop notices commands that have timed out, a stop flag that a signal has set, and new settings.
 pub(crate) const WAIT_MAX: Duration = Duration::from_millis(100);
-/// The start of the error for a request id that the store no longer remembers.
-pub(crate) const FORGOTTEN: &str = "UNKNOWN forgotten";
-/// The maximum number of read and compare-and-swap rounds for a `SET` with options.
-const SWAP_ATTEMPTS_MAX: usize = 64;
+/// The error for a request id that the store no longer remembers, if this attempt has not run.
+pub const FORGOTTEN: &str = "UNKNOWN forgotten: this attempt had no effect; an earlier one with \
+    the same request id may have had one";
+/// The start of the error for an attempt with a request id that a member has declined. The member's
+/// reason follows, such as `BUSY`.
+pub const NOT_THIS_ATTEMPT: &str =
+    "UNKNOWN this attempt had no effect, but another with the same request id may have had one: ";
 /// The number of connections that may wait to be accepted, as when all clients of a failed member
 /// come at once. The system may grant fewer.
 const BACKLOG: i32 = 4096;
@@ -321,8 +320,8 @@ fn label(name: &str) -> &'static str {
 }
 
 struct Connection {
-    /// The number from which the session's client id is made. It is random, because a client that
-    /// could guess another client's id could use up that client's request ids.
+    /// The number by which the member knows the connection. It is random, because the member makes
+    /// request ids of its own from it, which a client must not be able to guess.
     id: u64,
     link: Link,
     shared: Rc<Shared>,
@@ -333,14 +332,8 @@ struct Connection {
     name: Option<String>,
     role: Role,
     wrong_passwords: u32,
-    /// True once the client has used `SESSION`: each of its writes then has a request id of its
-    /// own.
-    has_session: bool,
     /// True if the connection ends after the current answer.
     is_closing: bool,
-    /// The request id of the next write, if the client has resumed a session of another cluster, as
-    /// it does after an export and import.
-    foreign: Option<ForeignRequest>,
     /// The time from which the current command's timeout counts. All steps of the command share it.
     waits_since: Instant,
 }
@@ -357,9 +350,7 @@ impl Connection {
             name: None,
             role: Role::Anonymous,
             wrong_passwords: 0,
-            has_session: false,
             is_closing: false,
-            foreign: None,
             waits_since: clock::instant(),
         })
     }
@@ -494,32 +485,36 @@ impl Connection {
         if is_new_client && !self.admit(Role::Client) {
             return self.close(error(FULL)).into();
         }
-        if self.role != Role::Anonymous
-            && let Some(plan) = self.plan(name, words).await
-        {
+        let is_admitted = self.role != Role::Anonymous;
+        if is_admitted && name == "ONCE" {
+            return self.once(words).await;
+        } else if is_admitted && let Some(plan) = self.plan(name, words).await {
             return plan;
         }
         self.settle().await;
-        let texts: Option<Vec<&str>> = words
-            .iter()
-            .map(|it| it.text().filter(|it| it.len() <= TEXT_BYTES_MAX))
-            .collect();
-        Plan::from(match (name, texts) {
+        Plan::from(match (name, texts(words)) {
             ("EXPORT", _) if self.role == Role::Operator => {
                 self.request(RequestKind::Export(words.first().cloned()))
                     .await
             }
+            ("REQUESTID", _) if is_admitted => self.issue_request_id(words).await,
             (_, Some(texts)) => self.handle(name, &texts).await,
-            (_, None) if self.role == Role::Anonymous && name != "AUTH" => error(NO_PASSWORD),
-            (_, None) if self.names().any(|it| it == name) => error(&format!(
-                "REFUSED {name} takes short UTF-8 text here: only raft and pbft store any bytes"
-            )),
-            (_, None) => self.unknown(name),
+            (_, None) if !is_admitted && name != "AUTH" => error(NO_PASSWORD),
+            (_, None) => self.no_text(name),
         })
     }
 
+    /// The reply to a command with an argument that is too long, or is no text.
+    fn no_text(&self, name: &str) -> Value {
+        if !self.names().any(|it| it == name) {
+            return self.unknown(name);
+        }
+        error(&format!(
+            "REFUSED {name} takes short UTF-8 text here: only raft and pbft store any bytes"
+        ))
+    }
+
     async fn handle(&mut self, name: &str, rest: &[&str]) -> Value {
-        self.has_session |= name == "SESSION";
         match (name, rest) {
             ("QUIT", _) => self.close(done()),
             ("AUTH", [password] | [_, password]) => self.authenticate(password).await,
@@ -543,10 +538,7 @@ impl Connection {
                 Value::Bulk("# Replication\r\nrole:master\r\nconnected_slaves:0\r\n".into())
             }
             ("INFO", _) => self.info().await,
-            ("SESSION", []) => self.token(None).await,
-            ("SESSION", [what, key]) if what.eq_ignore_ascii_case("KEY") => {
-                self.token(Some(key)).await
-            }
+            ("SESSION", []) => self.token().await,
             ("SESSION", [text]) => self.resume(text).await,
             ("CONSISTENCY", [chosen]) => {
                 self.request(RequestKind::Consistency(chosen.to_ascii_uppercase()))
@@ -562,16 +554,7 @@ impl Connection {
             },
             ("FENCE" | "FETCH", rest) => self.step(name, rest).await.unwrap_or_else(Value::Error),
             ("CHAOS", what) => self.inject_fault(what).await,
-            ("MGET" | "EXISTS", [_, ..]) | ("STRLEN" | "TYPE", [_]) => self.read(name, rest).await,
-            ("GETSET", [key, value]) => self.set(key, value, &["GET"]).await,
-            ("SET", [key, value, options @ ..]) if !options.is_empty() => {
-                self.set(key, value, options).await
-            }
-            (name, rest) => match command(name, rest) {
-                Ok(Some(command)) => redis_value(name, self.command(command).await),
-                Ok(None) => self.unknown(name),
-                Err(wrong) => error(&wrong),
-            },
+            (name, rest) => self.on_key(None, name, rest).await,
         }
     }
 
@@ -687,61 +670,30 @@ impl Connection {
             .await)
     }
 
-    /// The suffix of this cluster's session tokens, which distinguishes them from the tokens of
-    /// other clusters.
-    fn origin(&self) -> String {
-        let name = format!(
-            "{} {}",
-            self.shared.settings.protocol,
-            locked(&self.shared.settings.cluster).id
-        );
-        format!("{:08x}", crc32fast::hash(name.as_bytes()))
+    /// The number that tells this cluster's request ids and session tokens from those of others.
+    fn cluster_checksum(&self) -> u32 {
+        let settings = &self.shared.settings;
+        let name = format!("{} {}", settings.protocol, locked(&settings.cluster).id);
+        crc32fast::hash(name.as_bytes())
     }
 
-    async fn token(&mut self, key: Option<&str>) -> Value {
-        self.foreign
-            .take_if(|it| key.is_some() || it.entry.is_none());
-        if let Some(foreign) = &self.foreign {
-            return Value::Bulk(foreign.token.clone());
-        }
-        let mut token = self
-            .request(RequestKind::Session(key.map(String::from)))
-            .await;
+    /// The end of each session token of this cluster.
+    fn token_suffix(&self) -> String {
+        format!(".{:08x}", self.cluster_checksum())
+    }
+
+    async fn token(&mut self) -> Value {
+        let mut token = self.request(RequestKind::Session).await;
         if let Value::Bulk(text) = &mut token {
-            *text += &format!(".{}", self.origin());
-        } else if let Value::Simple(text) = token {
-            return Value::Bulk(text);
+            *text += &self.token_suffix();
         }
         token
     }
 
     async fn resume(&mut self, token: &str) -> Value {
-        let own = self.origin();
-        let Some((session, origin)) = token.split_once('.') else {
-            let protocol = self.shared.settings.protocol;
-            return error(&format!(
-                "ERR that is no session of {protocol}: give what SESSION printed"
-            ));
-        };
-        let foreign = ForeignRequest::parse(token).filter(|_| origin != own);
-        let reply = match foreign {
-            // A new session begins, because the current one may belong to another client that used
-            // this connection before.
-            Some(_) => (self.shared.random)().map_or_else(
-                |why| error(&format!("ERR {why}")),
-                |id| {
-                    self.end_session();
-                    self.id = id;
-                    done()
-                },
-            ),
-            None if origin == own => self.request(RequestKind::Resume(session.into())).await,
-            None => error("ERR that is no session of this cluster: continue without it"),
-        };
-        if reply == done() {
-            self.foreign = foreign;
-        }
-        reply
+        // The member refuses any other text, and knows best why: it may have no sessions at all.
+        let seen = token.strip_suffix(&self.token_suffix()).unwrap_or("?");
+        self.request(RequestKind::Resume(seen.into())).await
     }
 
     async fn info(&mut self) -> Value {
@@ -758,97 +710,6 @@ impl Connection {
             ));
         }
         info
-    }
-
-    /// Executes `MGET`, `EXISTS`, `STRLEN` or `TYPE` by reading one key after the other. Stops at
-    /// the first error.
-    async fn read(&mut self, name: &str, keys: &[&str]) -> Value {
-        let mut values = Vec::new();
-        for key in keys {
-            let mut reply = self.execute(Command::Get { key: (*key).into() }).await;
-            // Only `MGET` shows a value's age. The others would take it for a part of the value.
-            if name != "MGET"
-                && let Reply::Answer(Answer::Aged { value, .. }) = reply
-            {
-                reply = Reply::Answer(Answer::Value(value));
-            }
-            let value = self.value(reply);
-            if let Value::Error(_) = value {
-                return value;
-            }
-            values.push(value);
-        }
-        match (name, &values[..]) {
-            ("MGET", _) => Value::Array(values),
-            ("TYPE", [Value::Nil]) => Value::Simple("none".into()),
-            ("TYPE", _) => Value::Simple("string".into()),
-            ("STRLEN", [Value::Bulk(text)]) => Value::Number((text.len() as u64).cast_signed()),
-            ("STRLEN", [Value::Array(_)]) => {
-                error("REFUSED the reply would not be one value: use GET")
-            }
-            _ => Value::Number(values.iter().map(|it| i64::from(*it != Value::Nil)).sum()),
-        }
-    }
-
-    /// Executes `SET` with options, by repeating a read and a compare-and-swap until no other write
-    /// interferes.
-    async fn set(&mut self, key: &str, value: &str, options: &[&str]) -> Value {
-        let has = |name: &str| {
-            options
-                .iter()
-                .any(|option| option.eq_ignore_ascii_case(name))
-        };
-        let absent = has("NX");
-        let present = has("XX");
-        let get = has("GET");
-        let known = [absent, present, get].into_iter().filter(|it| *it).count();
-        if known != options.len() || absent && present {
-            return error("ERR SET supports the options NX, XX and GET, and not NX with XX");
-        }
-        if absent && !get {
-            return redis_value("SET", self.command(swap(key, None, value)).await);
-        }
-        for _ in 0..SWAP_ATTEMPTS_MAX {
-            let before = match self.command(Command::Get { key: key.into() }).await {
-                Value::Nil => None,
-                Value::Bulk(text) => Some(text),
-                other @ Value::Error(_) => return other,
-                Value::Simple(_)
-                | Value::Number(_)
-                | Value::Array(_)
-                | Value::Map(_)
-                | Value::Bytes(_)
-                | Value::NilArray => {
-                    return error(
-                        "REFUSED the key has several conflicting values: overwrite them with a SET \
-                         without options",
-                    );
-                }
-            };
-            let reply = || match (get, &before) {
-                (true, Some(text)) => Value::Bulk(text.clone()),
-                (true, None) => Value::Nil,
-                (false, _) => done(),
-            };
-            if absent && before.is_some() || present && before.is_none() {
-                return if get { reply() } else { Value::Nil };
-            }
-            let swapped = self.command(swap(key, before.as_deref(), value)).await;
-            match &swapped {
-                // Another client changed the key in between.
-                Value::Number(0) => {}
-                Value::Number(_) => return reply(),
-                Value::Simple(_)
-                | Value::Error(_)
-                | Value::Bulk(_)
-                | Value::Nil
-                | Value::Array(_)
-                | Value::Map(_)
-                | Value::Bytes(_)
-                | Value::NilArray => return swapped,
-            }
-        }
-        error("BUSY other clients keep changing this key; it was not written")
     }
 
     /// The role to which a password admits, if any.
@@ -988,33 +849,7 @@ impl Connection {
     }
 
     async fn command(&mut self, command: Command) -> Value {
-        let reply = self.execute(command).await;
-        self.value(reply)
-    }
-
-    async fn execute(&mut self, command: Command) -> Reply {
-        let Some(retry) = &self.foreign else {
-            return self.ask(RequestKind::Command(command)).await;
-        };
-        let suffixes = locked(&self.shared.settings.cluster).protocol.suffixes;
-        let retried = imported::without_suffix(command.clone(), suffixes.linearizable);
-        if !retry.is_for(&retried) {
-            return self.ask(RequestKind::Command(command)).await;
-        }
-        let Some(key) = retry.entry.clone() else {
-            return Reply::Answer(Answer::Forgotten);
-        };
-        let entry = self
-            .request(RequestKind::Command(Command::Get { key }))
-            .await;
-        if let Value::Error(_) = entry {
-            return Reply::Value(entry);
-        }
-        self.foreign.iter_mut().for_each(|retry| retry.entry = None);
-        Reply::Answer(imported::answer(
-            retried,
-            &entry.bytes().unwrap_or_default(),
-        ))
+        self.request(RequestKind::Command(command)).await
     }
 
     async fn request(&mut self, kind: RequestKind) -> Value {
@@ -1025,7 +860,7 @@ impl Connection {
     async fn ask(&mut self, kind: RequestKind) -> Reply {
         // Only a command shares the deadline of the client's current wait. The other requests get a
         // fresh one, because they concern only this member, and work even while it has no quorum.
-        let patience = if let RequestKind::Command(_) = kind {
+        let patience = if let RequestKind::Command(_) | RequestKind::Once(..) = kind {
             self.patience()
         } else {
             Patience::from_now()
@@ -1107,10 +942,11 @@ impl Connection {
                 "UNKNOWN outcome: no acknowledgement in time; it may or may not take effect, now \
                  or later",
             ),
-            Answer::Forgotten => error(&format!(
-                "{FORGOTTEN}: this attempt had no effect; an earlier one with the same request id \
-                 may have had one"
-            )),
+            Answer::Forgotten => error(FORGOTTEN),
+            Answer::UnknownForGood => error(
+                "UNKNOWN forgotten: the command may have taken effect, but no later attempt will",
+            ),
+            Answer::Declined(why) => error(&format!("BUSY {why}")),
         }
     }
 }
@@ -1139,76 +975,7 @@ fn failure_for(obstacle: &str, answer: &Answer) -> Option<Value> {
     )))
 }
 
-fn command(name: &str, rest: &[&str]) -> Result<Option<Command>, String> {
-    let number = |text: &str| {
-        let number: Option<i64> = text.parse().ok();
-        number.ok_or(NOT_A_NUMBER)
-    };
-    let add = |key: &str, by: i64| Command::Add {
-        key: key.into(),
-        by,
-    };
-    Ok(Some(match (name, rest) {
-        ("CALL", words) => Command::Call(words.join(" ")),
-        ("GET", [key]) => Command::Get { key: (*key).into() },
-        ("SET", [key, value]) => Command::Set {
-            key: (*key).into(),
-            value: (*value).into(),
-        },
-        ("SETNX", [key, value]) => swap(key, None, value),
-        ("CAS", [key, old, new]) => swap(key, Some(old), new),
-        ("DEL" | "UNLINK", [key]) => Command::Delete { key: (*key).into() },
-        ("INCR", [key]) => add(key, 1),
-        ("DECR", [key]) => add(key, -1),
-        ("INCRBY", [key, by]) => add(key, number(by)?),
-        ("DECRBY", [key, by]) => {
-            let by = number(by)?.checked_neg();
-            add(key, by.ok_or(NOT_A_NUMBER)?)
-        }
-        ("RPUSH", [key, value]) => Command::Append {
-            key: (*key).into(),
-            value: (*value).into(),
-        },
-        ("LRANGE", [key, first, last]) => page(key, number(first)?, number(last)?)?,
-        _ => return Ok(None),
-    }))
-}
-
-/// Converts an answer to the one that Redis gives to the same command.
-fn redis_value(name: &str, value: Value) -> Value {
-    match (name, value) {
-        ("SET", Value::Number(0)) => Value::Nil,
-        ("SET", Value::Number(_)) => done(),
-        // Not every protocol knows whether the key existed.
-        ("DEL" | "UNLINK", Value::Simple(_)) => Value::Number(1),
-        (_, value) => value,
-    }
-}
-
-/// Builds the command that reads the log from position `first` to `last`, or to the end if `last`
-/// is -1. The machine limits the size of the page.
-fn page(key: &str, first: i64, last: i64) -> Result<Command, String> {
-    let first_position = u64::try_from(first);
-    let count = if last == -1 {
-        u32::MAX
-    } else {
-        let count = last.saturating_sub(first).saturating_add(1);
-        u32::try_from(count.clamp(0, i64::from(u32::MAX))).unwrap_or(u32::MAX)
-    };
-    match first_position {
-        Ok(first) if last >= -1 => Ok(Command::Page {
-            key: key.into(),
-            first,
-            count,
-        }),
-        Ok(_) | Err(_) => Err("ERR positions start at 0; -1 as the last one means the end".into()),
-    }
-}
-
-fn swap(key: &str, expected: Option<&str>, new: &str) -> Command {
-    Command::CompareAndSwap {
-        key: key.into(),
-        expected: expected.map(Into::into),
-        new: new.into(),
-    }
+/// The reply to an attempt with a request id that has failed with this error, and had no effect.
+fn not_this_attempt(why: &str) -> Value {
+    error(&format!("{NOT_THIS_ATTEMPT}{why}"))
 }

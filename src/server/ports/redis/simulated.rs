@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 use std::task::{Context, Wake, Waker};
 use std::time::Duration;
-use std::{fmt, io};
+use std::{fmt, io, iter};
 
 use quorate_runtime::Stop;
 use quorate_runtime::journal::Flush;
@@ -18,6 +18,7 @@ use quorate_runtime::net::Socket;
 use tokio::runtime::{Builder, Runtime};
 
 use super::listener::{ConnectionSettings, Listener, WAIT_MAX};
+pub use super::listener::{FORGOTTEN, NOT_THIS_ATTEMPT};
 use crate::member::requests::{CALL_TIMEOUT, Request};
 use crate::member::{CommandMetrics, Member};
 use crate::ports::connections::Connections;
@@ -30,10 +31,15 @@ use crate::settings::credentials::Admission;
 /// The time after which requests are offered again to a member that has not taken them all.
 const TURN: Duration = Duration::from_micros(50);
 
+/// A function that takes requests from a port, and returns the next one for its member.
+pub type Relay = Box<dyn FnMut(&mut dyn Iterator<Item = Request>) -> Option<Request>>;
+
 /// A member with a Redis port in memory. Commands are answered within [`CALL_TIMEOUT`].
 pub struct SimulatedMember<M: Served, F, S> {
     /// The member behind the port.
     pub member: Member<M, F, S>,
+    /// The way from the port to the member. A simulator replaces it to seed a bug of the port.
+    pub relay: Relay,
     listener: Listener,
     slots: Arc<Connections>,
     /// The number of the latest connection.
@@ -85,6 +91,7 @@ impl<M: Served, F: Flush<M>, S: Socket> SimulatedMember<M, F, S> {
         listener.follow(&member, Duration::ZERO);
         Ok(Self {
             member,
+            relay: Box::new(|requests| requests.next()),
             listener,
             slots: Connections::new(node, "client", usize::from(u16::MAX)),
             connections: 0,
@@ -119,7 +126,9 @@ impl<M: Served, F: Flush<M>, S: Socket> SimulatedMember<M, F, S> {
         others: impl Iterator<Item = Request>,
     ) -> Result<(), Stop> {
         self.run_tasks();
-        let requests = others.chain(self.listener.requests());
+        let mut of_port = self.listener.requests();
+        let relay = &mut self.relay;
+        let requests = others.chain(iter::from_fn(move || relay(&mut of_port)));
         self.member.run_batch(now, requests, || now)?;
         self.listener.follow(&self.member, now);
         self.run_tasks();

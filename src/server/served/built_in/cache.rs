@@ -11,7 +11,7 @@
 //! With a suffix, the answer includes the value's maximum age in milliseconds. A command such as
 //! `CONSISTENCY CURRENT` changes the default of a connection.
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::ParseError;
 use crate::served::calls::unsupported;
@@ -28,7 +28,7 @@ const KEY_BYTES_MAX: usize = 128;
 const VALUE_BYTES_MAX: usize = 768;
 
 /// The freshness that a read requires. The module documentation describes the three levels.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Freshness {
     Current,
     Cached,
@@ -60,7 +60,7 @@ impl Freshness {
 
 /// The session of a client: its default freshness, and whether its pending read asks for the
 /// value's age.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Client {
     default_need: Freshness,
     /// The length of the cache's clock tick in milliseconds, if the pending read asks for the age.
@@ -152,7 +152,7 @@ impl Calls for Cache {
         }
     }
 
-    fn set_consistency(client: &mut Client, consistency: &str) -> Result<(), ParseError> {
+    fn set_consistency(&self, client: &mut Client, consistency: &str) -> Result<(), ParseError> {
         client.default_need = Freshness::parse(consistency)?;
         Ok(())
     }
@@ -194,7 +194,10 @@ impl Calls for Cache {
                     value,
                 }
             }
-            Command::Delete { .. } | Command::CompareAndSwap { .. } | Command::Add { .. } => {
+            Command::Delete { .. }
+            | Command::CompareAndSwap { .. }
+            | Command::Add { .. }
+            | Command::Exchange { .. } => {
                 return Err(unsupported::<Self>(
                     &command,
                     "it only puts and gets; use raft",

@@ -5,11 +5,12 @@
 
 use std::ops::Bound;
 
-use crate::served::calls::unsupported;
+use crate::served::calls::{decode_token, encode_token, unsupported};
 use crate::served::export::page_of_keys;
 use crate::served::health::format_vector;
 use crate::served::{
-    Answer, Calls, Command, Export, FromSettings, Health, Progress, Rebuilder, Served, Stored,
+    Answer, Calls, Command, Export, FromSettings, Health, Progress, Rebuilder, Served, Sessions,
+    Stored,
 };
 use crate::settings::Cluster;
 use crate::settings::profile::{Profile, Replication};
@@ -51,6 +52,10 @@ impl Served for Causal {
         self.timeouts.conflict()
     }
 
+    fn as_sessions(&self) -> Option<&dyn Sessions<Self>> {
+        Some(self)
+    }
+
     fn as_export(&self) -> Option<&dyn Export<Self>> {
         Some(self)
     }
@@ -90,10 +95,9 @@ impl Calls for Causal {
                 key,
                 value: String::new(),
             }),
-            Command::CompareAndSwap { .. } | Command::Add { .. } => Err(unsupported::<Self>(
-                &command,
-                "each member answers on its own; use raft",
-            )),
+            Command::CompareAndSwap { .. } | Command::Add { .. } | Command::Exchange { .. } => Err(
+                unsupported::<Self>(&command, "each member answers on its own; use raft"),
+            ),
             Command::Members(_)
             | Command::TransferLeadership(_)
             | Command::Append { .. }
@@ -171,6 +175,16 @@ impl Health for Causal {
             Stored::freed("waiting_calls", state.volatile.waiting.len()),
             Stored::per_key("tombstones", deleted_keys(state)),
         ]
+    }
+}
+
+impl Sessions<Self> for Causal {
+    fn token(&self, seen: &Vector) -> Vec<u8> {
+        encode_token(seen)
+    }
+
+    fn resume(&self, seen: &mut Vector, token: &[u8]) -> bool {
+        decode_token(seen, token)
     }
 }
 

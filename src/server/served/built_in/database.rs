@@ -1,10 +1,12 @@
 //! Clients' access to the database, whose hash ring can change while clients read and write.
 //!
-//! A key may end in `@` and a consistency level, such as `colour@ONE`. The default level is a
-//! quorum. An unknown level in capitals is an error. Some commands need the agreement of a
-//! majority, and so accept no level: those that compare, add or carry a request id. Every command
-//! accepts `@SERIAL`, with which a get, a set or a delete needs such an agreement too. A key that
-//! is accessed only by commands with agreement is linearizable.
+//! A cluster writes in one way, which the setting `writes` chooses.
+//!
+//! - **The last write wins.** A key may end in `@` and a consistency level, such as `colour@ONE`.
+//!   The default level is a quorum. An unknown level in capitals is an error. Commands that depend
+//!   on the previous value are refused, and there are no request ids.
+//! - **Agreed.** A majority of a key's replicas agrees on every command, so all are linearizable.
+//!   The only level is `@QUORUM`.
 //!
 //! The settings give the replication factor and each member's rack. Racks decide only where the
 //! replicas of a key are. The operator is warned if the loss of one rack would stop the service.
@@ -16,27 +18,26 @@
 use std::collections::BTreeSet;
 use std::ops::Bound;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::ParseError;
 use crate::clock::now;
-use crate::served::calls::unsupported;
+use crate::served::calls::{decode_token, encode_token, unsupported};
 use crate::served::export::page_of_keys;
 use crate::served::health::has_majority;
-use crate::served::request_ids::KeyedSession;
-use crate::served::request_ids::remembered;
+use crate::served::request_ids::{self, remembered};
 use crate::served::{
-    Answer, Audit, Calls, Command, Export, FromSettings, Health, Members, Rebuilder,
-    RememberedRequest, RequestIds, Served, Stored,
+    Answer, Audit, Calls, Command, Export, FromSettings, Health, IssuedId, Members, Rebuilder,
+    RememberedRequest, RequestIds, Served, Sessions, Stored,
 };
 use crate::settings::Cluster;
 use crate::settings::placement::Placement;
-use crate::settings::profile::{Deduplication, KeySuffixes, MemberChanges, Profile, Replication};
+use crate::settings::profile::{MemberChanges, Profile, Replication, Writes};
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::MemberChange;
 use quorate_protocols::storage::database::{
-    self, Attempt, CompareAndSet, Failure, KEY_BYTES_MAX, Level, Outcome, Stamp, Token, Tombstones,
-    UnknownLevel, VALUE_BYTES_MAX, moment, physical,
+    self, Conflicts, Failure, KEY_BYTES_MAX, Level, Stamp, Token, Tombstones, UnknownLevel,
+    VALUE_BYTES_MAX, moment, physical,
 };
 use quorate_protocols::storage::expired::EXPIRED_MIN;
 use quorate_protocols::storage::rebalance::{
@@ -45,126 +46,101 @@ use quorate_protocols::storage::rebalance::{
 use quorate_protocols::storage::replace::Rebuild as _;
 use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::clock::HybridTime;
-use quorate_protocols::values::kv::{self, Operation};
+use quorate_protocols::values::kv::{self, Operation, RequestId};
 use quorate_protocols::values::ring::Ring;
 
-/// The key suffix that makes any command go through the agreement of a majority.
-const SERIAL: &str = "@SERIAL";
+/// The reason why a cluster in which the last write wins refuses a command.
+const NEEDS_AGREEMENT: &str = "where the last write wins, no command can depend on the previous \
+    value; use SET and DEL, or a cluster that was created with `quorate init --writes agreed`";
+/// The reason why a cluster with agreed writes refuses a consistency level.
+const ONE_LEVEL: &str = "a majority agrees on every command of this cluster: leave out the level";
 /// The maximum time by which a request id may be ahead of this member's clock, in milliseconds.
 /// This is the assumed maximum skew between the members' clocks.
 const LEEWAY_MS: u64 = 10_000;
 
-/// The session of a client: the versions that it has seen, and its request ids.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+/// The session of a connection, where the last write wins.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Client {
+    /// The versions that the client has seen.
     token: Token,
-    keyed: KeyedSession,
     /// The consistency level for commands whose key has no level.
     level: Level,
 }
 
-/// The consistency that the end of a key asks for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Suffix {
-    /// The key has no suffix, so the command and its connection decide.
-    Absent,
-    /// A plain read or write at this level.
-    Level(Level),
-    /// The agreement of a majority.
-    Serial,
+fn is_agreed(machine: &Rebalance) -> bool {
+    machine.database.conflicts == Conflicts::Agreement
 }
 
-/// Splits a key into its name and its suffix.
-fn split(key: &str) -> Result<(String, Suffix), Answer> {
-    if let Some(name) = key.strip_suffix(SERIAL) {
-        return Ok((name.into(), Suffix::Serial));
-    }
+/// Removes the consistency level from the end of a key, and returns that level if there was one.
+fn take_level(key: &mut String) -> Result<Option<Level>, Answer> {
     let is_letter = |letter: char| letter.is_ascii_uppercase() || letter == '_';
     let is_word = |word: &str| !word.is_empty() && word.chars().all(is_letter);
     let Some((name, word)) = key.rsplit_once('@').filter(|(_, word)| is_word(word)) else {
-        return Ok((key.into(), Suffix::Absent));
+        return Ok(None);
     };
-    match word.parse() {
-        Ok(level) => Ok((name.into(), Suffix::Level(level))),
-        Err(unknown) => Err(Answer::Refused(std::format!("{unknown} SERIAL"))),
+    let refusal = |unknown: UnknownLevel| Answer::Refused(unknown.to_string());
+    let level = word.parse().map_err(refusal)?;
+    key.truncate(name.len());
+    Ok(Some(level))
+}
+
+/// Converts a command into an operation whose key has no level, and returns that level beside it.
+fn operation(mut command: Command) -> Result<(Operation, Option<Level>), Answer> {
+    let level = command.key_mut().map(take_level).transpose()?.flatten();
+    match request_ids::operation(command) {
+        Ok(operation) => Ok((operation, level)),
+        Err(other) => Err(unsupported::<Rebalance>(&other, "use raft")),
     }
 }
 
-/// Returns the key of a command that needs the agreement of a majority, without any `@SERIAL`.
-/// Refuses a key with any other level.
-fn key_of_agreed(key: &str) -> Result<String, Answer> {
-    match split(key)? {
-        (name, Suffix::Absent | Suffix::Serial) => Ok(name),
-        (_, Suffix::Level(_)) => Err(Answer::Refused(
-            "a majority agrees on commands that compare, add or carry a request id: leave out the \
-             level, or use @SERIAL"
-                .into(),
-        )),
-    }
-}
-
-impl Client {
-    /// True if commands on this key carry request ids, whatever suffix the key has.
-    fn has_id_for(&self, key: &str) -> bool {
-        split(key).is_ok_and(|(name, _)| self.keyed.has_id_for(&name))
-    }
-
-    /// True if a set or a delete of this key needs the agreement of a majority.
-    fn agrees_on_writes(&self, key: &str) -> bool {
-        key.ends_with(SERIAL) || self.has_id_for(key)
-    }
-
-    /// Returns the name of a key that is read or written without agreement, and the level.
-    fn plain(&self, key: &str) -> Result<(String, Level), Answer> {
-        Ok(match split(key)? {
-            (name, Suffix::Level(level)) => (name, level),
-            (name, Suffix::Absent | Suffix::Serial) => (name, self.level),
-        })
-    }
-
-    /// Builds a call that carries a request id, so that it takes effect once, by agreement of a
-    /// majority.
-    fn agreed_call(
-        &mut self,
-        call_id: CallId,
-        state: &State<Rebalance>,
-        operation: Operation,
-    ) -> database::Call {
-        let attempt = if self.keyed.may_be_retry(operation.key()) {
-            Attempt::Retry
-        } else {
-            Attempt::First
-        };
-        let request_id = self.keyed.issue(&operation, self.known(state));
-        // The ballot must be later than the request id, and this member's clock may be behind that
-        // of the member that assigned the id.
-        let now = now();
-        let named = physical(request_id.since);
-        let is_early = now <= named && moment(state.durable.database.time) < request_id.since;
-        let now = if is_early && named < now.max(state.durable.database.time.physical) + LEEWAY_MS {
-            named + 1
-        } else {
-            now
-        };
-        database::Call::Command {
-            call_id,
-            now,
-            request_id,
-            attempt,
-            operation,
+/// Builds the call of a cluster in which the last write wins.
+fn plain_call(call_id: CallId, client: &Client, command: Command) -> Result<Call, Answer> {
+    let (operation, level) = operation(command)?;
+    let level = level.unwrap_or(client.level);
+    let token = client.token.clone();
+    let write = match operation {
+        Operation::Get { key } => {
+            return Ok(Call::Database(database::Call::Read {
+                call_id,
+                key,
+                level,
+                token,
+            }));
         }
-    }
+        Operation::Put { key, value } => (key, Some(value)),
+        Operation::Delete { key } => (key, None),
+        Operation::CompareAndSwap { .. }
+        | Operation::Increment { .. }
+        | Operation::Exchange { .. }
+        | Operation::Batch(_) => {
+            return Err(Answer::Refused(NEEDS_AGREEMENT.into()));
+        }
+    };
+    Ok(Call::Database(database::Call::Write {
+        call_id,
+        now: now(),
+        writes: std::vec![write],
+        level,
+        token,
+    }))
+}
 
-    /// Returns the timestamp for a new request id. It is the latest of the end of the previous
-    /// millisecond, the last time that the client has seen, and the last time that this member has
-    /// seen.
-    fn known(&self, state: &State<Rebalance>) -> u64 {
-        let before = HybridTime {
-            physical: now().saturating_sub(1),
-            counter: u32::MAX,
-        };
-        moment(state.durable.database.time.max(self.token.time).max(before))
-    }
+/// Builds the call of a cluster with agreed writes. `now` is the time for its ballot.
+fn agreed_call(
+    call_id: CallId,
+    now: u64,
+    request_id: Option<RequestId>,
+    command: Command,
+) -> Result<Call, Answer> {
+    let (operation, None | Some(Level::Quorum)) = operation(command)? else {
+        return Err(Answer::Refused(ONE_LEVEL.into()));
+    };
+    Ok(Call::Database(database::Call::Transact {
+        call_id,
+        now,
+        request_id,
+        operation,
+    }))
 }
 
 /// The settings on which all members must agree. Journals and datagrams carry a digest of the
@@ -175,6 +151,7 @@ pub struct ClusterParameters {
     spares: NodeSet,
     replication_factor: u32,
     virtual_nodes_per_member: u32,
+    is_agreed: bool,
     #[serde(skip_serializing_if = "is_one_rack")]
     racks: Vec<NodeSet>,
 }
@@ -186,18 +163,14 @@ fn is_one_rack(racks: &[NodeSet]) -> bool {
 
 pub(super) const PROFILE: Profile = Profile {
     replication: Replication::Ring,
-    deduplication: Deduplication::PerAgreedKey,
     member_changes: MemberChanges::Spares,
-    suffixes: KeySuffixes {
-        quorum: "@QUORUM",
-        linearizable: SERIAL,
-    },
+    default_level: "@QUORUM",
+    writes: Some(Writes::LastWriteWins),
     ..Profile::new("database", 1..=64)
 };
 
 impl FromSettings for Rebalance {
-    const VERSION: &'static str = "database/4";
-    const REVISION: u32 = 1;
+    const VERSION: &'static str = "database/5";
     type ClusterParameters = ClusterParameters;
 
     fn cluster_parameters(cluster: &Cluster) -> Self::ClusterParameters {
@@ -210,14 +183,19 @@ impl FromSettings for Rebalance {
             spares: cluster.spares,
             replication_factor: if is_default { FACTOR } else { factor },
             virtual_nodes_per_member: VIRTUAL_NODES,
+            is_agreed: cluster.protocol.writes == Some(Writes::Agreed),
             racks: cluster.placement.racks.clone(),
         }
     }
 
     fn machine(cluster: &Cluster, me: NodeId) -> Self {
         let Placement { factor, racks } = cluster.placement.clone();
-        Self::in_racks(me, cluster.quorums.members(), cluster.spares, factor, racks)
-            .expect("the settings were checked: there are enough members for the factor")
+        let machine = Self::in_racks(me, cluster.quorums.members(), cluster.spares, factor, racks)
+            .expect("the settings were checked: there are enough members for the factor");
+        match cluster.protocol.writes {
+            Some(Writes::Agreed) => machine.with_agreement(),
+            Some(Writes::LastWriteWins) | None => machine,
+        }
     }
 }
 
@@ -239,7 +217,11 @@ impl Served for Rebalance {
     }
 
     fn as_request_ids(&self) -> Option<&dyn RequestIds<Self>> {
-        Some(self)
+        is_agreed(self).then_some(self)
+    }
+
+    fn as_sessions(&self) -> Option<&dyn Sessions<Self>> {
+        (!is_agreed(self)).then_some(self)
     }
 
     fn as_members(&self) -> Option<&dyn Members<Self>> {
@@ -260,112 +242,49 @@ impl Calls for Rebalance {
     const STAMPS_WRITES: bool = true;
     type Session = Client;
 
-    fn session(unique: u64) -> Client {
+    fn session(_: u64) -> Client {
         Client {
             token: Token::default(),
-            keyed: KeyedSession::new(unique),
             level: Level::Quorum,
         }
     }
 
-    fn set_consistency(client: &mut Client, consistency: &str) -> Result<(), ParseError> {
-        let unknown = |error: UnknownLevel| ParseError::Consistency {
-            reason: error.to_string(),
+    fn set_consistency(&self, client: &mut Client, consistency: &str) -> Result<(), ParseError> {
+        let reason = match consistency.parse() {
+            Ok(level) if level == Level::Quorum || !is_agreed(self) => {
+                client.level = level;
+                return Ok(());
+            }
+            Ok(_) => ONE_LEVEL.into(),
+            Err(unknown) => UnknownLevel::to_string(&unknown),
         };
-        client.level = consistency.parse().map_err(unknown)?;
-        Ok(())
+        Err(ParseError::Consistency { reason })
     }
 
-    #[expect(clippy::too_many_lines, reason = "one table of short cases")]
     fn call(
         &self,
         call_id: CallId,
         client: &mut Client,
-        state: &State<Self>,
+        _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        let now = now();
-        let write = |key, level, value, client: &Client| database::Call::Write {
-            call_id,
-            now,
-            writes: std::vec![(key, value)],
-            level,
-            token: client.token.clone(),
+        let Command::Members(change) = command else {
+            return if is_agreed(self) {
+                agreed_call(call_id, now(), None, command)
+            } else {
+                plain_call(call_id, client, command)
+            };
         };
-        let propose = |proposal| Ok(Call::Change { call_id, proposal });
-        let call = match command {
-            Command::Get { key } if key.ends_with(SERIAL) => database::Call::Transact {
-                call_id,
-                now,
-                key: key_of_agreed(&key)?,
-                change: None,
-            },
-            Command::Get { key } => {
-                let (key, level) = client.plain(&key)?;
-                database::Call::Read {
-                    call_id,
-                    key,
-                    level,
-                    token: client.token.clone(),
-                }
-            }
-            Command::Set { key, value } if client.agrees_on_writes(&key) => {
-                let key = key_of_agreed(&key)?;
-                client.agreed_call(call_id, state, Operation::Put { key, value })
-            }
-            Command::Set { key, value } => {
-                let (key, level) = client.plain(&key)?;
-                write(key, level, Some(value), client)
-            }
-            Command::Delete { key } if client.agrees_on_writes(&key) => {
-                let key = key_of_agreed(&key)?;
-                client.agreed_call(call_id, state, Operation::Delete { key })
-            }
-            Command::Delete { key } => {
-                let (key, level) = client.plain(&key)?;
-                write(key, level, None, client)
-            }
-            Command::CompareAndSwap { key, expected, new } if client.has_id_for(&key) => {
-                let key = key_of_agreed(&key)?;
-                let operation = Operation::CompareAndSwap { key, expected, new };
-                client.agreed_call(call_id, state, operation)
-            }
-            // A compare-and-swap without an assigned request id is not recorded for deduplication.
-            // A key keeps only a limited number of such records, and each new one displaces another
-            // client's.
-            Command::CompareAndSwap { key, expected, new } => database::Call::Transact {
-                call_id,
-                now,
-                key: key_of_agreed(&key)?,
-                change: Some(CompareAndSet {
-                    expected,
-                    new: Some(new),
-                }),
-            },
-            Command::Add { key, by } => {
-                let key = key_of_agreed(&key)?;
-                client.agreed_call(call_id, state, Operation::Increment { key, by })
-            }
-            Command::Members(MemberChange::AddLearner(node)) => {
-                return propose(self.join(node));
-            }
-            Command::Members(MemberChange::Remove(node)) => {
-                return propose(Proposal::Leave { node });
-            }
-            Command::Members(MemberChange::Promote(_) | MemberChange::Replace(_)) => {
+        let proposal = match change {
+            MemberChange::AddLearner(node) => self.join(node),
+            MemberChange::Remove(node) => Proposal::Leave { node },
+            MemberChange::Promote(_) | MemberChange::Replace(_) => {
                 return Err(Answer::Refused(
                     "an added member joins by itself once it has its data: INFO shows when".into(),
                 ));
             }
-            Command::TransferLeadership(_)
-            | Command::Append { .. }
-            | Command::Page { .. }
-            | Command::Call(_)
-            | Command::Batch(_) => {
-                return Err(unsupported::<Self>(&command, "use raft"));
-            }
         };
-        Ok(Call::Database(call))
+        Ok(Call::Change { call_id, proposal })
     }
 
     fn call_id(event: &Event) -> Option<u64> {
@@ -373,7 +292,6 @@ impl Calls for Rebalance {
             Event::Database(
                 database::Event::Wrote { call_id, .. }
                 | database::Event::Read { call_id, .. }
-                | database::Event::Transacted { call_id, .. }
                 | database::Event::Replied { call_id, .. }
                 | database::Event::Refused { call_id, .. }
                 | database::Event::Failed { call_id, .. },
@@ -434,7 +352,7 @@ impl Health for Rebalance {
         let memory = &state.volatile.database;
         let cells = || durable.table.cells.values();
         let tombstones = cells().filter(|cell| cell.is_tombstone()).count();
-        let records = cells().filter_map(|cell| cell.version()?.completions.as_deref());
+        let records = cells().filter_map(|cell| cell.version()?.completions());
         let open = durable
             .promises
             .values()
@@ -473,20 +391,57 @@ impl Health for Rebalance {
 }
 
 impl RequestIds<Self> for Rebalance {
-    fn assign_request_id(&self, client: &mut Client, state: &State<Self>, key: Option<&str>) {
-        let known = client.known(state);
-        let key = key.map(|key| split(key).map_or_else(|_| key.into(), |(name, _)| name));
-        client.keyed.assign(key.as_deref(), |_| known);
+    /// The end of the previous millisecond, or the last time that this member has seen if that is
+    /// later.
+    fn position(&self, state: &State<Self>, _: &str) -> u64 {
+        let before = HybridTime {
+            physical: now().saturating_sub(1),
+            counter: u32::MAX,
+        };
+        moment(state.durable.database.time.max(before))
     }
 
-    fn next_request(&self, session: &Client) -> Option<String> {
-        session.keyed.next_request()
+    fn call_once(
+        &self,
+        call_id: CallId,
+        id: IssuedId,
+        state: &State<Self>,
+        command: Command,
+    ) -> Result<Call, Answer> {
+        // The ballot must be later than the request id, and this member's clock may be behind that
+        // of the member that issued the id.
+        let seen = state.durable.database.time;
+        let now = now();
+        let issued = physical(id.since);
+        let is_early = now <= issued && moment(seen) < id.since;
+        // Such a ballot would stamp all later versions with that clock's error. The id is not
+        // forgotten either, for a later attempt may succeed.
+        if is_early && issued >= now.max(seen.physical) + LEEWAY_MS {
+            return Err(Answer::Declined(format!(
+                "the clock of {}, which issued the request id, was {} s ahead of this member's: \
+                 set the clocks right",
+                id.issuer,
+                (issued - now) / 1000
+            )));
+        }
+        let now = if is_early { issued + 1 } else { now };
+        agreed_call(call_id, now, Some(id.request_id()), command)
     }
 
     fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {
         let cells = state.durable.database.table.cells.values();
-        let records = cells.filter_map(|cell| cell.version()?.completions.as_deref());
+        let records = cells.filter_map(|cell| cell.version()?.completions());
         records.flat_map(|it| remembered(it, 0)).collect()
+    }
+}
+
+impl Sessions<Self> for Rebalance {
+    fn token(&self, client: &Client) -> Vec<u8> {
+        encode_token(&client.token)
+    }
+
+    fn resume(&self, client: &mut Client, token: &[u8]) -> bool {
+        decode_token(&mut client.token, token)
     }
 }
 
@@ -505,7 +460,7 @@ impl Export<Self> for Rebalance {
 
 impl Audit<Self> for Rebalance {
     fn orders_writes(&self) -> bool {
-        true
+        !is_agreed(self)
     }
 
     fn version(&self, event: &Event, key: &str) -> Option<Stamp> {
@@ -514,8 +469,7 @@ impl Audit<Self> for Rebalance {
                 database::Event::Wrote { token, .. } | database::Event::Read { token, .. },
             ) => token.of(key).stamp,
             Event::Database(
-                database::Event::Transacted { .. }
-                | database::Event::Replied { .. }
+                database::Event::Replied { .. }
                 | database::Event::Refused { .. }
                 | database::Event::Failed { .. },
             )
@@ -603,17 +557,7 @@ fn answer(event: database::Event, client: &mut Client) -> Answer {
             client.token.merge(&token);
             Answer::Value(values.into_iter().next())
         }
-        database::Event::Transacted { outcome, .. } => match outcome {
-            Outcome::Applied => Answer::Swapped(true),
-            Outcome::Unexpected(_) => Answer::Swapped(false),
-            Outcome::Found(value) => Answer::Value(value),
-        },
-        // The coordinator knows that this attempt did not take effect.
-        database::Event::Replied {
-            reply: kv::Reply::Forgotten,
-            ..
-        } => Answer::Forgotten,
-        database::Event::Replied { reply, .. } => client.keyed.answer(reply),
+        database::Event::Replied { reply, .. } => request_ids::answer_of_one_attempt(reply),
         database::Event::Refused { refusal, .. } => match refusal {
             database::Refusal::Busy => Answer::Busy,
             database::Refusal::Unavailable => Answer::Refused(
@@ -622,7 +566,8 @@ fn answer(event: database::Event, client: &mut Client) -> Answer {
             database::Refusal::Malformed => Answer::Refused(std::format!(
                 "a key has at most {KEY_BYTES_MAX} bytes and a value {VALUE_BYTES_MAX}"
             )),
-            database::Refusal::NotHere | database::Refusal::Exhausted => {
+            database::Refusal::NotHere => Answer::Refused(NEEDS_AGREEMENT.into()),
+            database::Refusal::Exhausted => {
                 Answer::Refused("this member's clock is at its last value: set it right".into())
             }
         },

@@ -100,10 +100,9 @@ impl Calls for Gossip {
                 key,
                 overwrites,
             }),
-            Command::CompareAndSwap { .. } | Command::Add { .. } => Err(unsupported::<Self>(
-                &command,
-                "each member answers on its own; use raft",
-            )),
+            Command::CompareAndSwap { .. } | Command::Add { .. } | Command::Exchange { .. } => Err(
+                unsupported::<Self>(&command, "each member answers on its own; use raft"),
+            ),
             Command::Members(_)
             | Command::TransferLeadership(_)
             | Command::Append { .. }

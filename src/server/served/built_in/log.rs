@@ -94,7 +94,8 @@ impl Calls for Batch {
             | Command::Set { .. }
             | Command::CompareAndSwap { .. }
             | Command::Delete { .. }
-            | Command::Add { .. } => Err(unsupported::<Self>(
+            | Command::Add { .. }
+            | Command::Exchange { .. } => Err(unsupported::<Self>(
                 &command,
                 "use RPUSH log and LRANGE log",
             )),

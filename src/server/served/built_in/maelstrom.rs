@@ -9,7 +9,7 @@ use quorate_protocols::storage::{gossip::Gossip, rebalance::Rebalance, store as 
 use super::pbft::{self, KeyRing};
 use super::{Visitor, database, gossip, raft, store};
 use crate::served::{Factory, FromSettings as _};
-use crate::settings::profile::Profile;
+use crate::settings::profile::{Profile, Writes};
 
 /// The name of the protocol that serves the linearizable workloads, unless another is chosen.
 pub(crate) const LINEARIZABLE: &str = raft::PROFILE.name;
@@ -27,7 +27,9 @@ pub(crate) fn visit_linearizable<V: Visitor>(protocol: Profile, visitor: V) -> O
             ..Factory::new(protocol)
         }),
         store::PROFILE => visitor.visit::<strong::server::Server>(Factory::new(protocol)),
-        database::PROFILE => visitor.visit::<Rebalance>(Factory::new(protocol)),
+        database::PROFILE => {
+            visitor.visit::<Rebalance>(Factory::new(protocol.with_writes(Writes::Agreed)?))
+        }
         _ => return None,
     })
 }

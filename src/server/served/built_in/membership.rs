@@ -77,7 +77,8 @@ impl Calls for Membership {
             Command::Get { .. }
             | Command::Delete { .. }
             | Command::CompareAndSwap { .. }
-            | Command::Add { .. } => Err(unsupported::<Self>(
+            | Command::Add { .. }
+            | Command::Exchange { .. } => Err(unsupported::<Self>(
                 &command,
                 "SET writes at the member that runs the service, and INFO at the last member shows \
                  the latest write",

@@ -5,19 +5,19 @@
 //! ordered). The client has to trust this member and no other. A client that trusts no member runs
 //! the machine itself.
 //!
-//! A session belongs to the member that it began at, because that member signs its requests.
-//! Elsewhere a retried command would be another client's new command, so other members refuse the
-//! session.
+//! The replicas record a reply under the request's signer too, so that no member can use up the
+//! request ids of another. So only the member that has issued an id can have its command executed.
+//! Any other repeats the reply if its own replica has the record, and otherwise names that member.
 
 use std::collections::BTreeMap;
 
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::served::calls::unsupported;
 use crate::served::health::stored_watches;
-use crate::served::request_ids::{self, ClientSession};
+use crate::served::request_ids::{self, Serials};
 use crate::served::{
-    Answer, Audit, Calls, Command, FromSettings, Health, Leadership, Members, Progress,
+    Answer, Audit, Calls, Command, FromSettings, Health, IssuedId, Leadership, Members, Progress,
     RememberedRequest, RequestIds, Salvaged, Served, Stored, Transactions,
 };
 use crate::settings::keys::PublicKey;
@@ -30,7 +30,7 @@ use quorate_protocols::consensus::pbft::{
 };
 use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::keyspace::Keyspace;
-use quorate_protocols::values::kv::{Operation, Records, RequestId};
+use quorate_protocols::values::kv::{Operation, Records, Reply, Seen};
 use quorate_protocols::values::wall_clock::{Proposal, Witnesses};
 
 mod keys;
@@ -43,43 +43,6 @@ const INTERVAL_MAX: u64 = 32;
 /// The largest size of a new-view message, in bytes. The transport takes longer messages, but each
 /// backup has to receive this one and verify all its signatures before it suspects the new primary.
 pub const NEW_VIEW_BYTES_MAX: usize = 64 << 10;
-
-/// A client, and the member that signs its requests, once it has one.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ProxySession {
-    client: ClientSession,
-    by: Option<NodeId>,
-    /// True once the client has asked for a session token. By resuming that token, the client can
-    /// go back to an earlier serial number. A deserialized session always comes from a token.
-    #[serde(skip, default = "always")]
-    has_token: bool,
-    /// The separate client id under which this connection reads once it has a token. This id is not
-    /// part of the token.
-    #[serde(skip)]
-    reader: Option<ClientSession>,
-}
-
-fn always() -> bool {
-    true
-}
-
-impl ProxySession {
-    /// Returns the request id for a read. The replicas record that id if they have to order the
-    /// read.
-    ///
-    /// A read cannot use the serial numbers of a session that has a token. A read would overtake
-    /// the serial that is assigned to the next write, and after the token is resumed, a read would
-    /// repeat an earlier serial and get the old reply.
-    fn issue_read(&mut self, call_id: CallId, read: &Operation, executed: u64) -> RequestId {
-        if !self.has_token {
-            return self.client.issue_new(read, executed);
-        }
-        self.client.expect_value();
-        // No other call of any member or boot has this id, so it can serve as a new client id.
-        let reader = self.reader.get_or_insert(ClientSession::new(call_id));
-        reader.issue_new(read, executed)
-    }
-}
 
 /// The settings on which all members must agree.
 #[derive(Clone, Debug, Serialize)]
@@ -164,7 +127,7 @@ fn machine<K: MemberKeys>(cluster: &Cluster, node: NodeId, keys: K) -> Pbft<K> {
 pub(super) const PROFILE: Profile = Profile {
     data: Data::Keyspace,
     replication: Replication::Byzantine,
-    deduplication: Deduplication::PerMember,
+    deduplication: Deduplication::AtIssuer,
     // The journals hold statements that were signed with the old keys.
     can_change_keys: false,
     ..Profile::new("pbft", 4..=25)
@@ -237,42 +200,21 @@ impl<K: MemberKeys> Served for Pbft<K> {
 impl<K: MemberKeys> Calls for Pbft<K> {
     const NAME: &'static str = "pbft";
     const UNIQUE_CALL_IDS: bool = true;
-    type Session = ProxySession;
+    type Session = Serials;
 
-    fn session(unique: u64) -> ProxySession {
-        ProxySession {
-            client: ClientSession::new(unique),
-            by: None,
-            has_token: false,
-            reader: None,
-        }
+    fn session(unique: u64) -> Serials {
+        Serials::new(unique)
     }
 
     fn call(
         &self,
         call_id: CallId,
-        session: &mut ProxySession,
+        serials: &mut Serials,
         state: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        let by = *session.by.get_or_insert(self.me);
-        if by != self.me {
-            return Err(Answer::Refused(std::format!(
-                "this session belongs to {by}, which signs its requests: continue there, or begin \
-                 a new session"
-            )));
-        }
-        let mut operation = request_ids::operation_or_batch(command).map_err(|other| {
-            let why = "its members never change, and its view determines the primary";
-            unsupported::<Self>(&other, why)
-        })?;
-        let executed = state.durable.service.executed.0;
-        // The assigned request id is reserved for the next write, so a read gets another id.
-        let request_id = if operation.is_read() {
-            session.issue_read(call_id, &operation, executed)
-        } else {
-            session.client.issue(&operation, executed)
-        };
+        let mut operation = operation::<K>(command)?;
+        let request_id = serials.next(state.durable.service.executed.0);
         if let Operation::Batch(batch) = &mut operation {
             // A batch of several transactions is ordered even if it only reads. As an unordered
             // read, it could fail because of one concurrent write, and all its clients would then
@@ -297,7 +239,7 @@ impl<K: MemberKeys> Calls for Pbft<K> {
         }
     }
 
-    fn answer(event: Event, session: &mut ProxySession, _: &State<Self>) -> Answer {
+    fn answer(event: Event, _: &mut Serials, _: &State<Self>) -> Answer {
         let reply = match event {
             Event::Replied { reply, .. } => reply,
             Event::Refused { refusal, .. } => {
@@ -314,8 +256,16 @@ impl<K: MemberKeys> Calls for Pbft<K> {
             | Event::Transferred { .. }
             | Event::Entered { .. } => return Answer::Unknown,
         };
-        session.client.answer(reply)
+        request_ids::answer(reply)
     }
+}
+
+/// Converts a command into an operation on the keyspace, or refuses it.
+fn operation<K: MemberKeys>(command: Command) -> Result<Operation, Answer> {
+    request_ids::operation_or_batch(command).map_err(|other| {
+        let why = "its members never change, and its view determines the primary";
+        unsupported::<Pbft<K>>(&other, why)
+    })
 }
 
 impl<K: MemberKeys> Health for Pbft<K> {
@@ -439,15 +389,34 @@ impl<K: MemberKeys> Health for Pbft<K> {
 }
 
 impl<K: MemberKeys> RequestIds<Self> for Pbft<K> {
-    fn assign_request_id(&self, session: &mut ProxySession, state: &State<Self>, _: Option<&str>) {
-        if *session.by.get_or_insert(self.me) == self.me {
-            session.has_token = true;
-            session.client.assign(state.durable.service.executed.0);
-        }
+    fn position(&self, state: &State<Self>, _: &str) -> u64 {
+        state.durable.service.executed.0
     }
 
-    fn next_request(&self, session: &ProxySession) -> Option<String> {
-        session.client.next_request()
+    fn call_once(
+        &self,
+        call_id: CallId,
+        id: IssuedId,
+        state: &State<Self>,
+        command: Command,
+    ) -> Result<Call, Answer> {
+        let request_id = id.request_id();
+        let operation = request_ids::logged(operation::<K>(command)?);
+        if id.issuer == self.me {
+            return Ok(Call {
+                call_id,
+                request_id,
+                operation,
+            });
+        }
+        let sessions = &state.durable.service.sessions;
+        let seen = sessions.look(&(id.issuer, id.client), request_id, &operation, u64::MAX);
+        Err(match seen {
+            Seen::Done(reply) => request_ids::answer(reply.clone()),
+            Seen::Conflict => request_ids::answer(Reply::Conflict),
+            Seen::Forgotten => Answer::Forgotten,
+            Seen::Fresh => Answer::NotLeader(Some(id.issuer)),
+        })
     }
 
     fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {

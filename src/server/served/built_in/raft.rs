@@ -7,10 +7,9 @@ use serde::Serialize;
 
 use crate::served::calls::unsupported;
 use crate::served::health::{has_majority, stored_watches};
-use crate::served::request_ids::remembered;
-use crate::served::request_ids::{self, ClientSession};
+use crate::served::request_ids::{self, Serials, remembered};
 use crate::served::{
-    Answer, Audit, Calls, Command, FromSettings, Health, Leadership, Members, Progress,
+    Answer, Audit, Calls, Command, FromSettings, Health, IssuedId, Leadership, Members, Progress,
     RememberedRequest, RequestIds, Salvaged, Served, Stored, Transactions,
 };
 use crate::settings::Cluster;
@@ -20,7 +19,7 @@ use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server};
 use quorate_protocols::consensus::raft::{self, Outcome, Refusal, Role, Snapshots};
 use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::wall_clock::Witnesses;
-use quorate_protocols::values::{keyspace::Keyspace, transaction::BYTES_MAX};
+use quorate_protocols::values::{keyspace::Keyspace, kv::Operation, transaction::BYTES_MAX};
 use quorate_runtime::net::Membership;
 
 /// The settings on which a lease depends. All members must agree on them, because a leader relies
@@ -44,7 +43,7 @@ pub struct ClusterParameters {
 pub(super) const PROFILE: Profile = Profile {
     data: Data::Keyspace,
     replication: Replication::LeaderLog,
-    deduplication: Deduplication::PerClient,
+    deduplication: Deduplication::AtAnyMember,
     member_changes: MemberChanges::Voters,
     has_lease_reads: true,
     ..Profile::new("raft", 1..=64)
@@ -116,41 +115,30 @@ impl Served for Server {
 impl Calls for Server {
     const NAME: &'static str = "raft";
     const UNIQUE_CALL_IDS: bool = true;
-    type Session = ClientSession;
+    type Session = Serials;
 
-    fn session(unique: u64) -> ClientSession {
-        ClientSession::new(unique)
+    fn session(unique: u64) -> Serials {
+        Serials::new(unique)
     }
 
     fn call(
         &self,
         call_id: CallId,
-        client: &mut ClientSession,
+        serials: &mut Serials,
         state: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        let operation = match request_ids::operation_or_batch(command) {
-            Ok(operation) if BYTES_MAX < operation.bytes() => {
-                return Err(Answer::Refused(format!(
-                    "a command has at most {BYTES_MAX} bytes"
-                )));
-            }
-            Ok(key) if key.is_read() => {
-                client.expect_value();
-                return Ok(Call::Read { call_id, key });
-            }
-            Ok(operation) => operation,
-            Err(Command::Members(change)) => {
-                client.expect_value();
-                return Ok(Call::Members { call_id, change });
-            }
-            Err(Command::TransferLeadership(to)) => {
-                client.expect_value();
-                return Ok(Call::Transfer { call_id, to });
-            }
-            Err(other) => return Err(unsupported::<Self>(&other, "")),
-        };
-        let request_id = client.issue(&operation, state.volatile.raft.commit.0);
+        if let Command::Members(change) = command {
+            return Ok(Call::Members { call_id, change });
+        } else if let Command::TransferLeadership(to) = command {
+            return Ok(Call::Transfer { call_id, to });
+        }
+        let operation = operation(command)?;
+        if operation.is_read() {
+            let key = operation;
+            return Ok(Call::Read { call_id, key });
+        }
+        let request_id = serials.next(state.volatile.raft.commit.0);
         Ok(Call::Command {
             call_id,
             request_id,
@@ -174,9 +162,9 @@ impl Calls for Server {
         }
     }
 
-    fn answer(event: Event, client: &mut ClientSession, state: &State<Self>) -> Answer {
+    fn answer(event: Event, _: &mut Serials, state: &State<Self>) -> Answer {
         match event {
-            Event::Replied { reply, .. } => client.answer(reply),
+            Event::Replied { reply, .. } => request_ids::answer(reply),
             Event::Refused { refusal, .. } => answer_refusal(refusal, state),
             Event::Transferred { outcome, .. } => match outcome {
                 Outcome::Yielded => Answer::Done,
@@ -302,12 +290,22 @@ impl Health for Server {
 }
 
 impl RequestIds<Self> for Server {
-    fn assign_request_id(&self, client: &mut ClientSession, state: &State<Self>, _: Option<&str>) {
-        client.assign(state.volatile.raft.commit.0);
+    fn position(&self, state: &State<Self>, _: &str) -> u64 {
+        state.volatile.raft.commit.0
     }
 
-    fn next_request(&self, session: &ClientSession) -> Option<String> {
-        session.next_request()
+    fn call_once(
+        &self,
+        call_id: CallId,
+        id: IssuedId,
+        _: &State<Self>,
+        command: Command,
+    ) -> Result<Call, Answer> {
+        Ok(Call::Command {
+            call_id,
+            request_id: id.request_id(),
+            operation: request_ids::logged(operation(command)?),
+        })
     }
 
     fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {
@@ -384,6 +382,17 @@ impl Audit<Self> for Server {
             | Event::Abandoned { .. }
             | Event::Refused { .. } => None,
         }
+    }
+}
+
+/// Converts a command into an operation on the keyspace, or refuses it.
+fn operation(command: Command) -> Result<Operation, Answer> {
+    match request_ids::operation_or_batch(command) {
+        Ok(operation) if BYTES_MAX < operation.bytes() => Err(Answer::Refused(format!(
+            "a command has at most {BYTES_MAX} bytes"
+        ))),
+        Ok(operation) => Ok(operation),
+        Err(other) => Err(unsupported::<Server>(&other, "")),
     }
 }
 

@@ -69,7 +69,10 @@ impl Calls for Register {
                 key,
                 value,
             }),
-            Command::CompareAndSwap { .. } | Command::Delete { .. } | Command::Add { .. } => {
+            Command::CompareAndSwap { .. }
+            | Command::Delete { .. }
+            | Command::Add { .. }
+            | Command::Exchange { .. } => {
                 let why = "a read/write register cannot support it (Herlihy 1991: its consensus \
                     number is 1); use raft";
                 Err(unsupported::<Self>(&command, why))

@@ -3,16 +3,13 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use serde::{Deserialize, Serialize};
-
 use crate::served::calls::unsupported;
 use crate::served::export::page_of_keys;
 use crate::served::health::has_majority;
-use crate::served::request_ids::remembered;
-use crate::served::request_ids::{self, KeyedSession};
+use crate::served::request_ids::{self, remembered};
 use crate::served::{
-    Answer, Calls, Command, Export, FromSettings, Health, Leadership, Rebuilder, RememberedRequest,
-    RequestIds, Served, Stored,
+    Answer, Calls, Command, Export, FromSettings, Health, IssuedId, Leadership, Rebuilder,
+    RememberedRequest, RequestIds, Served, Stored,
 };
 use crate::settings::Cluster;
 use crate::settings::profile::{Deduplication, Profile};
@@ -24,33 +21,8 @@ use quorate_protocols::storage::store::{Call, Event, Message, Refusal, Role, Sta
 use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::kv::Operation;
 
-/// The session of a client: its request ids, and the kind of its pending command.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Client {
-    keyed: KeyedSession,
-    asked: Asked,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-enum Asked {
-    /// A put, or any command with a request id.
-    Put,
-    /// A compare-and-swap without a request id.
-    Swap,
-}
-
-/// The latest decided version of a key that this member knows.
-fn decided(state: &State<Server>, key: &str) -> u64 {
-    let record = state.durable.records.get(key);
-    record.map_or(0, |record| match record.status {
-        Status::Committed => record.version,
-        // The leader that prepared this version knew the previous version to be decided.
-        Status::Prepared => record.version.saturating_sub(1),
-    })
-}
-
 pub(super) const PROFILE: Profile = Profile {
-    deduplication: Deduplication::PerKey,
+    deduplication: Deduplication::AtAnyMember,
     ..Profile::new("store", 1..=64)
 };
 
@@ -98,61 +70,34 @@ impl Served for Server {
 impl Calls for Server {
     const NAME: &'static str = "store";
     const UNIQUE_CALL_IDS: bool = true;
-    type Session = Client;
+    type Session = ();
 
-    fn session(unique: u64) -> Client {
-        Client {
-            keyed: KeyedSession::new(unique),
-            asked: Asked::Put,
-        }
-    }
+    fn session(_: u64) {}
 
     fn call(
         &self,
         call_id: CallId,
-        session: &mut Client,
-        state: &State<Self>,
+        (): &mut (),
+        _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        session.asked = Asked::Put;
-        let operation = match request_ids::operation(command) {
-            Ok(operation) => operation,
-            Err(other) => return Err(unsupported::<Self>(&other, "use raft")),
-        };
-        let has_id = session.keyed.has_id_for(operation.key());
-        let since = decided(state, operation.key());
-        session.keyed.expect_reply_to(&operation);
-        Ok(match operation {
+        Ok(match operation(command)? {
             Operation::Get { key } => Call::Get { call_id, key },
-            // A write without an assigned request id cannot be retried, and is not recorded for
-            // deduplication. A key keeps only a limited number of such records, and each new one
-            // displaces another client's.
-            Operation::Put { key, value } if !has_id => Call::Put {
+            Operation::Put { key, value } => Call::Put {
                 call_id,
                 key,
                 value,
             },
-            Operation::CompareAndSwap { key, expected, new } if !has_id => {
-                session.asked = Asked::Swap;
-                Call::CompareAndSwap {
-                    call_id,
-                    key,
-                    expected,
-                    new,
-                }
-            }
-            operation @ (Operation::Delete { .. } | Operation::Increment { .. }) if !has_id => {
-                Call::Apply { call_id, operation }
-            }
-            named @ (Operation::Put { .. }
-            | Operation::CompareAndSwap { .. }
-            | Operation::Delete { .. }
-            | Operation::Increment { .. }
-            | Operation::Batch(_)) => Call::Command {
+            Operation::CompareAndSwap { key, expected, new } => Call::CompareAndSwap {
                 call_id,
-                request_id: session.keyed.issue(&named, since),
-                operation: named,
+                key,
+                expected,
+                new,
             },
+            operation @ (Operation::Delete { .. }
+            | Operation::Increment { .. }
+            | Operation::Exchange { .. }
+            | Operation::Batch(_)) => Call::Apply { call_id, operation },
         })
     }
 
@@ -160,15 +105,12 @@ impl Calls for Server {
         event.call_id()
     }
 
-    fn answer(event: Event, session: &mut Client, _: &State<Self>) -> Answer {
+    fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {
         match event {
-            Event::Done { .. } => match session.asked {
-                Asked::Put => Answer::Done,
-                Asked::Swap => Answer::Swapped(true),
-            },
+            Event::Done { .. } => Answer::Done,
             Event::Got { value, .. } => Answer::Value(value),
             Event::Mismatched { .. } => Answer::Swapped(false),
-            Event::Replied { reply, .. } => session.keyed.answer(reply),
+            Event::Replied { reply, .. } => request_ids::answer_of_one_attempt(reply),
             Event::Refused { refusal, .. } => match refusal {
                 Refusal::NotLeader { leader } => Answer::NotLeader(leader),
                 Refusal::Busy => Answer::Busy,
@@ -222,13 +164,12 @@ impl Health for Server {
 
     fn stored(&self, state: &State<Self>) -> Vec<Stored> {
         let volatile = &state.volatile;
-        let (queued, expired) = match &volatile.role {
-            Role::Leader(leader) => {
-                let queues = leader.work.values().map(|work| work.requests.len());
-                (queues.sum(), leader.expired.len())
-            }
-            Role::Follower { .. } | Role::Candidate { .. } => (0, 0),
+        let queued = match &volatile.role {
+            Role::Leader(leader) => leader.work.values().map(|work| work.requests.len()).sum(),
+            Role::Follower { .. } | Role::Candidate { .. } => 0,
         };
+        // A generation of expired records may exceed its limit by the records of one version.
+        let expired_max = 2 * (EXPIRED_MIN + self.0.clients_max as usize);
         let records = || state.durable.records.values();
         let tombstones = records().filter(|record| record.value.is_none());
         let completions = records().map(|record| record.sessions.len());
@@ -239,7 +180,7 @@ impl Health for Server {
             Stored::freed("forwarded_calls", volatile.pending.len()),
             Stored::at_most("slot_serials", volatile.serials.len(), slots),
             Stored::at_most("slot_answers", volatile.slots.len(), slots_of_others),
-            Stored::at_most("expired_records", expired, 2 * EXPIRED_MIN),
+            Stored::at_most("expired_records", volatile.expired.len(), expired_max),
             Stored::per_key("completion_records", completions.sum()),
             Stored::per_key("tombstones", tombstones.count()),
         ]
@@ -247,12 +188,28 @@ impl Health for Server {
 }
 
 impl RequestIds<Self> for Server {
-    fn assign_request_id(&self, session: &mut Client, state: &State<Self>, key: Option<&str>) {
-        session.keyed.assign(key, |key| decided(state, key));
+    /// The latest decided version of the key that this member knows.
+    fn position(&self, state: &State<Self>, key: &str) -> u64 {
+        let record = state.durable.records.get(key);
+        record.map_or(0, |record| match record.status {
+            Status::Committed => record.version,
+            // The leader that prepared this version knew the previous version to be decided.
+            Status::Prepared => record.version.saturating_sub(1),
+        })
     }
 
-    fn next_request(&self, session: &Client) -> Option<String> {
-        session.keyed.next_request()
+    fn call_once(
+        &self,
+        call_id: CallId,
+        id: IssuedId,
+        _: &State<Self>,
+        command: Command,
+    ) -> Result<Call, Answer> {
+        Ok(Call::Command {
+            call_id,
+            request_id: id.request_id(),
+            operation: operation(command)?,
+        })
     }
 
     fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {
@@ -267,6 +224,10 @@ impl Export<Self> for Server {
     fn keys(&self, state: &State<Self>, start: Bound<String>) -> Vec<String> {
         page_of_keys(&state.durable.records, start)
     }
+}
+
+fn operation(command: Command) -> Result<Operation, Answer> {
+    request_ids::operation(command).map_err(|other| unsupported::<Server>(&other, "use raft"))
 }
 
 /// The leader that this node knows, which may be the node itself.

@@ -5,22 +5,25 @@ use std::collections::BTreeSet;
 use std::marker::PhantomData;
 
 use quorate_checker::refinement::{StateRef, Step};
-use quorate_machine::{CallId, Element, Map, NodeId, NodeSet};
+use quorate_machine::{Element, Map, NodeId, NodeSet, Seq};
 use quorate_storage::database::{
-    Call, Cell, Database, Event, Key, Message, OperationId, Phase, Promise, Read, Repair, Request,
-    Task, Transaction, Version, Volatile,
+    Call, Cell, Command, Database, Event, Failure, Key, Message, OperationId, Phase, Promise, Read,
+    Repair, Task, Transaction, Value, Version, Volatile,
 };
-use quorate_values::kv::Operation;
+use quorate_values::kv::Reply;
 
 use super::{HasDatabase, KeyAbstraction, OneKey};
 use crate::database::answered_call;
 
-/// A transaction whose call is answered in the step.
+/// A transaction whose commands are answered in the step.
 #[derive(Debug)]
 pub(super) struct Ended {
-    pub(super) call_id: CallId,
     pub(super) operation: OperationId,
-    pub(super) request: Request,
+    pub(super) commands: Seq<Command>,
+    /// The value that the last ballot has decided, if the commands get replies.
+    pub(super) decided: Value,
+    /// True if the answers say that the transaction has changed nothing, and never will.
+    pub(super) is_denied: bool,
 }
 
 /// Returns one abstraction for each key that the step mentions or changes.
@@ -55,8 +58,8 @@ pub(super) fn of_database<'a, M: HasDatabase>(step: &Step<'a, M>) -> Option<Step
 fn keys(step: &Step<'_, Database>) -> Vec<OneKey> {
     let placement = &step.machine.placement;
     assert!(
-        keeps_requests(step),
-        "a transaction has another request than its call"
+        keeps_commands(step),
+        "a transaction has other commands than its clients have sent"
     );
     let (names, mut groups) = concerned(step);
     if groups.is_empty() {
@@ -90,9 +93,9 @@ fn may_hide_ballots(step: &Step<'_, Database>, key: &OneKey) -> bool {
         || (has_begun && promise.and_then(Promise::open_version).is_some())
 }
 
-/// True if each transaction has the request that its client has made. The meaning of `yields` and
-/// of an answer rests on that.
-fn keeps_requests(step: &Step<'_, Database>) -> bool {
+/// True if each transaction has the commands that its clients have sent, and got them all before
+/// it began. The meaning of `yields` and of an answer rests on that.
+fn keeps_commands(step: &Step<'_, Database>) -> bool {
     let (Some(before), Some(after)) = (step.before.volatile, step.after.volatile) else {
         return true;
     };
@@ -101,13 +104,17 @@ fn keeps_requests(step: &Step<'_, Database>) -> bool {
         let Task::Transact(now) = &pending.task else {
             return true;
         };
-        match (before.pending.get(number), step.call) {
-            (Some(earlier), _) => {
-                matches!(&earlier.task, Task::Transact(it) if it.request == now.request)
-            }
-            (None, Some(call)) => transaction_of(call) == Some((&now.key, now.request.clone())),
-            (None, None) => now.request == Request::Finish,
+        let (mut commands, has_begun) = match before.pending.get(number).map(|it| &it.task) {
+            Some(Task::Transact(it)) => (it.commands.clone(), it.phase != Phase::Wait),
+            Some(_) => return false,
+            None => (Seq::new(), false),
+        };
+        if commands == now.commands {
+            return true;
         }
+        let called = step.call.and_then(command_of);
+        commands.extend(called.filter(|it| !has_begun && *it.operation.key() == now.key));
+        commands == now.commands
     })
 }
 
@@ -125,7 +132,9 @@ fn concerned<'a>(step: &Step<'a, Database>) -> (BTreeSet<&'a Key>, BTreeSet<Node
     let (before, after) = (step.before.durable, step.after.durable);
     let mut keys: BTreeSet<_> = differences(&before.table.cells, &after.table.cells).collect();
     keys.extend(differences(&before.promises, &after.promises));
-    keys.extend(step.call.and_then(transaction_of).map(|(key, _)| key));
+    if let Some(Call::Transact { operation, .. }) = step.call {
+        keys.insert(operation.key());
+    }
     let mut groups = BTreeSet::new();
     groups.extend(differences(&before.fences, &after.fences).copied());
     for message in messages(step) {
@@ -162,7 +171,7 @@ impl OneKey {
             replicas,
             operations: Vec::new(),
             versions: Vec::new(),
-            requests: Vec::new(),
+            commands: Vec::new(),
             ended: Vec::new(),
         }
     }
@@ -172,11 +181,10 @@ fn named_key(step: &Step<'_, Database>, name: &Key) -> OneKey {
     let mut key = OneKey::unnamed(step.node, step.machine.placement.replicas(name));
     key.name = Some(name.clone());
     key.operations = operations(step, name);
-    let events = step.events.iter();
-    key.ended = events.filter_map(|it| ended(step, it, name)).collect();
-    let running = active(&step.after, Some(name)).map(|(_, it)| &it.request);
-    let requests = key.ended.iter().map(|it| &it.request).chain(running);
-    key.requests = requests.cloned().collect();
+    key.ended = ended(step, name);
+    let running = active(&step.after, Some(name)).map(|(_, it)| &it.commands);
+    let commands = key.ended.iter().map(|it| &it.commands).chain(running);
+    key.commands = commands.cloned().collect();
 
     let mut versions = Vec::new();
     for state in [&step.before, &step.after] {
@@ -235,63 +243,72 @@ fn operations(step: &Step<'_, Database>, key: &Key) -> Vec<(NodeId, OperationId)
     operations
 }
 
-/// The transaction on `key` that an event answers. One that fails while it is queued has never run,
-/// and so is no call of the specification.
-fn ended(step: &Step<'_, Database>, event: &Event, key: &Key) -> Option<Ended> {
-    let call_id = answered_call(event);
-    let (before, after) = (step.before.volatile?, step.after.volatile?);
-    let mut removed = after.pending.removed_since(&before.pending);
-    let pending = removed.find_map(|number| {
-        let pending = before.pending.get(number)?;
-        let is_own = matches!(&pending.task, Task::Transact(it) if it.request == Request::Finish);
-        (pending.call_id == call_id && !is_own).then_some((*number, &pending.task))
-    });
-    let (number, its_key, request) = match (pending, event) {
-        (_, Event::Refused { .. }) => return None,
-        (Some((_, Task::Transact(it))), Event::Failed { .. }) if it.phase == Phase::Wait => {
-            return None;
-        }
-        (Some((number, Task::Transact(it))), _) => (number, &it.key, it.request.clone()),
-        (Some(_), _) => return None,
-        (None, _) => {
-            let (key, request) = transaction_of(step.call?)?;
-            (before.next, key, request)
-        }
+/// The transactions on `key` whose commands the step answers. One that fails while it is queued has
+/// never run, and so is no call of the specification.
+fn ended(step: &Step<'_, Database>, key: &Key) -> Vec<Ended> {
+    let (Some(before), Some(after)) = (step.before.volatile, step.after.volatile) else {
+        return Vec::new();
     };
-    let operation = operation_id(&step.before, number);
-    (its_key == key).then_some(Ended {
-        call_id,
-        operation,
-        request,
-    })
+    let event_of = |command: &Command| {
+        let mut events = step.events.iter().copied();
+        events.find(|it| answered_call(it) == command.call_id)
+    };
+    let end = |number, commands: Seq<Command>, decided: Option<&Version>| {
+        let first = event_of(commands.first()?)?;
+        let denies = |it: &Command| event_of(it).is_some_and(|event| is_denial(it, event));
+        (!matches!(first, Event::Refused { .. })).then(|| Ended {
+            operation: operation_id(&step.before, number),
+            decided: decided.and_then(|it| it.value.clone()),
+            is_denied: commands.iter().all(denies),
+            commands,
+        })
+    };
+    let removed = after.pending.removed_since(&before.pending);
+    let earlier = removed.filter_map(|number| match &before.pending.get(number)?.task {
+        Task::Transact(it) if it.key == *key && it.phase != Phase::Wait => {
+            let [decided, _] = versions_in_phase(&it.phase);
+            end(*number, it.commands.clone(), decided)
+        }
+        Task::Transact(_) | Task::Write(_) | Task::Read(_) | Task::Repair(_) => None,
+    });
+    // The sole replica of a key runs a whole transaction in the step of its call.
+    let called = step.call.and_then(command_of);
+    let at_once = called.filter(|it| it.operation.key() == key);
+    let at_once = at_once.and_then(|command| {
+        let cell = step.after.durable.table.cells.get(key);
+        let commands = Seq::from_iter([command]);
+        end(before.next, commands, cell.and_then(Cell::version))
+    });
+    earlier.chain(at_once).collect()
 }
 
-/// The key and the request of a call, if the call is a transaction.
-fn transaction_of(call: &Call) -> Option<(&Key, Request)> {
-    match call {
-        Call::Transact { key, change, .. } => {
-            let request = change.clone().map_or(Request::Read, Request::CompareAndSet);
-            Some((key, request))
-        }
-        Call::Command {
-            operation: Operation::Get { key },
-            ..
-        } => Some((key, Request::Read)),
-        Call::Command {
-            request_id,
-            attempt,
-            operation,
-            ..
-        } => {
-            let request = Request::Command {
-                request_id: *request_id,
-                attempt: *attempt,
-                operation: operation.clone(),
-            };
-            Some((operation.key(), request))
-        }
-        Call::Write { .. } | Call::Read { .. } | Call::Suspect { .. } => None,
+/// True if an event tells a client that its command has left nothing in any version, and never
+/// will. With a request id, even a mismatch leaves a record.
+fn is_denial(command: &Command, event: &Event) -> bool {
+    match event {
+        Event::Replied { reply, .. } if command.request_id.is_some() => *reply == Reply::Forgotten,
+        Event::Replied { reply, .. } => *reply == Reply::Mismatched,
+        Event::Failed { failure, .. } => *failure == Failure::NoEffect,
+        Event::Wrote { .. } | Event::Read { .. } | Event::Refused { .. } => false,
     }
+}
+
+/// The command of a call, if the call is for a transaction.
+fn command_of(call: &Call) -> Option<Command> {
+    let Call::Transact {
+        call_id,
+        request_id,
+        operation,
+        ..
+    } = call
+    else {
+        return None;
+    };
+    Some(Command {
+        call_id: *call_id,
+        request_id: *request_id,
+        operation: operation.clone(),
+    })
 }
 
 /// The key of a read or a transaction. A write has only plain versions, which need no proof.

@@ -8,34 +8,23 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
-use quorate_storage::database::{
-    Accepted, Attempt, Call, Cell, Database, Message, Task, Timer, Version,
-};
+use quorate_storage::database::{Accepted, Call, Cell, Command, Database, Message, Task, Version};
 use quorate_storage::expired::{EXPIRED_MIN, Excerpt, Expired};
-use quorate_values::clock::HybridTime;
 use quorate_values::kv::Records;
 
 use super::super::KEY;
-use super::{ALMOST_FULL, is_superseded};
+use super::is_superseded;
 use crate::prelude::*;
 
 /// A seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
-    /// When the counter of the hybrid logical clock reaches its maximum, all later stamps have the
-    /// same moment.
-    CounterSaturates,
     /// A replica that has collected a tombstone accepts a proposal that the tombstone superseded.
     ResumesCollectedProposal,
-    /// A plain write discards the completion records without marking them as expired.
-    PlainWriteHidesExpiry,
     /// A command whose record has expired is treated as new.
     ExpiredSessionAccepted,
     /// A command whose record was collected with a tombstone is treated as new.
     CollectedSessionAccepted,
-    /// A command that is declared a first attempt is treated as a possible retry. The coordinator
-    /// has no expired records, like one that is no replica of the key.
-    FreshIdTakenForRetry,
     /// A replica does not keep the records that it sees expire.
     ExpiredNotKept,
     /// A replica takes the records that it has seen expire for all that have expired.
@@ -44,10 +33,10 @@ pub(super) enum Bug {
     NothingRecalled,
     /// A replica's answer to a recall claims to reach back to the first command.
     ExcerptHidesGap,
-    /// A coordinator keeps a ballot that is older than the version it finds.
-    OldBallot,
-    /// A preempted command is treated as if it had never been proposed.
-    FreshAfterProposal,
+    /// The lineage of a version names only that version itself.
+    LineageDropped,
+    /// A read joins another read whose ballot has proposed already, and gets its reply.
+    JoinsRunningBallot,
 }
 
 impl Modification<Database> for Bug {
@@ -59,19 +48,9 @@ impl Modification<Database> for Bug {
         out: &mut Outbox<Database>,
     ) -> Option<Input<Database>> {
         match input {
-            Input::Call(mut call) => {
-                if let (Self::FreshIdTakenForRetry, Call::Command { attempt, .. }) =
-                    (self, &mut call)
-                {
-                    *attempt = Attempt::Retry;
-                }
-                Some(Input::Call(call))
-            }
+            Input::Call(call) if *self == Self::JoinsRunningBallot && joins(state, &call) => None,
             Input::Message { from, message } => self.modify_message(state, from, message, out),
-            Input::Timer(timer) => {
-                self.modify_preempted(state, &timer);
-                Some(Input::Timer(timer))
-            }
+            input => Some(input),
         }
     }
 
@@ -82,7 +61,7 @@ impl Modification<Database> for Bug {
         state: &mut State<Database>,
         mut outputs: Vec<Output<Database>>,
     ) -> Vec<Output<Database>> {
-        if matches!(self, Self::FreshIdTakenForRetry | Self::ExpiredNotKept) {
+        if *self == Self::ExpiredNotKept {
             state.volatile.expired = Expired::default();
         }
         if *self == Self::MissedRecordsCountAsNone {
@@ -135,14 +114,6 @@ impl Bug {
         out: &mut Outbox<Database>,
     ) -> Option<Input<Database>> {
         match (self, &mut message) {
-            (
-                Self::OldBallot,
-                Message::Promised {
-                    ballot,
-                    version: Some(version),
-                    ..
-                },
-            ) if *ballot < version.stamp => version.stamp.time = HybridTime::default(),
             (Self::CollectedSessionAccepted, Message::Promised { swept, .. }) => {
                 *swept = None;
             }
@@ -172,43 +143,49 @@ impl Bug {
         Some(Input::Message { from, message })
     }
 
-    /// Changes a preempted transaction before it tries another ballot.
-    fn modify_preempted(self, state: &mut State<Database>, timer: &Timer) {
-        if let Timer::Retry(number) = timer
-            && let Some(pending) = state.volatile.pending.get_mut(number)
-            && let Task::Transact(transaction) = &mut pending.task
-            && transaction.is_preempted
-            && self == Self::FreshAfterProposal
-        {
-            transaction.proposed.clear();
-        }
-    }
-
-    /// The version with its completion records changed, or `None` if this bug leaves them alone.
+    /// The version with its lineage changed, or `None` if this bug leaves that alone.
     fn modify_version(self, version: &Version) -> Option<Version> {
-        let records = match (self, version.completions.as_deref()) {
-            (Self::PlainWriteHidesExpiry, None) => Records::default(),
-            // A plain write makes the records forget its own moment, and so every later command.
-            (Self::CounterSaturates, None) if version.stamp.time > ALMOST_FULL => {
-                let mut records = Records::default();
-                records.forget(u64::MAX);
-                records
+        let mut modified = version.clone();
+        let lineage = modified.lineage.as_deref_mut()?;
+        match self {
+            Self::ExpiredSessionAccepted => {
+                lineage.completions = crate::kv::without_expiry(&lineage.completions);
             }
-            (Self::ExpiredSessionAccepted, Some(records)) if records.forgotten() > 0 => {
-                crate::kv::without_expiry(records)
-            }
+            Self::LineageDropped => lineage.made.retain(|node, _| *node == version.stamp.writer),
             _ => return None,
-        };
-        Some(Version {
-            completions: Some(Box::new(records)),
-            ..version.clone()
-        })
+        }
+        Some(modified)
     }
+}
+
+/// Adds a read to a running read that has its reply already. Returns false if there is none, or if
+/// the call is no read.
+fn joins(state: &mut State<Database>, call: &Call) -> bool {
+    let pending = &mut state.volatile.pending;
+    let first = pending.keys().next().copied();
+    if let Call::Transact {
+        call_id, operation, ..
+    } = call
+        && operation.is_read()
+        && let Some(number) = first
+        && let Some(Task::Transact(running)) = pending.get_mut(&number).map(|it| &mut it.task)
+        && running.commands.iter().all(|it| it.operation == *operation)
+        && let Some(replies) = &mut running.replies
+    {
+        replies.extend(replies.last().cloned());
+        running.commands.push(Command {
+            call_id: *call_id,
+            request_id: None,
+            operation: operation.clone(),
+        });
+        return true;
+    }
+    false
 }
 
 /// The completion records of the key at this replica.
 fn stored_records(state: &State<Database>) -> Records<u64> {
     let cell = state.durable.table.cell(KEY);
-    let records = cell.version().and_then(|it| it.completions.as_deref());
+    let records = cell.version().and_then(Version::completions);
     records.cloned().unwrap_or_default()
 }

@@ -1,6 +1,6 @@
 //! Calls of clients. [`numbered`] gives them their ids and clock readings.
 
-use quorate_storage::database::{self, Attempt, CompareAndSet, Level, Token};
+use quorate_storage::database::{self, Level, Token};
 use quorate_storage::rebalance::{Call, Proposal};
 use quorate_values::kv::{Operation, RequestId};
 
@@ -30,41 +30,47 @@ pub(super) fn read_in_session(key: &str, level: Level, token: Token) -> Call {
     })
 }
 
-fn transact(key: &str, change: Option<CompareAndSet>) -> Call {
+/// A command without a request id.
+pub(super) fn command(operation: Operation) -> Call {
     Call::Database(database::Call::Transact {
         call_id: 0,
         now: 0,
-        key: key.into(),
-        change,
-    })
-}
-
-pub(super) fn serial_read(key: &str) -> Call {
-    transact(key, None)
-}
-
-pub(super) fn compare_and_set(key: &str, expected: Option<&str>, new: Option<&str>) -> Call {
-    let change = CompareAndSet {
-        expected: expected.map(String::from),
-        new: new.map(String::from),
-    };
-    transact(key, Some(change))
-}
-
-/// A command with a fresh request id, or with that of the call before it if it is a retry.
-pub(super) fn command(operation: Operation, attempt: Attempt) -> Call {
-    Call::Database(database::Call::Command {
-        call_id: 0,
-        now: 0,
-        request_id: RequestId::new(0, 0),
-        attempt,
+        request_id: None,
         operation,
     })
 }
 
-pub(super) fn increment(key: &str, attempt: Attempt) -> Call {
+pub(super) fn serial_read(key: &str) -> Call {
+    command(Operation::Get { key: key.into() })
+}
+
+pub(super) fn compare_and_set(key: &str, expected: Option<&str>, new: &str) -> Call {
+    command(Operation::CompareAndSwap {
+        key: key.into(),
+        expected: expected.map(String::from),
+        new: new.into(),
+    })
+}
+
+pub(super) fn delete(key: &str) -> Call {
+    command(Operation::Delete { key: key.into() })
+}
+
+pub(super) fn increment(key: &str) -> Call {
     let key = key.into();
-    command(Operation::Increment { key, by: 1 }, attempt)
+    command(Operation::Increment { key, by: 1 })
+}
+
+/// A command under a new request id, and its retry. They must stand next to each other in a script.
+pub(super) fn retried(command: &Call) -> [Call; 2] {
+    [0, 1].map(|attempt| {
+        let mut call = command.clone();
+        if let Call::Database(database::Call::Transact { request_id, .. }) = &mut call {
+            // Until the call has its id, the serial number counts the earlier attempts.
+            *request_id = Some(RequestId::new(0, attempt));
+        }
+        call
+    })
 }
 
 pub(super) fn change(proposal: Proposal) -> Call {
@@ -82,24 +88,19 @@ pub(super) fn numbered(id: CallId, mut call: Call) -> Call {
         }
         Call::Database(
             database::Call::Write { call_id, now, .. }
-            | database::Call::Transact { call_id, now, .. }
-            | database::Call::Command { call_id, now, .. },
+            | database::Call::Transact { call_id, now, .. },
         ) => {
             *call_id = id;
             *now = 10 * id;
         }
         Call::Database(database::Call::Suspect { .. }) => {}
     }
-    if let Call::Database(database::Call::Command {
-        request_id,
-        attempt,
+    if let Call::Database(database::Call::Transact {
+        request_id: Some(request_id),
         ..
     }) = &mut call
     {
-        request_id.serial = match attempt {
-            Attempt::First => id,
-            Attempt::Retry => id - 1,
-        };
+        request_id.serial = id - request_id.serial;
         request_id.since = super::deployment::stamp(10 * request_id.serial - 1).moment();
     }
     call

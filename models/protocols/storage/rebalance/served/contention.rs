@@ -7,11 +7,11 @@
 //! compare-and-set. Among four members, the replicas of the key `a` are the nodes 1 to 3.
 
 use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, client_calls, deliver, fire, pattern};
-use quorate_storage::database::{self, Level, Task, Volatile};
-use quorate_storage::rebalance::{Call, Message, Rebalance, Timer};
+use quorate_storage::database::{self, Task, Volatile};
+use quorate_storage::rebalance::{Message, Rebalance, Timer};
 use quorate_values::clock::HybridTime;
 
-use super::calls::{compare_and_set, read, serial_read};
+use super::calls::{compare_and_set, delete, serial_read};
 use super::deployment::{Deployment, Timers, stamp};
 use super::{Model, client, has_collected, some_disk, world};
 use crate::prelude::*;
@@ -70,7 +70,7 @@ const PROPOSED_TWICE: &[PrefixStep<Message, Timer>] = &[
 /// A world in which either of two proposals of one compare-and-set may be chosen.
 pub(super) fn proposed_twice(name: &str, make: Make<'_, Rebalance>) -> Model {
     use database::Message::{Commit, Prepare, Propose};
-    let deployment = Deployment::new(4, 0)
+    let deployment = Deployment::agreed(4, 0)
         .scaling("a call fails after two retries", |database| {
             database.retries_max = Some(2);
         })
@@ -99,7 +99,7 @@ pub(super) fn proposed_twice(name: &str, make: Make<'_, Rebalance>) -> Model {
             |me, _, volatile| me == 0 && is_preempted(volatile),
         );
     let clients = vec![
-        client(&[0], [compare_and_set("a", None, Some("A"))]),
+        client(&[0], [compare_and_set("a", None, "A")]),
         client(&[2], [serial_read("a")]),
         client(&[1], [serial_read("a")]),
     ];
@@ -116,7 +116,7 @@ pub(super) fn proposed_twice(name: &str, make: Make<'_, Rebalance>) -> Model {
 }
 
 /// The run after which `collected_change` begins. Node 1 has accepted the compare-and-set of node
-/// 0, but node 0 never learns of that. Node 1 then begins to delete the value, and ends the turn
+/// 0, but node 0 never learns of that. Node 1 then begins to read the value, and ends the turn
 /// of node 0.
 const CHOSEN_UNHEARD: &[PrefixStep<Message, Timer>] = &[
     client_calls(0, N0),
@@ -127,8 +127,8 @@ const CHOSEN_UNHEARD: &[PrefixStep<Message, Timer>] = &[
     fire(N1, pattern!(Timer::Database(database::Timer::Turn(_)))),
 ];
 
-/// The run from [`CHOSEN_UNHEARD`] until the nodes 1 and 2 have finished the compare-and-set, and
-/// have chosen the delete.
+/// The run from [`CHOSEN_UNHEARD`] until the nodes 1 and 2 have finished the compare-and-set for
+/// the read, and have chosen the delete.
 const DELETE_CHOSEN: &[PrefixStep<Message, Timer>] = &[
     deliver(N1, N2, database!(Prepare { .. })),
     deliver(N2, N1, database!(Promised { .. })),
@@ -136,31 +136,32 @@ const DELETE_CHOSEN: &[PrefixStep<Message, Timer>] = &[
     deliver(N2, N1, database!(Accepted { .. })),
     deliver(N1, N2, database!(Commit { .. })),
     deliver(N2, N1, database!(Committed { .. })),
+    client_calls(1, N1),
     deliver(
         N1,
         N2,
-        database!(Prepare { ballot, .. } if ballot.time.counter > 0),
+        database!(Prepare { operation, .. } if operation.number == 1),
     ),
     deliver(
         N2,
         N1,
-        database!(Promised { ballot, .. } if ballot.time.counter > 0),
+        database!(Promised { operation, .. } if operation.number == 1),
     ),
     deliver(
         N1,
         N2,
-        database!(Propose { ballot, .. } if ballot.time.counter > 0),
+        database!(Propose { operation, .. } if operation.number == 1),
     ),
     deliver(
         N2,
         N1,
-        database!(Accepted { ballot, .. } if ballot.time.counter > 0),
+        database!(Accepted { operation, .. } if operation.number == 1),
     ),
 ];
 
 pub(super) fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model {
     use database::Message::{Accepted, Commit, Prepare, Propose};
-    let deployment = Deployment::new(3, 0)
+    let deployment = Deployment::agreed(3, 0)
         .scaling("a call fails after two retries", |database| {
             database.retries_max = Some(2);
         })
@@ -198,18 +199,14 @@ pub(super) fn collected_change(name: &str, make: Make<'_, Rebalance>) -> Model {
                 me == 0 && is_preempted(volatile) && has_heard
             },
         );
-    let set_and_read = [
-        compare_and_set("x", None, Some("A")),
-        read("x", Level::Quorum),
-    ];
     let clients = vec![
-        client(&[0], set_and_read),
-        client(&[1], [compare_and_set("x", Some("A"), None)]),
+        client(&[0], [compare_and_set("x", None, "A")]),
+        client(&[1], [serial_read("x"), delete("x")]),
     ];
     let world = world(name, &deployment, clients, make);
     some_disk(world, "a tombstone is gone", has_collected)
         .begins_after(
-            "n1 accepts the change of n0, and begins to delete its value",
+            "n1 accepts the change of n0, and begins to read its value",
             CHOSEN_UNHEARD,
         )
         .describe("three members; a change is chosen, deleted and collected before it is retried")
@@ -238,7 +235,7 @@ const GIVEN_UP: &[PrefixStep<Message, Timer>] = &[
 /// that frees the promises of that read. A second read must agree with the first.
 pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model {
     use database::Message::{Commit, Fence, Fenced, Prepare, Propose};
-    let deployment = Deployment::new(3, 0)
+    let deployment = Deployment::agreed(3, 0)
         .scaling("a call fails after one retry", |database| {
             database.retries_max = Some(1);
         })
@@ -271,7 +268,7 @@ pub(super) fn superseded(name: &str, make: Make<'_, Rebalance>) -> Model {
             |me, _, volatile| me == 0 && volatile.next == 1,
         );
     let clients = vec![
-        client(&[0], [compare_and_set("x", None, Some("A"))]),
+        client(&[0], [compare_and_set("x", None, "A")]),
         client(&[1], [serial_read("x"), serial_read("x")]),
     ];
     let world = world(name, &deployment, clients, make);
@@ -291,7 +288,6 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds_by_subsumption(|| {
             collected_change("served-collected-change", &Variant::correct)
                 .never(kind!(fire Timer::Database, database::Timer::Turn))
-                .never(kind!(call Call::Database, database::Call::Transact))
         }),
         Check::holds_by_subsumption(|| superseded("served-superseded", &Variant::correct)).deep(),
     ]

@@ -1,11 +1,11 @@
 //! Worlds that require progress while one link is down in one or both directions, or while one node
 //! cannot receive, cannot send, or is isolated.
 
-use quorate_storage::database::{self, Attempt, Level};
+use quorate_storage::database::{self, Level};
 use quorate_storage::rebalance::{Call, Event, Message, Proposal, Rebalance, Step};
 
 use super::calls::{change, compare_and_set, increment, numbered, read, write};
-use super::deployment::{Deployment, nodes, written};
+use super::deployment::{Deployment, deleted, nodes, written};
 use super::properties::{has_open_proposal, has_tombstone};
 use super::{Model, QUIET_SUFFIX_MAX, client, world};
 use crate::database::properties::SERVES_UNDER_CUTS;
@@ -25,10 +25,10 @@ const MEMBERS: NodeSet = NodeSet::first(3);
 const NEW_CALL: CallId = 900;
 
 fn is_success(event: &Event) -> bool {
-    use database::Event::{Read, Transacted, Wrote};
+    use database::Event::{Read, Replied, Wrote};
     matches!(
         event,
-        Event::Database(Wrote { call_id, .. } | Read { call_id, .. } | Transacted { call_id, .. })
+        Event::Database(Wrote { call_id, .. } | Read { call_id, .. } | Replied { call_id, .. })
             if *call_id == NEW_CALL
     )
 }
@@ -67,17 +67,12 @@ pub(super) fn writes(name: &str, make: Make<'_, Rebalance>) -> Model {
 }
 
 pub(super) fn transactions(name: &str, make: Make<'_, Rebalance>) -> Model {
-    let deployment = Deployment::new(3, 0)
-        .without(2)
-        .delivering("the delete reaches no other replica", |route| {
-            !matches!(route.of_database(), Some(database::Message::Write { .. }))
-        });
-    let clients = vec![
-        client(&[0], [increment("a", Attempt::First)]),
-        client(&[1], [write("b", None, Level::One)]),
-    ];
+    let deployment = Deployment::agreed(3, 0)
+        .storing("only n1 has a tombstone", [deleted("b", nodes(&[1]))])
+        .without(2);
+    let clients = vec![client(&[0], [increment("a")])];
     let world = world(name, &deployment, clients, make);
-    serving(world, compare_and_set("a", Some("1"), Some("B")))
+    serving(world, compare_and_set("a", Some("1"), "B"))
         .crashes(nodes(&[0]), 1)
         .tolerates_cuts(
             CLEANS_UP,

@@ -7,7 +7,8 @@ use std::sync::Arc;
 
 use quorate_checker::bounded::Bound;
 use quorate_storage::database::{
-    self, Cell, Database, Durable, Hint, Key, OperationId, Stamp, Value, Version, Volatile,
+    self, Cell, Conflicts, Database, Durable, Hint, Key, Lineage, OperationId, Stamp, Value,
+    Version, Volatile,
 };
 use quorate_storage::rebalance::{self, FACTOR, Message, Rebalance, Timer};
 use quorate_values::clock::HybridTime;
@@ -49,24 +50,29 @@ pub(super) const HINTED_EARLIER: OperationId = OperationId {
 };
 
 impl Stored {
-    pub(super) fn cell(&self) -> Cell {
+    /// The cell that the write has left in a cluster that resolves conflicts so.
+    pub(super) fn cell(&self, conflicts: Conflicts) -> Cell {
+        let lineage = Lineage {
+            made: Map::from_iter([(self.stamp.writer, self.stamp.time)]),
+            ..Lineage::default()
+        };
         Cell::Last(Version {
             stamp: self.stamp,
             value: self.value.clone(),
-            completions: None,
+            lineage: (conflicts == Conflicts::Agreement).then(|| Box::new(lineage)),
         })
     }
 
-    fn put_on(&self, node: NodeId, durable: &mut Durable) {
+    fn put_on(&self, node: NodeId, conflicts: Conflicts, durable: &mut Durable) {
         if self.holders.contains(node) {
             durable.time = durable.time.max(self.stamp.time);
-            durable.table.merge(&self.key, &self.cell());
+            durable.table.merge(&self.key, &self.cell(conflicts));
         }
         if let Some((coordinator, replica)) = self.hint
             && coordinator == node
         {
             let hint = Hint {
-                writes: vec![(self.key.clone(), self.cell())],
+                writes: vec![(self.key.clone(), self.cell(conflicts))],
                 missing: replica.into(),
                 lasts: false,
             };
@@ -176,6 +182,8 @@ pub(super) struct Deployment {
     pub(super) spares: usize,
     /// The setting `replication_factor`.
     pub(super) factor: usize,
+    /// The setting `writes`.
+    pub(super) conflicts: Conflicts,
     /// Scales down the sizes in the settings. The function must change nothing else.
     sizes: Option<(&'static str, fn(&mut Database))>,
     /// The earlier writes, oldest first.
@@ -195,11 +203,20 @@ impl Deployment {
             members,
             spares,
             factor: members.min(FACTOR as usize),
+            conflicts: Conflicts::LastWriterWins,
             sizes: None,
             stored: Vec::new(),
             beginning: String::new(),
             timers: Vec::new(),
             filters: Vec::new(),
+        }
+    }
+
+    /// Like [`Self::new`], for a cluster whose replicas agree on every command.
+    pub(super) fn agreed(members: usize, spares: usize) -> Self {
+        Self {
+            conflicts: Conflicts::Agreement,
+            ..Self::new(members, spares)
         }
     }
 
@@ -278,6 +295,9 @@ impl Deployment {
         let factor = u32::try_from(self.factor).expect("a small factor");
         let mut machine =
             Rebalance::in_racks(me, members, spares, factor, racks).expect("enough members");
+        if self.conflicts == Conflicts::Agreement {
+            machine = machine.with_agreement();
+        }
         if let Some((_, sizes)) = self.sizes {
             sizes(&mut machine.database);
         }
@@ -285,12 +305,38 @@ impl Deployment {
     }
 
     pub(super) fn machines(&self, make: Make<'_, Rebalance>) -> Vec<Variant<Rebalance>> {
+        self.variants(|me| make(self.machine(me)))
+    }
+
+    /// The machines with as many retries as they are served with, if the world gives them fewer. A
+    /// call needs those retries to outlast the turn of a dead coordinator.
+    pub(super) fn patient_machines(
+        &self,
+        make: Make<'_, Rebalance>,
+    ) -> Option<Vec<Variant<Rebalance>>> {
+        let served = Self::new(self.members, self.spares).machine(NodeId(0));
+        let retries_max = served.database.retries_max;
+        let patient = |me| {
+            let mut machine = self.machine(me);
+            machine.database.retries_max = retries_max;
+            make(machine)
+        };
+        let is_scaled = self.machine(NodeId(0)).database.retries_max != retries_max;
+        is_scaled.then(|| self.variants(patient))
+    }
+
+    /// Puts the world's bounds on the machine of each node.
+    fn variants(&self, make: impl Fn(NodeId) -> Variant<Rebalance>) -> Vec<Variant<Rebalance>> {
         let machine = |me| {
-            let mut variant = make(self.machine(me)).bounded(&self.scaled(), FasterCleanup);
+            let mut variant = make(me).bounded(&self.scaled(), FasterCleanup);
             if !self.stored.is_empty() {
                 let words = format!("at the start, {}", self.beginning);
-                let stored = self.stored.clone();
-                variant = variant.bounded(&words, Disk { me, stored });
+                let disk = Disk {
+                    me,
+                    conflicts: self.conflicts,
+                    stored: self.stored.clone(),
+                };
+                variant = variant.bounded(&words, disk);
             }
             for (words, filter) in self.filters.clone() {
                 variant = variant.within(Filtered { me, words, filter });
@@ -352,6 +398,7 @@ impl Bound<Rebalance> for Filtered {
 #[derive(Debug)]
 struct Disk {
     me: NodeId,
+    conflicts: Conflicts,
     stored: Vec<Stored>,
 }
 
@@ -368,7 +415,7 @@ impl Modification<Rebalance> for Disk {
     ) -> rebalance::Volatile {
         if durable.database.incarnation == 0 {
             for stored in &self.stored {
-                stored.put_on(self.me, &mut durable.database);
+                stored.put_on(self.me, self.conflicts, &mut durable.database);
             }
         }
         correct(durable, out)

@@ -5,13 +5,19 @@
 //! `sometimes` property requires a state in which both are at work while a call is in flight. Where
 //! a row would have too many states, it names the [`Narrowing`]s that make it exhaustible.
 //!
+//! A cluster either agrees on every command or has plain reads and writes, so a row has features of
+//! only one of the two kinds, besides those that both have.
+//!
 //! The replicas of the key are the first nodes. Each world begins after a write of the key that the
 //! last replica has missed, so that reads, hints and anti-entropy all have something to repair.
 
-use quorate_storage::database::{self, Attempt, Key, Level, Pending, Phase, Request, Task, Token};
+use quorate_checker::prefix::client_calls;
+use quorate_storage::database::{self, Conflicts, Key, Level, Pending, Phase, Task, Token};
 use quorate_storage::rebalance::{Call, Durable, Message, Rebalance};
 
-use super::calls::{change, compare_and_set, increment, read, read_in_session, write};
+use super::calls::{
+    change, compare_and_set, delete, increment, read, read_in_session, retried, serial_read, write,
+};
 use super::deployment::{Deployment, HINTED_EARLIER, Stored, Timers, deleted, stamp, written};
 use super::properties::{FINISHED, has_open_proposal};
 use super::{Client, Model, QUIET_SUFFIX_MAX, State, has_collected, stage_on, world};
@@ -25,10 +31,12 @@ pub(super) use rows::{bugs, worlds};
 /// A mechanism, fault or setting of the served database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Feature {
-    /// One client reads the key at QUORUM. Another writes it, unless transactions change it.
+    /// One client reads the key at QUORUM. Another writes it.
     ReadRepair,
-    /// A client changes the key by a compare-and-set.
+    /// A client changes the key by a compare-and-set, or deletes it.
     Transaction,
+    /// Two further clients read the key at one coordinator, so that commands wait there together.
+    SharedBallot,
     /// A client increments the key, and then repeats the command under the same request id.
     RequestId,
     /// A client reads at ONE, with the token of the earlier write.
@@ -54,7 +62,7 @@ enum Feature {
 enum Tombstone {
     /// The key was deleted before the world begins, and the last replica has missed that.
     Earlier,
-    /// The plain write or the compare-and-set deletes the key.
+    /// The plain write or the transaction deletes the key.
     Called,
     /// Another key was deleted, at one replica and by a clock that is ahead of the clients' clocks.
     OfAnotherKey,
@@ -71,6 +79,8 @@ enum Narrowing {
     Crashing(u64),
     /// Only this node begins comparisons.
     Comparing(u64),
+    /// The commands that share a ballot have all arrived when the world begins.
+    Gathered,
     /// Nobody writes the key plainly.
     NoWrite,
     /// A ring change ends with the switch of reads.
@@ -99,9 +109,10 @@ struct Keys {
 
 impl Feature {
     /// Each feature, with one of its parameters.
-    const ALL: [Self; 11] = [
+    const ALL: [Self; 12] = [
         Self::ReadRepair,
         Self::Transaction,
+        Self::SharedBallot,
         Self::RequestId,
         Self::Session,
         Self::Collection(Tombstone::Earlier),
@@ -113,11 +124,26 @@ impl Feature {
         Self::Factor(2),
     ];
 
+    /// The way of writing that the feature needs, unless both have the feature.
+    fn conflicts(self) -> Option<Conflicts> {
+        match self {
+            Self::ReadRepair | Self::Session | Self::Hint => Some(Conflicts::LastWriterWins),
+            Self::Transaction | Self::SharedBallot | Self::RequestId => Some(Conflicts::Agreement),
+            Self::Collection(_)
+            | Self::AntiEntropy
+            | Self::RingChange
+            | Self::Outsider
+            | Self::Crash
+            | Self::Factor(_) => None,
+        }
+    }
+
     /// The feature in words, whatever its parameter.
     fn noun(self) -> &'static str {
         match self {
             Self::ReadRepair => "read repair",
             Self::Transaction => "a transaction",
+            Self::SharedBallot => "a shared ballot",
             Self::RequestId => "a repeated request id",
             Self::Session => "a session",
             Self::Collection(_) => "a collection",
@@ -145,16 +171,18 @@ impl Feature {
         match self {
             Self::ReadRepair => some_call(&|call| matches!(call.task, Task::Repair(_))),
             Self::Transaction => some_transaction(&|it| {
-                matches!(it.request, Request::CompareAndSet(_)) && it.phase != Phase::Wait
+                let is_change = |command: &database::Command| {
+                    command.request_id.is_none() && !command.operation.is_read()
+                };
+                it.commands.iter().any(is_change) && it.phase != Phase::Wait
             }),
+            Self::SharedBallot => {
+                some_transaction(&|it| it.commands.len() > 1 && it.phase != Phase::Wait)
+            }
+            // The serial number is the id of the first attempt.
             Self::RequestId => some_transaction(&|it| {
-                matches!(
-                    it.request,
-                    Request::Command {
-                        attempt: Attempt::Retry,
-                        ..
-                    }
-                )
+                let mut commands = it.commands.iter();
+                commands.any(|it| it.request_id.is_some_and(|id| id.serial != it.call_id))
             }),
             // The read has an answer, which suffices for its level but not for its token.
             Self::Session => some_call(&|call| {
@@ -227,7 +255,8 @@ impl Row {
     }
 
     fn has_transactions(self) -> bool {
-        self.has(Feature::Transaction) || self.has(Feature::RequestId)
+        let mut features = self.features.iter();
+        features.any(|it| it.conflicts() == Some(Conflicts::Agreement))
     }
 
     /// The nodes that a client may call, if `role` is its node with fixed roles.
@@ -249,7 +278,11 @@ impl Row {
         if self.has(Feature::Outsider) && members + spares == self.factor() {
             members += 1;
         }
-        let mut cluster = Deployment::new(members, spares);
+        let mut cluster = if self.has_transactions() {
+            Deployment::agreed(members, spares)
+        } else {
+            Deployment::new(members, spares)
+        };
         cluster.factor = self.factor();
         cluster
     }
@@ -385,7 +418,10 @@ impl Row {
                         route.from != spare || !matches!(route.message, Message::Prepare { .. })
                     })
                 }
-                Narrowing::FixedRoles | Narrowing::Crashing(_) | Narrowing::NoWrite => deployment,
+                Narrowing::FixedRoles
+                | Narrowing::Crashing(_)
+                | Narrowing::Gathered
+                | Narrowing::NoWrite => deployment,
             };
         }
         deployment
@@ -398,8 +434,15 @@ impl Row {
         let mut clients = Vec::new();
         let mut add = |contacts, calls: Vec<Call>| clients.push(Client { contacts, calls });
         if self.has(Feature::Transaction) {
-            let call = compare_and_set(key, earlier.value.as_deref(), new);
-            add(self.contacts(0), vec![call]);
+            let change = |new| compare_and_set(key, earlier.value.as_deref(), new);
+            add(
+                self.contacts(0),
+                vec![new.map_or_else(|| delete(key), change)],
+            );
+        }
+        if self.has(Feature::SharedBallot) {
+            add(self.contacts(0), vec![serial_read(key)]);
+            add(self.contacts(0), vec![serial_read(key)]);
         }
         if self.has(Feature::RequestId) {
             let role = if self.has(Feature::Transaction) {
@@ -407,18 +450,17 @@ impl Row {
             } else {
                 0
             };
-            let calls = [Attempt::First, Attempt::Retry].map(|attempt| increment(key, attempt));
-            add(self.contacts(role), calls.into());
+            add(self.contacts(role), retried(&increment(key)).into());
         }
         if self.has(Feature::ReadRepair) {
-            if !self.has_transactions() && !self.is(Narrowing::NoWrite) {
+            if !self.is(Narrowing::NoWrite) {
                 add(self.contacts(0), vec![write(key, new, Level::Quorum)]);
             }
             add(self.contacts(self.second()), vec![read(key, Level::Quorum)]);
         }
         if self.has(Feature::Session) {
             let mut token = Token::default();
-            token.saw(key, &earlier.cell(), earlier.holders);
+            token.saw(key, &earlier.cell(deployment.conflicts), earlier.holders);
             let call = read_in_session(key, Level::One, token);
             add(self.contacts(self.stale()), vec![call]);
         }
@@ -446,6 +488,17 @@ impl Row {
         let all = deployment.nodes();
         let clients = self.clients(&deployment, &keys.shared);
         let mut world = world(name, &deployment, clients, make);
+        if self.is(Narrowing::Gathered) {
+            let node = self
+                .contacts(0)
+                .iter()
+                .next()
+                .expect("a client has a contact");
+            world = world.begins_after(
+                "a read has begun, and a change and another read wait behind it",
+                &[1, 0, 2].map(|client| client_calls(client, node)),
+            );
+        }
         if self.has(Feature::Crash) {
             let only = all.iter().find(|it| self.is(Narrowing::Crashing(it.0)));
             world = world.crashes(only.map_or(all, NodeSet::from), 1);

@@ -6,14 +6,16 @@
 //! wrong if none is left. Lowe, *Testing for Linearizability*, 2017, calls this just-in-time
 //! linearization.
 //!
-//! The database promises this only if a key has either one client that writes it plainly, by a
-//! clock that does not go back, or any number of clients that change it by transactions.
+//! The database promises this only with agreement, or else if a key has one client that writes it,
+//! by a clock that does not go back.
 
-use quorate_storage::database::{Call, Database, Event, Failure, Key, Outcome, Value};
-use quorate_values::kv::{Operation, Reply, RequestId};
+use quorate_checker::histories::Specification;
+use quorate_storage::database::{Call, Database, Event, Failure, Key, Value};
+use quorate_values::kv::{Reply, RequestId};
 
 use super::deployment::Stored;
 use crate::database::History;
+use crate::kv::OneStore;
 use crate::prelude::*;
 
 /// The explanations of the answers so far, key by key.
@@ -49,16 +51,9 @@ struct OpenCall {
 struct Explanation {
     value: Value,
     /// The results of the open calls that have taken effect. `None` means that a call never will.
-    results: BTreeMap<CallId, Option<Answer>>,
+    results: BTreeMap<CallId, Option<Reply>>,
     /// The reply to each request id that has been executed.
     replies: BTreeMap<RequestId, Reply>,
-}
-
-#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-enum Answer {
-    Wrote,
-    Outcome(Outcome),
-    Reply(Reply),
 }
 
 impl fmt::Debug for OneMap {
@@ -98,44 +93,29 @@ impl OneMap {
 
 impl Explanation {
     /// Lets a call take effect, and returns its answer.
-    fn execute(&mut self, call: &Call) -> Option<Answer> {
-        let found = self.value.clone();
-        let answer = match call {
+    fn execute(&mut self, call: &Call) -> Option<Reply> {
+        match call {
             Call::Write { writes, .. } => {
                 self.value.clone_from(&writes.first()?.1);
-                Answer::Wrote
+                Some(Reply::Done)
             }
-            Call::Read { .. }
-            | Call::Transact { change: None, .. }
-            | Call::Command {
-                operation: Operation::Get { .. },
-                ..
-            } => Answer::Outcome(Outcome::Found(found)),
+            Call::Read { .. } => Some(Reply::Value(self.value.clone())),
             Call::Transact {
-                change: Some(change),
-                ..
-            } => {
-                if change.expected != found {
-                    return Some(Answer::Outcome(Outcome::Unexpected(found)));
-                }
-                self.value.clone_from(&change.new);
-                Answer::Outcome(Outcome::Applied)
-            }
-            Call::Command {
                 request_id,
                 operation,
                 ..
             } => {
-                let reply = self.replies.entry(*request_id).or_insert_with(|| {
-                    let (value, reply) = operation.apply(found.as_ref());
-                    self.value = value;
-                    reply
-                });
-                Answer::Reply(reply.clone())
+                if let Some(earlier) = request_id.and_then(|it| self.replies.get(&it)) {
+                    return Some(earlier.clone());
+                }
+                let (value, reply) = OneStore::apply(&self.value, operation);
+                self.value = value;
+                self.replies
+                    .extend(request_id.map(|it| (it, reply.clone())));
+                Some(reply)
             }
-            Call::Suspect { .. } => return None,
-        };
-        Some(answer)
+            Call::Suspect { .. } => None,
+        }
     }
 }
 
@@ -146,7 +126,7 @@ fn is_session_read(call: &Call) -> bool {
 }
 
 fn is_transaction(call: &Call) -> bool {
-    matches!(call, Call::Transact { .. } | Call::Command { .. })
+    matches!(call, Call::Transact { .. })
 }
 
 impl Register {
@@ -196,12 +176,12 @@ impl Register {
 
     /// Closes a call, and keeps the explanations in which it has this answer. `None` means that the
     /// call had no effect. Returns false, and keeps all explanations, if there is no such one.
-    fn end(&mut self, call_id: CallId, answer: Option<&Answer>) -> bool {
+    fn end(&mut self, call_id: CallId, answer: Option<&Reply>) -> bool {
         let open = self.open.remove(&call_id);
         if open.is_some_and(|open| is_session_read(&open.call)) {
             return match answer {
-                Some(Answer::Outcome(Outcome::Found(value))) => self.ever.contains(value),
-                Some(Answer::Outcome(_) | Answer::Wrote | Answer::Reply(_)) => false,
+                Some(Reply::Value(value)) => self.ever.contains(value),
+                Some(_) => false,
                 None => true,
             };
         }
@@ -234,8 +214,8 @@ impl Ghost<Variant<Database>> for OneMap {
             Call::Write {
                 call_id, writes, ..
             } => (call_id, &writes[0].0),
-            Call::Read { call_id, key, .. } | Call::Transact { call_id, key, .. } => (call_id, key),
-            Call::Command {
+            Call::Read { call_id, key, .. } => (call_id, key),
+            Call::Transact {
                 call_id, operation, ..
             } => (call_id, operation.key()),
             Call::Suspect { .. } => return,
@@ -256,11 +236,8 @@ impl Ghost<Variant<Database>> for OneMap {
         };
         self.has_failure |= matches!(event, Event::Refused { .. } | Event::Failed { .. });
         let answer = match event {
-            Event::Wrote { .. } => Some(Answer::Wrote),
-            Event::Read { values, .. } => {
-                Some(Answer::Outcome(Outcome::Found(values.first().cloned())))
-            }
-            Event::Transacted { outcome, .. } => Some(Answer::Outcome(outcome.clone())),
+            Event::Wrote { .. } => Some(Reply::Done),
+            Event::Read { values, .. } => Some(Reply::Value(values.first().cloned())),
             Event::Refused { .. }
             | Event::Failed {
                 failure: Failure::NoEffect,
@@ -276,7 +253,7 @@ impl Ghost<Variant<Database>> for OneMap {
                 open.and_modify(|open| open.has_timed_out = true);
                 return;
             }
-            Event::Replied { reply, .. } => Some(Answer::Reply(reply.clone())),
+            Event::Replied { reply, .. } => Some(reply.clone()),
         };
         self.has_wrong_answer |= !register.end(call_id, answer.as_ref());
     }

@@ -119,12 +119,17 @@ pub(super) fn retain_proposals(
     let all = &mut state.volatile.database.pending;
     for (number, pending) in &all.clone() {
         if let Task::Transact(transaction) = &pending.task
-            && let Some(&latest) = transaction.proposed.last()
-            && !transaction.proposed.iter().all(|own| is_kept(*own, latest))
+            && let Some(latest) = transaction.proposed.last().map(|own| own.stamp)
+            && !transaction
+                .proposed
+                .iter()
+                .all(|own| is_kept(own.stamp, latest))
             && let Some(pending) = all.get_mut(number)
             && let Task::Transact(transaction) = &mut pending.task
         {
-            transaction.proposed.retain(|own| is_kept(*own, latest));
+            transaction
+                .proposed
+                .retain(|own| is_kept(own.stamp, latest));
         }
     }
 }

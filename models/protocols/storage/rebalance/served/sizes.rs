@@ -1,11 +1,13 @@
 //! Scenarios whose data is too large for one message or one step, and the smallest cluster. Most of
 //! their work is done in the quiet suffix.
 
-use quorate_storage::database::{self, Attempt, KEY_BYTES_MAX, Level, VALUE_BYTES_MAX};
+use quorate_storage::database::{self, KEY_BYTES_MAX, Level, VALUE_BYTES_MAX};
 use quorate_storage::rebalance::{Call, Message, Proposal, Rebalance, Stream};
-use quorate_values::kv::Operation;
+use quorate_values::kv::{Operation, Presence};
 
-use super::calls::{change, command, compare_and_set, increment, read, serial_read, write};
+use super::calls::{
+    change, command, compare_and_set, delete, increment, read, retried, serial_read, write,
+};
 use super::deployment::{Deployment, Timers, deleted, nodes, written};
 use super::properties::{PROMPT, have_converged, is_idle};
 use super::{Model, State, client, has_collected, scripts_ended, some_disk, world};
@@ -31,7 +33,7 @@ fn prompt(world: Model) -> Model {
 }
 
 pub(super) fn commands(name: &str, make: Make<'_, Rebalance>) -> Model {
-    let deployment = Deployment::new(2, 0).delivering("the fourth call does not end", |route| {
+    let deployment = Deployment::agreed(2, 0).delivering("the fourth call does not end", |route| {
         match route.of_database() {
             Some(database::Message::Prepare { operation, .. }) => operation.number < 3,
             _ => true,
@@ -39,52 +41,79 @@ pub(super) fn commands(name: &str, make: Make<'_, Rebalance>) -> Model {
     });
     let long_key = "k".repeat(KEY_BYTES_MAX);
     let long_value = "v".repeat(VALUE_BYTES_MAX);
-    let key = || "n".to_owned();
-    let first = |operation| command(operation, Attempt::First);
+    let exchange = |new: String, presence| {
+        let key = long_key.clone();
+        command(Operation::Exchange { key, new, presence })
+    };
+    let [first, retry] = retried(&exchange(long_value.to_uppercase(), Presence::Present));
     let calls = [
-        compare_and_set("x", Some("A"), Some("B")),
-        compare_and_set("x", None, Some("A")),
-        compare_and_set("x", None, Some("C")),
-        first(Operation::Put {
-            key: key(),
+        compare_and_set("x", Some("A"), "B"),
+        compare_and_set("x", None, "A"),
+        compare_and_set("x", None, "C"),
+        command(Operation::Put {
+            key: "n".into(),
             value: "1".into(),
         }),
-        first(Operation::CompareAndSwap {
-            key: key(),
-            expected: Some("1".into()),
-            new: "5".into(),
-        }),
-        increment("n", Attempt::First),
-        first(Operation::Get { key: key() }),
-        first(Operation::Delete { key: key() }),
+        increment("n"),
+        delete("n"),
         serial_read("x"),
-        write(&long_key, Some(&long_value), Level::All),
-        compare_and_set(
-            &long_key,
-            Some(&long_value),
-            Some(&long_value.to_uppercase()),
-        ),
+        exchange(long_value.clone(), Presence::Absent),
+        first,
+        retry,
+        serial_read(&long_key),
+    ];
+    prompt(world(name, &deployment, vec![client(&[0], calls)], make))
+        .describe("two members; each kind of command, with the largest key and the largest value")
+}
+
+fn writes() -> Model {
+    let long_key = "k".repeat(KEY_BYTES_MAX);
+    let calls = [
+        write(&long_key, Some(&"v".repeat(VALUE_BYTES_MAX)), Level::All),
         read(&long_key, Level::Quorum),
         write("", Some("E"), Level::Two),
     ];
-    prompt(world(name, &deployment, vec![client(&[0], calls)], make))
-        .describe("two members; each kind of call, with the largest key and the largest value")
+    let clients = vec![client(&[0], calls)];
+    let deployment = Deployment::new(2, 0);
+    prompt(world(
+        "served-writes",
+        &deployment,
+        clients,
+        &Variant::correct,
+    ))
+    .describe("two members; plain calls, with the largest key and the largest value")
 }
 
-fn alone() -> Model {
-    let deployment = Deployment::new(1, 0).firing(Timers::Collections);
+/// A world of a single member, which collects tombstones and crashes.
+fn alone(name: &str, deployment: Deployment, calls: [Call; 5]) -> Model {
+    let deployment = deployment.firing(Timers::Collections);
+    let clients = vec![client(&[0], calls)];
+    let world = world(name, &deployment, clients, &Variant::correct);
+    some_disk(prompt(world), "a tombstone is gone", has_collected).crashes(deployment.nodes(), 1)
+}
+
+fn writes_alone() -> Model {
     let calls = [
         write("x", Some("A"), Level::All),
-        compare_and_set("x", Some("A"), None),
+        write("x", None, Level::One),
         write("y", None, Level::Quorum),
-        compare_and_set("x", None, Some("B")),
+        write("x", Some("B"), Level::Quorum),
         read("y", Level::Quorum),
     ];
-    let clients = vec![client(&[0], calls)];
-    let world = world("served-alone", &deployment, clients, &Variant::correct);
-    some_disk(prompt(world), "a tombstone is gone", has_collected)
-        .crashes(deployment.nodes(), 1)
+    alone("served-alone", Deployment::new(1, 0), calls)
         .describe("one member writes, deletes and collects, and crashes")
+}
+
+fn agrees_alone() -> Model {
+    let calls = [
+        compare_and_set("x", None, "A"),
+        delete("x"),
+        delete("y"),
+        compare_and_set("x", None, "B"),
+        serial_read("y"),
+    ];
+    alone("served-agreed-alone", Deployment::agreed(1, 0), calls)
+        .describe("one member runs transactions, deletes and collects, and crashes")
 }
 
 pub(super) fn many_keys(name: &str, make: Make<'_, Rebalance>) -> Model {
@@ -205,12 +234,10 @@ fn streams_of_four() -> Model {
 
 pub(super) fn worlds() -> Vec<Check> {
     vec![
-        Check::holds(|| {
-            commands("served-commands", &Variant::correct)
-                .never(kind!(call Call::Database, database::Call::Read))
-                .never(kind!(call Call::Database, database::Call::Write))
-        }),
-        Check::holds(alone),
+        Check::holds(|| commands("served-commands", &Variant::correct)),
+        Check::holds(writes),
+        Check::holds(writes_alone),
+        Check::holds(agrees_alone),
         Check::holds_by_subsumption(|| many_keys("served-many-keys", &Variant::correct)),
         Check::holds_by_subsumption(backlog),
         Check::holds(|| {

@@ -15,6 +15,7 @@ use quorate_protocols::values::transaction::{BYTES_MAX, Outcome, Step, Transacti
 use sha2::{Digest as _, Sha256};
 
 use crate::member::Value;
+use crate::served::IssuedId;
 
 /// The commands that a transaction may contain.
 pub(super) const NAMES: &str = "GET SET SETNX SETEX PSETEX GETSET GETDEL GETEX MGET MSET CAS DEL \
@@ -48,6 +49,8 @@ pub(super) struct Plan {
     /// mean that the server lacks the command, and silently repeats the work in steps that are not
     /// atomic.
     pub(super) hides_errors: bool,
+    /// The request id under which the steps are executed, if the client has given one.
+    pub(super) request_id: Option<IssuedId>,
 }
 
 impl Plan {
@@ -59,6 +62,7 @@ impl Plan {
             steps: steps.into_iter().collect(),
             reply: Box::new(reply),
             hides_errors: false,
+            request_id: None,
         }
     }
 
@@ -378,7 +382,7 @@ fn script(id: &str, words: &[Bytes]) -> Option<Result<Plan, &'static str>> {
             Some(counter_script(words, increment_existing))
         }
         "29ec2d6efa598dbceca215cadaef4f9cecdd74c8" => Some(counter_script(words, |key, by| {
-            Ok(Plan::on(key, [Increment(by)], plain))
+            Plan::on(key, [Increment(by)], plain)
         })),
         _ => lock_script(id, words),
     }
@@ -387,24 +391,23 @@ fn script(id: &str, words: &[Bytes]) -> Option<Result<Plan, &'static str>> {
 /// The plan for either of the two scripts with which django-redis implements `incr`.
 fn counter_script(
     words: &[Bytes],
-    increment: fn(&Bytes, i64) -> Result<Plan, &'static str>,
+    increment: fn(&Bytes, i64) -> Plan,
 ) -> Result<Plan, &'static str> {
     match words {
         [keys, key, by] if keys.number() == Some(1) => Ok(Plan {
             hides_errors: true,
-            ..increment(key, number(by)?)?
+            ..increment(key, number(by)?)
         }),
         _ => Err(SCRIPT_ARGUMENTS),
     }
 }
 
 /// Adds to a key that exists. The reply is nil if the key does not exist.
-fn increment_existing(key: &Bytes, by: i64) -> Result<Plan, &'static str> {
+fn increment_existing(key: &Bytes, by: i64) -> Plan {
     // If the key is missing, it is set to a placeholder on which the increment fails, and deleted
-    // again in the same transaction. The placeholder is random, so that no existing value is
-    // mistaken for it.
-    let random = crate::random().or(Err("ERR no random numbers"))?;
-    let placeholder = Bytes::from(format!("missing {random:x}"));
+    // again in the same transaction. The placeholder is a hash, so that no existing value is
+    // mistaken for it. It must not be random, because a repetition has to have the same steps.
+    let placeholder = Bytes::from(format!("missing {}", hex::encode(Sha256::digest(&**key))));
     let actions = [
         Set {
             value: placeholder.clone(),
@@ -415,13 +418,13 @@ fn increment_existing(key: &Bytes, by: i64) -> Result<Plan, &'static str> {
         Delete(Equals(placeholder)),
     ];
     let steps = actions.map(|action| (key.clone(), action));
-    Ok(Plan::new(steps, |outcomes| {
+    Plan::new(steps, |outcomes| {
         if outcomes[0] == Outcome::Flag(true) {
             Value::Nil
         } else {
             plain(&outcomes[1])
         }
-    }))
+    })
 }
 
 /// The plan for a known lock script: those of `redis.lock` in redis-py 8 and 5, those of `Mutex` in

@@ -6,16 +6,16 @@ use std::time::Instant;
 
 use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::transaction::{
-    Abort, Action, BYTES_MAX, Batch, Outcome, Transaction, size, writes,
+    Abort, Action, BYTES_MAX, Batch, Outcome, Transaction, Verdict, size, writes,
 };
 
-use super::Connection;
 use super::commands::{self, NAMES, Plan, TOO_LONG, done, error, fits, integer, wrong_arity};
 use super::queue::{Verdicts, fitting};
+use super::{Connection, not_this_attempt};
 use crate::clock;
 use crate::member::Value;
 use crate::member::requests::Reply;
-use crate::served::{Answer, Command};
+use crate::served::{Answer, Command, IssuedId};
 use crate::settings::connections::OWN_BYTES;
 
 const NO_TRANSACTIONS: &str = "ERR there are no transactions but with raft and pbft, and nothing \
@@ -59,26 +59,46 @@ struct Open {
     bytes: usize,
     /// True if an error has occurred that makes `EXEC` discard the transaction.
     is_doomed: bool,
+    /// True if that error was a lack of room, which another attempt need not meet.
+    lacked_room: bool,
 }
 
 impl Pipeline {
     /// Returns an error reply. If a transaction is open, `EXEC` will discard it.
-    fn refuse(&mut self, why: &str) -> Value {
-        self.open.is_doomed |= self.open.queued.is_some();
+    pub(super) fn refuse(&mut self, why: &str) -> Value {
+        self.open.is_doomed |= self.is_in_transaction();
+        self.open.lacked_room |= self.is_in_transaction() && why == NO_ROOM;
         error(why)
+    }
+
+    /// True between `MULTI` and `EXEC`.
+    pub(super) fn is_in_transaction(&self) -> bool {
+        self.open.queued.is_some()
+    }
+
+    /// Ends the open transaction and its watches, and returns the reply that says why.
+    pub(super) fn abort(&mut self, why: &str) -> Value {
+        self.open = Open::default();
+        error(&format!(
+            "EXECABORT Transaction discarded because of: {why}"
+        ))
     }
 
     /// The size of the unanswered commands and of the open transaction, in bytes.
     pub(super) fn bytes(&self) -> usize {
-        self.plan_bytes + self.open.bytes.min(BYTES_MAX)
+        self.plan_bytes + self.open.bytes
     }
 
     /// Refuses a command that was too long to read, or for which there was no room.
     pub(super) fn skip(&mut self, name: &[u8]) -> Plan {
-        self.open.is_doomed |= name.eq_ignore_ascii_case(b"WATCH");
-        let lacked_room = take(&mut self.skips_for_room);
-        let why = if lacked_room { NO_ROOM } else { TOO_LONG };
-        self.refuse(why).into()
+        if !take(&mut self.skips_for_room) {
+            return self.refuse(TOO_LONG).into();
+        }
+        let refusal = self.refuse(NO_ROOM);
+        if name.eq_ignore_ascii_case(b"ONCE") {
+            return not_this_attempt(NO_ROOM).into();
+        }
+        refusal.into()
     }
 
     /// Counts `words` towards the open transaction, or returns the reason why it cannot grow.
@@ -87,8 +107,12 @@ impl Pipeline {
             return Err(NO_ROOM);
         }
         let bytes: usize = words.iter().map(|word| word.len() + 8).sum();
-        self.open.bytes = self.open.bytes.saturating_add(bytes + 16);
-        (self.open.bytes <= BYTES_MAX).then_some(()).ok_or(TOO_LONG)
+        let bytes = self.open.bytes + bytes + 16;
+        if BYTES_MAX < bytes {
+            return Err(TOO_LONG);
+        }
+        self.open.bytes = bytes;
+        Ok(())
     }
 
     fn queue(&mut self, plan: Plan, words: &[Bytes]) -> Plan {
@@ -106,9 +130,24 @@ impl Pipeline {
         Value::Simple("QUEUED".into()).into()
     }
 
+    /// Like [`Pipeline::exec`], for a transaction that is executed under a request id.
+    pub(super) fn exec_once(&mut self) -> Plan {
+        // The watches of a first attempt are gone with its connection. A repetition would either
+        // run without them, or be another transaction.
+        if !self.open.stamps.is_empty() {
+            let why = "a transaction that watches keys cannot have a request id; send EXEC without \
+                ONCE, or use CAS in place of WATCH";
+            return self.abort(why).into();
+        } else if self.open.lacked_room {
+            self.open = Open::default();
+            return not_this_attempt(NO_ROOM).into();
+        }
+        self.exec()
+    }
+
     fn exec(&mut self) -> Plan {
         let open = take(&mut self.open);
-        self.plan_bytes += open.bytes.min(BYTES_MAX);
+        self.plan_bytes += open.bytes;
         if open.is_doomed {
             return error("EXECABORT Transaction discarded because of previous errors.").into();
         }
@@ -134,13 +173,7 @@ impl Connection {
             ("EXEC" | "DISCARD", [], false) => error(&format!("ERR {name} without MULTI")),
             ("EXEC", [], true) => return Some(pipeline.exec()),
             // As in Redis, even an invalid EXEC ends the transaction and its watches.
-            ("EXEC", [_, ..], _) => {
-                pipeline.open = Open::default();
-                let why = wrong_arity(name);
-                error(&format!(
-                    "EXECABORT Transaction discarded because of: {why}"
-                ))
-            }
+            ("EXEC", [_, ..], _) => pipeline.abort(&wrong_arity(name)),
             ("MULTI" | "DISCARD" | "UNWATCH", [_, ..], _) | ("WATCH", [], _) => {
                 pipeline.refuse(&format!("ERR {}", wrong_arity(name)))
             }
@@ -181,38 +214,35 @@ impl Connection {
         Some(reply.into())
     }
 
-    /// Executes `WATCH`. A failure makes the next `EXEC` discard its transaction, because the
-    /// client may have sent that transaction already, without waiting for this reply.
+    /// Executes `WATCH`. If it fails, the connection is as it was before, since a pool may lend it
+    /// to somebody else. A client learns of the failure before it gets the reply to any read that
+    /// the watch would have guarded.
     async fn watch(&mut self, keys: &[Bytes]) -> Value {
         self.settle().await;
         let steps: Transaction = keys
             .iter()
             .map(|key| (key.clone(), Action::Watch))
             .collect();
-        let room = if fits(&steps) {
-            self.pipeline.reserve(keys)
-        } else {
-            Err(TOO_LONG)
-        };
-        let mut refusal = error(room.err().unwrap_or(TOO_LONG));
-        if room.is_ok() {
-            match self.share(vec![steps]).await.as_deref() {
-                Ok([Ok(stamps)]) => {
-                    for (key, stamp) in keys.iter().zip(stamps.iter().filter_map(integer)) {
-                        self.pipeline
-                            .open
-                            .stamps
-                            .entry(key.clone())
-                            .or_insert(stamp);
-                    }
-                    return done();
-                }
-                Ok([Err(Abort::NoTime)]) => refusal = error(commands::NO_TIME),
-                Ok(_) => {}
-                Err(failure) => refusal = self.failure(failure, false),
-            }
+        if !fits(&steps) {
+            return error(TOO_LONG);
         }
-        self.pipeline.open.is_doomed = true;
+        let bytes_before = self.pipeline.open.bytes;
+        if let Err(why) = self.pipeline.reserve(keys) {
+            return error(why);
+        }
+        let refusal = match self.share(vec![steps]).await.as_deref() {
+            Ok([Ok(stamps)]) => {
+                let watched = &mut self.pipeline.open.stamps;
+                for (key, stamp) in keys.iter().zip(stamps.iter().filter_map(integer)) {
+                    watched.entry(key.clone()).or_insert(stamp);
+                }
+                return done();
+            }
+            Ok([Err(Abort::NoTime)]) => error(commands::NO_TIME),
+            Ok(_) => error(TOO_LONG),
+            Err(failure) => self.failure(failure, false),
+        };
+        self.pipeline.open.bytes = bytes_before;
         refusal
     }
 
@@ -222,26 +252,7 @@ impl Connection {
         while let Some(Pending { plan, label, since }) = self.pipeline.plans.pop_front() {
             while results.is_empty() && !plan.steps.is_empty() {
                 self.waits_since = self.link.start_of_wait(since);
-                let all = [&plan]
-                    .into_iter()
-                    .chain(self.pipeline.plans.iter().map(|pending| &pending.plan))
-                    .map(|plan| &plan.steps)
-                    .filter(|it| !it.is_empty());
-                let count = if self.has_session {
-                    1
-                } else {
-                    fitting(all.clone().map(|it| size(it)))
-                };
-                let transactions = all.take(count).cloned().collect();
-                let verdicts = if self.has_session && writes(&plan.steps) {
-                    self.execute_alone(transactions).await
-                } else {
-                    self.share(transactions).await
-                };
-                match verdicts {
-                    Ok(verdicts) => results.extend(verdicts.into_iter().map(Ok)),
-                    Err(failure) => results.resize(count, Err(failure)),
-                }
+                results = self.execute_from(&plan).await;
             }
             let reply = match plan.steps.first().and_then(|_| results.pop_front()) {
                 None => (plan.reply)(&[]),
@@ -257,7 +268,10 @@ impl Connection {
                 Some(Ok(Err(Abort::OverQuota))) => self.refusal(commands::OVER_QUOTA, &plan),
                 Some(Ok(Err(Abort::NoTime))) => self.refusal(commands::NO_TIME, &plan),
                 Some(Err(failure)) if plan.hides_errors => self.unmistakable_failure(&failure),
-                Some(Err(failure)) => self.failure(&failure, writes(&plan.steps)),
+                Some(Err(failure)) => {
+                    let has_effect = writes(&plan.steps) || plan.request_id.is_some();
+                    self.failure(&failure, has_effect)
+                }
             };
             let code = if let Value::Error(text) = &reply {
                 text.split(' ').next()
@@ -273,6 +287,24 @@ impl Connection {
         self.pipeline.plans.shrink_to(IDLE_PLANS);
         // The caller may still execute the command that was parsed last.
         self.waits_since = self.link.start_of_wait(self.link.arrived);
+    }
+
+    /// Executes `first`, and as many of the following plans as can share its batch. Returns the
+    /// results of some of these, from the first on. It may be none, and they are then sent again.
+    async fn execute_from(&mut self, first: &Plan) -> VecDeque<Result<Verdict, Reply>> {
+        if let Some(id) = first.request_id {
+            return [self.execute_alone(id, &first.steps).await].into();
+        }
+        let following = self.pipeline.plans.iter().map(|pending| &pending.plan);
+        let following = following.take_while(|plan| plan.request_id.is_none());
+        let all = [first].into_iter().chain(following);
+        let all = all.map(|plan| &plan.steps).filter(|it| !it.is_empty());
+        let count = fitting(all.clone().map(|it| size(it)));
+        let transactions = all.take(count).cloned().collect();
+        match self.share(transactions).await {
+            Ok(verdicts) => verdicts.into_iter().map(Ok).collect(),
+            Err(failure) => vec![Err(failure); count].into(),
+        }
     }
 
     /// The reply to a command that the keyspace has refused with this error.
@@ -324,19 +356,27 @@ impl Connection {
         verdicts
     }
 
-    /// Executes a transaction under the session's next request id. After an import, a retry may get
-    /// a reply that a cluster of another protocol recorded, so those replies are converted.
-    async fn execute_alone(&mut self, transactions: Vec<Transaction>) -> Verdicts {
-        let batch = Batch::new(clock::now(), transactions.into());
-        let outcome = match self.execute(Command::Batch(batch)).await {
+    /// Executes a transaction under a request id. After an import, a repetition may get a reply
+    /// that a cluster of another protocol has recorded, so those replies are converted.
+    async fn execute_alone(&mut self, id: IssuedId, steps: &Transaction) -> Result<Verdict, Reply> {
+        let batch = Batch {
+            is_logged: true,
+            ..Batch::new(clock::now(), [steps.clone()].into())
+        };
+        let outcome = match self.execute(Some(id), Command::Batch(batch)).await {
             Reply::Answer(Answer::Batch(verdicts)) => {
-                return Ok(verdicts.iter().take(1).cloned().collect());
+                let verdict = verdicts.first().cloned();
+                return verdict.ok_or(Reply::Answer(Answer::Forgotten));
             }
             Reply::Answer(Answer::Done) => Outcome::Flag(true),
             Reply::Answer(Answer::Swapped(flag)) => Outcome::Flag(flag),
-            Reply::Answer(Answer::Number(sum)) => Outcome::Number(sum),
+            // Of the commands that both kinds of stores record alike, only increments have a value.
+            Reply::Answer(Answer::Value(sum)) => {
+                let sum = sum.and_then(|sum| sum.parse().ok());
+                Outcome::Number(sum.ok_or(Reply::Answer(Answer::Forgotten))?)
+            }
             failure @ (Reply::Answer(_) | Reply::Value(_)) => return Err(failure),
         };
-        Ok(vec![Ok(vec![outcome])])
+        Ok(Ok(vec![outcome]))
     }
 }

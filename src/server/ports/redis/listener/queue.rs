@@ -17,7 +17,7 @@ use super::Random;
 use super::patience::{Patience, Timekeeper};
 use crate::clock;
 use crate::member::Value;
-use crate::member::requests::{REQUESTS_MAX, Reply, Request, RequestKind};
+use crate::member::requests::{Reply, Request, RequestKind, WAITING_MAX};
 use crate::served::{Answer, Command};
 
 /// The maximum size of a batch of several transactions, in bytes.
@@ -128,7 +128,7 @@ impl Queue {
         let (task, replied) = oneshot::channel();
         let task = Some(task);
         let mut waiter = Waiter { patience, task };
-        if self.singles.len() - self.notices < REQUESTS_MAX {
+        if self.singles.len() - self.notices < WAITING_MAX {
             self.push(session, kind, Some(waiter));
         } else {
             waiter.finish(Reply::Answer(Answer::Busy));
@@ -342,8 +342,8 @@ fn without_reply(kind: &RequestKind) -> Answer {
         } else {
             Answer::Unknown
         }
-    } else if let RequestKind::Fence(..) | RequestKind::Forget(_) = kind {
-        // The request may wait for the disk, and still runs after its client has been answered.
+    } else if let RequestKind::Once(..) | RequestKind::Fence(..) | RequestKind::Forget(_) = kind {
+        // The request may still take effect after its client has been answered.
         Answer::Unknown
     } else {
         Answer::Busy

@@ -1,16 +1,17 @@
 //! The table of the grid, the check that it has every pair, and the seeded bugs that it catches.
 //!
 //! A row is as free as the time of `cargo test-long` allows. No row has a collection and a join,
-//! because a ring that can change collects nothing.
+//! because a ring that can change collects nothing. Nor does any mix the two ways of writing.
 
-use quorate_storage::rebalance::Message;
+use quorate_storage::database;
+use quorate_storage::rebalance::{Call, Message};
 
 use super::Feature::{
     self, AntiEntropy, Collection, Crash, Factor, Hint, Outsider, ReadRepair, RequestId,
-    RingChange, Session, Transaction,
+    RingChange, Session, SharedBallot, Transaction,
 };
 use super::Narrowing::{
-    self, Comparing, Crashing, FixedRoles, NoBallots, NoWrite, Unsettled, Unswitched,
+    self, Comparing, Crashing, FixedRoles, Gathered, NoBallots, NoWrite, Unsettled, Unswitched,
 };
 use super::Row;
 use super::Tombstone::{Called, Earlier, OfAnotherKey};
@@ -47,18 +48,26 @@ const ROWS: &[(&str, Row)] = &[
     // Plain reads and writes.
     ("plain", row(&[ReadRepair, Crash], &[])),
     ("repairs", row(&[ReadRepair, Session, Hint, AntiEntropy, Crash], &[FixedRoles])),
+    ("outsider-repairs", row(&[ReadRepair, Session, Hint, Outsider], &[FixedRoles])),
 
     // Transactions.
-    ("transaction-and-reads", row(&[Transaction, ReadRepair, Session], &[FixedRoles])),
     ("orphan", row(
-        &[Transaction, Outsider, Crash, Hint, AntiEntropy],
+        &[Transaction, Outsider, Crash, AntiEntropy],
         &[FixedRoles, Crashing(3), Comparing(2)],
     )),
     ("competition", row(&[Transaction, RequestId], &[FixedRoles, NoBallots(2)])),
-    ("retry-and-read", row(&[RequestId, ReadRepair, Outsider], &[FixedRoles, NoBallots(2)])),
     ("retry-and-repairs", row(
-        &[RequestId, Session, Hint, AntiEntropy, Crash],
+        &[RequestId, AntiEntropy, Crash],
         &[FixedRoles, NoBallots(2), Comparing(2)],
+    )),
+    ("shared-retry", row(&[SharedBallot, RequestId], &[FixedRoles, NoBallots(2)])),
+    ("shared-orphan", row(
+        &[SharedBallot, Transaction, Outsider, AntiEntropy],
+        &[FixedRoles, Gathered, NoBallots(2), Comparing(2)],
+    )),
+    ("shared-crash", row(
+        &[SharedBallot, Transaction, Crash],
+        &[FixedRoles, Gathered, NoBallots(2), Crashing(1)],
     )),
 
     // Collections.
@@ -67,6 +76,10 @@ const ROWS: &[(&str, Row)] = &[
     ("late-commit", LATE_COMMIT),
     ("collected-delete", row(&[ReadRepair, Collection(Called)], &[FixedRoles])),
     ("collected-transaction", row(&[Transaction, Collection(Called)], &[FixedRoles])),
+    ("collected-sharing", row(
+        &[SharedBallot, Transaction, Collection(Earlier)],
+        &[FixedRoles, Gathered, NoBallots(2)],
+    )),
     ("collected-read", row(
         &[ReadRepair, Session, Collection(Earlier), Outsider],
         &[FixedRoles, NoWrite],
@@ -82,11 +95,16 @@ const ROWS: &[(&str, Row)] = &[
     ("join-repairs", row(&[RingChange, Session, Hint, AntiEntropy], &[FixedRoles, Unsettled])),
     ("join-crash", row(&[RingChange, Session, Outsider, Crash], &[FixedRoles, Crashing(3)])),
     ("join-transaction", row(&[RingChange, Transaction], &[FixedRoles, NoBallots(2), Unsettled])),
+    ("join-sharing", row(
+        &[RingChange, SharedBallot, Transaction],
+        &[FixedRoles, Gathered, NoBallots(2), Unswitched],
+    )),
     ("join-retry", row(&[RingChange, RequestId], &[FixedRoles, NoBallots(2), Unswitched])),
 
     // Other replication factors.
     ("four-replicas", row(&[Factor(4), ReadRepair, Outsider], &[FixedRoles])),
     ("two-replicas-competition", row(&[Factor(2), Transaction, RequestId], &[FixedRoles])),
+    ("two-replicas-sharing", row(&[Factor(2), SharedBallot, Transaction], &[FixedRoles])),
     ("two-replicas-join", row(&[Factor(2), RingChange, Session], &[FixedRoles])),
     ("two-replicas-repairs", row(
         &[Factor(2), Session, Collection(Earlier), Hint, AntiEntropy, Crash],
@@ -97,12 +115,14 @@ const ROWS: &[(&str, Row)] = &[
 pub(in crate::rebalance::served) fn worlds() -> Vec<Check> {
     let check = |&(name, row): &(&'static str, Row)| {
         Check::holds_by_subsumption(move || {
-            let world = row.world(&format!("served-{name}"), &Variant::correct);
+            let mut world = row.world(&format!("served-{name}"), &Variant::correct);
             if row.is(Unsettled) {
-                world.never(kind!(deliver Message::Ready))
-            } else {
-                world
+                world = world.never(kind!(deliver Message::Ready));
             }
+            if row.is(Gathered) {
+                world = world.never(kind!(call Call::Database, database::Call::Transact));
+            }
+            world
         })
     };
     ROWS.iter().map(check).collect()
@@ -118,7 +138,9 @@ pub(in crate::rebalance) fn soundness_check() -> SoundnessCheck {
                 let has = |one: &Feature| row.features.iter().any(|it| it.noun() == one.noun());
                 pair.iter().all(has) && (row.factor() == 3 || pair.contains(&Factor(2)))
             };
-            if pair != [Collection(Earlier), RingChange] && !ROWS.iter().any(has_both) {
+            let mixes = matches!(pair.map(Feature::conflicts), [Some(a), Some(b)] if a != b);
+            let can_meet = !mixes && pair != [Collection(Earlier), RingChange];
+            if can_meet && !ROWS.iter().any(has_both) {
                 return Err(format!("no row has both of {pair:?}: add one").into());
             }
         }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_machine::{CallId, Machine, NodeId, NodeSet};
-use quorate_protocols::storage::database::{self, Attempt, Outcome};
+use quorate_protocols::storage::database;
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 
@@ -24,21 +24,21 @@ const COMMANDS: u64 = 3;
 #[derive(Clone, Copy)]
 enum Request {
     Read,
-    /// An increment without a token.
+    /// An increment without a request id.
     Increment,
     /// An attempt at the increment with this request id.
-    Token(RequestId),
+    Once(RequestId),
 }
 
 impl Request {
     /// Call `n` is of client `n % CLIENTS`. Most clients send each request id twice. Every seventh
-    /// has no tokens, and reads and increments by turns.
+    /// has no request ids, and reads and increments by turns.
     fn of(call_id: CallId) -> Self {
         let (client, calls) = (call_id % CLIENTS, call_id / CLIENTS);
         match (client % 7, calls % 2) {
             (0, 0) => Self::Read,
             (0, _) => Self::Increment,
-            _ => Self::Token(RequestId::new(client, calls / 2 + 1)),
+            _ => Self::Once(RequestId::new(client, calls / 2 + 1)),
         }
     }
 }
@@ -48,7 +48,7 @@ impl Request {
 ///
 /// `command` builds a call from its id and the time in milliseconds. `replied` returns the id and
 /// the reply of the call that an event answers, and panics at a failure.
-fn assert_all_tokens_are_good<M: Machine>(
+fn assert_all_ids_are_good<M: Machine>(
     machine: impl Fn(NodeId, NodeSet) -> M,
     seed: u64,
     command: impl Fn(CallId, u64) -> M::Call,
@@ -103,41 +103,33 @@ fn increment() -> Operation {
 }
 
 #[test]
-fn the_database_honours_old_tokens_at_all_members() {
+fn the_database_honours_old_request_ids_at_all_members() {
     let machine = |me, members| {
         Rebalance::new(me, members, NodeSet::EMPTY)
             .unwrap()
+            .with_agreement()
             .database
     };
     let command = |call_id, now| {
-        let fresh = RequestId::new(CLIENTS + call_id, 1);
-        let (request_id, attempt, operation) = match Request::of(call_id) {
-            Request::Read => (fresh, Attempt::First, Operation::Get { key: KEY.into() }),
-            Request::Increment => (fresh, Attempt::First, increment()),
-            Request::Token(request_id) => (request_id, Attempt::Retry, increment()),
+        let (request_id, operation) = match Request::of(call_id) {
+            Request::Read => (None, Operation::Get { key: KEY.into() }),
+            Request::Increment => (None, increment()),
+            Request::Once(request_id) => (Some(request_id), increment()),
         };
-        database::Call::Command {
+        database::Call::Transact {
             call_id,
             now,
             request_id,
-            attempt,
             operation,
         }
     };
     let replied = |event| {
-        if let database::Event::Transacted {
-            call_id,
-            outcome: Outcome::Found(value),
-        } = event
-        {
-            return Some((call_id, Reply::Value(value)));
-        }
         let database::Event::Replied { call_id, reply } = event else {
             panic!("{event:?}");
         };
         Some((call_id, reply))
     };
     for seed in 0..5 {
-        assert_all_tokens_are_good(machine, seed, command, replied);
+        assert_all_ids_are_good(machine, seed, command, replied);
     }
 }
