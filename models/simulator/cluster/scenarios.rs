@@ -12,6 +12,7 @@ use quorate_checker::action::Cut;
 use quorate_server::member::requests::{CALL_TIMEOUT, Reply};
 use quorate_server::served::MemberChange::{AddLearner, Remove};
 use quorate_server::served::{Answer, BuiltIn, Command};
+use quorate_server::settings::profile::Writes;
 
 use super::schedule::{Setup, id};
 use super::{FAILOVER_MAX, Outcome, Plan, Simulation, Subject, Violation};
@@ -82,13 +83,18 @@ impl Scenario {
         };
         let raft = |size| cluster(plan(BuiltIn::Raft), size, 0);
         let database = |spares| cluster(plan(BuiltIn::Database), 3, spares);
+        let agreed_database = || {
+            let mut setup = Setup::plain(BuiltIn::Database.name(), 3, 0);
+            setup.settings.writes = Some(Writes::Agreed);
+            started(plan(BuiltIn::Database), setup)
+        };
         let membership = || cluster(plan(BuiltIn::Membership), 5, 0);
         match self {
             Self::RemovedLeader => raft(2).run(removed_leader),
             Self::SnapshotUnderLoad => raft(3).run(snapshot_under_load),
             Self::ViewsApart => cluster(plan(BuiltIn::Pbft), 4, 0).run(views_apart),
             Self::ClockJump => database(0).run(clock_jump),
-            Self::ClockAhead => database(0).run(clock_ahead),
+            Self::ClockAhead => agreed_database().run(clock_ahead),
             Self::DeadSpare => database(1).run(dead_spare),
             Self::FirstMemberGone => database(1).run(first_member_gone),
             Self::ProberLostDisk => membership().run(prober_lost_disk),
@@ -98,7 +104,7 @@ impl Scenario {
             Self::DeafLeader => cluster(plan(BuiltIn::Store), 3, 0).run(deaf_leader),
             Self::AuthorityUnreachable => membership().run(authority_unreachable),
             Self::FatalRemoval => raft(3).run(fatal_removal),
-            Self::OrphanedIncrement => database(0).run(orphaned_increment),
+            Self::OrphanedIncrement => agreed_database().run(orphaned_increment),
             Self::DeletesWhileCut => cluster(plan(BuiltIn::Gossip), 3, 0).run(deletes_while_cut),
         }
     }
@@ -107,6 +113,10 @@ impl Scenario {
 /// A cluster whose members and spares have just started.
 fn cluster(plan: Plan, members: usize, spares: usize) -> Simulation {
     let setup = Setup::plain(plan.protocol.name(), members, spares);
+    started(plan, setup)
+}
+
+fn started(plan: Plan, setup: Setup) -> Simulation {
     let mut run = Simulation::new(plan, setup);
     run.start_all();
     run

@@ -332,11 +332,15 @@ impl Swarm<'_> {
             self.draw_clocks();
         }
         if self.has_spares {
+            let has_voters = self.profile.member_changes == MemberChanges::Voters;
             self.repeat(&[100, 300, 1_000], |rng| {
                 let other = id(rng.usize(..nodes));
                 let spare = id(nodes - 1);
                 let command = match rng.u32(..6) {
                     0 => Command::Members(MemberChange::AddLearner(spare)),
+                    // A ring has no promotions and no leader.
+                    1 | 3 if !has_voters => Command::Members(MemberChange::AddLearner(spare)),
+                    5 if !has_voters => Command::Members(MemberChange::Remove(spare)),
                     1 => Command::Members(MemberChange::Promote(spare)),
                     2 => Command::Members(MemberChange::AddLearner(other)),
                     3 => Command::Members(MemberChange::Promote(other)),
