@@ -26,6 +26,7 @@ pub use quorate_consensus_models::{keyspace, pbft, raft, vsr};
 pub use quorate_membership_models::{detector, lease, membership, singleton, split_brain, swim};
 pub use quorate_papers_models::{cap, epidemics_paper, matrix, pbft_paper};
 use quorate_proofs::cli::BuiltIn;
+use quorate_simulation::Simulated;
 pub use quorate_storage_models::{
     causal, database, gossip, rebalance, register, replace, store, sync,
 };
@@ -121,6 +122,17 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&raft::abstraction::READ_INDEX, &["raft"]),
         of(&store::SPECIFICATION, &["store"]),
         of(&pbft::SPECIFICATION, &["pbft_paper", "pbft"]),
+    ]
+}
+
+/// Every protocol that can be [simulated](quorate_simulation).
+pub fn simulations() -> [&'static dyn Simulated; 5] {
+    [
+        &register::SimulatedRegister,
+        &raft::SimulatedRaft,
+        &pbft::SimulatedPbft,
+        &rebalance::SimulatedDatabase,
+        &store::SimulatedStore,
     ]
 }
 

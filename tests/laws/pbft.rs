@@ -23,7 +23,6 @@ mod forgeries;
 mod load;
 mod mishaps;
 mod promises;
-mod storm;
 
 #[test]
 fn two_quorums_share_a_correct_replica_and_correct_replicas_form_one() {

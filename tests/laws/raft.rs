@@ -7,7 +7,6 @@ mod electing;
 mod limits;
 mod operating;
 mod serving;
-mod storm;
 
 use std::convert::Infallible;
 use std::time::Duration;

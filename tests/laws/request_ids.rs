@@ -10,8 +10,7 @@ use quorate_machine::{CallId, Machine, NodeId, NodeSet};
 use quorate_protocols::storage::database;
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
-
-use crate::simulation::{FAST, Simulation};
+use quorate_simulation::{FAST, Simulation};
 
 /// Two of these members are no replicas of the database's key.
 const MEMBERS: usize = 5;

@@ -13,10 +13,9 @@ use quorate_protocols::values::kv::{self, Records};
 use super::kv::strategies::{operation, records, request_id};
 use crate::prelude::*;
 
-mod clients;
+mod leaders;
 mod server;
 mod slow;
-mod storm;
 
 fn machine(me: u64, members: usize) -> Store {
     Store {

@@ -203,10 +203,13 @@ class Raft(Cluster):
 
     def test_what_only_redis_would_execute_aborts_its_transaction(self):
         self.assertRaisesRegex(redis.ResponseError, "no Lua", self.client.pipeline().incr("n").eval("return 1", 0).execute)
+        self.assertIsNone(self.client.get("n"))
+
+    def test_a_failed_watch_leaves_nothing_behind(self):
         file = self.connect((self.host, PORT))
-        file.write(encode("WATCH", "n", bytes(3 << 20)) + b"MULTI\nINCR n\nEXEC\nGET n\n")
+        file.write(encode("WATCH", "n", bytes(3 << 20)) + b"MULTI\nINCR n\nEXEC\n")
         file.flush()
-        self.assertEqual([reply(file) for _ in range(5)], [b"-ERR", b"+OK", b"+QUEUED", b"-EXECABORT", b"$-1"])
+        self.assertEqual([reply(file) for _ in range(4)], [b"-ERR", b"+OK", b"+QUEUED", [b":1"]])
 
     def test_bytes_and_deadlines_outlast_catching_up_restarts_and_exports(self):
         values = {b"\xff%d" % it: pickle.dumps(it) for it in range(40)} | {b"large": os.urandom(1 << 20)}

@@ -8,3 +8,4 @@ pub mod kv;
 pub mod picture;
 pub mod prelude;
 pub mod probes;
+pub mod workload;

@@ -10,4 +10,4 @@ pub mod pbft;
 pub mod raft;
 pub mod vsr;
 
-use quorate_common_models::{kv, prelude, probes};
+use quorate_common_models::{kv, prelude, probes, workload};

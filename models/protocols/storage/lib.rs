@@ -14,4 +14,4 @@ pub mod replace;
 pub mod store;
 pub mod sync;
 
-use quorate_common_models::{kv, prelude, probes};
+use quorate_common_models::{kv, prelude, probes, workload};

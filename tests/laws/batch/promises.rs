@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use quorate_machine::{CallId, Machine, NodeId, NodeSet};
 use quorate_protocols::clients::batch::{Batch, Call, Durable, Event, Outcome, Refusal};
+use quorate_simulation::{FAST, Simulation};
 
 use crate::harness::pick;
-use crate::simulation::{FAST, Simulation};
+use crate::shake::Shake as _;
 
 const SERVER: NodeId = NodeId(0);
 const BATCHERS: [NodeId; 2] = [NodeId(1), NodeId(2)];
@@ -28,13 +29,13 @@ impl Log {
     fn new(seed: u64) -> Self {
         let mut cluster = Simulation::new([], FAST, seed);
         let limits = Batch {
-            items_max: *cluster.any_of(&[1, 2, 5]),
-            bytes_max: *cluster.any_of(&[7, 12, 40]),
+            items_max: cluster.dice.any_of(&[1, 2, 5]),
+            bytes_max: cluster.dice.any_of(&[7, 12, 40]),
             item_bytes_max: 6,
-            room: *cluster.any_of(&[1, 3, 100]),
-            queue_max: *cluster.any_of(&[2, 9]),
-            page_items_max: *cluster.any_of(&[2, 9]),
-            page_bytes_max: *cluster.any_of(&[5, 12, 100]),
+            room: cluster.dice.any_of(&[1, 3, 100]),
+            queue_max: cluster.dice.any_of(&[2, 9]),
+            page_items_max: cluster.dice.any_of(&[2, 9]),
+            page_bytes_max: cluster.dice.any_of(&[5, 12, 100]),
             ..Batch::new(SERVER, NodeSet::first(3))
         };
         for me in NodeSet::first(3) {
@@ -52,14 +53,14 @@ impl Log {
 
     /// Appends a new item of 4 to 8 bytes at a random batcher, unless that is down.
     fn append(&mut self) {
-        let node = *self.cluster.any_of(&BATCHERS);
+        let node = self.cluster.dice.any_of(&BATCHERS);
         let Some(member) = self.cluster.members.get(&node) else {
             return;
         };
         let call_id = self.calls.len() as u64;
         let incarnation = member.state.durable.incarnation;
         self.pending.insert(call_id, (node, incarnation));
-        let bytes = *self.cluster.any_of(&[4, 5, 6, 7, 8]);
+        let bytes = self.cluster.dice.any_of(&[4, 5, 6, 7, 8]);
         let value = format!("{call_id:0bytes$}");
         self.calls.push((node, value.clone()));
         self.cluster.call(node, |_| Call::Append { call_id, value });
@@ -112,7 +113,7 @@ impl Log {
         let mut log = Vec::new();
         loop {
             let first = log.len() as u64;
-            let count = *self.cluster.any_of(&[1, 3, u32::MAX]);
+            let count = self.cluster.dice.any_of(&[1, 3, u32::MAX]);
             self.cluster.call(SERVER, |call_id| Call::Read {
                 call_id,
                 first,
@@ -139,7 +140,7 @@ fn every_acknowledged_item_is_in_the_log_once_and_in_order_whatever_the_faults()
             log.cluster.shake(Duration::from_millis(400));
             for _ in 0..20 {
                 log.append();
-                let pause = *log.cluster.any_of(&[10, 10, 1_000, 50_000]);
+                let pause = log.cluster.dice.any_of(&[10, 10, 1_000, 50_000]);
                 log.run_for(Duration::from_micros(pause));
             }
         }

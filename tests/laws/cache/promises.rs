@@ -8,9 +8,10 @@ use quorate_machine::{CallId, Machine, NodeId, NodeSet};
 use quorate_protocols::clients::cache::{
     Age, Cache, Call, Durable, Event, Fallback, Need, Reach, Timer,
 };
+use quorate_simulation::{FAST, Simulation};
 
 use crate::harness::pick;
-use crate::simulation::{FAST, Simulation};
+use crate::shake::Shake as _;
 
 const STORE: NodeId = NodeId(0);
 const CACHES: [NodeId; 2] = [NodeId(1), NodeId(2)];
@@ -59,11 +60,13 @@ struct Observer {
 impl Observer {
     /// Makes a random call at a random cache, unless that is down.
     fn call(&mut self, cluster: &mut Simulation<Cache>) {
-        let node = *cluster.any_of(&CACHES);
-        let key = (*cluster.any_of(&KEYS)).to_owned();
-        let is_put = cluster.below(4) == 0;
-        let need = *cluster.any_of(&[Need::Cached, Need::Cached, Need::Current]);
-        let fallback = *cluster.any_of(&[Fallback::Never, Fallback::Within(2)]);
+        let node = cluster.dice.any_of(&CACHES);
+        let key = cluster.dice.any_of(&KEYS).to_owned();
+        let is_put = cluster.dice.below(4) == 0;
+        let need = cluster
+            .dice
+            .any_of(&[Need::Cached, Need::Cached, Need::Current]);
+        let fallback = cluster.dice.any_of(&[Fallback::Never, Fallback::Within(2)]);
         let Some(member) = cluster.members.get(&node) else {
             return;
         };
@@ -195,7 +198,7 @@ impl Observer {
     fn load(&mut self, cluster: &mut Simulation<Cache>, calls: usize) {
         for _ in 0..calls {
             self.call(cluster);
-            let pause = *cluster.any_of(&[10, 300, 2_000, 60_000]);
+            let pause = cluster.dice.any_of(&[10, 300, 2_000, 60_000]);
             self.run_for(cluster, Duration::from_micros(pause));
         }
     }
@@ -205,10 +208,10 @@ fn storm(seed: u64) {
     println!("seed {seed}");
     let mut cluster = Simulation::new([], FAST, seed);
     let limits = Cache {
-        lifetime_ticks: *cluster.any_of(&[0, 1, 2]),
-        kept_ticks: *cluster.any_of(&[2, 4]),
+        lifetime_ticks: cluster.dice.any_of(&[0, 1, 2]),
+        kept_ticks: cluster.dice.any_of(&[2, 4]),
         tick_ms: 100,
-        waiting_max: *cluster.any_of(&[2, 4, 12]),
+        waiting_max: cluster.dice.any_of(&[2, 4, 12]),
         ..Cache::new(STORE, NodeSet::first(3))
     };
     for me in NodeSet::first(3) {

@@ -8,8 +8,9 @@ use std::time::Duration;
 use quorate_machine::{CallId, Durable as _, Machine as _, NodeId, NodeSet};
 use quorate_protocols::storage::causal::{Call, Causal, Durable, Event, Refusal, Update};
 use quorate_protocols::values::clock::Vector;
+use quorate_simulation::{FAST, Simulation};
 
-use crate::simulation::{FAST, Simulation};
+use crate::shake::Shake as _;
 
 const TICK: Duration = Duration::from_millis(50);
 const CLIENTS: u64 = 6;
@@ -51,9 +52,9 @@ impl Storm {
     /// Starts a cluster of one of these sizes.
     fn new(seed: u64, sizes: &[usize]) -> Self {
         let mut simulation = Simulation::new([], FAST, seed);
-        simulation.speed.round_trip = Duration::from_millis(*simulation.any_of(&[1, 40]));
-        let members = NodeSet::first(*simulation.any_of(sizes));
-        let held_max = *simulation.any_of(&[0, 2, 1_024]);
+        simulation.speed.round_trip = Duration::from_millis(simulation.dice.any_of(&[1, 40]));
+        let members = NodeSet::first(simulation.dice.any_of(sizes));
+        let held_max = simulation.dice.any_of(&[0, 2, 1_024]);
         for me in members {
             let machine = Causal {
                 held_max,
@@ -73,13 +74,13 @@ impl Storm {
 
     fn any_member(&mut self) -> NodeId {
         let running: Vec<NodeId> = self.simulation.members.keys().copied().collect();
-        *self.simulation.any_of(&running)
+        self.simulation.dice.any_of(&running)
     }
 
     /// A random client calls this member, unless it is waiting for an answer.
     fn make_any_call(&mut self, node: NodeId) {
         let ids: Vec<CallId> = self.clients.keys().copied().collect();
-        let last_call = *self.simulation.any_of(&ids);
+        let last_call = self.simulation.dice.any_of(&ids);
         if self.clients[&last_call].waiting.is_some() {
             return;
         }
@@ -87,13 +88,13 @@ impl Storm {
         let call_id = self.next_call;
         self.next_call += 1;
         let token = client.token.clone();
-        let key = self.simulation.below(3).to_string();
+        let key = self.simulation.dice.below(3).to_string();
         client.waiting = Some(Waiting {
             key: key.clone(),
             since: self.simulation.now,
         });
         self.clients.insert(call_id, client);
-        let call = match self.simulation.below(2) {
+        let call = match self.simulation.dice.below(2) {
             0 => Call::Get {
                 call_id,
                 token,
@@ -227,7 +228,7 @@ fn weather_storms(seeds: Range<u64>) {
                 }
                 storm.tick();
             }
-            if storm.simulation.below(8) == 0 {
+            if storm.simulation.dice.below(8) == 0 {
                 storm.run_for(4); // The faults outlast the patience of the waiting calls.
             }
             for member in storm.simulation.members.values() {

@@ -7,11 +7,11 @@ use quorate_protocols::storage::database::{
     Call, Database, Event, KEY_BYTES_MAX, Level, Refusal, Token, WRITE_KEYS_MAX,
 };
 use quorate_protocols::storage::rebalance::{self, Rebalance, View};
+use quorate_simulation::{FAST, Simulation};
 
 use super::collection::{ask, finish};
 use super::network::Network;
 use super::ring_changes::{copies, key_with};
-use crate::simulation::{FAST, Simulation};
 
 const SPARE: NodeId = NodeId(3);
 

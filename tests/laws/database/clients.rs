@@ -1,26 +1,17 @@
-//! Clients that make random calls of every kind, and judge the answers by the database's promises.
-//!
-//! In a cluster with agreement, every key must be linearizable. In any other, a *plain* key is
-//! written at any level, and a read must return nothing older than what its quorum or its session
-//! knows.
+//! Clients of a database in which the last write wins. They write and read at any level, and a read
+//! must return nothing older than what its quorum or its session knows.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_checker::histories::{self, Limits, OperationId, Verdict, check_function};
 use quorate_machine::{CallId, NodeId};
-use quorate_protocols::storage::database::{
-    Call, Conflicts, Event, Failure, Level, Stamp, Token, moment,
-};
+use quorate_protocols::storage::database::{Call, Event, Failure, Level, Stamp, Token};
 use quorate_protocols::storage::rebalance::{self, Rebalance};
-use quorate_protocols::values::kv::{Operation, Reply, RequestId};
-
-use crate::simulation::Simulation;
+use quorate_simulation::Simulation;
 
 pub(super) type Cluster = Simulation<Rebalance>;
 
 pub(super) const CLIENTS: usize = 6;
-const AGREED_KEYS: [&str; 2] = ["x", "y"];
 /// The first of these is never deleted, so that no delete can excuse the loss of its value.
 const PLAIN_KEYS: [&str; 4] = ["a", "b", "c", "d"];
 /// The time within which a member answers every call, if only with a failure.
@@ -31,8 +22,6 @@ struct Client {
     token: Token,
     /// The latest stamp of each key that the client has read or written.
     seen: BTreeMap<String, Stamp>,
-    /// A command that the client will send again, with its position in the history.
-    retry: Option<(RequestId, usize)>,
     waiting: Option<Waiting>,
 }
 
@@ -49,23 +38,10 @@ struct Waiting {
 
 #[derive(Clone, Debug)]
 enum Purpose {
-    /// The operation at this position of the history, which has no request id.
-    Agreed(usize),
-    /// An attempt at the operation at this position of the history, with its request id.
-    Attempt(usize),
     /// The write at this position among the plain writes.
     Write(usize, Level),
     /// A read of a plain key, and the stamp of the oldest version that it may return.
     Read(String, Level, Option<Stamp>),
-}
-
-/// An operation on an agreed key. Its times count the calls and answers of all clients.
-#[derive(Debug)]
-struct Agreed {
-    operation: Operation,
-    called_at: usize,
-    reply: Option<(usize, Reply)>,
-    may_have_effect: bool,
 }
 
 #[derive(Debug)]
@@ -86,7 +62,6 @@ pub(super) struct Clients {
     pub(super) failures: usize,
     all: [Client; CLIENTS],
     time: usize,
-    history: Vec<Agreed>,
     writes: Vec<PlainWrite>,
     /// Each version that a call has written or returned, with the level of that call.
     known: Vec<(String, Stamp, Level)>,
@@ -100,14 +75,9 @@ impl Clients {
             return;
         }
         self.time += 1;
-        let node = *cluster.any_of(&nodes);
+        let node = cluster.dice.any_of(&nodes);
         let now = u64::try_from(cluster.now.as_millis()).unwrap() + self.skews[&node];
-        let conflicts = cluster.members[&node].machine.database.conflicts;
-        let (call, purpose) = if conflicts == Conflicts::Agreement {
-            self.agreed_call(cluster, client, node, now)
-        } else {
-            self.plain_call(cluster, client, now)
-        };
+        let (call, purpose) = self.plain_call(cluster, client, now);
         self.all[client].waiting = Some(Waiting {
             call_id: self.time as u64,
             node,
@@ -120,10 +90,10 @@ impl Clients {
 
     fn plain_call(&mut self, cluster: &mut Cluster, client: usize, now: u64) -> (Call, Purpose) {
         let call_id = self.time as u64;
-        let key = String::from(*cluster.any_of(&PLAIN_KEYS));
-        let level = *cluster.any_of(&self.levels);
+        let key = String::from(cluster.dice.any_of(&PLAIN_KEYS));
+        let level = cluster.dice.any_of(&self.levels);
         let Client { token, seen, .. } = self.all[client].clone();
-        if cluster.below(2) == 0 {
+        if cluster.dice.below(2) == 0 {
             let known = self.known.iter();
             let overlapping = known.filter(|it| it.0 == key && overlap(cluster, it.2, level));
             let oldest = overlapping
@@ -139,7 +109,7 @@ impl Clients {
             };
             return (call, purpose);
         }
-        let is_delete = key != PLAIN_KEYS[0] && cluster.below(2) == 0;
+        let is_delete = key != PLAIN_KEYS[0] && cluster.dice.below(2) == 0;
         let value = (!is_delete).then(|| call_id.to_string());
         let writes = vec![(key.clone(), value.clone())];
         let purpose = Purpose::Write(self.writes.len(), level);
@@ -156,79 +126,6 @@ impl Clients {
             token,
         };
         (call, purpose)
-    }
-
-    fn agreed_call(
-        &mut self,
-        cluster: &mut Cluster,
-        client: usize,
-        node: NodeId,
-        now: u64,
-    ) -> (Call, Purpose) {
-        let call_id = self.time as u64;
-        let command = |request_id, operation| Call::Transact {
-            call_id,
-            now,
-            request_id,
-            operation,
-        };
-        if let Some((request_id, position)) = self.all[client].retry {
-            if cluster.below(2) == 0 {
-                self.all[client].retry = None;
-            }
-            let operation = self.history[position].operation.clone();
-            return (
-                command(Some(request_id), operation),
-                Purpose::Attempt(position),
-            );
-        }
-        let position = self.history.len();
-        let operation = self.any_operation(cluster);
-        self.history.push(Agreed {
-            operation: operation.clone(),
-            called_at: self.time,
-            reply: None,
-            may_have_effect: !operation.is_read(),
-        });
-        if cluster.below(2) == 0 {
-            return (command(None, operation), Purpose::Agreed(position));
-        }
-        let request_id = RequestId {
-            since: moment(cluster.members[&node].state.durable.database.time),
-            ..RequestId::new(call_id, 1)
-        };
-        self.all[client].retry = Some((request_id, position));
-        (
-            command(Some(request_id), operation),
-            Purpose::Attempt(position),
-        )
-    }
-
-    fn any_operation(&self, cluster: &mut Cluster) -> Operation {
-        let key = String::from(*cluster.any_of(&AGREED_KEYS));
-        let value = (self.time * 1000).to_string();
-        match cluster.below(8) {
-            0 => Operation::Put { key, value },
-            1 => Operation::Delete { key },
-            2 | 3 => Operation::Increment { key, by: 1 },
-            4 | 5 => {
-                // The value after the last reply is the most likely one to match.
-                let earlier = self.history.iter().rev();
-                let mut answered = earlier.filter(|it| *it.operation.key() == key);
-                let expected = answered.find_map(|it| match &it.reply {
-                    Some((_, Reply::Value(value))) => Some(value.clone()),
-                    Some(_) => Some(it.operation.apply(None).0),
-                    None => None,
-                });
-                let expected = expected.flatten();
-                Operation::CompareAndSwap {
-                    key,
-                    expected,
-                    new: value,
-                }
-            }
-            _ => Operation::Get { key },
-        }
     }
 
     /// Runs the cluster for a while, and judges the answers.
@@ -272,34 +169,8 @@ impl Clients {
                     failure: Failure::TooOld,
                     ..
                 },
-            )
-            | (
-                Purpose::Attempt(_),
-                Event::Replied {
-                    reply: Reply::Forgotten,
-                    ..
-                },
             ) => {}
-            (
-                Purpose::Agreed(position),
-                Event::Refused { .. }
-                | Event::Failed {
-                    failure: Failure::NoEffect,
-                    ..
-                },
-            ) => {
-                self.failures += 1;
-                self.history[position].may_have_effect = false;
-            }
             (_, Event::Refused { .. } | Event::Failed { .. }) => self.failures += 1,
-            (
-                Purpose::Agreed(position) | Purpose::Attempt(position),
-                Event::Replied { reply, .. },
-            ) => {
-                let first = &mut self.history[position].reply;
-                let (_, first) = first.get_or_insert((self.time, reply.clone()));
-                assert_eq!(*first, reply, "a command has one result");
-            }
             (Purpose::Write(position, level), Event::Wrote { token, .. }) => {
                 let key = self.writes[position].key.clone();
                 let stamp = token.of(&key).stamp;
@@ -370,25 +241,6 @@ impl Clients {
     /// Begins new sessions. An old one may wait for the one replica that it has used.
     pub(super) fn reconnect(&mut self) {
         self.all = Default::default();
-    }
-
-    pub(super) fn assert_linearizable(&self) {
-        let numbered = (0..).map(OperationId).zip(&self.history);
-        let operations: Vec<_> = numbered
-            .filter(|(_, it)| it.may_have_effect || it.reply.is_some())
-            .map(|(id, it)| {
-                let reply = it.reply.as_ref().map(|(time, reply)| (*time, reply));
-                histories::Operation::new(id, (it.called_at, &it.operation), reply)
-            })
-            .collect();
-        let apply = |value: &mut Option<String>, operation: &Operation| {
-            let (next, reply) = operation.apply(value.as_ref());
-            *value = next;
-            reply
-        };
-        let key = |operation: &Operation| operation.key().clone();
-        let report = check_function(None, apply, key, &operations, Limits::default());
-        assert_eq!(report.verdict(), Verdict::Valid, "{:?}", self.history);
     }
 }
 

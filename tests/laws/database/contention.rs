@@ -11,9 +11,9 @@ use quorate_protocols::storage::database::{
 };
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::kv::{Operation, Reply};
+use quorate_simulation::{FAST, Simulation, Speed};
 
 use super::collection::write;
-use crate::simulation::{FAST, Simulation, Speed};
 
 const KEY: &str = "n";
 const NEAR: Speed = Speed {

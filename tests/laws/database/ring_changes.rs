@@ -9,13 +9,13 @@ use quorate_protocols::storage::database::{
 use quorate_protocols::storage::rebalance::{
     Call, Durable, Event, Item, Message, Proposal, Rebalance, Refusal, Timer, VIRTUAL_NODES, View,
 };
+use quorate_simulation::{FAST, Simulation};
 
 use super::collection::{quorum_read, write};
 use super::interruptions::swap;
 use super::network::Network;
 use super::upkeep::{disk, stamp};
 use crate::prelude::*;
-use crate::simulation::{FAST, Simulation};
 
 const SPARE: NodeId = NodeId(4);
 

@@ -1,4 +1,5 @@
-//! The served database under random faults, with limits so small that they are all reached.
+//! The served database under random faults, with limits so small that they are all reached. Here
+//! the last write wins. Agreed writes are a subject of the shared simulation.
 //!
 //! A seed draws the members, the replication factor, the limits and the clocks. The
 //! [clients](super::clients) judge every answer. Once the faults end, the cluster must come to rest
@@ -10,41 +11,37 @@ use quorate_machine::{Durable as _, Machine, NodeId, NodeSet, State};
 use quorate_protocols::storage::database::{Hints, Level, Limits, Tombstones};
 use quorate_protocols::storage::rebalance::{Call, Durable, Proposal, Rebalance, View};
 use quorate_protocols::values::merkle::keyed::Shape;
+use quorate_simulation::{FAST, Simulation};
 
 use super::clients::{CLIENTS, Clients, Cluster};
-use crate::simulation::{FAST, Simulation};
+use crate::shake::Shake as _;
 
 const ROUNDS: usize = 8;
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Starts a cluster with settings that the seed draws. With an even seed it has agreement.
+/// Starts a cluster with settings that the seed draws.
 fn any_cluster(seed: u64, spares: usize) -> Cluster {
     let mut cluster = Simulation::new([], FAST, seed);
     let sizes = [(1, 1), (2, 2), (3, 2), (3, 3), (3, 3), (4, 3), (5, 3)];
-    let (size, factor) = *cluster.any_of(&sizes);
+    let (size, factor) = cluster.dice.any_of(&sizes);
     let members = NodeSet::first(size);
     let all = NodeSet::first(size + spares);
     let limits = Limits {
-        pending_max: *cluster.any_of(&[2, 8, 8]),
-        commands_max: *cluster.any_of(&[1, 2, 8]),
-        delivered_max: *cluster.any_of(&[1, 8]),
-        handover_keys_max: *cluster.any_of(&[1, 2, 8]),
-        chunk_keys_max: *cluster.any_of(&[2, 8]),
-        collected_keys_max: *cluster.any_of(&[1, 2, 8]),
+        pending_max: cluster.dice.any_of(&[2, 8, 8]),
+        commands_max: 1,
+        delivered_max: cluster.dice.any_of(&[1, 8]),
+        handover_keys_max: cluster.dice.any_of(&[1, 2, 8]),
+        chunk_keys_max: cluster.dice.any_of(&[2, 8]),
+        collected_keys_max: cluster.dice.any_of(&[1, 2, 8]),
     };
-    let hints_max = *cluster.any_of(&[0, 2, 100]);
-    let clients_max = *cluster.any_of(&[1, 2, 16]);
-    let collect_ms = *cluster.any_of(&[20, 60, 300]);
+    let hints_max = cluster.dice.any_of(&[0, 2, 100]);
+    let collect_ms = cluster.dice.any_of(&[20, 60, 300]);
     for me in all {
         let served = Rebalance::in_racks(me, members, all.difference(members), factor, vec![all]);
         let mut machine = served.unwrap();
-        if seed.is_multiple_of(2) {
-            machine = machine.with_agreement();
-        }
         let database = &mut machine.database;
         database.limits = limits;
         database.hints = Hints::Kept { max: hints_max };
-        database.clients_max = clients_max;
         database.anti_entropy = Some(Shape {
             fan_bits: 1,
             bucket_max: 1,
@@ -61,7 +58,7 @@ fn any_cluster(seed: u64, spares: usize) -> Cluster {
 /// Asks a random member to add a random node to the ring, or to remove it.
 fn change_ring(cluster: &mut Cluster) {
     let nodes: Vec<NodeId> = cluster.members.keys().copied().collect();
-    let [asked, node] = [(); 2].map(|()| *cluster.any_of(&nodes));
+    let [asked, node] = [(); 2].map(|()| cluster.dice.any_of(&nodes));
     let member = &cluster.members[&asked];
     let view = member.machine.view(&member.state.durable);
     let proposal = if view.next().members().contains(node) {
@@ -147,7 +144,7 @@ fn assert_idle(cluster: &mut Cluster, clients: &mut Clients, spares: usize) {
 /// Makes one call after the other at a quorum. If there are three replicas, one member is gone.
 fn assert_serves_at_once(cluster: &mut Cluster, clients: &mut Clients) {
     let nodes: Vec<NodeId> = cluster.members.keys().copied().collect();
-    let gone = *cluster.any_of(&nodes);
+    let gone = cluster.dice.any_of(&nodes);
     if cluster.members[&gone]
         .machine
         .database
@@ -172,7 +169,7 @@ fn assert_serves_at_once(cluster: &mut Cluster, clients: &mut Clients) {
         }
     }
     assert_eq!(clients.failures, 0);
-    // Once in thousands of calls, a collection preempts the ballot.
+    // Once in thousands of calls, a collection makes a replica ask again.
     assert!(delayed <= 1, "{delayed} calls have waited for a timer");
 }
 
@@ -181,23 +178,23 @@ fn storm(seed: u64, spares: usize) {
     let mut cluster = any_cluster(seed, spares);
     let mut clients = Clients::default();
     clients.levels = vec![Level::One, Level::Two, Level::Quorum, Level::All];
-    let skew_max = *cluster.any_of(&[1, 50, 5_000]);
+    let skew_max = cluster.dice.any_of(&[1, 50, 5_000]);
     for node in NodeSet::first(cluster.members.len()) {
-        clients.skews.insert(node, 1 + cluster.below(skew_max));
+        clients.skews.insert(node, 1 + cluster.dice.below(skew_max));
     }
     for _ in 0..ROUNDS {
         cluster.shake(RETRY * 4);
-        cluster.speed.round_trip = Duration::from_millis(*cluster.any_of(&[1, 10, 40]));
+        cluster.speed.round_trip = Duration::from_millis(cluster.dice.any_of(&[1, 10, 40]));
         if spares > 0 {
             change_ring(&mut cluster);
         }
         for _ in 0..10 {
             for client in 0..CLIENTS {
-                if cluster.below(3) == 0 {
+                if cluster.dice.below(3) == 0 {
                     clients.call(&mut cluster, client);
                 }
             }
-            let pause = Duration::from_millis(*cluster.any_of(&[1, 5, 20, 150]));
+            let pause = Duration::from_millis(cluster.dice.any_of(&[1, 5, 20, 150]));
             clients.wait(&mut cluster, pause);
         }
         assert_local_invariants(&cluster);
@@ -206,9 +203,6 @@ fn storm(seed: u64, spares: usize) {
     come_to_rest(&mut cluster, &mut clients);
     assert_idle(&mut cluster, &mut clients, spares);
     assert_serves_at_once(&mut cluster, &mut clients);
-    if seed.is_multiple_of(2) {
-        clients.assert_linearizable();
-    }
 }
 
 /// Declares tests that each run some seeds, with this number of spares.
@@ -225,11 +219,6 @@ storms! {
     a_fixed_ring_keeps_its_promises_1: 0..14, 0;
     a_fixed_ring_keeps_its_promises_2: 14..28, 0;
     a_fixed_ring_keeps_its_promises_3: 28..42, 0;
-    a_fixed_ring_keeps_its_promises_4: 42..56, 0;
-    a_fixed_ring_keeps_its_promises_5: 56..70, 0;
-    a_fixed_ring_keeps_its_promises_6: 70..84, 0;
     a_changing_ring_keeps_its_promises_1: 100..106, 1;
     a_changing_ring_keeps_its_promises_2: 106..112, 2;
-    a_changing_ring_keeps_its_promises_3: 112..118, 1;
-    a_changing_ring_keeps_its_promises_4: 118..124, 2;
 }

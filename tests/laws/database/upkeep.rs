@@ -10,10 +10,10 @@ use quorate_protocols::storage::database::{
 };
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::clock::HybridTime;
+use quorate_simulation::{FAST, Simulation};
 
 use super::collection::write;
 use crate::prelude::*;
-use crate::simulation::{FAST, Simulation};
 
 const SECOND: Duration = Duration::from_secs(1);
 const N0: NodeId = NodeId(0);

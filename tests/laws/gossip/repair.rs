@@ -11,9 +11,9 @@ use quorate_protocols::storage::gossip::{
 };
 use quorate_protocols::values::clock::Vector;
 use quorate_protocols::values::group::Group;
+use quorate_simulation::{FAST, Simulation};
 
 use super::put;
-use crate::simulation::{FAST, Simulation};
 
 /// Every pair of a flag and a direction of anti-entropy.
 fn flags_and_exchanges() -> impl Iterator<Item = (bool, Exchange)> {

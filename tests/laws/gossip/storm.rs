@@ -13,8 +13,9 @@ use quorate_protocols::storage::gossip::{
 };
 use quorate_protocols::values::clock::{Vector, Version};
 use quorate_protocols::values::group::Group;
+use quorate_simulation::{FAST, Simulation};
 
-use crate::simulation::{FAST, Simulation};
+use crate::shake::Shake as _;
 
 /// The time between two looks at the cluster.
 const TICK: Duration = Duration::from_millis(100);
@@ -52,19 +53,21 @@ impl Storm {
     /// Starts a cluster of one of these sizes. The seed draws all settings.
     fn new(seed: u64, sizes: &[usize], sweeps: Sweeps) -> Self {
         let mut simulation = Simulation::new([], FAST, seed);
-        simulation.speed.round_trip = Duration::from_millis(*simulation.any_of(&[1, 40, 150]));
-        let members = Group::first(*simulation.any_of(sizes));
+        simulation.speed.round_trip = Duration::from_millis(simulation.dice.any_of(&[1, 40, 150]));
+        let members = Group::first(simulation.dice.any_of(sizes));
         let exchanges = [Exchange::Push, Exchange::Pull, Exchange::PushPull];
         let settings = Gossip {
-            conflicts: *simulation.any_of(&[Conflicts::Siblings, Conflicts::LastWriterWins]),
-            exchange: Some(*simulation.any_of(&exchanges)),
-            batch_max: *simulation.any_of(&[1, 2, 1_024]),
-            block_size: *simulation.any_of(&[1, 2, 32]),
-            radix: *simulation.any_of(&[2, 3]),
-            is_eager: simulation.below(4) > 0,
-            retries_max: *simulation.any_of(&[1, 3]),
-            is_partial: simulation.below(3) == 0,
-            bypassed_max: *simulation.any_of(&[0, 1, usize::MAX]),
+            conflicts: simulation
+                .dice
+                .any_of(&[Conflicts::Siblings, Conflicts::LastWriterWins]),
+            exchange: Some(simulation.dice.any_of(&exchanges)),
+            batch_max: simulation.dice.any_of(&[1, 2, 1_024]),
+            block_size: simulation.dice.any_of(&[1, 2, 32]),
+            radix: simulation.dice.any_of(&[2, 3]),
+            is_eager: simulation.dice.below(4) > 0,
+            retries_max: simulation.dice.any_of(&[1, 3]),
+            is_partial: simulation.dice.below(3) == 0,
+            bypassed_max: simulation.dice.any_of(&[0, 1, usize::MAX]),
             has_polls: sweeps != Sweeps::ByTreeAlone,
             ..Gossip::new(NodeId(0), members)
         };
@@ -102,7 +105,7 @@ impl Storm {
 
     fn any_member(&mut self) -> NodeId {
         let running: Vec<NodeId> = self.simulation.members.keys().copied().collect();
-        *self.simulation.any_of(&running)
+        self.simulation.dice.any_of(&running)
     }
 
     /// Makes a call, which must be answered before any message can have arrived.
@@ -161,10 +164,10 @@ impl Storm {
     /// Makes a random call. The keys in use keep changing, so that later writes hide no loss.
     fn make_any_call(&mut self) {
         let node = self.any_member();
-        let key = (self.count / 3 + self.simulation.below(4)).to_string();
-        let is_put = self.simulation.below(3) > 0;
+        let key = (self.count / 3 + self.simulation.dice.below(4)).to_string();
+        let is_put = self.simulation.dice.below(3) > 0;
         let context = self.contexts.get(&key).cloned().unwrap_or_default();
-        match self.simulation.below(4) {
+        match self.simulation.dice.below(4) {
             0 => _ = self.read(node, &key),
             1 => self.write(node, &key, is_put, Overwrites::Read(context)),
             _ => self.write(node, &key, is_put, Overwrites::Local),
@@ -277,7 +280,7 @@ impl Storm {
     fn repeat_some(&mut self, count: usize) {
         let recorded = self.recorded.borrow();
         for _ in 0..count.min(recorded.len()) {
-            let (from, to, message) = self.simulation.any_of(&recorded).clone();
+            let (from, to, message) = self.simulation.dice.any_of(&recorded);
             self.simulation.inject(from, to, message);
         }
     }
@@ -293,11 +296,11 @@ fn weather_storms(seeds: Range<u64>) {
         let mut storm = Storm::new(seed, &[2, 3, 4, 5, 6], sweeps);
         for _ in 0..8 {
             storm.simulation.shake(Duration::from_secs(2));
-            for _ in 0..storm.simulation.below(12) {
+            for _ in 0..storm.simulation.dice.below(12) {
                 storm.make_any_call();
             }
-            for _ in 0..=storm.simulation.below(25) {
-                if storm.simulation.below(4) == 0 {
+            for _ in 0..=storm.simulation.dice.below(25) {
+                if storm.simulation.dice.below(4) == 0 {
                     storm.make_any_call();
                     storm.repeat_some(2);
                 }

@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use quorate_machine::NodeId;
 use quorate_protocols::storage::gossip::{Gossip, Message, Overwrites};
+use quorate_simulation::Simulation;
 
 use super::put;
 use super::repair::{agree_within, settings, start, write};
-use crate::simulation::Simulation;
 
 const ROOT: NodeId = NodeId(0);
 

@@ -7,10 +7,11 @@ use quorate_machine::{CallId, Durable as _, Machine, NodeId};
 use quorate_protocols::membership::lease::{
     Call, Durable, Epoch, Event, Lease, Outcome, VALUE_BYTES_MAX,
 };
+use quorate_simulation::{FAST, Simulation};
 
 use super::{AUTHORITY, RESOURCE, node};
 use crate::harness::pick;
-use crate::simulation::{FAST, Simulation};
+use crate::shake::Shake as _;
 
 const HOLDERS: [NodeId; 2] = [NodeId(0), NodeId(1)];
 const TERM: Duration = Duration::from_secs(10);
@@ -86,8 +87,8 @@ fn one_node_holds_the_lease_at_a_time_and_every_call_returns_whatever_the_faults
         for _ in 0..15 {
             cluster.shake(TERM * 2);
             for _ in 0..15 {
-                let holder = *cluster.any_of(&HOLDERS);
-                let call = *cluster.any_of(&[acquire, renew, write]);
+                let holder = cluster.dice.any_of(&HOLDERS);
+                let call = cluster.dice.any_of(&[acquire, renew, write]);
                 if let Some(member) = cluster.members.get(&holder) {
                     let caller = (holder, member.state.durable.incarnation);
                     cluster.call(holder, |call_id| {
@@ -95,7 +96,9 @@ fn one_node_holds_the_lease_at_a_time_and_every_call_returns_whatever_the_faults
                         call(call_id)
                     });
                 }
-                let pause = *cluster.any_of(&[FAST.flush, TERM / 100, TERM / 10, TERM / 3]);
+                let pause = cluster
+                    .dice
+                    .any_of(&[FAST.flush, TERM / 100, TERM / 10, TERM / 3]);
                 observer.run_for(&mut cluster, pause);
             }
         }

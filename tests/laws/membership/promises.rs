@@ -8,9 +8,10 @@ use quorate_protocols::membership::lease::{self, Epoch, Outcome};
 use quorate_protocols::membership::singleton::{self, Singleton};
 use quorate_protocols::membership::{Call, Event, Membership, swim};
 use quorate_protocols::values::group::Group;
+use quorate_simulation::{FAST, Simulation};
 
 use crate::harness::pick;
-use crate::simulation::{FAST, Simulation};
+use crate::shake::Shake as _;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -101,7 +102,10 @@ fn storm(seed: u64) {
     let mut service = Service::new(1 + usize::try_from(seed % 4).unwrap(), seed);
     for _ in 0..8 {
         service.cluster.shake(SECOND * 2);
-        let duration = *service.cluster.any_of(&[SECOND / 4, SECOND, SECOND * 4]);
+        let duration = service
+            .cluster
+            .dice
+            .any_of(&[SECOND / 4, SECOND, SECOND * 4]);
         service.write_for(duration);
     }
     service.cluster.heal();

@@ -15,8 +15,7 @@ use quorate_protocols::consensus::pbft::{
     Statement, Timeouts, View, ViewChange, Watermarks,
 };
 use quorate_protocols::values::kv::{CLIENTS_MAX, Operation, Reply, RequestId};
-
-use crate::simulation::{Simulation, Speed};
+use quorate_simulation::{Simulation, Speed};
 
 pub(super) type Replica = Pbft<Symbolic>;
 

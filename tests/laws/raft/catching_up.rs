@@ -4,9 +4,9 @@
 use quorate_machine::{Durable as _, NodeId};
 use quorate_protocols::consensus::raft::server::{Message, Server};
 use quorate_protocols::consensus::raft::{FirstEntry, Flow, MemberChange, NO_WINDOW, Snapshots};
+use quorate_simulation::FAST;
 
 use super::cluster::{Cluster, SPARE, encoded_bytes, ms};
-use crate::simulation::FAST;
 
 const KEYS: u64 = 100;
 const VALUE_BYTES: usize = 600;

@@ -10,9 +10,9 @@ use quorate_protocols::consensus::raft::{
     Entry, Index, MemberChange, Operation, Refusal, Reply, RequestId, Role,
 };
 use quorate_protocols::values::keyspace::Keyspace;
+use quorate_simulation::{FAST, Simulation};
 
-pub(super) use crate::simulation::encoded_bytes;
-use crate::simulation::{FAST, Simulation};
+pub(super) use quorate_simulation::encoded_bytes;
 
 /// The spare of a cluster with three voters.
 pub(super) const SPARE: NodeId = NodeId(3);

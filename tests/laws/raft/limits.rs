@@ -3,10 +3,10 @@
 use quorate_machine::{Data, NodeId, NodeSet};
 use quorate_protocols::consensus::raft::server::Server;
 use quorate_protocols::consensus::raft::{Call, Message, Raft, RequestId, StateMachine, Whole};
+use quorate_simulation::{FAST, Simulation};
 use serde::{Deserialize, Serialize};
 
 use super::cluster::{encoded_bytes, ms};
-use crate::simulation::{FAST, Simulation};
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 struct Register(u64);

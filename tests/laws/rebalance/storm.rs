@@ -13,11 +13,12 @@ use quorate_protocols::storage::rebalance::{
 };
 use quorate_protocols::values::kv::{Operation, Reply};
 use quorate_protocols::values::ring::{Epoch, Member, Rack, Ring};
+use quorate_simulation::{FAST, Faults, Simulation};
 
 use super::join;
 use super::ledger::Ledger;
 use crate::harness::assert_fits;
-use crate::simulation::{FAST, Faults, Simulation};
+use crate::shake::Shake as _;
 
 /// A deployed node with tiny limits. Without hints and anti-entropy, only the streams and the
 /// handing over of cells move data, so nothing covers up for them. With an odd seed, the cluster
@@ -89,7 +90,7 @@ impl Cluster {
 
     fn any_node(&mut self) -> NodeId {
         let nodes: Vec<NodeId> = self.simulation.members.keys().copied().collect();
-        *self.simulation.any_of(&nodes)
+        self.simulation.dice.any_of(&nodes)
     }
 
     fn has_agreement(&self) -> bool {
@@ -136,7 +137,7 @@ impl Cluster {
     /// Writes a new key. Few of these values fit in one chunk of a stream.
     fn write(&mut self) {
         let key = format!("new {}", self.calls);
-        let value = "v".repeat(*self.simulation.any_of(&[10, 300, 600]));
+        let value = "v".repeat(self.simulation.dice.any_of(&[10, 300, 600]));
         self.written.insert(key.clone(), value.clone());
         self.writing.insert(self.calls + 1, key.clone());
         self.call(Operation::Put { key, value });
@@ -327,26 +328,26 @@ const LOSSES: [fn(&Message) -> bool; 5] = [
 fn storms(seeds: Range<u64>) {
     for seed in seeds {
         let mut cluster = Cluster::new(3 + seed / 2 % 2, seed);
-        let round_trip = 1 + cluster.simulation.below(60);
+        let round_trip = 1 + cluster.simulation.dice.below(60);
         cluster.simulation.speed.round_trip = Duration::from_millis(round_trip);
         let mut subject = cluster.any_node();
         for round in 0..20 {
             cluster.simulation.shake(Duration::from_millis(700));
-            let lost_kind = *cluster.simulation.any_of(&LOSSES);
+            let lost_kind = cluster.simulation.dice.any_of(&LOSSES);
             cluster.lose(lost_kind);
             cluster.write();
             cluster.swap(format!("swapped {}", round / 3));
             // Operators compete, and often abort each other's changes.
-            for _ in 0..cluster.simulation.below(4) {
-                if cluster.simulation.below(2) == 0 {
+            for _ in 0..cluster.simulation.dice.below(4) {
+                if cluster.simulation.dice.below(2) == 0 {
                     subject = cluster.any_node();
                 }
                 let node = cluster.any_node();
                 cluster.change(node, subject);
-                let pause = 1 + cluster.simulation.below(3 * round_trip);
+                let pause = 1 + cluster.simulation.dice.below(3 * round_trip);
                 cluster.run_for(Duration::from_millis(pause));
             }
-            let pause = 1 + cluster.simulation.below(700);
+            let pause = 1 + cluster.simulation.dice.below(700);
             cluster.run_for(Duration::from_millis(pause));
         }
         cluster.assert_comes_to_rest();
@@ -376,7 +377,7 @@ fn races(seeds: Range<u64>) {
             repeated_percent: 20,
             late_percent: 30,
             lateness_max: Duration::from_millis(60),
-            cuts: BTreeSet::new(),
+            ..Faults::default()
         };
         cluster.lose(|it| matches!(it, Message::Learn { .. }));
         for node in (0..6).map(NodeId) {

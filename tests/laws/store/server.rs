@@ -10,10 +10,10 @@ use quorate_protocols::storage::store::{
     RequestId, Status, Store, Term, Timer, VALUE_BYTES_MAX, Write,
 };
 use quorate_protocols::values::transaction::Batch;
+use quorate_simulation::{FAST, Simulation};
 
 use super::{get, machine, put, refused, swap};
 use crate::prelude::*;
-use crate::simulation::{FAST, Simulation};
 
 /// One member, which keeps the completion records of two clients for each key.
 struct Member {

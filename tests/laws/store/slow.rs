@@ -5,8 +5,7 @@ use std::time::Duration;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::store::server::Server;
 use quorate_protocols::storage::store::{Call, ELECTION_DOUBLINGS_MAX, Event, Message, Role, Term};
-
-use crate::simulation::{FAST, Member, Simulation, Speed};
+use quorate_simulation::{FAST, Member, Simulation, Speed};
 
 const SEEDS: u64 = 20;
 /// The time from the death of a leader by which the last election must be over.

@@ -6,10 +6,11 @@ use std::time::Duration;
 use quorate_machine::{Machine, NodeId, NodeSet};
 use quorate_protocols::membership::swim::{Call, Durable, Event, MemberState, Status, Swim, Timer};
 use quorate_protocols::values::group::Group;
+use quorate_simulation::{FAST, Simulation};
 
 use super::{ack, at, message_about};
 use crate::harness::pick;
-use crate::simulation::{FAST, Simulation};
+use crate::shake::Shake as _;
 
 const PERIOD: Duration = Duration::from_millis(200);
 
@@ -73,24 +74,24 @@ fn assert_comes_to_rest(group: &mut Simulation<Swim>) {
 fn storm(seed: u64) {
     println!("seed {seed}");
     let mut dice = Simulation::<Swim>::new([], FAST, seed);
-    let count = *dice.any_of(&[3, 4, 5, 7]);
+    let count = dice.dice.any_of(&[3, 4, 5, 7]);
     let settings = Swim {
-        neighbours_max: *dice.any_of(&[None, None, Some(3)]),
-        helpers: *dice.any_of(&[1, 2]),
-        updates_max: *dice.any_of(&[1, 4]),
-        update_pings: *dice.any_of(&[1, 3]),
-        health_max: *dice.any_of(&[0, 2]),
-        suspicion_periods: *dice.any_of(&[1, 3]),
-        confirmations_max: *dice.any_of(&[0, 2]),
+        neighbours_max: dice.dice.any_of(&[None, None, Some(3)]),
+        helpers: dice.dice.any_of(&[1, 2]),
+        updates_max: dice.dice.any_of(&[1, 4]),
+        update_pings: dice.dice.any_of(&[1, 3]),
+        health_max: dice.dice.any_of(&[0, 2]),
+        suspicion_periods: dice.dice.any_of(&[1, 3]),
+        confirmations_max: dice.dice.any_of(&[0, 2]),
         ..deployed(count)
     };
     let nodes = settings.members.ids();
     let mut group = group(&settings, seed);
     for _ in 0..6 {
         group.shake(PERIOD * 10);
-        if group.below(4) == 0 {
+        if group.dice.below(4) == 0 {
             // A member loses its disk.
-            let me = *group.any_of(nodes);
+            let me = group.dice.any_of(nodes);
             group.start(
                 me,
                 Swim {
@@ -100,7 +101,7 @@ fn storm(seed: u64) {
                 Durable::default(),
             );
         }
-        let periods = *group.any_of(&[2, 8, 25]);
+        let periods = group.dice.any_of(&[2, 8, 25]);
         group.run_for(PERIOD * periods);
     }
     group.heal();
@@ -124,7 +125,7 @@ fn storm(seed: u64) {
     // With partial views, members that do not ping the victim may have to wait for exchanges.
     let detection = Duration::from_millis(settings.detection_ms_max(count as u64 - 1));
     let limit = detection * settings.neighbours_max.map_or(1, |_| 3);
-    let victim = *group.any_of(nodes);
+    let victim = group.dice.any_of(nodes);
     group.crash(victim);
     reach(&mut group, limit, |group| is_given_up(group, victim));
     group.restart(victim);

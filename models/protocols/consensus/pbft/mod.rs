@@ -46,6 +46,7 @@ mod picture;
 mod properties;
 mod script;
 mod served;
+mod simulation;
 mod symbolic;
 mod violations;
 
@@ -58,6 +59,7 @@ use obsolete::Obsolete;
 use properties::{check, reduced, safety};
 use script::Op;
 use script::Op::{Get, Increment, Put};
+pub use simulation::SimulatedPbft;
 pub use symbolic::Symbolic;
 
 /// No two correct replicas execute different batches at one sequence number.

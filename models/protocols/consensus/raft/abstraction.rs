@@ -295,6 +295,12 @@ impl<M: HasRaft> Abstraction for RaftAbstraction<M> {
             return view.local("commit", snapshot.position.index.0);
         };
         view.local("commit", volatile.commit.0);
+        // The node counts its quorums among these members, and does not look at its log for that.
+        self.add_governing(
+            proposed.last(),
+            self.governing(Some(volatile.members)),
+            view,
+        );
         if let Some(receiving) = &volatile.receiving {
             let snapshot = &receiving.snapshot;
             self.add_governing(snapshot.position, self.governing(snapshot.members), view);
@@ -389,6 +395,30 @@ impl<M: HasRaft> Abstraction for RaftAbstraction<M> {
         let role = step.after.volatile.map(|it| &M::volatile(it).role);
         if term > step.before.durable.term && matches!(role, Some(Role::Leader(_))) {
             suggestions.action("advance", term.0);
+        }
+        // One acknowledgement can commit entries among the old members, and then let a change
+        // begin. The search would begin with the change, and could no longer commit them.
+        let members = |state: &StateRef<'_, M>| state.volatile.map(|it| M::volatile(it).members);
+        if let (Some(old), Some(new)) = (members(&step.before), members(&step.after))
+            && old.index < new.index
+            && self.voters == Voters::Changing
+            && matches!(role, Some(Role::Leader(_)))
+        {
+            let command = hashed(&Command::<M::Application>::Members(new.membership));
+            let [from, to] = [old, new].map(|it| members_value(it.membership));
+            let commit = step.after.volatile.map(|it| M::volatile(it).commit.0);
+            let commit = commit.unwrap_or(0).min(new.index.0 - 1);
+            if step
+                .before
+                .volatile
+                .is_some_and(|it| M::volatile(it).commit.0 < commit)
+            {
+                suggestions.action("decide", (commit, old.index.0, term.0, from));
+            }
+            suggestions.action(
+                "change",
+                (new.index.0, old.index.0, term.0, from, to, command),
+            );
         }
     }
 }

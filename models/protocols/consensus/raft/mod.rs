@@ -39,6 +39,7 @@ mod properties;
 mod request_ids;
 mod script;
 pub mod served;
+mod simulation;
 mod snapshots;
 mod stale;
 mod transfer;
@@ -49,6 +50,7 @@ use history::{ClientHistory, History, call_id};
 use properties::{A_LEADER_COMMITS, FAIR_RUNS, LINEARIZABLE};
 use script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
 use script::Script;
+pub use simulation::SimulatedRaft;
 pub use stale::CountsStaleAcknowledgements;
 
 const TWO_LEADERS: &str = "two leaders of different terms at once";

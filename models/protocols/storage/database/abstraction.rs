@@ -586,6 +586,33 @@ impl OneKey {
         }
     }
 
+    /// Suggests the acceptance of a proposal that ends its turn, if the replica then accepts a
+    /// later one of its own in the same step. The state afterwards shows only that later one.
+    fn suggest_overtaken_vote(&self, step: &Step<'_, Database>, suggestions: &mut Suggestions<'_>) {
+        if let Some((
+            _,
+            Message::Propose {
+                key,
+                ballot,
+                version,
+                ..
+            },
+        )) = step.received
+            && self.is(key)
+            && step
+                .sent
+                .iter()
+                .any(|(_, it)| matches!(it, Message::Accepted { .. }))
+            && let Some(promise) = step.after.durable.promises.get(key)
+            && promise
+                .accepted
+                .as_ref()
+                .is_some_and(|it| it.ballot > *ballot)
+        {
+            suggestions.action("accept", (stamp(*ballot), name_of(version.as_ref())));
+        }
+    }
+
     /// Suggests where one call ends and the next begins, which the search cannot tell by itself.
     fn suggest_calls(&self, step: &Step<'_, Database>, suggestions: &mut Suggestions<'_>) {
         let running = |state| active(state, self.name.as_deref()).map(|(operation, _)| operation);
@@ -653,6 +680,7 @@ impl<M: HasDatabase> Abstraction for KeyAbstraction<M> {
 
     fn suggest(&self, step: &Step<'_, M>, suggestions: &mut Suggestions<'_>) {
         if let Some(step) = instances::of_database(step) {
+            self.key.suggest_overtaken_vote(&step, suggestions);
             self.key.suggest_turns(&step, suggestions);
             self.key.suggest_calls(&step, suggestions);
         }

@@ -45,6 +45,7 @@ mod log;
 mod obsolete;
 mod script;
 mod served;
+mod simulation;
 mod transactions;
 mod worlds;
 
@@ -54,6 +55,7 @@ use history::History;
 use obsolete::Droppable;
 use script::Script;
 pub use served::Regression;
+pub use simulation::SimulatedDatabase;
 
 /// Every node learns the steps in their order, even across crashes.
 const IN_ORDER: &str = "steps are learned in order";

@@ -14,11 +14,13 @@ mod obsolete;
 mod picture;
 mod script;
 mod served;
+mod simulation;
 
 pub use abstraction::{SPECIFICATION, refinement};
 use bugs::Bug;
 pub use history::History;
 use obsolete::{obsolete_at_receiver, obsolete_at_receiver_except_stores, obsolete_at_sender};
+pub use simulation::SimulatedRegister;
 
 use crate::prelude::*;
 use script::Op::{Get, Put};

@@ -26,6 +26,7 @@ mod properties;
 mod request_ids;
 mod script;
 mod served;
+mod simulation;
 
 use crate::kv::RETRY;
 use crate::prelude::*;
@@ -40,6 +41,7 @@ use properties::{
 };
 use script::Op::{DeleteWithSameId, Get, Increment, Put, Retry, Swap, SwitchKey};
 use script::Script;
+pub use simulation::SimulatedStore;
 
 /// A cluster and its bounds.
 #[derive(Clone, Copy)]

@@ -1,0 +1,266 @@
+//! PBFT in a [simulation](quorate_simulation), with Byzantine replicas and a faulty client.
+
+use std::sync::Arc;
+
+use quorate_checker::refinement::Oracle;
+use quorate_consensus::pbft::{
+    self, Assignment, Batch, Call, Checkpoint, Commit, Digest, Event, Keys as _, Message, Pbft,
+    PrePrepare, Prepare, Reading, Reads, Request, Sequence, Signed, Sizes, Statement, Timeouts,
+    View, ViewChange, Watermarks,
+};
+use quorate_machine::protocol::Answer;
+use quorate_simulation::{
+    Adversary, Attempt, Dice, Member, Promises, Retries, Simulation, Subject, Tolerance,
+    encoded_bytes, ms,
+};
+use quorate_values::kv::{CLIENTS_MAX, Operation, Reply, RequestId};
+
+use super::{Symbolic, refinement};
+use crate::prelude::*;
+use crate::workload::{self, KeyValues};
+
+type Replica = Pbft<Symbolic>;
+
+/// A faulty client, whose key the Byzantine replicas have.
+const OUTSIDER: NodeId = NodeId(63);
+
+/// PBFT, as a subject of simulations. Its last node is only a client.
+#[derive(Clone, Copy, Debug)]
+pub struct SimulatedPbft;
+
+impl Subject for SimulatedPbft {
+    type Machine = Replica;
+    type Workload = KeyValues;
+
+    const NAME: &'static str = "pbft";
+    const RARE_EVENTS: &'static [&'static str] = &[
+        "event Entered",
+        "event Stabilised",
+        "event Transferred",
+        "message Page",
+    ];
+
+    fn workload(&self, dice: &mut Dice) -> KeyValues {
+        KeyValues::any_mix(dice)
+    }
+
+    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Replica> {
+        let count = members.unwrap_or_else(|| dice.any_of(&[4, 4, 4, 4, 4, 4, 4, 4, 5, 7]));
+        let sizes = Sizes::of(count.max(4));
+        let interval = dice.any_of(&[1, 2, 3]);
+        let window = 2 * interval;
+        let replica = Pbft {
+            batch_requests_max: 3,
+            batch_bytes_max: 250,
+            flight_bytes_max: 300,
+            orders_max: dice.any_of(&[1, 2, 4]),
+            short_bytes_max: dice.any_of(&[90, 1_000]),
+            page_bytes_max: dice.any_of(&[150, 400, 1_000]),
+            reads: dice.any_of(&[Reads::Optimistic, Reads::Optimistic, Reads::Ordered]),
+            clients_max: dice.any_of(&[3, CLIENTS_MAX]),
+            pending_max: dice.any_of(&[3, 100]),
+            timeouts: Timeouts {
+                suspect_ms: 200,
+                resend_ms: 50,
+                resend_long_ms: 100,
+                fetch_ms: 100,
+                retry_ms: 100,
+            },
+            ..Pbft::new(
+                NodeId(0),
+                sizes,
+                Watermarks { interval, window },
+                Symbolic::Checked,
+            )
+        };
+        let node = |me| Pbft {
+            me,
+            keys: Symbolic::Of(me),
+            ..replica.clone()
+        };
+        NodeSet::first(sizes.replicas.len() + 1)
+            .iter()
+            .map(node)
+            .collect()
+    }
+
+    fn promises(&self, replica: &Replica) -> Promises {
+        let timeouts = &replica.timeouts;
+        Promises {
+            // The timeout doubles with each view that fails, during the faults too.
+            recovery: 64 * 2 * ms(timeouts.suspect_ms.into()),
+            latency: ms(timeouts.resend_ms.into()),
+            deadline: None,
+            idle_interval: None,
+            retries: Retries::AtSameNode,
+        }
+    }
+
+    fn oracle(&self) -> Option<Arc<dyn Oracle<Replica>>> {
+        Some(Arc::new(refinement::<Symbolic>()))
+    }
+
+    fn position(&self, member: &Member<Replica>, _: &Operation) -> u64 {
+        member.state.durable.service.executed.0
+    }
+
+    fn call(&self, attempt: Attempt<Operation>) -> Call {
+        Call {
+            call_id: attempt.call_id,
+            request_id: workload::request_id(&attempt),
+            operation: attempt.operation,
+        }
+    }
+
+    fn answer(&self, event: Event) -> Option<(CallId, Answer<Reply>)> {
+        match event {
+            Event::Replied { call_id, reply } => Some((call_id, workload::answer(reply))),
+            Event::Refused { call_id, .. } => Some((call_id, Answer::Refused)),
+            Event::Prepared { .. }
+            | Event::Executed { .. }
+            | Event::Stabilised { .. }
+            | Event::Transferred { .. }
+            | Event::Entered { .. } => None,
+        }
+    }
+
+    /// The node that is only a client knows no position for its request ids. They expire once
+    /// others have displaced any record, so it need not be served.
+    fn serving(&self, cluster: &Simulation<Replica>) -> NodeSet {
+        let any = cluster.members.values().next();
+        any.map_or(NodeSet::EMPTY, |it| it.machine.sizes.replicas)
+    }
+
+    /// As many replicas as may fail have already crashed.
+    fn tolerance(&self, _: &Simulation<Replica>) -> Tolerance {
+        Tolerance::Nothing
+    }
+
+    fn unfinished(&self, cluster: &Simulation<Replica>) -> Option<String> {
+        let replicas = self.serving(cluster).intersection(cluster.live());
+        let state = |node| &cluster.members[&node].state;
+        let first = &state(replicas.iter().next()?).durable;
+        replicas.iter().find_map(|node| {
+            let State { durable, volatile } = state(node);
+            let is_at_rest = (durable.view, &durable.service) == (first.view, &first.service)
+                && volatile.pending.is_empty()
+                && volatile.reads.is_empty()
+                && volatile.votes.is_empty()
+                && volatile.fetching.is_none();
+            let executed = durable.service.executed;
+            (!is_at_rest).then(|| format!("{node} has executed {executed:?}, and has {volatile:?}"))
+        })
+    }
+
+    fn fits(replica: &Replica, message: &Message) -> bool {
+        if let Message::PrePrepare { batch, .. } = message {
+            batch.0.len() <= replica.batch_requests_max as usize
+                && (batch.0.len() == 1 || batch.bytes() <= replica.batch_bytes_max)
+        } else if let Message::State { page, .. } | Message::Page { page, .. } = message {
+            page.entries.len() == 1 || encoded_bytes(&page.entries) <= replica.page_bytes_max
+        } else if let Message::Patches { patches, .. } = message {
+            patches.len() == 1 || encoded_bytes(patches) <= replica.page_bytes_max
+        } else {
+            true
+        }
+    }
+
+    fn adversary(&self, replica: &Replica) -> Option<Adversary<Replica>> {
+        Some(Adversary {
+            candidates: replica.sizes.replicas,
+            count: replica.sizes.honest - 1,
+            lie,
+            invent,
+        })
+    }
+}
+
+fn signed<T: Statement>(by: NodeId, value: T) -> Signed<T> {
+    Symbolic::Of(by).signed(by, value)
+}
+
+/// A write of a key that no correct client uses.
+fn forged_write() -> Operation {
+    let key = "forged".into();
+    Operation::Increment { key, by: 1 }
+}
+
+/// A request of the faulty client.
+fn request(client: u64, serial: u64, since: u64) -> Signed<Request> {
+    let request = Request {
+        request_id: RequestId {
+            client,
+            serial,
+            since,
+        },
+        operation: forged_write(),
+    };
+    signed(OUTSIDER, request)
+}
+
+fn empty_view_change(by: NodeId, view: View) -> Signed<ViewChange> {
+    let change = ViewChange {
+        view,
+        stable: None,
+        prepared: Vec::new(),
+    };
+    signed(by, change)
+}
+
+/// A request with any id, or a claim to be far ahead.
+fn invent(dice: &mut Dice, me: NodeId) -> Message {
+    match dice.below(3) {
+        0 => Message::Request(request(
+            dice.below(3),
+            dice.below(4),
+            dice.any_of(&[0, 5, u64::MAX]),
+        )),
+        1 => Message::ViewChange(empty_view_change(me, View(dice.below(9)))),
+        _ => {
+            let sequence = Sequence(6 * dice.below(9));
+            let digest = Digest([7; 32]);
+            Message::Checkpoint(signed(me, Checkpoint { sequence, digest }))
+        }
+    }
+}
+
+/// Another message that the Byzantine sender of `message` can sign. Its lies fit together: it votes
+/// for the batch that it has made up as a primary.
+fn lie(me: NodeId, mut message: Message) -> Message {
+    let made_up = |it: Assignment| Batch(vec![request(0, it.sequence.0, 0)]);
+    let other = |it: Assignment| Assignment {
+        digest: Symbolic::Checked.digest(&made_up(it)),
+        ..it
+    };
+    let wrong = |answer: &pbft::Answer| pbft::Answer {
+        view: answer.view.next(),
+        reply: Reply::Value(None),
+        ..answer.clone()
+    };
+    match &mut message {
+        Message::PrePrepare { order, batch } => {
+            *batch = made_up(order.value.0);
+            *order = signed(me, PrePrepare(other(order.value.0)));
+        }
+        Message::Prepare(vote) => *vote = signed(me, Prepare(other(vote.value.0))),
+        Message::Commit(vote) => *vote = signed(me, Commit(other(vote.value.0))),
+        Message::Answer(it) => *it = signed(me, wrong(&it.value)),
+        Message::Reading(it) => *it = signed(me, Reading(wrong(&it.value.0))),
+        Message::Checkpoint(vote) => {
+            let digest = Digest([7; 32]);
+            let sequence = vote.value.sequence;
+            *vote = signed(me, Checkpoint { sequence, digest });
+        }
+        Message::ViewChange(change) => *change = empty_view_change(me, change.value.view),
+        Message::NewView(start) => {
+            start.value.pre_prepares.pop();
+            *start = signed(me, start.value.clone());
+        }
+        Message::Status { executed, .. } => *executed = Sequence(0),
+        Message::Fetch { index, .. } => *index += 1,
+        Message::State { page, .. } | Message::Page { page, .. } => page.entries.clear(),
+        Message::Patches { patches, .. } => patches[0].pieces.clear(),
+        Message::Request(it) | Message::Read(it) => it.value.operation = forged_write(),
+    }
+    message
+}

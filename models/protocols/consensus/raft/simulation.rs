@@ -1,0 +1,261 @@
+//! The served Raft in a [simulation](quorate_simulation), with changes of its members.
+
+use std::sync::Arc;
+
+use quorate_checker::refinement::Oracle;
+use quorate_consensus::raft::server::{Call, Event, Message, Server};
+use quorate_consensus::raft::{
+    Flow, Leadership, MemberChange, MemberChanges, Membership, NO_WINDOW, Operation, Reads, Reply,
+    Role, Snapshots,
+};
+use quorate_machine::protocol::Answer;
+use quorate_simulation::{
+    Attempt, Bug, Dice, Member, Promises, Retries, Simulation, Subject, Tolerance, encoded_bytes,
+    ms,
+};
+
+use super::CountsStaleAcknowledgements;
+use super::abstraction::{Voters, reads, refinement};
+use crate::prelude::*;
+use crate::workload::{self, KeyValues};
+
+const PIECES_MAX: u32 = 3;
+/// The most that a message takes besides its entries or pieces, in bytes.
+const HEADER_BYTES: usize = 24;
+
+/// The served Raft, as a subject of simulations.
+#[derive(Clone, Copy, Debug)]
+pub struct SimulatedRaft;
+
+/// The leader with the highest term.
+fn leader(cluster: &Simulation<Server>) -> Option<&Member<Server>> {
+    let members = cluster.members.values();
+    let leaders = members.filter(|it| matches!(it.state.volatile.raft.role, Role::Leader(_)));
+    leaders.max_by_key(|it| it.state.durable.term)
+}
+
+fn membership(member: &Member<Server>) -> Membership {
+    member.state.volatile.raft.members.membership
+}
+
+impl Subject for SimulatedRaft {
+    type Machine = Server;
+    type Workload = KeyValues;
+
+    const NAME: &'static str = "raft";
+    const RARE_EVENTS: &'static [&'static str] = &[
+        "event Installed",
+        "event Leased",
+        "event Transferred",
+        "message Conflict",
+        "operator's calls done",
+    ];
+
+    fn workload(&self, dice: &mut Dice) -> KeyValues {
+        KeyValues::any_mix(dice)
+    }
+
+    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Server> {
+        let voters = NodeSet::first(members.unwrap_or_else(|| dice.any_of(&[2, 3, 3, 3, 4])));
+        let nodes = NodeSet::first(voters.len() + 1);
+        let mut server = Server::new(NodeId(0), voters, 10_000, None);
+        server.snapshot_bytes = dice.any_of(&[150, 10_000]);
+        server.kept_bytes_max = dice.any_of(&[150, 10_000]);
+        server.timeouts.give_up_ms = 600;
+        let raft = &mut server.raft;
+        let pipelined = |messages_max| Flow::Pipelined { messages_max };
+        raft.spares = nodes.difference(voters);
+        raft.flow = dice.any_of(&[Flow::StopAndWait, pipelined(2), pipelined(16)]);
+        raft.window_bytes_max = dice.any_of(&[NO_WINDOW, 100, 1000]);
+        raft.reads = dice.any_of(&[Reads::ReadIndex, Reads::Lease { drift_ms: 30 }]);
+        raft.changes = dice.any_of(&[MemberChanges::OneByOne, MemberChanges::Joint]);
+        raft.leadership = dice.any_of(&[Leadership::CheckQuorum, Leadership::UntilDeposed]);
+        raft.snapshots = Snapshots::Every {
+            entries: dice.any_of(&[1, 2, 5]),
+            kept: dice.any_of(&[0, 0, 2, 10]),
+            kept_max: dice.any_of(&[0, 0, 20]),
+            pieces_max: PIECES_MAX,
+        };
+        raft.clients_max = dice.any_of(&[4, 12]);
+        raft.batch_entries_max = dice.any_of(&[1, 2, 4]);
+        raft.batch_bytes_max = 200;
+        raft.pending_max = 6;
+        raft.timeouts.snapshot_resend_ms = 100;
+        let member = |me| {
+            server.raft.me = me;
+            server.clone()
+        };
+        nodes.iter().map(member).collect()
+    }
+
+    fn promises(&self, server: &Server) -> Promises {
+        let timeouts = &server.raft.timeouts;
+        Promises {
+            // Split votes can repeat, and a timeout is up to twice its setting.
+            recovery: 16 * 2 * ms(timeouts.election_ms.into()),
+            // A follower may learn of a commit only with the next heartbeat.
+            latency: 2 * ms(timeouts.heartbeat_ms.into()),
+            deadline: None,
+            idle_interval: Some(ms(timeouts.heartbeat_ms.into())),
+            retries: Retries::AtAnyNode,
+        }
+    }
+
+    fn oracle(&self) -> Option<Arc<dyn Oracle<Server>>> {
+        let log = refinement::<Server>(Voters::Changing);
+        Some(Arc::new(log.and(reads::refinement())))
+    }
+
+    fn position(&self, member: &Member<Server>, _: &Operation) -> u64 {
+        member.state.volatile.raft.commit.0
+    }
+
+    fn call(&self, attempt: Attempt<Operation>) -> Call {
+        let request_id = workload::request_id(&attempt);
+        let Attempt {
+            call_id, operation, ..
+        } = attempt;
+        if operation.is_read() {
+            let key = operation;
+            return Call::Read { call_id, key };
+        }
+        Call::Command {
+            call_id,
+            request_id,
+            operation,
+        }
+    }
+
+    fn answer(&self, event: Event) -> Option<(CallId, Answer<Reply>)> {
+        match event {
+            Event::Replied { call_id, reply } => Some((call_id, workload::answer(reply))),
+            Event::Refused { call_id, .. } => Some((call_id, Answer::Refused)),
+            Event::Abandoned { call_id } | Event::Transferred { call_id, .. } => {
+                Some((call_id, Answer::Unknown))
+            }
+            Event::Elected { .. }
+            | Event::Proposed { .. }
+            | Event::Decided { .. }
+            | Event::Committed { .. }
+            | Event::Installed { .. }
+            | Event::Leased { .. }
+            | Event::LeaseEnded { .. } => None,
+        }
+    }
+
+    fn operate(&self, dice: &mut Dice, member: &Member<Server>, call_id: CallId) -> Option<Call> {
+        let raft = &member.machine.raft;
+        let nodes = raft.members.union(raft.spares);
+        let node = dice.any_node(nodes)?;
+        let Membership {
+            voters, learners, ..
+        } = membership(member);
+        let change = if dice.one_in(5) {
+            return Some(Call::Transfer { call_id, to: node });
+        } else if raft.changes == MemberChanges::Joint && dice.one_in(2) {
+            MemberChange::Replace(dice.any_subset(nodes).union(dice.any_subset(nodes)))
+        } else if learners.contains(node) && !dice.one_in(3) {
+            MemberChange::Promote(node)
+        } else if voters.union(learners).contains(node) {
+            MemberChange::Remove(node)
+        } else {
+            MemberChange::AddLearner(node)
+        };
+        Some(Call::Members { call_id, change })
+    }
+
+    fn serving(&self, cluster: &Simulation<Server>) -> NodeSet {
+        leader(cluster).map_or(NodeSet::EMPTY, |it| membership(it).everyone())
+    }
+
+    fn tolerance(&self, cluster: &Simulation<Server>) -> Tolerance {
+        let Some(leader) = leader(cluster).filter(|it| membership(it).voters.len() >= 3) else {
+            return Tolerance::Nothing;
+        };
+        let voters = membership(leader).voters;
+        match leader.machine.raft.leadership {
+            Leadership::CheckQuorum => Tolerance::Cut(voters),
+            // A deaf leader stays in office.
+            Leadership::UntilDeposed => Tolerance::Crash(voters),
+        }
+    }
+
+    fn unfinished(&self, cluster: &Simulation<Server>) -> Option<String> {
+        let Some(leader) = leader(cluster) else {
+            return Some("there is no leader".into());
+        };
+        let goal = &leader.state.volatile.raft;
+        membership(leader).everyone().iter().find_map(|node| {
+            let memory = &cluster.members[&node].state.volatile;
+            let is_leading_idly = match &memory.raft.role {
+                Role::Leader(it) => {
+                    it.waiting.is_empty()
+                        && it.reads.is_empty()
+                        && it.transfer.is_none()
+                        && it.progress.values().all(|it| it.sending.is_none())
+                }
+                Role::Follower { .. } => true,
+                Role::PreCandidate { .. } | Role::Candidate { .. } => false,
+            };
+            let is_at_rest = is_leading_idly
+                && memory.raft.commit == leader.state.durable.log.last().index
+                && memory.raft.store == goal.store
+                && memory.raft.receiving.is_none()
+                && memory.pending.is_empty()
+                && memory.origins.is_empty()
+                && memory.unwritten.is_none()
+                && memory.poll.is_none();
+            (!is_at_rest).then(|| format!("{node} has {memory:?}"))
+        })
+    }
+
+    fn fits(server: &Server, message: &Message) -> bool {
+        let (items, items_max) = if let Message::AppendEntries { entries, .. } = message {
+            (entries.len(), server.raft.batch_entries_max)
+        } else if let Message::InstallSnapshot { chunk, .. } = message {
+            (chunk.pieces.len(), PIECES_MAX)
+        } else {
+            return true;
+        };
+        let bytes_max = server.raft.batch_bytes_max as usize + HEADER_BYTES;
+        items <= items_max as usize && (items <= 1 || encoded_bytes(message) <= bytes_max)
+    }
+
+    fn bugs(&self) -> Vec<Bug<Server>> {
+        vec![
+            Bug::new(
+                "stale-acknowledgement",
+                "a leader counts an acknowledgement from an earlier term",
+                CountsStaleAcknowledgements,
+            ),
+            Bug::new(
+                "overwritten-members-kept",
+                "a node keeps using the members of an entry that a snapshot has overwritten",
+                KeepsOverwrittenMembers,
+            ),
+        ]
+    }
+}
+
+/// Compare openraft's issue 1808.
+#[derive(Clone, Copy, Debug)]
+struct KeepsOverwrittenMembers;
+
+impl Modification<Server> for KeepsOverwrittenMembers {
+    fn modify_output(
+        &self,
+        _: &Server,
+        before: &State<Server>,
+        state: &mut State<Server>,
+        outputs: Vec<Output<Server>>,
+    ) -> Vec<Output<Server>> {
+        let is_installation =
+            |it: &Output<Server>| matches!(it, Output::Event(Event::Installed { .. }));
+        let old = before.volatile.raft.members;
+        let members = &mut state.volatile.raft.members;
+        if outputs.iter().any(is_installation) && old.index > members.index {
+            *members = old;
+        }
+        outputs
+    }
+}

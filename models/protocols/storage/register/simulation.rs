@@ -1,0 +1,94 @@
+//! The served register in a [simulation](quorate_simulation).
+
+use std::sync::Arc;
+
+use quorate_checker::refinement::Oracle;
+use quorate_machine::Quorums;
+use quorate_machine::protocol::Answer;
+use quorate_simulation::{Attempt, Dice, Promises, Retries, Simulation, Subject, Tolerance, ms};
+use quorate_storage::register::{Call, Event, Reads, Register, Timeouts};
+use quorate_values::kv::{Operation, Reply};
+
+use super::refinement;
+use crate::prelude::*;
+use crate::workload::KeyValues;
+
+/// The served register, as a subject of simulations.
+#[derive(Clone, Copy, Debug)]
+pub struct SimulatedRegister;
+
+impl Subject for SimulatedRegister {
+    type Machine = Register;
+    type Workload = KeyValues;
+
+    const NAME: &'static str = "register";
+
+    fn workload(&self, dice: &mut Dice) -> KeyValues {
+        KeyValues::gets_and_puts(dice)
+    }
+
+    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Register> {
+        let members = NodeSet::first(members.unwrap_or_else(|| dice.any_of(&[1, 2, 3, 3, 4, 5])));
+        let member = |me| Register {
+            me,
+            quorums: Quorums::majority(members).expect("there are members"),
+            reads: Reads::Atomic,
+            timeouts: Timeouts::DEFAULT,
+        };
+        members.iter().map(member).collect()
+    }
+
+    fn promises(&self, register: &Register) -> Promises {
+        let retry = ms(register.timeouts.retry_ms.into());
+        Promises {
+            // One retry, which may wait twice as long, and then no further timer.
+            recovery: 3 * retry,
+            latency: retry / 2,
+            deadline: None,
+            idle_interval: None,
+            retries: Retries::Never,
+        }
+    }
+
+    fn oracle(&self) -> Option<Arc<dyn Oracle<Register>>> {
+        Some(Arc::new(refinement()))
+    }
+
+    fn call(
+        &self,
+        Attempt {
+            call_id, operation, ..
+        }: Attempt<Operation>,
+    ) -> Call {
+        let key = operation.key().clone();
+        match operation.values().next().cloned() {
+            Some(value) => Call::Put {
+                call_id,
+                key,
+                value,
+            },
+            None => Call::Get { call_id, key },
+        }
+    }
+
+    fn answer(&self, event: Event) -> Option<(CallId, Answer<Reply>)> {
+        Some(match event {
+            Event::Done { call_id } => (call_id, Answer::Reply(Reply::Done)),
+            Event::Got { call_id, value } => (call_id, Answer::Reply(Reply::Value(value))),
+            Event::Refused { call_id, .. } => (call_id, Answer::Refused),
+        })
+    }
+
+    fn tolerance(&self, cluster: &Simulation<Register>) -> Tolerance {
+        match cluster.live() {
+            members if members.len() >= 3 => Tolerance::Cut(members),
+            _ => Tolerance::Nothing,
+        }
+    }
+
+    fn unfinished(&self, cluster: &Simulation<Register>) -> Option<String> {
+        let mut members = cluster.members.iter();
+        let (node, busy) = members.find(|(_, it)| !it.state.volatile.pending.is_empty())?;
+        Some(format!("{node} has {:?}", busy.state.volatile))
+    }
+}

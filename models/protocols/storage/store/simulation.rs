@@ -1,0 +1,148 @@
+//! The served store in a [simulation](quorate_simulation).
+
+use std::sync::Arc;
+
+use quorate_checker::refinement::Oracle;
+use quorate_machine::protocol::Answer;
+use quorate_simulation::{
+    Attempt, Dice, Member, Promises, Retries, Simulation, Subject, Tolerance, ms,
+};
+use quorate_storage::store::server::Server;
+use quorate_storage::store::{Call, Event, Role, Status, Store, Timeouts};
+use quorate_values::kv::{Operation, Reply};
+
+use super::refinement;
+use crate::prelude::*;
+use crate::workload::{self, KeyValues};
+
+/// The served store, as a subject of simulations.
+#[derive(Clone, Copy, Debug)]
+pub struct SimulatedStore;
+
+impl Subject for SimulatedStore {
+    type Machine = Server;
+    type Workload = KeyValues;
+
+    const NAME: &'static str = "store";
+    const RARE_EVENTS: &'static [&'static str] = &["message Report", "unknown outcomes"];
+
+    fn workload(&self, dice: &mut Dice) -> KeyValues {
+        KeyValues::any_mix(dice)
+    }
+
+    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Server> {
+        let count = members.unwrap_or_else(|| dice.any_of(&[1, 2, 3, 3, 3, 3, 4, 5]));
+        let members = NodeSet::first(count);
+        let store = Store {
+            me: NodeId(0),
+            members,
+            clients_max: dice.any_of(&[1, 2, 16]),
+            election_doublings_max: dice.any_of(&[0, 1, 2]),
+            timeouts: Timeouts {
+                election_reset_ms: 1_000,
+                quorum_check_ms: 300,
+                give_up_ms: 400,
+                ..Timeouts::DEFAULT
+            },
+        };
+        members
+            .iter()
+            .map(|me| Server(Store { me, ..store }))
+            .collect()
+    }
+
+    fn promises(&self, Server(store): &Server) -> Promises {
+        let timeouts = &store.timeouts;
+        // A timeout is up to twice its setting.
+        let election = 2 * ms(timeouts.election_ms.into()) * (1 << store.election_doublings_max);
+        let quorum_check = 2 * ms(timeouts.quorum_check_ms.into());
+        Promises {
+            // A deaf leader steps down at its second check, and then votes may split a few times.
+            recovery: 2 * quorum_check + 4 * election,
+            // No call waits for a timer.
+            latency: ms(timeouts.heartbeat_ms.into()) / 2,
+            deadline: None,
+            idle_interval: Some(ms(timeouts.heartbeat_ms.into())),
+            retries: Retries::AtAnyNode,
+        }
+    }
+
+    fn oracle(&self) -> Option<Arc<dyn Oracle<Server>>> {
+        Some(Arc::new(refinement::<Server>()))
+    }
+
+    fn position(&self, member: &Member<Server>, operation: &Operation) -> u64 {
+        let record = member.state.durable.records.get(operation.key());
+        record.map_or(0, |it| {
+            it.version - u64::from(it.status == Status::Prepared)
+        })
+    }
+
+    fn call(&self, attempt: Attempt<Operation>) -> Call {
+        let request_id = workload::request_id(&attempt);
+        let Attempt {
+            call_id, operation, ..
+        } = attempt;
+        if attempt.may_be_retried {
+            return Call::Command {
+                call_id,
+                request_id,
+                operation,
+            };
+        }
+        match operation {
+            Operation::Get { key } => Call::Get { call_id, key },
+            Operation::Put { key, value } => Call::Put {
+                call_id,
+                key,
+                value,
+            },
+            Operation::CompareAndSwap { key, expected, new } => Call::CompareAndSwap {
+                call_id,
+                key,
+                expected,
+                new,
+            },
+            operation @ (Operation::Delete { .. }
+            | Operation::Increment { .. }
+            | Operation::Exchange { .. }
+            | Operation::Batch(_)) => Call::Apply { call_id, operation },
+        }
+    }
+
+    fn answer(&self, event: Event) -> Option<(CallId, Answer<Reply>)> {
+        let call_id = event.call_id()?;
+        let answer = match event {
+            Event::Done { .. } => Answer::Reply(Reply::Done),
+            Event::Got { value, .. } => Answer::Reply(Reply::Value(value)),
+            Event::Mismatched { .. } => Answer::Reply(Reply::Mismatched),
+            Event::Replied { reply, .. } => workload::answer(reply),
+            Event::Refused { .. } => Answer::Refused,
+            Event::Unknown { .. }
+            | Event::Promised { .. }
+            | Event::Elected { .. }
+            | Event::Decided { .. } => Answer::Unknown,
+        };
+        Some((call_id, answer))
+    }
+
+    fn tolerance(&self, cluster: &Simulation<Server>) -> Tolerance {
+        match cluster.live() {
+            members if members.len() >= 3 => Tolerance::Cut(members),
+            _ => Tolerance::Nothing,
+        }
+    }
+
+    /// Only the leader may keep answers, in case that it has to send them again.
+    fn unfinished(&self, cluster: &Simulation<Server>) -> Option<String> {
+        cluster.members.iter().find_map(|(node, member)| {
+            let memory = &member.state.volatile;
+            let is_idle = match &memory.role {
+                Role::Leader(leader) => leader.work.is_empty(),
+                Role::Follower { leader } => leader.is_some() && memory.slots.is_empty(),
+                Role::Candidate { .. } => false,
+            };
+            (!is_idle || !memory.pending.is_empty()).then(|| format!("{node} has {memory:?}"))
+        })
+    }
+}

@@ -1,0 +1,64 @@
+//! The random choices of a run.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use quorate_machine::{NodeId, NodeSet};
+
+/// A source of random choices. The same seed gives the same choices in every build.
+#[derive(Clone, Debug)]
+pub struct Dice(u64);
+
+impl Dice {
+    /// The dice of this seed.
+    pub fn new(seed: u64) -> Self {
+        Self(seed)
+    }
+
+    /// Independent dice, whose use does not change the later choices of these.
+    #[must_use]
+    pub fn fork(&mut self) -> Self {
+        // The next state alone would only repeat the sequence of these dice.
+        Self(self.advance().rotate_left(32) ^ 0x9e37_79b9_7f4a_7c15)
+    }
+
+    /// One step of Knuth's linear congruential generator, whose high bits are the good ones.
+    fn advance(&mut self) -> u64 {
+        self.0 = self.0.wrapping_mul(6_364_136_223_846_793_005);
+        self.0 = self.0.wrapping_add(1_442_695_040_888_963_407);
+        self.0
+    }
+
+    /// A number below `end`, which must fit 32 bits, or 0 if `end` is 0.
+    pub fn below(&mut self, end: u64) -> u64 {
+        ((self.advance() >> 32) * end) >> 32
+    }
+
+    /// True once in `count` times.
+    pub fn one_in(&mut self, count: u64) -> bool {
+        self.below(count) == 0
+    }
+
+    /// One of `items`, which must not be empty. Repeat an item to make it more likely.
+    pub fn any_of<T: Clone>(&mut self, items: &[T]) -> T {
+        let place = self.below(items.len() as u64);
+        items[usize::try_from(place).unwrap_or(0)].clone()
+    }
+
+    /// One of `nodes`, if there is any.
+    pub fn any_node(&mut self, nodes: NodeSet) -> Option<NodeId> {
+        let nodes: Vec<NodeId> = nodes.iter().collect();
+        (!nodes.is_empty()).then(|| self.any_of(&nodes))
+    }
+
+    /// Each of `nodes` with a probability of one half.
+    pub fn any_subset(&mut self, nodes: NodeSet) -> NodeSet {
+        nodes.iter().filter(|_| self.one_in(2)).collect()
+    }
+
+    /// A duration in the range, or its start if it is empty.
+    pub fn any_duration(&mut self, range: Range<Duration>) -> Duration {
+        let share = u32::try_from(self.below(1024)).unwrap_or(0);
+        range.start + range.end.saturating_sub(range.start) * share / 1024
+    }
+}

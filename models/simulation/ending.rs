@@ -1,0 +1,166 @@
+//! The promises of progress, which a cluster must keep once the faults have ended.
+
+use std::time::Duration;
+
+use quorate_checker_core::action::Cut;
+use quorate_machine::{NodeId, NodeSet};
+
+use crate::cluster::Cluster;
+use crate::dice::Dice;
+use crate::ms;
+use crate::subject::{Subject, Tolerance, Workload as _};
+
+/// The time for which a cluster at rest is watched.
+const IDLE_TIME: Duration = ms(400);
+/// The pause of a client before it tries again.
+const PAUSE: Duration = ms(20);
+
+/// # Progress
+impl<S: Subject> Cluster<'_, S> {
+    /// The correct nodes at which clients must be served.
+    fn serving(&mut self) -> NodeSet {
+        let serving = self.subject.serving(&self.simulation);
+        let serving = serving.intersection(self.simulation.live());
+        serving.difference(self.monitor().byzantine)
+    }
+
+    /// Requires that all calls so far are answered within the time of a recovery.
+    pub fn assert_all_answered(&mut self) {
+        let recovery = self.promises.recovery;
+        if !self.reaches(recovery, |it| it.unanswered().is_none()) {
+            let id = self.unanswered().unwrap_or_default();
+            panic!("every call returns: call {id} has no answer {recovery:?} after the faults");
+        }
+    }
+
+    /// Requires that `count` writes get replies, one after the other, within the time of a
+    /// recovery. They are made in turn at those of `nodes` that must serve, and at each at least
+    /// once. A write that fails is made again.
+    pub fn assert_serves(&mut self, nodes: NodeSet, count: usize) {
+        let recovery = self.promises.recovery;
+        let end = self.simulation.now + recovery;
+        let mut done = 0;
+        loop {
+            // The members may still be changing.
+            let serving = self.serving().intersection(nodes);
+            if done >= count.max(serving.len()).max(1) {
+                return;
+            }
+            let time_left = end.saturating_sub(self.simulation.now);
+            let node = serving.iter().nth(done % serving.len().max(1));
+            assert!(
+                !time_left.is_zero(),
+                "new calls are served: {recovery:?} after the faults, {node:?} of {serving} is not"
+            );
+            let request = node.map(|node| self.call(node, self.workload.write(done), false));
+            let request = request.filter(|request| {
+                self.reaches(time_left, |it| !it.is_waiting(*request));
+                self.reply(*request).is_some()
+            });
+            match request {
+                Some(_) => done += 1,
+                None => self.run(PAUSE),
+            }
+        }
+    }
+
+    /// Requires that the cluster finishes all its work, and then stays idle: no node writes to its
+    /// disk, so no leader changes, and few messages travel.
+    pub fn assert_comes_to_rest(&mut self) {
+        let recovery = self.promises.recovery;
+        let unfinished = |cluster: &Self| cluster.subject.unfinished(&cluster.simulation);
+        if !self.reaches(recovery, |it| unfinished(it).is_none()) {
+            let work = unfinished(self).unwrap_or_default();
+            panic!("the cluster comes to rest: after {recovery:?}, {work}");
+        }
+        // The last messages of that work arrive.
+        self.run(self.promises.latency);
+        let serving = self.serving();
+        let disks = |cluster: &Self| -> Vec<_> {
+            let disk = |node| cluster.simulation.members[&node].state.durable.clone();
+            serving.iter().map(disk).collect()
+        };
+        let before = disks(self);
+        let sent_before = self.simulation.traffic.messages;
+        self.run(IDLE_TIME);
+        for ((node, before), after) in serving.iter().zip(before).zip(disks(self)) {
+            assert!(
+                before == after,
+                "an idle cluster writes nothing: {node} had {before:?}, and has {after:?}"
+            );
+        }
+        let sent = (self.simulation.traffic.messages - sent_before) as u128;
+        let nodes = self.monitor().nodes.len() as u128;
+        let interval = self.promises.idle_interval;
+        let per_link = interval.map_or(0, |it| IDLE_TIME.as_micros() / it.as_micros() + 1);
+        assert!(
+            sent <= nodes * (nodes - 1) * per_link,
+            "an idle cluster sends little: it has sent {sent} messages in {IDLE_TIME:?}"
+        );
+    }
+
+    /// Requires that a cluster at rest replies at once to the reads of the whole object, and to a
+    /// write at each node. One call may take longer, since work in the background can preempt it.
+    pub fn assert_serves_at_once(&mut self) {
+        let nodes: Vec<NodeId> = self.serving().iter().collect();
+        let writes = (0..nodes.len()).map(|number| self.workload.write(number));
+        let operations: Vec<_> = self.workload.reads().into_iter().chain(writes).collect();
+        let mut limit = self.promises.recovery;
+        for (operation, node) in operations.into_iter().zip(nodes.into_iter().cycle()) {
+            let start = self.simulation.now;
+            let request = self.call(node, operation, false);
+            self.reaches(limit, |it| !it.is_waiting(request));
+            assert!(
+                self.reply(request).is_some(),
+                "a cluster at rest replies at once: {node} has no reply to {:?} in {limit:?}",
+                self.operations[request]
+            );
+            if self.simulation.now > start + self.promises.latency {
+                limit = self.promises.latency;
+            }
+        }
+    }
+
+    /// Lets one node fail for good, in a way that the protocol tolerates, and requires that the
+    /// nodes which the failure does not touch serve. The node is `preferred` if it can be.
+    pub(crate) fn assert_survives_a_failure(&mut self, preferred: NodeId, dice: &mut Dice) {
+        let (nodes, may_cut) = match self.subject.tolerance(&self.simulation) {
+            Tolerance::Nothing => return,
+            Tolerance::Crash(nodes) => (nodes, false),
+            Tolerance::Cut(nodes) => (nodes, true),
+        };
+        let preferred = Some(preferred).filter(|it| nodes.contains(*it) && !dice.one_in(3));
+        let Some(victim) = preferred.or_else(|| dice.any_node(nodes)) else {
+            return;
+        };
+        let all = self.simulation.live();
+        let mut untouched = all.difference(victim.into());
+        let other = dice.any_node(nodes.intersection(untouched));
+        if let Some(other) = other.filter(|_| may_cut && !dice.one_in(5)) {
+            let cut = dice.any_of(&[
+                Cut::Deaf(victim),
+                Cut::Mute(victim.into()),
+                Cut::Link(victim, other),
+                Cut::OneWay {
+                    from: victim,
+                    to: other,
+                },
+                Cut::OneWay {
+                    from: other,
+                    to: victim,
+                },
+            ]);
+            if matches!(cut, Cut::Link(..) | Cut::OneWay { .. }) {
+                untouched.remove(other);
+            }
+            self.note(|| format!("for good, {cut}"));
+            self.simulation.cut(&cut);
+            self.tally().count("lasting cuts");
+        } else {
+            self.note(|| format!("{victim} crashes for good"));
+            self.simulation.crash(victim);
+            self.tally().count("lasting crashes");
+        }
+        self.assert_serves(untouched, 2);
+    }
+}

@@ -1,0 +1,216 @@
+//! All that a protocol tells the simulation about itself.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_checker_core::histories::{Operation, Report};
+use quorate_checker_core::refinement::Oracle;
+use quorate_checker_core::variant::Modification;
+use quorate_machine::protocol::Answer;
+use quorate_machine::{CallId, Machine, NodeId, NodeSet, Value};
+
+use crate::dice::Dice;
+use crate::network::{Member, Simulation};
+
+/// The operations of clients on one kind of object, such as a key-value store, and the oracle for
+/// their replies. All protocols that implement the object share its workload.
+pub trait Workload {
+    /// An operation of a client.
+    type Operation: Value;
+    /// The reply to an operation.
+    type Reply: Value;
+
+    /// A random operation, which follows the `earlier` ones.
+    fn any(&self, dice: &mut Dice, earlier: &[Self::Operation]) -> Self::Operation;
+
+    /// An operation that changes the object, and may be repeated at will.
+    fn write(&self, number: usize) -> Self::Operation;
+
+    /// The operations that together read the whole object.
+    fn reads(&self) -> Vec<Self::Operation>;
+
+    /// True if the operation never changes the object.
+    fn only_reads(&self, operation: &Self::Operation) -> bool;
+
+    /// Decides whether a history is linearizable.
+    fn check(&self, history: &[Operation<'_, Self::Operation, Self::Reply>]) -> Report;
+}
+
+/// The operations of a subject's clients.
+pub(crate) type OperationOf<S> = <<S as Subject>::Workload as Workload>::Operation;
+/// The replies to a subject's clients.
+pub(crate) type ReplyOf<S> = <<S as Subject>::Workload as Workload>::Reply;
+
+/// A protocol, as the simulation knows it: its limits, its calls and answers, its operator's
+/// actions, and its promises. The faults, the clients and the checks are the simulation's.
+pub trait Subject: Sync {
+    /// The machine of a node.
+    type Machine: Machine;
+    /// The object that the protocol implements.
+    type Workload: Workload;
+
+    /// The name on the command line.
+    const NAME: &'static str;
+    /// The kinds of messages and events that a search must meet, as a [`Tally`](crate::Tally) names
+    /// them. List those that take the most to reach.
+    const RARE_EVENTS: &'static [&'static str] = &[];
+
+    /// The workload of the clients. The dice draw its mix of operations.
+    fn workload(&self, dice: &mut Dice) -> Self::Workload;
+
+    /// The machines of a cluster, in the order of their ids. The dice draw their features and
+    /// limits, which should be so small that a hundred calls reach them. The dice also draw the
+    /// number of members, unless that is given.
+    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Self::Machine>;
+
+    /// The promises of a cluster with this machine.
+    fn promises(&self, machine: &Self::Machine) -> Promises;
+
+    /// The tie to the protocol's specification, if it has one.
+    fn oracle(&self) -> Option<Arc<dyn Oracle<Self::Machine>>>;
+
+    /// The position of the store, as this member would put it into a new request id.
+    fn position(&self, _: &Member<Self::Machine>, _: &OperationOf<Self>) -> u64 {
+        0
+    }
+
+    /// Translates an attempt of a client into a call.
+    fn call(&self, attempt: Attempt<OperationOf<Self>>) -> <Self::Machine as Machine>::Call;
+
+    /// Translates an event into the answer to a call, if it is one. Any reply to an operator will
+    /// do, since nothing checks it.
+    fn answer(
+        &self,
+        event: <Self::Machine as Machine>::Event,
+    ) -> Option<(CallId, Answer<ReplyOf<Self>>)>;
+
+    /// A random call of an operator at this member, such as a change of the members.
+    fn operate(
+        &self,
+        _: &mut Dice,
+        _: &Member<Self::Machine>,
+        _: CallId,
+    ) -> Option<<Self::Machine as Machine>::Call> {
+        None
+    }
+
+    /// The nodes at which clients must be served once faults have ended. By default, all are.
+    fn serving(&self, cluster: &Simulation<Self::Machine>) -> NodeSet {
+        cluster.live()
+    }
+
+    /// The lasting failure that the cluster must survive, as it is now.
+    fn tolerance(&self, cluster: &Simulation<Self::Machine>) -> Tolerance;
+
+    /// Describes something that the cluster has yet to finish, to copy or to free, if there is
+    /// anything. Without faults and calls, there must soon be nothing.
+    fn unfinished(&self, cluster: &Simulation<Self::Machine>) -> Option<String>;
+
+    /// True if the message is within the limits of this machine's settings.
+    fn fits(_: &Self::Machine, _: &<Self::Machine as Machine>::Message) -> bool {
+        true
+    }
+
+    /// The abilities of Byzantine nodes, if a cluster with this machine tolerates any.
+    fn adversary(&self, _: &Self::Machine) -> Option<Adversary<Self::Machine>> {
+        None
+    }
+
+    /// The seeded bugs, by which the reach of the simulation is measured.
+    fn bugs(&self) -> Vec<Bug<Self::Machine>> {
+        Vec::new()
+    }
+}
+
+/// One attempt of a client at an operation.
+#[derive(Clone, Debug)]
+pub struct Attempt<O> {
+    /// The id of the call, which no other attempt has.
+    pub call_id: CallId,
+    /// The time on the clock of the node that is called, in milliseconds. It may be wrong.
+    pub now: u64,
+    /// The operation.
+    pub operation: O,
+    /// The number of the operation, which all its attempts share.
+    pub client: u64,
+    /// The [position](Subject::position) of the store before the first attempt.
+    pub since: u64,
+    /// True if the operation may be attempted again, so that the call needs a request id.
+    pub may_be_retried: bool,
+}
+
+/// The promises of a cluster about time and retries.
+#[derive(Clone, Copy, Debug)]
+pub struct Promises {
+    /// The time after the last fault within which the cluster serves, and then comes to rest.
+    pub recovery: Duration,
+    /// The time within which a cluster at rest replies, on [fast](crate::FAST) links.
+    pub latency: Duration,
+    /// The time within which a node answers a call under any faults, if only with a failure.
+    /// Without such a time, a call may wait until the faults end.
+    pub deadline: Option<Duration>,
+    /// The shortest average interval between two messages on one link of an idle cluster. Without
+    /// one, an idle cluster is silent.
+    pub idle_interval: Option<Duration>,
+    /// The nodes that recognise a repeated operation.
+    pub retries: Retries,
+}
+
+/// The nodes at which an operation with a request id may be attempted again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Retries {
+    /// The protocol has no request ids.
+    Never,
+    /// Only the node of the first attempt recognises the repetition.
+    AtSameNode,
+    /// Every node does.
+    AtAnyNode,
+}
+
+/// A failure that never ends, and that must not keep the other nodes from serving.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tolerance {
+    /// The cluster needs all its nodes.
+    Nothing,
+    /// Any one of these nodes may crash.
+    Crash(NodeSet),
+    /// Any one of these nodes may crash, turn deaf or mute, or lose one of its links.
+    Cut(NodeSet),
+}
+
+/// The Byzantine nodes of a protocol. They run the correct machine, and the simulation changes what
+/// they send: to each receiver the truth, a lie, both, or nothing. They also repeat what they have
+/// overheard.
+#[derive(Clone, Debug)]
+pub struct Adversary<M: Machine> {
+    /// The nodes that may be Byzantine.
+    pub candidates: NodeSet,
+    /// The number of those that may be Byzantine together.
+    pub count: usize,
+    /// Another message that this sender can make in place of the given one.
+    pub lie: fn(NodeId, M::Message) -> M::Message,
+    /// A random message that this sender can make unprompted.
+    pub invent: fn(&mut Dice, NodeId) -> M::Message,
+}
+
+/// A deliberate mistake in a protocol.
+#[derive(Clone, Debug)]
+pub struct Bug<M: Machine> {
+    /// The name on the command line.
+    pub name: &'static str,
+    /// The mistake, as a clause.
+    pub about: &'static str,
+    /// The change of the machine.
+    pub modification: Arc<dyn Modification<M>>,
+}
+
+impl<M: Machine> Bug<M> {
+    /// A bug with this name, which is described by `about`.
+    pub fn new(name: &'static str, about: &'static str, change: impl Modification<M>) -> Self {
+        Self {
+            name,
+            about,
+            modification: Arc::new(change),
+        }
+    }
+}
