@@ -83,7 +83,7 @@ fn a_run_in_the_playground_can_be_saved_and_opened_in_a_browser() {
     assert_eq!(shown, "After step 6");
 }
 
-/// Visits every twentieth trace, and with `DEEP=1` all of them.
+/// Visits every twentieth trace, and with `DEEP=1` all of them. `SAMPLE_ONE_IN` thins them out.
 #[test]
 #[ignore = "needs Chromium"]
 fn stored_traces_show_their_violation_and_nothing_blank_in_a_browser() {
@@ -91,7 +91,8 @@ fn stored_traces_show_their_violation_and_nothing_blank_in_a_browser() {
     let stride = if std::env::var_os("DEEP").is_some() {
         1
     } else {
-        20
+        let one_in = std::env::var("SAMPLE_ONE_IN").ok();
+        20 * one_in.and_then(|it| it.parse().ok()).unwrap_or(1).max(1)
     };
     let mut browser = Browser::start();
     let traces = files(format!("{ROOT}/tests/traces").as_ref(), "txt");

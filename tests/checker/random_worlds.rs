@@ -234,6 +234,7 @@ pub(crate) fn plan() -> impl Strategy<Value = Plan> {
 /// `prop_assume!` if brute force finds it too large. Such a world does not count as a case, and the
 /// test fails if it discards several times as many worlds as it has to compare.
 pub(crate) fn comparing(cases: u32) -> ProptestConfig {
+    let cases = cases.div_ceil(quorate_tests::sample_one_in().into());
     ProptestConfig {
         cases,
         max_global_rejects: 3 * cases,
