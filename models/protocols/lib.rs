@@ -122,6 +122,7 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&raft::abstraction::READ_INDEX, &["raft"]),
         of(&store::SPECIFICATION, &["store"]),
         of(&pbft::SPECIFICATION, &["pbft_paper", "pbft"]),
+        of(&pbft::READS, &["pbft"]),
     ]
 }
 

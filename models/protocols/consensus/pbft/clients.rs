@@ -123,7 +123,7 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
             move |envelope, to| obsolete.holds(envelope, to),
         )
         .always(observed(LINEARIZABLE), |seen| seen.ghost.0.linearizable)
-        .refines(refinement::<Symbolic>())
+        .refines(refinement::<Symbolic>().and(super::reads::refinement()))
 }
 
 /// Lets the Byzantine replicas behave as the cluster says.
