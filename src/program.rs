@@ -131,5 +131,5 @@ fn run<P: Protocol>(world: WorldOf<P>, others: impl IntoIterator<Item = Check>) 
         "With the cargo feature `deploy` of quorate, there are also the commands {}.",
         DEPLOY_COMMANDS.join(", ")
     ));
-    cli::execute(&suites, &parser.get_matches(), None)
+    cli::execute(&suites, &parser.get_matches(), cli::Extras::default())
 }

@@ -16,7 +16,6 @@ mod witness;
 
 use std::error::Error;
 use std::fmt;
-use std::ops::ControlFlow;
 
 use serde::Serialize;
 
@@ -26,18 +25,18 @@ use crate::engine::{
 };
 use crate::error::{CheckError, SoundnessError};
 use crate::oracles::brute_force;
-use crate::oracles::random_walk::{Walked, Walks, shrink, walk};
 use crate::reductions::fusion;
 use crate::reductions::obsolete;
 use crate::reductions::symmetry;
 use crate::report::counterexample::Counterexample;
 use crate::report::replay::{Script, script};
-use crate::report::trace::{self, Source};
+use crate::report::trace::Source;
 use crate::rules::guard::guarded;
 use crate::rules::inspector::SAMPLES;
 use crate::world::action::Action;
 use crate::world::network::Network;
 use crate::world::property::Kind;
+use crate::world::run::shrink;
 use crate::world::transition_kind::{TransitionKind, expression_for};
 use crate::world::{AnyWorld, NO_PANIC};
 pub use assertions::Assertions;
@@ -680,21 +679,6 @@ impl Check {
         })
     }
 
-    /// Walks through the world at random. Returns the findings, and the trace of a violation.
-    pub fn walk(
-        &self,
-        protocol: &str,
-        walks: Walks,
-        watch: &mut dyn FnMut(usize) -> ControlFlow<()>,
-    ) -> (Walked, Option<String>) {
-        let world = self.world();
-        let found = walk(&world, walks, watch);
-        let violated = found.violated.as_ref();
-        let trace = violated
-            .map(|(property, path)| trace::page(protocol, &world, property, path, Source::Walk));
-        (found, trace)
-    }
-
     /// Counts the states of the world with and without each reduction, giving up each count at
     /// about `states_max` states.
     pub fn reductions(&self, states_max: usize) -> Reductions {
@@ -786,7 +770,7 @@ fn source_of(outcome: &Outcome) -> Source {
     if outcome.is_trace_shortest {
         Source::Search
     } else {
-        Source::Walk
+        Source::Shrunk
     }
 }
 

@@ -12,10 +12,10 @@ mod interrupt;
 mod list;
 mod printing;
 mod progress;
-mod random_walk;
 mod reductions;
 mod saved;
 mod selection;
+mod simulate;
 mod trace;
 
 use std::path::Path;
@@ -24,11 +24,11 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use clap::{ArgMatches, Args as _, CommandFactory as _, FromArgMatches as _, Parser as _};
+use quorate_simulation::Simulated;
 use signal_hook::consts::SIGPIPE;
 use signal_hook::flag;
 
 use crate::check::{Check, Suite};
-use crate::oracles::random_walk::Walks;
 use crate::report::export::{ExportError, export, render, schema};
 use crate::report::origin::{quoted, set_program};
 use crate::rules::guard::guarded;
@@ -48,7 +48,7 @@ use selection::{chosen, require_distinct_names};
 /// The exit code is 0 if every result is as expected, and 1 if some result is not. It is 2 if the
 /// arguments are bad, or if a mistake in a world or a protocol leaves a check without a verdict.
 pub fn main(registry: &[Suite]) -> ExitCode {
-    execute(registry, &parser(registry).get_matches(), None)
+    execute(registry, &parser(registry).get_matches(), Extras::default())
 }
 
 /// The shell command that started this program, as traces and help texts print it.
@@ -89,16 +89,23 @@ pub fn parser_without_replay(registry: &[Suite]) -> clap::Command {
 /// folder.
 pub type Atlas = fn(&[Suite], &Path) -> Result<(), ExportError>;
 
+/// The parts that a program can add to the commands. The default has none.
+#[derive(Clone, Copy, Default)]
+pub struct Extras<'a> {
+    /// The function of the command `atlas`. Without one, the command runs the program
+    /// `quorate-atlas`, so that the caller need not compile the atlas.
+    pub atlas: Option<Atlas>,
+    /// The protocols that `simulate` runs with clusters and clients of their own, and not in an
+    /// enlarged world.
+    pub subjects: &'a [&'a dyn Simulated],
+}
+
 /// Runs the command that [`parser`] has parsed into `matches`. The default command is `check`.
-///
-/// The command `atlas` calls the function `atlas`. Without one, it runs the program
-/// `quorate-atlas`, so that the caller need not compile the atlas.
-pub fn execute(registry: &[Suite], matches: &ArgMatches, atlas: Option<Atlas>) -> ExitCode {
+pub fn execute(registry: &[Suite], matches: &ArgMatches, extras: Extras<'_>) -> ExitCode {
     // Rust ignores SIGPIPE, so `println!` would panic in `cargo model list | head`. End quietly
     // instead when the reader closes the pipe.
     let _ = flag::register_conditional_default(SIGPIPE, Arc::new(AtomicBool::new(true)));
     let check_all = || Command::Check(CheckArguments::parse_from([program()]));
-    let atlas = atlas.unwrap_or(atlas_by_program);
     let done = guarded(|| {
         if let Some(("replay", matches)) = matches.subcommand() {
             let arguments = ReplayArguments::from_arg_matches(matches);
@@ -108,7 +115,11 @@ pub fn execute(registry: &[Suite], matches: &ArgMatches, atlas: Option<Atlas>) -
             );
         }
         let arguments = Arguments::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
-        run(registry, arguments.command.unwrap_or_else(check_all), atlas)
+        run(
+            registry,
+            arguments.command.unwrap_or_else(check_all),
+            extras,
+        )
     });
     done.unwrap_or_else(|error| Err(error.into()))
         .unwrap_or_else(|problem| {
@@ -137,11 +148,11 @@ pub trait Main: Into<AnyWorld> {
 
 impl<W: Into<AnyWorld>> Main for W {}
 
-fn run(registry: &[Suite], command: Command, atlas: Atlas) -> Result<ExitCode, String> {
+fn run(registry: &[Suite], command: Command, extras: Extras<'_>) -> Result<ExitCode, String> {
     registry.iter().try_for_each(require_distinct_names)?;
     let selected = |target: Target| select(registry, &target.protocol, target.world.or(target.bug));
     match command {
-        Command::Atlas { out } => atlas(registry, &out)
+        Command::Atlas { out } => extras.atlas.unwrap_or(atlas_by_program)(registry, &out)
             .map(|()| ExitCode::SUCCESS)
             .map_err(|error| error.to_string()),
         Command::Schema => {
@@ -163,16 +174,7 @@ fn run(registry: &[Suite], command: Command, atlas: Atlas) -> Result<ExitCode, S
             explore::of_file(registry, target.protocol.as_ref(), address)
         }
         Command::Explore { target, address } => explore::explore(selected(target)?, address),
-        Command::RandomWalk {
-            target,
-            seed,
-            walks,
-            steps,
-            format,
-        } => {
-            let walks = Walks { seed, walks, steps };
-            random_walk::walk(selected(target)?, walks, format)
-        }
+        Command::Simulate(simulate) => simulate.run(registry, extras.subjects),
         Command::Reductions { protocols, states } => {
             reductions::reductions(&chosen(registry, &protocols)?, states)
         }

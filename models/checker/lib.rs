@@ -62,10 +62,12 @@ pub use cli::main;
 #[doc(inline)]
 pub use quorate_checker_core::{
     Network, action, bounded, brute_force, calls, causality, contract, engine, error, explanation,
-    fusion, ghost, histories, obsolete, picture, prefix, property, quiet_suffix, random_walk,
-    reference, refinement, scope, state, subsumption, symmetry, timed, value, variant, world,
+    fusion, ghost, histories, obsolete, picture, prefix, property, quiet_suffix, reference,
+    refinement, scope, state, subsumption, symmetry, timed, value, variant, world,
 };
 use quorate_checker_core::{oracles, reductions, rules};
+#[doc(no_inline)]
+pub use quorate_simulation as simulation;
 pub use report::{counterexample, stored, trace};
 // Public for this repository's atlas and for the tests of its tables of results.
 #[doc(hidden)]

@@ -113,7 +113,7 @@ impl<A: Abstraction> Immutables for A {
     }
 }
 
-/// The oracle for `World::refines` and for the simulator: a specification with an abstraction.
+/// The oracle for `World::refines` and for the simulation: a specification with an abstraction.
 pub struct Refinement<A: Abstraction> {
     instances: Box<dyn Fn(&Step<'_, A::Machine>) -> Vec<A> + Send + Sync>,
     erased: Erased,

@@ -6,10 +6,10 @@ use std::process::{Command, ExitCode};
 
 use clap::{Args as _, FromArgMatches as _};
 use quorate_checker::check::Suite;
+use quorate_checker::cli::Extras;
 use quorate_checker::export::ExportError;
 use quorate_models::ROOT;
 use quorate_proofs::cli::Prove;
-use quorate_simulation::cli::Simulate;
 
 /// A fast allocator. A search spends a tenth of its time allocating and freeing small values.
 #[global_allocator]
@@ -22,17 +22,17 @@ fn main() -> ExitCode {
     let mut registry = quorate_models::registry();
     registry.push(quorate_models::cap_matrix());
     let prove = Prove::augment_args(clap::Command::new("prove")).display_order(1);
-    let simulate = Simulate::augment_args(clap::Command::new("simulate")).display_order(2);
-    let parser = quorate_checker::cli::parser(&registry).subcommands([prove, simulate]);
+    let parser = quorate_checker::cli::parser(&registry).subcommand(prove);
     let matches = parser.get_matches();
     if let Some(("prove", matches)) = matches.subcommand() {
         let prove = Prove::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
         return prove.run(&quorate_models::specifications());
-    } else if let Some(("simulate", matches)) = matches.subcommand() {
-        let simulate = Simulate::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
-        return simulate.run(&quorate_models::simulations());
     }
-    quorate_checker::cli::execute(&registry, &matches, Some(atlas))
+    let extras = Extras {
+        atlas: Some(atlas),
+        subjects: &quorate_models::simulations(),
+    };
+    quorate_checker::cli::execute(&registry, &matches, extras)
 }
 
 fn atlas(registry: &[Suite], out: &Path) -> Result<(), ExportError> {

@@ -1,11 +1,9 @@
 //! A simulated cluster with clients, for directed and random tests alike.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_checker_core::histories::{Operation, OperationId, Verdict};
-use quorate_checker_core::variant::Modification;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet};
 
@@ -47,7 +45,7 @@ struct Open {
 ///
 /// Whatever a test does to the cluster, a [`Monitor`] checks every step. Besides, each call must
 /// get at most one answer, at its own node and within the promised time, and a repeated operation
-/// must get its first reply. A test ends with [`Cluster::assert_linearizable`].
+/// must get its first reply. When the cluster is dropped, all replies must be linearizable.
 pub struct Cluster<'a, S: Subject> {
     /// The nodes and their links. Run them only through the methods of the cluster.
     pub simulation: Simulation<S::Machine>,
@@ -63,6 +61,10 @@ pub struct Cluster<'a, S: Subject> {
     pub(crate) operations: Vec<OperationOf<S>>,
     requests: Vec<Request<ReplyOf<S>>>,
     open: BTreeMap<CallId, Open>,
+    /// The event that has answered each call.
+    pub(crate) answers: BTreeMap<CallId, <S::Machine as Machine>::Event>,
+    /// True if the history is to be checked when the cluster is dropped.
+    is_checked_at_drop: bool,
     /// The number of calls and replies so far, which also gives each call its id.
     time: usize,
 }
@@ -71,28 +73,21 @@ impl<'a, S: Subject> Cluster<'a, S> {
     /// Boots these machines, as n0, n1 and so on. The seed decides the delays of their timers,
     /// and the workload.
     pub fn new(subject: &'a S, machines: Vec<S::Machine>, seed: u64) -> Self {
-        Self::with_faulty(subject, machines, seed, None, NodeSet::EMPTY)
+        let mut cluster = Self::unstarted(subject, &machines, seed);
+        cluster.is_checked_at_drop = true;
+        cluster.simulation.start_all(machines);
+        cluster
     }
 
-    /// Like [`Cluster::new`], with a seeded bug in all nodes, and with nodes of which nothing is
-    /// expected.
-    pub fn with_faulty(
-        subject: &'a S,
-        machines: Vec<S::Machine>,
-        seed: u64,
-        bug: Option<Arc<dyn Modification<S::Machine>>>,
-        byzantine: NodeSet,
-    ) -> Self {
+    /// A cluster for these machines, in which none has booted yet.
+    pub(crate) fn unstarted(subject: &'a S, machines: &[S::Machine], seed: u64) -> Self {
         let promises = subject.promises(&machines[0]);
         let mut monitor = Monitor::new(NodeSet::first(machines.len()));
         monitor.oracle = subject.oracle();
         monitor.fits = S::fits;
-        monitor.checks_invariant = bug.is_none();
-        monitor.byzantine = byzantine;
+        monitor.broken_promise = S::broken_promise;
         let mut simulation = Simulation::new([], FAST, seed);
         simulation.monitor = Some(monitor);
-        simulation.bug = bug;
-        simulation.start_all(machines);
         Self {
             simulation,
             promises,
@@ -103,18 +98,22 @@ impl<'a, S: Subject> Cluster<'a, S> {
             operations: Vec::new(),
             requests: Vec::new(),
             open: BTreeMap::new(),
+            answers: BTreeMap::new(),
+            is_checked_at_drop: false,
             time: 0,
         }
     }
 
-    pub(crate) fn monitor(&mut self) -> &mut Monitor<S::Machine> {
+    /// The checks of single steps.
+    pub fn monitor(&mut self) -> &mut Monitor<S::Machine> {
         let monitor = self.simulation.monitor.as_mut();
         monitor.expect("a cluster has a monitor")
     }
 
     /// The counts of what has happened so far.
-    pub fn tally(&mut self) -> &mut Tally {
-        &mut self.monitor().tally
+    pub fn tally(&self) -> &Tally {
+        let monitor = self.simulation.monitor.as_ref();
+        &monitor.expect("a cluster has a monitor").tally
     }
 
     /// Adds a line to the log, if there is one.
@@ -128,7 +127,17 @@ impl<'a, S: Subject> Cluster<'a, S> {
     /// Makes the first attempt at an operation, at a live node. Returns the number of the request.
     /// Only an operation that `may_be_retried` needs a request id.
     pub fn call(&mut self, node: NodeId, operation: OperationOf<S>, may_be_retried: bool) -> usize {
-        let request = self.requests.len();
+        let request = self.add_request(node, operation, may_be_retried);
+        self.attempt(node, request);
+        request
+    }
+
+    fn add_request(
+        &mut self,
+        node: NodeId,
+        operation: OperationOf<S>,
+        may_be_retried: bool,
+    ) -> usize {
         let member = &self.simulation.members[&node];
         self.requests.push(Request {
             node,
@@ -141,27 +150,46 @@ impl<'a, S: Subject> Cluster<'a, S> {
             reply: None,
         });
         self.operations.push(operation);
-        self.attempt(node, request);
-        request
+        self.requests.len() - 1
+    }
+
+    /// Like [`Cluster::call`], for an operation that is attempted once. Returns the call's id.
+    pub fn ask(&mut self, node: NodeId, operation: OperationOf<S>) -> CallId {
+        let request = self.add_request(node, operation, false);
+        self.attempt(node, request)
+    }
+
+    /// Makes a call that the test builds from its id, and returns that id. If the call is an
+    /// `operation` of a client, its reply is checked like any other. A call of an operator has
+    /// none.
+    pub fn send(
+        &mut self,
+        node: NodeId,
+        operation: Option<OperationOf<S>>,
+        call: impl FnOnce(CallId) -> <S::Machine as Machine>::Call,
+    ) -> CallId {
+        let request = operation.map(|it| self.add_request(node, it, false));
+        let call_id = self.open_call(node, request);
+        self.hand_over(node, call(call_id));
+        call_id
     }
 
     /// Makes a further attempt at a request, whether or not it has a reply. The attempt is made at
-    /// `node` if the protocol allows that, and not at all if the request has no id.
-    pub fn retry(&mut self, mut node: NodeId, request: usize) {
+    /// `node` if the protocol allows that, and not at all if the request has no id. Returns the id
+    /// of the call, if one is made.
+    pub fn retry(&mut self, mut node: NodeId, request: usize) -> Option<CallId> {
         if self.promises.retries == Retries::AtSameNode {
             node = self.requests[request].node;
         }
-        if self.requests[request].may_be_retried && self.simulation.live().contains(node) {
-            self.attempt(node, request);
-        }
+        let is_live = self.simulation.members.contains_key(&node);
+        (self.requests[request].may_be_retried && is_live).then(|| self.attempt(node, request))
     }
 
-    fn attempt(&mut self, node: NodeId, number: usize) {
+    fn attempt(&mut self, node: NodeId, number: usize) -> CallId {
         let call_id = self.open_call(node, Some(number));
         let elapsed = u64::try_from(self.simulation.now.as_millis()).unwrap_or(u64::MAX);
         let error = self.clock_errors.get(&node).copied().unwrap_or(0);
-        let request = &mut self.requests[number];
-        request.attempts += 1;
+        let request = &self.requests[number];
         let call = self.subject.call(Attempt {
             call_id,
             now: (CLOCK_AT_START + elapsed).saturating_add_signed(error),
@@ -170,20 +198,23 @@ impl<'a, S: Subject> Cluster<'a, S> {
             since: request.since,
             may_be_retried: request.may_be_retried,
         });
-        self.send(node, call);
+        self.hand_over(node, call);
+        call_id
     }
 
     /// Makes a random call of an operator at a live node, if the protocol has any.
     pub(crate) fn operate(&mut self, node: NodeId, dice: &mut Dice) {
         let member = &self.simulation.members[&node];
         if let Some(call) = self.subject.operate(dice, member, self.time as u64 + 1) {
-            self.open_call(node, None);
-            self.send(node, call);
+            self.send(node, None, |_| call);
         }
     }
 
     fn open_call(&mut self, node: NodeId, request: Option<usize>) -> CallId {
         self.time += 1;
+        if let Some(number) = request {
+            self.requests[number].attempts += 1;
+        }
         let call = Open {
             request,
             node,
@@ -194,7 +225,7 @@ impl<'a, S: Subject> Cluster<'a, S> {
         self.time as u64
     }
 
-    fn send(&mut self, node: NodeId, call: <S::Machine as Machine>::Call) {
+    fn hand_over(&mut self, node: NodeId, call: <S::Machine as Machine>::Call) {
         self.note(|| format!("{node} is called with {call:?}"));
         self.simulation.call(node, |_| call);
     }
@@ -207,9 +238,9 @@ impl<'a, S: Subject> Cluster<'a, S> {
         })
     }
 
-    /// The id of a call that its node has yet to answer, if there is any.
-    pub fn unanswered(&self) -> Option<CallId> {
-        self.owed().next().map(|(id, _)| *id)
+    /// The ids of the calls that their nodes have yet to answer.
+    pub fn unanswered(&self) -> Vec<CallId> {
+        self.owed().map(|(id, _)| *id).collect()
     }
 
     /// True if a node has yet to answer an attempt at this request.
@@ -225,8 +256,9 @@ impl<'a, S: Subject> Cluster<'a, S> {
     /// Lets time pass.
     pub fn run(&mut self, time: Duration) {
         for (node, event) in self.simulation.run_for(time) {
-            if let Some((call_id, answer)) = self.subject.answer(event) {
+            if let Some((call_id, answer)) = self.subject.answer(event.clone()) {
                 self.on_answer(node, call_id, answer);
+                self.answers.insert(call_id, event);
             }
         }
         let Some(deadline) = self.promises.deadline else {
@@ -263,7 +295,7 @@ impl<'a, S: Subject> Cluster<'a, S> {
         };
         let Some(number) = call.request else {
             let is_done = matches!(answer, Answer::Reply(_));
-            return self.tally().count(if is_done {
+            return self.monitor().tally.count(if is_done {
                 "operator's calls done"
             } else {
                 "operator's calls failed"
@@ -290,7 +322,7 @@ impl<'a, S: Subject> Cluster<'a, S> {
                 "replies"
             }
         };
-        self.tally().count(kind);
+        self.monitor().tally.count(kind);
     }
 
     /// Checks that one object without faults could have given all replies so far, and that each
@@ -317,10 +349,19 @@ impl<'a, S: Subject> Cluster<'a, S> {
             );
         }
         let is_decided = report.verdict() == Verdict::Valid;
-        self.tally().count(if is_decided {
+        self.monitor().tally.count(if is_decided {
             "histories linearizable"
         } else {
             "histories undecided"
         });
+    }
+}
+
+/// No directed test can forget to check its history.
+impl<S: Subject> Drop for Cluster<'_, S> {
+    fn drop(&mut self) {
+        if self.is_checked_at_drop && !std::thread::panicking() {
+            self.assert_linearizable();
+        }
     }
 }

@@ -39,16 +39,24 @@ impl Dice {
         self.below(count) == 0
     }
 
+    /// A place in a list of `count` items, or 0 if it is empty.
+    pub fn any_place(&mut self, count: usize) -> usize {
+        usize::try_from(self.below(count as u64)).unwrap_or(0)
+    }
+
     /// One of `items`, which must not be empty. Repeat an item to make it more likely.
     pub fn any_of<T: Clone>(&mut self, items: &[T]) -> T {
-        let place = self.below(items.len() as u64);
-        items[usize::try_from(place).unwrap_or(0)].clone()
+        items[self.any_place(items.len())].clone()
+    }
+
+    /// One of `items`, if there is any.
+    pub fn pick<T: Clone>(&mut self, items: &[T]) -> Option<T> {
+        (!items.is_empty()).then(|| self.any_of(items))
     }
 
     /// One of `nodes`, if there is any.
     pub fn any_node(&mut self, nodes: NodeSet) -> Option<NodeId> {
-        let nodes: Vec<NodeId> = nodes.iter().collect();
-        (!nodes.is_empty()).then(|| self.any_of(&nodes))
+        self.pick(&Vec::from_iter(nodes))
     }
 
     /// Each of `nodes` with a probability of one half.

@@ -27,8 +27,8 @@ impl<S: Subject> Cluster<'_, S> {
     /// Requires that all calls so far are answered within the time of a recovery.
     pub fn assert_all_answered(&mut self) {
         let recovery = self.promises.recovery;
-        if !self.reaches(recovery, |it| it.unanswered().is_none()) {
-            let id = self.unanswered().unwrap_or_default();
+        if !self.reaches(recovery, |it| it.unanswered().is_empty()) {
+            let id = self.unanswered()[0];
             panic!("every call returns: call {id} has no answer {recovery:?} after the faults");
         }
     }
@@ -155,11 +155,11 @@ impl<S: Subject> Cluster<'_, S> {
             }
             self.note(|| format!("for good, {cut}"));
             self.simulation.cut(&cut);
-            self.tally().count("lasting cuts");
+            self.monitor().tally.count("lasting cuts");
         } else {
             self.note(|| format!("{victim} crashes for good"));
             self.simulation.crash(victim);
-            self.tally().count("lasting crashes");
+            self.monitor().tally.count("lasting crashes");
         }
         self.assert_serves(untouched, 2);
     }

@@ -8,32 +8,43 @@
 //! |---|---|---|
 //! | [`Simulation`] | nodes, links, timers, disks and crashes | tests of any machine |
 //! | [`Cluster`] | clients, and a check of every step and answer | directed tests of a [`Subject`] |
-//! | [`Plan`] | a cluster, faults and calls that a seed draws; progress; shrinking | random tests |
+//! | [`Plan`] | faults and calls that a seed draws; progress; shrinking | random tests |
 //!
-//! Every check panics if it fails, with a message of the form `promise: what was seen`. A directed
-//! test needs nothing more, and a [`Plan`] turns the panic into a [`Failure`].
+//! There are two kinds of plans. A protocol that implements [`Subject`] draws its own limits, and
+//! gets clients with a rich workload. Any other protocol has a world, which is [`Enlarged`].
+//!
+//! Every check of a cluster panics if it fails, with a message of the form `promise: what was
+//! seen`. A directed test needs nothing more, and a [`Plan`] turns the panic into a [`Failure`].
 //!
 //! The book's page `models/book/internals/simulation.md` lists the faults, the checks and the
 //! limits.
 
-pub mod cli;
 mod cluster;
 mod dice;
+mod directed;
 mod ending;
+mod enlarged;
 mod monitor;
+mod nemesis;
 mod network;
 mod plan;
+mod recording;
 mod schedule;
 mod subject;
+mod swarm;
 mod tally;
 
 pub use cluster::Cluster;
 pub use dice::Dice;
+pub use enlarged::Enlarged;
 pub use monitor::Monitor;
-pub use network::{FAST, Faults, Interceptor, Member, Simulation, Speed, Traffic, encoded_bytes};
-pub use plan::{Failure, Options, Plan, Simulated};
+pub use network::{
+    FAST, Faults, Heartbeats, Interceptor, Member, Sent, Simulation, Speed, Traffic, encoded_bytes,
+};
+pub use plan::{Failure, Path, Plan};
 pub use subject::{Adversary, Attempt, Bug, Promises, Retries, Subject, Tolerance, Workload};
-pub use tally::Tally;
+pub use swarm::{Options, Simulated};
+pub use tally::{Tally, kind_of};
 
 /// A duration in milliseconds.
 pub const fn ms(count: u64) -> std::time::Duration {

@@ -24,6 +24,7 @@ pub(crate) struct Taken<'a, M: Machine> {
 ///
 /// - The step refines the specification, and so would a crash right after it.
 /// - The node keeps its [invariant](Machine::holds).
+/// - It keeps the promises that its protocol makes about a node.
 /// - Its messages are within the limits of its settings.
 /// - The changes that it writes to its journal restore its disk.
 pub struct Monitor<M: Machine> {
@@ -31,6 +32,8 @@ pub struct Monitor<M: Machine> {
     pub oracle: Option<Arc<dyn Oracle<M>>>,
     /// True if the machine may send this message, which must fit its transport.
     pub fits: fn(&M, &M::Message) -> bool,
+    /// The protocol's [own promises](crate::Subject::broken_promise) about a node.
+    pub broken_promise: fn(&M, &M::Durable, &State<M>) -> Option<&'static str>,
     /// False for a machine with a seeded bug, so that a promise to its users has to catch the bug.
     pub checks_invariant: bool,
     /// All nodes that exist.
@@ -44,11 +47,12 @@ pub struct Monitor<M: Machine> {
 }
 
 impl<M: Machine> Monitor<M> {
-    /// A monitor of these nodes, without a specification and without limits on messages.
+    /// A monitor of these nodes, without a specification and without limits.
     pub fn new(nodes: NodeSet) -> Self {
         Self {
             oracle: None,
             fits: |_, _| true,
+            broken_promise: |_, _, _| None,
             checks_invariant: true,
             nodes,
             byzantine: NodeSet::EMPTY,
@@ -90,6 +94,11 @@ impl<M: Machine> Monitor<M> {
                 "local invariants hold: {}, and has {after:?}",
                 cause(taken)
             );
+        }
+        if has_changed
+            && let Some(promise) = (self.broken_promise)(machine, taken.before.durable, after)
+        {
+            panic!("{promise}: {}, and has {after:?}", cause(taken));
         }
         self.check_refinement(taken, has_changed);
     }

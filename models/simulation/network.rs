@@ -1,8 +1,9 @@
 //! Nodes, links, timers and disks, in a deterministic discrete-event simulation.
 //!
 //! As in a deployment, a timer starts at the step that sets it, and messages leave only when all
-//! earlier changes are flushed. Unlike a deployment, no heartbeat is repeated meanwhile, and events
-//! do not wait for the flush. Computation takes no time, and a crash comes between two steps.
+//! earlier changes are flushed. Unlike a deployment, events do not wait for the flush, and
+//! heartbeats are repeated meanwhile only on request. Computation takes no time, and a crash comes
+//! between two steps.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -46,6 +47,37 @@ pub struct Faults {
     pub lateness_max: Duration,
     /// The links that lose every message, each as its sender and its receiver.
     pub cuts: BTreeSet<(NodeId, NodeId)>,
+    /// At one broadcast in this many, the sender is [ambushed](Faults::ambushed) before any of its
+    /// messages leaves. A *broadcast* is a step that sends several messages, and is not a timer's.
+    ///
+    /// The node has then acted on something that nobody else knows, such as its own proposal. A few
+    /// ambushes in a row lead to situations like Figure 8 of the Raft paper, which faults at random
+    /// times seldom do.
+    pub ambush_one_in: Option<u64>,
+    /// The victim of the latest ambush. All messages from and to it are lost.
+    pub ambushed: Option<NodeId>,
+    /// The rate of each link, if it is limited. A message waits until the earlier ones have left.
+    pub bytes_per_second: Option<u32>,
+}
+
+/// The repetition of heartbeats, by which the runtime hides a slow disk: a node whose messages wait
+/// for a flush sends its last heartbeat to each peer again.
+#[derive(Clone, Copy, Debug)]
+pub struct Heartbeats<M: Machine> {
+    /// The time between two repetitions.
+    pub interval: Duration,
+    /// True if a message is a heartbeat.
+    pub is_heartbeat: fn(&M::Message) -> bool,
+}
+
+/// A message with its sender and its receiver.
+pub type Sent<M> = (NodeId, NodeId, <M as Machine>::Message);
+
+/// A step of a node, as a recording has it.
+pub(crate) enum Happening<M: Machine> {
+    Boot,
+    Crash,
+    Input(Input<M>),
 }
 
 /// The messages that all members have sent, including the lost ones.
@@ -74,6 +106,8 @@ pub struct Member<M: Machine> {
     timers: BTreeMap<M::Timer, Moment>,
     /// The time at which all changes so far are on disk.
     flushed: Duration,
+    /// The last heartbeat to each peer, if heartbeats are repeated.
+    heartbeats: BTreeMap<NodeId, M::Message>,
 }
 
 impl<M: Machine> Member<M> {
@@ -99,6 +133,9 @@ struct Moment {
 pub struct Simulation<M: Machine> {
     /// The present speed of links and disks.
     pub speed: Speed,
+    /// The longest random time that each message takes in addition. Without any, the same nodes
+    /// always answer first, and so form every quorum.
+    pub jitter: Duration,
     /// The live members. Removing a member kills it.
     pub members: BTreeMap<NodeId, Member<M>>,
     /// The present faults of the links.
@@ -109,12 +146,20 @@ pub struct Simulation<M: Machine> {
     pub monitor: Option<Monitor<M>>,
     /// A seeded bug of all members.
     pub bug: Option<Arc<dyn Modification<M>>>,
+    /// The repetition of heartbeats during flushes, if there is any.
+    pub heartbeats: Option<Heartbeats<M>>,
+    /// All messages as their senders made them, if they are to be kept.
+    pub sent: Option<Vec<Sent<M>>>,
     /// The messages so far.
     pub traffic: Traffic,
     /// The time since the simulation began.
     pub now: Duration,
     /// Decides the fate of messages and the delays of timers. A test may use it too.
     pub dice: Dice,
+    /// The steps of all nodes, if they are to be kept.
+    pub(crate) recording: Option<Vec<(NodeId, Happening<M>)>>,
+    /// The time until which each link with a limited rate is busy.
+    busy_links: BTreeMap<(NodeId, NodeId), Duration>,
     /// The members that have crashed and may restart, each with its disk.
     crashed: BTreeMap<NodeId, (M, M::Durable)>,
     /// Decides the machines' own random choices.
@@ -130,11 +175,16 @@ impl<M: Machine> Simulation<M> {
     pub fn new(machines: impl IntoIterator<Item = M>, speed: Speed, seed: u64) -> Self {
         let mut simulation = Self {
             speed,
+            jitter: Duration::ZERO,
             members: BTreeMap::new(),
             faults: Faults::default(),
             interceptor: None,
             monitor: None,
             bug: None,
+            heartbeats: None,
+            sent: None,
+            recording: None,
+            busy_links: BTreeMap::new(),
             dice: Dice::new(seed),
             traffic: Traffic::default(),
             now: Duration::ZERO,
@@ -163,6 +213,7 @@ impl<M: Machine> Simulation<M> {
     pub fn start(&mut self, node: NodeId, machine: M, disk: M::Durable) -> Vec<M::Event> {
         self.crash(node);
         self.crashed.remove(&node);
+        self.record(node, || Happening::Boot);
         let mut durable = disk.clone();
         let mut out = self.coins.outbox();
         let boot = |durable: &mut M::Durable, out: &mut Outbox<M>| machine.boot(durable, out);
@@ -192,9 +243,16 @@ impl<M: Machine> Simulation<M> {
             boot: self.serial,
             timers: BTreeMap::new(),
             flushed: Duration::ZERO,
+            heartbeats: BTreeMap::new(),
         };
         self.members.insert(node, member);
         self.perform(node, outputs)
+    }
+
+    fn record(&mut self, node: NodeId, happening: impl FnOnce() -> Happening<M>) {
+        if let Some(recording) = &mut self.recording {
+            recording.push((node, happening()));
+        }
     }
 
     /// Checks that the journal of each live member restores its disk, if there is a monitor.
@@ -209,6 +267,7 @@ impl<M: Machine> Simulation<M> {
     /// Stops a member, unless it is down. It keeps its disk, and the messages that it has sent.
     pub fn crash(&mut self, node: NodeId) {
         if let Some(member) = self.members.remove(&node) {
+            self.record(node, || Happening::Crash);
             for moment in member.timers.values() {
                 self.agenda.remove(moment);
             }
@@ -241,6 +300,14 @@ impl<M: Machine> Simulation<M> {
         self.faults.cuts.extend(links);
     }
 
+    /// From now on, loses the messages for which `is_lost` is true, given their sender and their
+    /// receiver. This replaces the [interceptor](Simulation::interceptor).
+    pub fn lose(&mut self, mut is_lost: impl FnMut(NodeId, NodeId, &M::Message) -> bool + 'static) {
+        self.interceptor = Some(Box::new(move |from, to, message| {
+            Vec::from_iter((!is_lost(from, to, &message)).then_some(message))
+        }));
+    }
+
     /// The time at which the last message that is under way will arrive, if any is.
     pub(crate) fn last_arrival(&self) -> Option<Duration> {
         let mut inputs = self.agenda.iter();
@@ -262,7 +329,12 @@ impl<M: Machine> Simulation<M> {
 
     /// Delivers a message at the current time, whatever the faults and whoever `from` is.
     pub fn inject(&mut self, from: NodeId, to: NodeId, message: M::Message) {
-        self.schedule(self.now, to, Input::Message { from, message });
+        self.inject_at(self.now, from, to, message);
+    }
+
+    /// Like [`Simulation::inject`], at a later time.
+    pub fn inject_at(&mut self, time: Duration, from: NodeId, to: NodeId, message: M::Message) {
+        self.schedule(time.max(self.now), to, Input::Message { from, message });
     }
 
     /// Makes a call at the current time. `call` builds it from a number that no other call has.
@@ -297,6 +369,10 @@ impl<M: Machine> Simulation<M> {
         let Some(member) = self.members.get_mut(&node) else {
             return Vec::new(); // The member is dead.
         };
+        if let Some(recording) = &mut self.recording {
+            recording.push((node, Happening::Input(input.clone())));
+        }
+        let is_timer = matches!(input, Input::Timer(_));
         if let Input::Timer(timer) = &input {
             member.timers.remove(timer);
         }
@@ -324,10 +400,39 @@ impl<M: Machine> Simulation<M> {
             });
         }
         // A change joins a flush that has not begun yet, or follows the one under way.
-        if disk_before != member.state.durable && member.flushed <= self.now + self.speed.flush {
-            member.flushed = member.flushed.max(self.now) + self.speed.flush;
+        if member.flushed <= self.now + self.speed.flush && disk_before != member.state.durable {
+            self.occupy_disk(node, self.speed.flush);
+        }
+        let sent = outputs
+            .iter()
+            .filter(|it| matches!(it, Output::Send { .. }));
+        if let Some(count) = self.faults.ambush_one_in
+            && !is_timer
+            && sent.count() > 1
+            && self.dice.one_in(count)
+        {
+            self.faults.ambushed = Some(node);
         }
         self.perform(node, outputs)
+    }
+
+    /// Keeps the disk of a live node busy for this time, after the flush that is under way.
+    pub fn occupy_disk(&mut self, node: NodeId, time: Duration) {
+        let member = self.members.get_mut(&node).expect("a live node");
+        let start = member.flushed.max(self.now);
+        member.flushed = start + time;
+        let Some(interval) = self.heartbeats.as_ref().map(|it| it.interval) else {
+            return;
+        };
+        // All messages so far leave by `start`, and no later one leaves before the end.
+        let heartbeats = member.heartbeats.clone();
+        let tick = |count| interval * count;
+        let first = u32::try_from(start.as_nanos() / interval.as_nanos()).unwrap_or(u32::MAX);
+        for departure in (first + 1..).map(tick).take_while(|it| *it < start + time) {
+            for (to, message) in &heartbeats {
+                self.send(node, *to, message.clone(), departure);
+            }
+        }
     }
 
     /// Sends the messages and sets the timers among a node's outputs. Returns the events.
@@ -336,11 +441,11 @@ impl<M: Machine> Simulation<M> {
         node: NodeId,
         outputs: impl IntoIterator<Item = Output<M>>,
     ) -> Vec<M::Event> {
-        let arrival = self.members[&node].flushed.max(self.now) + self.speed.round_trip / 2;
+        let departure = self.members[&node].flushed.max(self.now);
         let mut events = Vec::new();
         for output in outputs {
             match output {
-                Output::Send { to, message } => self.send(node, to, message, arrival),
+                Output::Send { to, message } => self.send(node, to, message, departure),
                 Output::SetTimer(timer) => self.set_timer(node, timer),
                 Output::CancelTimer(timer) => self.cancel_timer(node, &timer),
                 Output::Event(event) => events.push(event),
@@ -349,16 +454,46 @@ impl<M: Machine> Simulation<M> {
         events
     }
 
-    fn send(&mut self, from: NodeId, to: NodeId, message: M::Message, arrival: Duration) {
+    /// Puts a message on its link. Outside the checker, all messages between machines pass here.
+    fn send(&mut self, from: NodeId, to: NodeId, message: M::Message, mut departure: Duration) {
+        let bytes = encoded_bytes(&message);
         self.traffic.messages += 1;
-        self.traffic.bytes += encoded_bytes(&message);
+        self.traffic.bytes += bytes;
+        if let Some(sent) = &mut self.sent {
+            sent.push((from, to, message.clone()));
+        }
+        if self
+            .heartbeats
+            .as_ref()
+            .is_some_and(|it| (it.is_heartbeat)(&message))
+            && let Some(sender) = self.members.get_mut(&from)
+        {
+            sender.heartbeats.insert(to, message.clone());
+        }
         let messages = match &mut self.interceptor {
             Some(intercept) => intercept(from, to, message),
             None => vec![message],
         };
+        let is_ambushed = self
+            .faults
+            .ambushed
+            .is_some_and(|it| it == from || it == to);
+        if is_ambushed || self.faults.cuts.contains(&(from, to)) {
+            return;
+        }
+        if let Some(rate) = self.faults.bytes_per_second {
+            let busy = self.busy_links.entry((from, to)).or_default();
+            let bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+            *busy = departure.max(*busy) + Duration::from_secs(1) * bytes / rate;
+            departure = *busy;
+        }
+        let mut arrival = departure + self.speed.round_trip / 2;
+        if !self.jitter.is_zero() {
+            arrival += self.dice.any_duration(Duration::ZERO..self.jitter);
+        }
         let late = arrival..arrival + self.faults.lateness_max;
         for message in messages {
-            if self.faults.cuts.contains(&(from, to)) || self.happens(self.faults.lost_percent) {
+            if self.happens(self.faults.lost_percent) {
                 continue;
             }
             let input = Input::Message { from, message };

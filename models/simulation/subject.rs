@@ -7,7 +7,7 @@ use quorate_checker_core::histories::{Operation, Report};
 use quorate_checker_core::refinement::Oracle;
 use quorate_checker_core::variant::Modification;
 use quorate_machine::protocol::Answer;
-use quorate_machine::{CallId, Machine, NodeId, NodeSet, Value};
+use quorate_machine::{CallId, Machine, NodeId, NodeSet, State, Value};
 
 use crate::dice::Dice;
 use crate::network::{Member, Simulation};
@@ -94,6 +94,11 @@ pub trait Subject: Sync {
         None
     }
 
+    /// The nodes that may lose their disks now. By default there are none.
+    fn replaceable(&self, _: &Simulation<Self::Machine>) -> NodeSet {
+        NodeSet::EMPTY
+    }
+
     /// The nodes at which clients must be served once faults have ended. By default, all are.
     fn serving(&self, cluster: &Simulation<Self::Machine>) -> NodeSet {
         cluster.live()
@@ -109,6 +114,17 @@ pub trait Subject: Sync {
     /// True if the message is within the limits of this machine's settings.
     fn fits(_: &Self::Machine, _: &<Self::Machine as Machine>::Message) -> bool {
         true
+    }
+
+    /// Names a promise about one node that a step has broken, if there is any: a limit on what the
+    /// node stores, for example. The arguments are the node's machine, its disk before the step,
+    /// and its state afterwards.
+    fn broken_promise(
+        _: &Self::Machine,
+        _: &<Self::Machine as Machine>::Durable,
+        _: &State<Self::Machine>,
+    ) -> Option<&'static str> {
+        None
     }
 
     /// The abilities of Byzantine nodes, if a cluster with this machine tolerates any.

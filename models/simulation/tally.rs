@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Write as _};
 
-/// The number of times that each kind of fault, message, event and answer has occurred.
+/// The number of times that each kind of fault, message, event and answer has occurred. A kind with
+/// the count 0 was [expected](Tally::expect), and has not occurred.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Tally(BTreeMap<String, u64>);
 
@@ -13,42 +14,59 @@ impl Tally {
         self.0.get(kind).copied().unwrap_or(0)
     }
 
-    pub(crate) fn count(&mut self, kind: &str) {
+    /// Notes that some run of a search must meet this kind.
+    pub fn expect(&mut self, kind: &str) {
+        self.count_many(kind, 0);
+    }
+
+    /// The kinds that were expected, and have not occurred.
+    pub fn missing(&self) -> Vec<&str> {
+        let missing = self.0.iter().filter(|(_, count)| **count == 0);
+        missing.map(|(kind, _)| kind.as_str()).collect()
+    }
+
+    /// Counts one occurrence.
+    pub fn count(&mut self, kind: &str) {
+        self.count_many(kind, 1);
+    }
+
+    /// Counts so many occurrences. With 0, the kind becomes expected.
+    pub fn count_many(&mut self, kind: &str, count: u64) {
         match self.0.get_mut(kind) {
-            Some(count) => *count += 1,
-            None => drop(self.0.insert(kind.into(), 1)),
+            Some(sum) => *sum += count,
+            None => drop(self.0.insert(kind.into(), count)),
         }
     }
 
-    pub(crate) fn add(&mut self, other: &Self) {
+    /// Adds the counts and the expectations of another tally.
+    pub fn add(&mut self, other: &Self) {
         for (kind, count) in &other.0 {
-            *self.0.entry(kind.clone()).or_default() += count;
+            self.count_many(kind, *count);
         }
-    }
-
-    /// The kinds that have occurred, and whose names begin with `prefix`.
-    pub(crate) fn kinds<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a String> {
-        self.0.keys().filter(move |kind| kind.starts_with(prefix))
     }
 }
 
-/// Prints the rarest kinds first.
+/// Prints the kinds that have occurred, the rarest first.
 impl fmt::Display for Tally {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut counts: Vec<_> = self.0.iter().map(|(kind, count)| (count, kind)).collect();
+        let mut counts: Vec<_> = self.0.iter().map(|(kind, count)| (*count, kind)).collect();
+        counts.retain(|(count, _)| *count > 0);
         counts.sort_unstable();
         let counts = counts.iter().map(|(count, kind)| format!("{count} {kind}"));
         f.write_str(&counts.collect::<Vec<_>>().join(", "))
     }
 }
 
-/// The beginning of a text. It ends the formatting with an error once it is long enough.
+/// The bytes at the start of a value's `Debug` text in which the names of its variants are sought.
+const BEGINNING_BYTES: usize = 64;
+
+/// A text that ends the formatting with an error once it is long enough.
 struct Beginning(String);
 
 impl fmt::Write for Beginning {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         self.0.push_str(text);
-        if self.0.len() < 64 {
+        if self.0.len() < BEGINNING_BYTES {
             Ok(())
         } else {
             Err(fmt::Error)
@@ -56,22 +74,27 @@ impl fmt::Write for Beginning {
     }
 }
 
-/// The `noun`, followed by the name of the value's variant. If that variant only wraps another
-/// value, in a tuple or in a field `message`, the name of the inner variant follows.
-pub(crate) fn kind_of(noun: &str, value: &dyn fmt::Debug) -> String {
-    fn name(text: &str) -> (&str, &str) {
-        let is_name = text.starts_with(char::is_uppercase);
-        let end = text.find(|it: char| !it.is_alphanumeric() || !is_name);
-        text.split_at(end.unwrap_or(text.len()))
-    }
-    let mut beginning = Beginning(String::new());
+/// The beginning of a value's `Debug` text, which has the same [kind](kind_of) as the value.
+pub(crate) fn beginning(value: &dyn fmt::Debug) -> String {
+    let mut beginning = Beginning(String::with_capacity(2 * BEGINNING_BYTES));
     // The error only says that the rest was left out.
     let _ = write!(beginning, "{value:?}");
-    let (outer, rest) = name(&beginning.0);
-    let wrapped = rest.strip_prefix('(');
-    let wrapped = wrapped.or_else(|| Some(rest.split_once(" message: ")?.1));
-    match wrapped.map(name) {
-        Some((inner, _)) if !inner.is_empty() => format!("{noun} {outer} {inner}"),
-        Some(_) | None => format!("{noun} {outer}"),
+    beginning.0
+}
+
+/// A name such as `message Raft Append`: the `noun`, the variant of `value`, and the variants that
+/// this wraps, either directly or in a field `message`.
+pub fn kind_of(noun: &str, value: &dyn fmt::Debug) -> String {
+    let beginning = beginning(value);
+    let mut text = beginning.as_str();
+    let mut kind = String::with_capacity(BEGINNING_BYTES) + noun;
+    while text.starts_with(|letter: char| letter.is_ascii_uppercase()) {
+        let end = text.find(|letter: char| !letter.is_ascii_alphanumeric());
+        let (name, rest) = text.split_at(end.unwrap_or(text.len()));
+        kind.push(' ');
+        kind += name;
+        let field = || rest.split(',').find_map(|it| it.strip_prefix(" message: "));
+        text = rest.strip_prefix('(').or_else(field).unwrap_or_default();
     }
+    kind
 }

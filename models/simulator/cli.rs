@@ -26,17 +26,9 @@ pub enum Command {
     #[command(
         after_help = "Examples:\n  cargo simulator simulate-cluster raft --cpu-seconds 180\n  \
                       cargo simulator simulate-cluster raft --seeds 1 --from 7 --log\n  \
-                      cargo simulator simulate-cluster gossip --members 1000\n  \
                       cargo simulator simulate-cluster log --bug no-flush"
     )]
     SimulateCluster(SimulateArguments),
-    /// Let the served machines take random steps, without the runtime and on a network that
-    /// delivers messages again many terms later, and check that each step refines the protocol's
-    /// specification.
-    #[cfg(feature = "built-in")]
-    #[command(after_help = "Examples:\n  cargo simulator walk raft --members 25\n  \
-                      cargo simulator walk --bug stale-acknowledgement")]
-    Walk(crate::walks::WalkArguments),
     /// Simulate scripted faults that stalled clusters in earlier versions.
     #[cfg(feature = "built-in")]
     #[command(after_help = "Example: cargo simulator scenario dead-spare --log")]
@@ -107,7 +99,7 @@ pub enum Command {
 pub struct SimulateArguments {
     /// The protocols, as in `quorate serve --protocol` [default: all]
     protocols: Vec<String>,
-    /// The number of seeds [default: 1000; with --cpu-seconds, no limit; with --members, 3]
+    /// The number of seeds [default: 1000; with --cpu-seconds, no limit]
     #[arg(long)]
     seeds: Option<u64>,
     /// Begin no further seed of a protocol after this much CPU time.
@@ -128,9 +120,6 @@ pub struct SimulateArguments {
     /// Print how many seeds catch each seeded bug of the runtime, by protocol.
     #[arg(long)]
     bugs: bool,
-    #[cfg(feature = "built-in")]
-    #[command(flatten)]
-    many: crate::many::Arguments,
 }
 
 #[derive(Args)]
@@ -180,7 +169,7 @@ impl Command {
         };
         parser.mut_subcommands(|command| match command.get_name() {
             "nemesis" => command.mut_args(names).mut_args(defaults),
-            "simulate-cluster" | "lasting-cuts" | "walk" => command.mut_args(names),
+            "simulate-cluster" | "lasting-cuts" => command.mut_args(names),
             _ => command,
         })
     }
@@ -220,8 +209,6 @@ fn run(
         Command::SimulateCluster(arguments) => return run_simulation(arguments, protocols),
         #[cfg(feature = "built-in")]
         Command::Scenario { scenarios, log } => return Ok(run_scenarios(scenarios, log)),
-        #[cfg(feature = "built-in")]
-        Command::Walk(arguments) => return arguments.run(),
         Command::Nemesis(arguments) => return run_nemesis(arguments, protocols),
         #[cfg(feature = "built-in")]
         Command::LastingCuts { protocol } => return run_lasting_cuts(&protocol, protocols),
@@ -277,12 +264,6 @@ fn run_simulation(arguments: SimulateArguments, protocols: &Protocols) -> Result
             "only `cargo simulator` simulates {}",
             protocol.name()
         ));
-    }
-    #[cfg(feature = "built-in")]
-    if let Some(members) = arguments.many.members {
-        let seeds = arguments.from..arguments.from.saturating_add(arguments.seeds.unwrap_or(3));
-        let has_reached_all = arguments.many.run(&chosen, members, seeds)?;
-        return Ok(ExitCode::from(u8::from(!has_reached_all)));
     }
     let buggy = arguments.bug.and_then(Bug::protocol);
     let chosen = match buggy {
@@ -365,11 +346,7 @@ fn simulate_protocol(protocol: &Subject, budget: Budget, arguments: &SimulateArg
         report.violations.len(),
         report.cpu_time
     );
-    let mut counts: Vec<_> = report.tally.counts().collect();
-    counts.retain(|(_, count)| *count > 0);
-    counts.sort_by_key(|(_, count)| *count);
-    let counts = counts.iter().map(|(what, count)| format!("{count} {what}"));
-    println!("  {}", counts.collect::<Vec<_>>().join(", "));
+    println!("  {}", report.tally);
     let missing = report.tally.missing();
     let lacks_events = report.runs >= RUNS_FOR_RARE_EVENTS && !missing.is_empty();
     if lacks_events {

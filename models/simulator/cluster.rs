@@ -34,6 +34,7 @@ use quorate_server::served::Answer;
 #[cfg(feature = "built-in")]
 use quorate_server::served::{BuiltIn, Factory, Visitor};
 use quorate_server::settings::Cluster;
+use quorate_simulation::Tally;
 
 mod bug;
 mod calls;
@@ -61,12 +62,8 @@ mod report;
 mod scenarios;
 mod schedule;
 mod shrink;
-mod step_checker;
 mod subject;
 mod swarm;
-mod tally;
-#[cfg(feature = "built-in")]
-mod walk;
 
 pub use bug::Bug;
 pub(crate) use promises::Guarantee;
@@ -76,9 +73,6 @@ pub use scenarios::Scenario;
 pub use schedule::Schedule;
 pub use shrink::{Shrunk, shrink};
 pub use subject::{Own, Subject};
-pub use tally::Tally;
-#[cfg(feature = "built-in")]
-pub use walk::{Walk, WalkError, Walked};
 
 use calls::{AttemptId, Record};
 use checks::Terms;
@@ -90,7 +84,6 @@ use network::Links;
 use nodes::{Host, Running};
 use process::Deployment;
 use schedule::{Action, Crash, Damage, Ending, Setup, Time};
-use step_checker::SharedVerdicts;
 
 /// The time after the fault phase by which every client must have been served.
 const QUIET_SUFFIX_MAX: Duration = Duration::from_secs(30);
@@ -152,8 +145,6 @@ pub enum Violation {
     Uncollected(String),
     /// Under a steady load, commands fail or a client does not get its share.
     Degraded(String),
-    /// A step of a member does not refine the protocol's specification.
-    Unspecified(String),
 }
 
 impl fmt::Display for Violation {
@@ -164,7 +155,6 @@ impl fmt::Display for Violation {
             Self::Unavailable(why) => write!(f, "the cluster does not recover: {why}"),
             Self::Uncollected(why) => write!(f, "the cluster does not clean up: {why}"),
             Self::Degraded(why) => write!(f, "the cluster does not bear a steady load: {why}"),
-            Self::Unspecified(why) => write!(f, "a step leaves the specification: {why}"),
         }
     }
 }
@@ -286,7 +276,6 @@ struct Simulation {
     tally: Tally,
     /// The counters that the members write to.
     observed: Arc<Mutex<Tally>>,
-    verdicts: SharedVerdicts,
     digest: u64,
     violation: Option<Violation>,
     log: Vec<String>,
@@ -357,7 +346,6 @@ impl Simulation {
             history: Vec::new(),
             tally: Tally::default(),
             observed: Arc::default(),
-            verdicts: SharedVerdicts::default(),
             digest: 0,
             violation: None,
             log: Vec::new(),
@@ -390,10 +378,6 @@ impl Simulation {
         if let Ok(observed) = self.observed.lock() {
             self.tally.add(&observed);
         }
-        if let steps @ 1.. = self.verdicts.lock().steps {
-            self.tally
-                .count_many("steps checked against the specification", steps);
-        }
         let content =
             |bytes: &Arc<Mutex<Vec<u8>>>| bytes.lock().map_or_else(|_| Vec::new(), |it| it.clone());
         Outcome {
@@ -408,7 +392,6 @@ impl Simulation {
     fn follow(&mut self, schedule: &Schedule) -> Result<(), Violation> {
         self.log(|| format!("the run has {}", schedule.setup));
         rare_events::expect(&mut self.tally, &self.plan.protocol, &self.repertoire);
-        self.verdicts.lock().is_open = true;
         if self.setup.starts_apart {
             self.drift_apart()?;
         }
@@ -426,7 +409,6 @@ impl Simulation {
         self.check()?;
         let checked = self.history.len();
         let is_whole = self.damaged_node().is_none();
-        self.verdicts.lock().is_open &= !matches!(schedule.ending, Ending::Load(_));
         match &schedule.ending {
             Ending::Cleanup if is_whole => return self.clean_up(),
             Ending::Load(load) if is_whole => self.bear(load)?,
@@ -457,9 +439,6 @@ impl Simulation {
         loop {
             if let Some(violation) = self.violation.take() {
                 return Err(violation);
-            }
-            if let Some(refusal) = self.verdicts.lock().refusal.take() {
-                return Err(Violation::Unspecified(refusal));
             }
             if goal(self) {
                 return Ok(true);

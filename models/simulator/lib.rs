@@ -8,8 +8,7 @@
 //! The other tests are commands of such a program, or of `cargo simulator`:
 //!
 //! - `simulate-cluster` simulates whole clusters in one thread, with clock, network and disks drawn
-//!   from a seed. With `--members` it measures gossip and SWIM with up to 1,000 members.
-//! - `walk` checks random steps of up to 64 served machines against their specification.
+//!   from a seed.
 //! - `nemesis` injects faults into clusters of real processes.
 //! - `replay --live` lets real processes replay a counterexample of the model checker.
 //!
@@ -41,13 +40,7 @@ pub mod workload;
 pub mod cli;
 #[doc(hidden)]
 pub mod cluster;
-#[cfg(feature = "built-in")]
-#[doc(hidden)]
-pub mod many;
 #[doc(hidden)]
 pub mod nemesis;
 #[doc(hidden)]
 pub mod trace_replay;
-#[cfg(feature = "built-in")]
-#[doc(hidden)]
-pub mod walks;

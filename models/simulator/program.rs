@@ -9,6 +9,7 @@ use std::time::Duration;
 use clap::{FromArgMatches as _, Subcommand};
 use quorate_checker::calls::{Specification, WorldOf};
 use quorate_checker::check::{self, Check};
+use quorate_checker::cli::Extras;
 use quorate_checker::histories::{Limits, Operation};
 use quorate_checker::value::AnyValue;
 use quorate_machine::protocol::Protocol;
@@ -208,7 +209,7 @@ fn main(checks: &[check::Suite], served: &Registry, tested: &Protocols) -> ExitC
         .subcommand_name()
         .is_some_and(Command::has_subcommand)
     {
-        return quorate_checker::cli::execute(checks, &matches, None);
+        return quorate_checker::cli::execute(checks, &matches, Extras::default());
     }
     if let (true, Some(name @ ("simulate-cluster" | "nemesis"))) =
         (has_no_calls, matches.subcommand_name())

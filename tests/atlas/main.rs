@@ -118,12 +118,12 @@ fn the_commands_of_the_guide_print_what_the_schema_says() {
         '`',
     )
     .collect();
-    for (at, code) in [0, 0, 0, 1].into_iter().enumerate() {
+    for (at, code) in [0, 0, 0].into_iter().enumerate() {
         let output = model(commands[at]);
         assert_eq!(output.status.code(), Some(code), "{output:?}");
         let printed = serde_json::from_slice(&output.stdout).unwrap();
         assert!(fits(&printed, &ALL["anyOf"][at]), "{printed}");
-        assert!(!fits(&printed, &ALL["anyOf"][at ^ 1]));
+        assert!(!fits(&printed, &ALL["anyOf"][(at + 1) % 3]));
     }
 }
 

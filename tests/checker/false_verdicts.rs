@@ -1,17 +1,15 @@
 //! Wrong protocols and weak worlds for which "every property holds" would be a false verdict, and
 //! the bounds that a true verdict names.
 
-use std::ops::ControlFlow;
-
 use quorate_checker::calls::TOLERATES;
 use quorate_checker::check::{Counts, Report, Settings};
 use quorate_checker::engine::{Options, Stop, Verdict, ignore_progress, search};
 use quorate_checker::prefix::{N0, N1, N2, client_calls};
 use quorate_checker::prelude::*;
 use quorate_checker::property::Kind;
-use quorate_checker::random_walk::{Walks, walk};
 use quorate_checker::refinement::{Oracle, REFINES, Step};
 use quorate_checker::scope::of_nodes;
+use quorate_checker::simulation::{Enlarged, Plan as _};
 use quorate_checker::world::{AnyWorld, NO_PANIC, TransitionKind, kind};
 use quorate_machine::protocol::{Answer, Numbered};
 
@@ -276,13 +274,8 @@ fn every_search_names_the_safety_property_that_a_quiet_suffix_violates() {
         }
         assert_eq!(world.report().unwrap().violated, [property]);
         world.assert_violates(property);
-        let walks = Walks {
-            seed: 1,
-            walks: 1_000,
-            steps: 1,
-        };
-        let walked = walk(&world, walks, &mut |_| ControlFlow::Continue(()));
-        assert_eq!(walked.violated.unwrap().0, property);
+        let plan = Enlarged::new(&world, None, Some(1)).unwrap();
+        assert_eq!(plan.search(0..1_000).unwrap_err().promise(), property);
     }
 }
 

@@ -13,13 +13,16 @@ mod mistakes;
 mod order;
 mod own_protocol;
 mod processes;
-mod random_walk;
 mod random_worlds;
 mod reductions;
 mod signatures;
+mod simulation;
 mod storage;
 mod stored;
 mod subsumption;
 mod symmetry;
 mod traces;
 mod world;
+
+// This links the crate, and with it the allocator.
+use quorate_tests as _;

@@ -7,8 +7,7 @@
 //! - The reductions that the worlds use must pass their soundness checks, and an audit in each
 //!   world.
 //! - stateright must verify the small worlds and confirm the seeded bugs: see [`second_opinion`].
-//! - Each pair of features of served Raft must share a world, and random walks must pass: see
-//!   [`served`].
+//! - Each pair of features of served Raft must share a world: see [`served`].
 //! - A world must recover, also after one more failure, or the book must say why not.
 //! - Each specification must be proved, and worlds must refine it: see [`proofs`].
 //! - The tables of the documents must be those of the registry.

@@ -1,22 +1,18 @@
-//! Served Raft: every pair of its features is triggered in one run of three members, and random
-//! walks with five.
+//! Served Raft: every pair of its features is triggered in one run of three members.
 //!
 //! That the `served-*` worlds have the settings of `quorate serve` is tested in
 //! `tests/simulator/served.rs`, which can see the runtime.
 
 use std::fmt::Write as _;
-use std::ops::ControlFlow;
 
 use libtest_mimic::{Failed, Trial};
 use quorate_checker::check::Depth;
 use quorate_checker::property::{Kind, Property};
-use quorate_checker::random_walk::{Walks, walk};
-use quorate_checker::trace::{self, Source};
 use quorate_checker::world::AnyWorld;
 use quorate_models::raft;
 use quorate_models::raft::served::{DURING_CHANGE, Feature, REELECTED};
 
-use super::{between, is_set, long_if, root};
+use super::{between, root};
 
 pub(super) fn tests() -> Vec<Trial> {
     vec![
@@ -26,7 +22,6 @@ pub(super) fn tests() -> Vec<Trial> {
         Trial::test("raft::the grid triggers every pair of features", || {
             pairs().map(drop)
         }),
-        long_if(true, Trial::test("raft::served-walks walked", random_walks)),
     ]
 }
 
@@ -62,23 +57,4 @@ fn pairs() -> Result<String, Failed> {
         let _ = writeln!(table, "| {situation} | {} |", names.join(", "));
     }
     Ok(table)
-}
-
-/// Walks through a world that is too large to exhaust. This finds bugs, and proves nothing.
-fn random_walks() -> Result<(), Failed> {
-    let world = raft::served::large();
-    world.validate()?;
-    let walks = Walks {
-        seed: 1,
-        walks: if is_set("DEEP") { 2_000 } else { 60 },
-        steps: 400,
-    };
-    let found = walk(&world, walks, &mut |_| ControlFlow::Continue(()));
-    if let Some((property, path)) = &found.violated {
-        return Err(trace::page("raft", &world, property, path, Source::Walk).into());
-    }
-    match found.reached.iter().find(|(_, is_reached)| !is_reached) {
-        Some((property, _)) => Err(format!("no walk reaches {property:?}").into()),
-        None => Ok(()),
-    }
 }

@@ -24,9 +24,6 @@ const SECONDS_PER_SIMULATION: f64 = 0.2;
 /// The number of simulated clusters of each served protocol.
 const SEEDS: u64 = 40;
 
-/// The number of simulated clusters for each random walk.
-const CLUSTERS_PER_WALK: u64 = 5;
-
 /// The beginnings of the names of the tests that are left out. They read the text of the sources,
 /// or they compare the number of states or the length of a trace, and a changed count is no catch.
 const LEFT_OUT: [&str; 7] = [
@@ -52,21 +49,19 @@ const REPEATABLE: [(&str, &str); 4] = [
 pub struct Programs {
     /// The build of `check_world.rs`.
     pub worlds: PathBuf,
-    /// The tests in `tests/laws`.
-    pub laws: PathBuf,
+    /// The tests in `tests/protocols`.
+    pub tests: PathBuf,
     /// `cargo simulator`.
     pub simulator: PathBuf,
-    /// The tests in `tests/simulator`.
-    pub simulator_tests: PathBuf,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
     /// The search of a correct default world, with its properties and its refinement.
     World,
-    /// A test in `tests/laws`, or one of the simulator's tests of large groups.
+    /// A test in `tests/protocols`.
     Test,
-    /// A simulated cluster, a scripted scenario or a random walk.
+    /// A simulated cluster of members, or a scripted scenario.
     Simulation,
 }
 
@@ -191,9 +186,7 @@ fn words(text: &str) -> Vec<String> {
 
 pub fn all(programs: &Programs) -> Result<Vec<Check>> {
     let mut checks = worlds(&programs.worlds)?;
-    checks.extend(tests(&programs.laws, "laws", "")?);
-    // The other tests of the simulator check the runtime, or run many simulations as one.
-    checks.extend(tests(&programs.simulator_tests, "simulator", "many::")?);
+    checks.extend(tests(&programs.tests)?);
     checks.extend(simulations(&programs.simulator)?);
     Ok(checks)
 }
@@ -220,21 +213,16 @@ pub fn worlds(program: &Path) -> Result<Vec<Check>> {
     Ok(worlds)
 }
 
-/// The tests of a suite whose names begin with `prefix`.
-fn tests(program: &Path, suite: &str, prefix: &str) -> Result<Vec<Check>> {
-    let list = |options: &str| process::output(Command::new(program).args(words(options)));
-    let all = list("--list --format=terse")?;
-    // The ignored tests in `tests/laws` are merely long. Those of the simulator are measurements.
-    let ignored = list("--list --format=terse --ignored")?;
+/// The tests of the protocols, with the long ones.
+fn tests(program: &Path) -> Result<Vec<Check>> {
+    let all = process::output(Command::new(program).args(["--list", "--format=terse"]))?;
     let names = all
         .lines()
-        .filter(|line| suite == "laws" || !ignored.lines().any(|it| it == *line))
         .filter_map(|line| line.strip_suffix(": test"))
-        .filter(|name| name.starts_with(prefix))
         .filter(|name| !LEFT_OUT.iter().any(|it| name.starts_with(it)));
     let check = |name| Check {
         kind: Kind::Test,
-        name: format!("test {suite} {name}"),
+        name: format!("test {name}"),
         protocol: String::new(),
         program: program.to_owned(),
         arguments: words(&format!(
@@ -243,21 +231,18 @@ fn tests(program: &Path, suite: &str, prefix: &str) -> Result<Vec<Check>> {
         estimated_seconds: 0.0,
     };
     let checks: Vec<Check> = names.map(check).collect();
-    ensure!(!checks.is_empty(), "{suite} has no test {prefix}*");
+    ensure!(!checks.is_empty(), "the protocols have no tests");
     Ok(checks)
 }
 
-/// The runs of the simulator, in the order in which they are tried: seed by seed, with the walks
-/// and the scenarios spread among the first seeds.
+/// The runs of the simulator, in the order in which they are tried: seed by seed, with the
+/// scenarios spread among the first seeds.
 fn simulations(program: &Path) -> Result<Vec<Check>> {
     let ask = |arguments: &str| process::output(Command::new(program).args(words(arguments)));
     // Each of these commands prints a line that begins with the name of a protocol or a scenario.
     let served = ask("simulate-cluster --seeds 0")?;
     let served = served.lines().filter_map(|it| it.split_once(": 0 runs"));
     let served: Vec<&str> = served.map(|(protocol, _)| protocol).collect();
-    let specified = ask("walk --members 4 --steps 0")?;
-    let specified = specified.lines().filter_map(|it| it.split(',').next());
-    let specified: Vec<&str> = specified.collect();
     let help = ask("scenario --help")?;
     let scenarios = help.lines().filter_map(|line| {
         let mut parts = line.trim().strip_prefix("- ")?.split(':');
@@ -265,7 +250,7 @@ fn simulations(program: &Path) -> Result<Vec<Check>> {
     });
     let mut scenarios: Vec<(&str, &str)> = scenarios.collect();
     ensure!(
-        !served.is_empty() && !specified.is_empty() && !scenarios.is_empty(),
+        !served.is_empty() && !scenarios.is_empty(),
         "the simulator's output has changed: mend `simulations` in tests/mutation/checks.rs"
     );
 
@@ -285,11 +270,6 @@ fn simulations(program: &Path) -> Result<Vec<Check>> {
             // `--keep-going` saves the time of shrinking a failure.
             let options = format!("--from {seed} --seeds 1 --keep-going");
             add(protocol, format!("simulate-cluster {protocol} {options}"));
-            if seed % CLUSTERS_PER_WALK == 1 && specified.contains(protocol) {
-                let members = 4 + seed / CLUSTERS_PER_WALK % 2;
-                let options = format!("--from {seed} --members {members} --steps 10000");
-                add(protocol, format!("walk {protocol} {options}"));
-            }
             let scenario = scenarios.iter().position(|(_, of)| of == protocol);
             if let Some(place) = scenario.filter(|_| seed % 2 == 1) {
                 add(protocol, format!("scenario {}", scenarios.remove(place).0));

@@ -59,7 +59,7 @@ pub fn build(folder: &Path, wanted: &BTreeSet<&str>) -> Result<Switched> {
     // where that command has its own, so they and the checker are compiled only once for both.
     cargo.args(["build", "--bin", "check-world", "--bin", "simulator"]);
     cargo.args(["--features", "quorate-models/check-world"]);
-    cargo.args(["--test", "laws", "--test", "simulator"]);
+    cargo.args(["--test", "protocols"]);
     cargo.env("CARGO_BUILD_BUILD_DIR", crate::root().join("target"));
     // The crates with switches must not replace the real ones there. Cargo names a crate's files by
     // a hash of its settings and its dependencies, so one odd setting at the bottom is enough.
@@ -78,9 +78,8 @@ pub fn build(folder: &Path, wanted: &BTreeSet<&str>) -> Result<Switched> {
     };
     let programs = Programs {
         worlds: program("bin", "check-world")?,
-        laws: program("test", "laws")?,
+        tests: program("test", "protocols")?,
         simulator: program("bin", "simulator")?,
-        simulator_tests: program("test", "simulator")?,
     };
     Ok(Switched { programs, numbers })
 }

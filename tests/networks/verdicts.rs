@@ -1,12 +1,10 @@
 //! Small protocols that tell the networks apart, with counts and traces that were derived by hand.
 
-use std::ops::ControlFlow;
-
 use quorate_checker::check::{self, Report, Settings};
 use quorate_checker::engine::{Workers, ignore_progress, search_with};
 use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prelude::*;
-use quorate_checker::random_walk::{Walks, walk};
+use quorate_checker::simulation::{Enlarged, Plan as _};
 use quorate_checker::world::AnyWorld;
 use quorate_checker::{replay, stored};
 use serde_json::json;
@@ -217,16 +215,12 @@ It runs on ordered links with a budget of 1 reset.
 }
 
 #[test]
-fn random_walks_respect_the_network() {
+fn simulations_respect_the_network() {
     let steps = |network| {
-        let plan = Walks {
-            seed: 1,
-            walks: 500,
-            steps: 10,
-        };
         let world = with_guarantees(2, network).only(&["no gap"]);
-        let found = walk(&world, plan, &mut |_| ControlFlow::Continue(()));
-        found.violated.map(|(_, path)| path.len())
+        let plan = Enlarged::new(&world, None, Some(1)).unwrap();
+        let failure = plan.search(0..500).err();
+        failure.map(|it| it.path.unwrap().actions.len())
     };
     assert_eq!(steps(Network::AtMostOnce), Some(3));
     assert_eq!(steps(RESETTING), Some(4));

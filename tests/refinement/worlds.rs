@@ -1,11 +1,9 @@
 //! Refinement as a property of a world.
 
-use std::ops::ControlFlow;
-
 use quorate_checker::check::{Engine, Report, Settings};
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::prelude::*;
-use quorate_checker::random_walk::Walks;
+use quorate_checker::simulation::{Enlarged, Plan as _};
 use quorate_checker::world::AnyWorld;
 use quorate_proofs::Verdict;
 
@@ -110,12 +108,7 @@ fn a_wrong_threshold_fails_by_the_axiom() {
 }
 
 #[test]
-fn stateright_and_random_walks_give_the_same_verdicts() {
-    let walks = Walks {
-        seed: 68,
-        walks: 200,
-        steps: 30,
-    };
+fn stateright_and_the_simulation_give_the_same_verdicts() {
     for election in BUGS.into_iter().chain([Election::Correct]) {
         let expected = (election != Election::Correct).then_some(REFINES);
         let check = holds(world(election));
@@ -126,8 +119,9 @@ fn stateright_and_random_walks_give_the_same_verdicts() {
         assert_eq!(theirs.refuted, expected, "{election:?}");
         assert_eq!(theirs.mismatch, search(world(election)).mismatch);
 
-        let (walked, _) = check.walk("election", walks, &mut |_| ControlFlow::Continue(()));
-        let violated = walked.violated.map(|(property, _)| property);
+        let plan = Enlarged::new(&check.world(), None, None).unwrap();
+        let failure = plan.search(0..200).err();
+        let violated = failure.and_then(|it| it.path?.violated);
         assert_eq!(violated, expected, "{election:?}");
     }
 }

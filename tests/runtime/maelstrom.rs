@@ -497,7 +497,8 @@ fn sets_and_counters_converge_after_a_partition() {
     });
 }
 
-/// Prints figures that depend on the load of the machine. `tests/simulator/many.rs` asserts them.
+/// Prints figures that depend on the load of the machine. `tests/protocols/large_groups.rs` asserts
+/// them.
 #[test]
 fn broadcasts_reach_25_nodes() {
     for rate in [100, 10] {

@@ -119,9 +119,9 @@ fn a_run_is_a_function_of_its_seed() {
 /// protocols take minutes to find, so their seeds are known ones. If a change of the protocol or of
 /// the workload loses such a seed, find another with
 /// `cargo simulator simulate-cluster --bug NAME --cpu-seconds 300`.
-fn caught_by(bug: Bug) -> Option<(BuiltIn, Range<u64>)> {
+fn caught_by(bug: Bug) -> (BuiltIn, Range<u64>) {
     let known = |seed| (bug.protocol().unwrap(), seed..seed + 1);
-    Some(match bug {
+    match bug {
         Bug::NoFlush | Bug::NoJournal => (BuiltIn::Register, 0..100),
         Bug::SendBeforeFlush
         | Bug::BootForgotten
@@ -136,21 +136,15 @@ fn caught_by(bug: Bug) -> Option<(BuiltIn, Range<u64>)> {
         Bug::DamageCut => (BuiltIn::Register, 0..1_000),
         Bug::IdStaysOnConnection | Bug::ExchangeTakesRounds => (BuiltIn::Store, 0..1_000),
         Bug::ClientIdsReused => (BuiltIn::Raft, 0..100),
-        // Refinement finds these two at the step that makes the mistake.
-        Bug::PromiseAcrossCollection | Bug::OwnProposalForgotten => (BuiltIn::Database, 0..100),
-        // This bug needs a message that is many terms late: see `walk.rs`.
-        Bug::StaleAcknowledgement => return None,
         Bug::AbsentTakenForDeleted => known(1_651),
         Bug::TrustsEveryStamp => known(2_058),
-    })
+    }
 }
 
 #[test]
 fn seeded_bugs_are_caught() {
     for bug in Bug::value_variants() {
-        let Some((protocol, seeds)) = caught_by(*bug) else {
-            continue;
-        };
+        let (protocol, seeds) = caught_by(*bug);
         let with = |seed, bug| {
             let log = false;
             let plan = plan(protocol, seed);

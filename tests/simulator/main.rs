@@ -2,7 +2,9 @@
 
 mod cluster;
 mod live;
-mod many;
 mod recordings;
 mod served;
-mod walk;
+
+/// The allocator of `cargo simulator`. A simulation spends an eighth of its time in the system's.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

@@ -1,10 +1,16 @@
 //! Checks a world inside a `#[test]`.
 
+use quorate_simulation::{Enlarged, Plan as _};
+
 use super::{Check, Report, Settings};
 use crate::engine::ignore_progress;
 use crate::error::CheckError;
 use crate::report::stored::{self, Ending};
+use crate::report::trace;
+use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
+
+const SIMULATED_SEEDS: u64 = 200;
 
 /// The methods by which a `#[test]` checks a [`World`](crate::world::World). The prelude has this
 /// trait.
@@ -34,6 +40,26 @@ pub trait Assertions {
     /// If the property holds, or if the world is invalid.
     #[track_caller]
     fn assert_violates(&self, property: &'static str);
+
+    /// [Simulates](quorate_simulation::Enlarged) the world with so many nodes, and with up to so
+    /// many rounds of its calls and crashes. Fails the test unless 200 runs keep the properties,
+    /// except [a few](quorate_simulation::Enlarged::unchecked). This reaches what is too large to
+    /// search, and proves nothing.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) {
+    /// // Nine nodes, and eight rounds.
+    /// world.assert_holds_in_simulation(9, 8);
+    /// # }
+    /// ```
+    ///
+    /// # Panics
+    ///
+    /// With the shrunk trace, if a property is violated. Also if nothing happens in the runs, or if
+    /// the world is invalid or cannot have that many nodes.
+    #[track_caller]
+    fn assert_holds_in_simulation(&self, nodes: usize, rounds: usize);
 
     /// Takes the steps of a saved counterexample, and fails the test if they violate a property.
     /// Nothing is searched, so this keeps a mended bug mended at almost no cost. `text` is the
@@ -87,6 +113,24 @@ impl Assertions for AnyWorld {
         let world = self.clone();
         let report = passed(self, &Check::violates(property, move || world.clone()));
         println!("{}", report.trace.unwrap_or_default());
+    }
+
+    fn assert_holds_in_simulation(&self, nodes: usize, rounds: usize) {
+        let name = self.name();
+        let outcome = Enlarged::new(self, Some(nodes), Some(rounds))
+            .and_then(|plan| guarded(|| plan.search(0..SIMULATED_SEEDS)));
+        match outcome {
+            Ok(Ok(tally)) => assert!(
+                tally.missing().is_empty(),
+                "{name}: no run has {:?}",
+                tally.missing()
+            ),
+            Ok(Err(failure)) => {
+                let trace = trace::of_simulation(name, &failure).unwrap_or_default();
+                panic!("{name}: {failure}\n\n{trace}");
+            }
+            Err(error) => panic!("{name} cannot be simulated: {error}"),
+        }
     }
 
     fn assert_replay_passes(&self, text: &str) {

@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use clap::builder::RangedU64ValueParser;
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+use super::simulate::Simulate;
 use crate::check::{Check, Engine, Suite};
 use crate::report::origin::quoted;
 
@@ -64,23 +65,10 @@ pub(super) enum Command {
         #[arg(long, default_value = "127.0.0.1:3000")]
         address: SocketAddr,
     },
-    /// Walk at random through a world that is too large to exhaust. Finds bugs, and proves nothing.
-    RandomWalk {
-        #[command(flatten)]
-        target: Target,
-        /// The random seed. Runs with the same seed take the same walks.
-        #[arg(long, default_value_t = 1)]
-        seed: u64,
-        /// The number of walks.
-        #[arg(long, default_value_t = 10_000)]
-        walks: usize,
-        /// The largest number of steps of a walk.
-        #[arg(long, default_value_t = 200)]
-        steps: usize,
-        /// The output format.
-        #[arg(long, value_enum, default_value_t = Format::Text)]
-        format: Format,
-    },
+    /// Run clusters that are too large to search, under random faults. Each step must keep the
+    /// properties and refine the specification, and the cluster must recover. A failing run is
+    /// shrunk and printed. Finds bugs, and proves nothing.
+    Simulate(Simulate),
     /// Count the states of each world with and without its reductions. A world marked * is checked
     /// by subsumption, which keeps only the states with the largest sets of messages. For such a
     /// world, the gains of symmetry and of dropping obsolete messages are measured in those states.
@@ -111,7 +99,7 @@ pub(super) enum Command {
 /// is 1 if one still violates a property, 3 if a step has become impossible, and otherwise 0.
 #[derive(Args)]
 pub(super) struct ReplayArguments {
-    /// Files that `check`, `random-walk` or the Explorer has saved.
+    /// Files that `check`, `simulate` or the Explorer has saved.
     #[arg(required = true)]
     pub(super) files: Vec<PathBuf>,
 }
@@ -225,7 +213,7 @@ pub(super) fn with_examples(
             "atlas" | "schema" => return command,
             "trace" => format!(" {check}"),
             "explore" => format!(" {flag} {check}"),
-            "random-walk" => " --walks 1000".to_owned(),
+            "simulate" => " --nodes 9".to_owned(),
             _ => String::new(),
         };
         command.after_help(format!("Example: {program} {name} {protocol}{rest}"))

@@ -7,7 +7,6 @@ use std::process::ExitCode;
 use super::{progress, saved};
 use crate::check::{Check, Suite};
 use crate::report::explorer::{Explorer, Session};
-use crate::world::AnyWorld;
 
 pub(super) fn explore(
     (protocol, check): (&Suite, &Check),
@@ -39,10 +38,7 @@ pub(super) fn of_file(
     let (check, replayed) = saved::open(registry, file)?;
     saved::warn_of_changes(&replayed);
     let run = &replayed.run;
-    let mut world = check.world();
-    if run.world.ends_with(AnyWorld::PLAYGROUND) {
-        world = world.playground();
-    }
+    let world = check.world().copy_named(&run.world)?;
     let property = run.property.as_ref().map(|it| it.name.as_str());
     serve(
         listener,
@@ -50,12 +46,12 @@ pub(super) fn of_file(
     )
 }
 
-fn listen(address: SocketAddr) -> Result<TcpListener, String> {
+pub(super) fn listen(address: SocketAddr) -> Result<TcpListener, String> {
     TcpListener::bind(address)
-        .map_err(|error| format!("cannot listen at {address}: {error}; choose another --address"))
+        .map_err(|error| format!("cannot listen at {address}: {error}; choose another address"))
 }
 
-fn serve(listener: TcpListener, session: Session) -> Result<ExitCode, String> {
+pub(super) fn serve(listener: TcpListener, session: Session) -> Result<ExitCode, String> {
     let cannot_start = |error| format!("cannot start the Explorer: {error}");
     // With port 0 the system has chosen one.
     let address = listener.local_addr().map_err(cannot_start)?;

@@ -1,4 +1,4 @@
-//! Ctrl-C, which stops a search or a random walk without losing what it has found.
+//! Ctrl-C, which stops a search without losing what it has found.
 
 use std::ops::ControlFlow;
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! Shows the progress of a search or of random walks on standard error.
+//! Shows the progress of a search on standard error.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -21,16 +21,6 @@ const REFRESH: Duration = Duration::from_millis(100);
 fn style(template: &str) -> ProgressStyle {
     let style = ProgressStyle::with_template(template).expect("the template is valid");
     style.progress_chars("=> ")
-}
-
-/// A bar that counts up to `walks`, and is erased when it is dropped.
-pub(super) fn of_walks(world: &str, walks: usize) -> ProgressBar {
-    ProgressBar::new(walks as u64)
-        .with_style(style(
-            "    {prefix} [{bar:20}] {human_pos} of {human_len} walks",
-        ))
-        .with_prefix(world.to_owned())
-        .with_finish(ProgressFinish::AndClear)
 }
 
 /// The progress of one search: a bar on a terminal, and otherwise plain lines at growing intervals.

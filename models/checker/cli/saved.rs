@@ -12,7 +12,6 @@ use crate::check::{Check, Suite};
 use crate::report::export::file_name;
 use crate::report::origin::quoted;
 use crate::report::stored::{self, Ending, ReplayError, Replayed};
-use crate::world::AnyWorld;
 
 /// The exit status of `replay` if a step has become impossible.
 const DIFFERS: u8 = 3;
@@ -65,7 +64,8 @@ pub(super) fn open<'a>(
             .strip_prefix('/')?;
         let check = protocol.checks().find(|check| {
             let rest = rest.strip_prefix(&with_single_spaces(&check.name()));
-            rest.is_some_and(|it| it.trim_start_matches(AnyWorld::PLAYGROUND).starts_with(':'))
+            // A plus sign begins the name of a copy, such as the playground.
+            rest.is_some_and(|it| it.starts_with([':', '+']))
         })?;
         Some((protocol, check))
     };

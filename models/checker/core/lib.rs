@@ -18,7 +18,7 @@ pub mod rules;
 pub mod world;
 
 #[doc(inline)]
-pub use oracles::{brute_force, contract, random_walk, reference};
+pub use oracles::{brute_force, contract, reference};
 pub use quorate_histories as histories;
 #[doc(inline)]
 pub use reductions::{fusion, obsolete, subsumption, symmetry};

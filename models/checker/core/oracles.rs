@@ -3,5 +3,4 @@
 
 pub mod brute_force;
 pub mod contract;
-pub mod random_walk;
 pub mod reference;

@@ -16,7 +16,7 @@
 //! they reach the property's goal.
 //!
 //! Protocol authors write a [`World`], which has the types of their machine. [`AnyWorld`] is the
-//! same world with the types erased. The code that searches, walks, draws or replays takes an
+//! same world with the types erased. The code that searches, simulates, draws or replays takes an
 //! `AnyWorld`, and so is compiled once for all protocols.
 //!
 //! Worlds are not built on stateright's `ActorModel`. That model has no partitions, no disks and no
@@ -42,6 +42,7 @@ pub mod transition_kind;
 
 // Wrappers that give a machine a bound, a clock or a seeded bug.
 pub mod bounded;
+mod enlarged;
 mod extent;
 mod playground;
 pub mod timed;
@@ -57,6 +58,8 @@ pub mod narration;
 pub mod network;
 pub mod quiet_suffix;
 pub(crate) mod rerun;
+#[doc(hidden)]
+pub mod run;
 pub mod state;
 pub(crate) mod transitions;
 mod validation;

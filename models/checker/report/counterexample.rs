@@ -135,7 +135,7 @@ fn headline(property: Option<&Property>, steps: usize, source: Source, has_cycle
     let least = match source {
         Source::Search | Source::Property if has_cycle => ", no way into such a cycle is shorter",
         Source::Search | Source::Property => ", none is shorter",
-        Source::Walk => ", all of them needed, but others may be shorter",
+        Source::Shrunk => ", all of them needed, but others may be shorter",
         Source::Given => "",
     };
     // The steps of a progress property only lead to the state in which its schedule begins.

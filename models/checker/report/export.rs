@@ -13,7 +13,6 @@ use serde::Serialize;
 use crate::check::{Check, Depth, Expected, Report, Settings, Suite};
 use crate::engine::ignore_progress;
 use crate::error::CheckError;
-use crate::oracles::random_walk::Walked;
 use crate::report::counterexample::{Counterexample, describe, named};
 use crate::report::stored;
 use crate::report::trace::Source;
@@ -32,9 +31,7 @@ enum Output {
     /// The output of `check`.
     Check(Vec<Report>),
     /// The output of `trace`.
-    Trace(Counterexample),
-    /// The output of `random-walk`.
-    Walk(WalkReport),
+    Trace(Box<Counterexample>),
 }
 
 /// The JSON Schema of everything that the command line prints as JSON. The descriptions are the doc
@@ -133,44 +130,6 @@ impl ListedWorld {
             expected: check.expected,
             name: world.name().to_owned(),
             summary: world.summary().to_owned(),
-        }
-    }
-}
-
-/// The result of random walks. Without a counterexample it proves nothing.
-#[derive(Serialize, JsonSchema)]
-pub(crate) struct WalkReport {
-    /// The name of the protocol.
-    protocol: &'static str,
-    /// The name of the world or of the seeded bug.
-    world: String,
-    /// The seed. Two runs with one seed take the same walks.
-    seed: u64,
-    /// The number of walks that were taken.
-    walks: usize,
-    /// The number of steps of all walks together.
-    steps: usize,
-    /// The `sometimes` properties that no walk reached.
-    unreached: Vec<&'static str>,
-    /// The walk that violated a property, if one did, without the steps that the violation does not
-    /// need.
-    counterexample: Option<Counterexample>,
-}
-
-impl WalkReport {
-    pub(crate) fn new(protocol: &'static str, check: &Check, seed: u64, found: &Walked) -> Self {
-        let world = check.world();
-        let unreached = found.reached.iter().filter(|(_, reached)| !reached);
-        Self {
-            protocol,
-            seed,
-            walks: found.walks,
-            steps: found.steps,
-            unreached: unreached.map(|(property, _)| *property).collect(),
-            counterexample: found.violated.as_ref().map(|(property, path)| {
-                describe(protocol, &world, Some(property), path, Source::Walk)
-            }),
-            world: world.name().to_owned(),
         }
     }
 }

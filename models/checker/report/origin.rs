@@ -12,9 +12,9 @@ pub enum Source {
     /// A breadth-first search for one property that was requested by name: the path is a shortest
     /// one.
     Property,
-    /// A random walk, or a search by subsumption, which is not breadth-first. Every step of the
-    /// path is needed, but another path may be shorter.
-    Walk,
+    /// A simulation, or a search by subsumption, which is not breadth-first. Every step of the path
+    /// is needed, but another path may be shorter.
+    Shrunk,
     /// A file, or the clicks of a user in the Explorer. Nothing is known about other paths.
     Given,
 }
@@ -41,7 +41,7 @@ pub(crate) fn command(
     match source {
         Source::Search => Some(command),
         Source::Property => Some(format!("{command} --property {}", quoted(property))),
-        Source::Walk | Source::Given => None,
+        Source::Shrunk | Source::Given => None,
     }
 }
 

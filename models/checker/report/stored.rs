@@ -134,9 +134,7 @@ pub fn replay(protocol: &str, world: &AnyWorld, saved: &str) -> Result<Replayed,
         return Err(ReplayError::Miscounted { steps });
     }
     world.validate()?;
-    let is_played = name.ends_with(AnyWorld::PLAYGROUND);
-    let playground = is_played.then(|| world.clone().playground());
-    let world = playground.as_ref().unwrap_or(world);
+    let world = &world.copy_named(name)?;
     // In the Explorer, the run of a seeded bug can also violate a property that was set aside.
     let is_named = |it: &&Property| {
         head.contains(&with_single_spaces(&format!("\"{}\" is violated", it.name)))

@@ -33,3 +33,15 @@ pub fn page(
 ) -> String {
     text::page(&describe(protocol, world, Some(property), path, source))
 }
+
+/// The trace of a simulation that has been shrunk, if it violates a property of its world.
+pub fn of_simulation(protocol: &str, failure: &quorate_simulation::Failure) -> Option<String> {
+    let run = failure.path.as_ref()?;
+    Some(page(
+        protocol,
+        &run.world,
+        run.violated?,
+        &run.actions,
+        Source::Shrunk,
+    ))
+}

@@ -199,7 +199,7 @@ fn assert_all_succeed(commands: &[&str], programs: &Path) {
 fn the_chain_is_exhausted() {
     let chain = Shell::new(CHAIN);
     chain.expect("", 0, "39,816 states");
-    chain.expect("random-walk --walks 50", 0, "no property was violated");
+    chain.expect("simulate --nodes 9 --seeds 50", 0, "0 with a violation");
     chain.expect("trace", 0, "\"all calls return\" is reached");
     chain.expect("trace --property linearizable", 2, "there is no trace");
     chain.expect("check --engine stateright", 0, "39,816 states");

@@ -8,9 +8,7 @@ use clap::ValueEnum;
 use quorate_checker::variant::Modification;
 use quorate_machine::Machine;
 #[cfg(feature = "built-in")]
-use quorate_models::{
-    keyspace::TrustsEveryStamp, raft::CountsStaleAcknowledgements, rebalance::Regression,
-};
+use quorate_models::{keyspace::TrustsEveryStamp, rebalance::Regression};
 #[cfg(feature = "built-in")]
 use quorate_protocols::{consensus::raft::server::Server, storage::rebalance::Rebalance};
 use quorate_server::served::BuiltIn;
@@ -50,21 +48,12 @@ pub enum Bug {
     ReceiverUnchecked,
     /// The checksum of a datagram is not checked
     ChecksumUnchecked,
-    /// database: a tombstone is collected between two promises of a ballot
-    #[cfg(feature = "built-in")]
-    PromiseAcrossCollection,
-    /// database: a transaction remembers only its latest proposal
-    #[cfg(feature = "built-in")]
-    OwnProposalForgotten,
     /// database: a read takes a missing key for a collected one
     #[cfg(feature = "built-in")]
     AbsentTakenForDeleted,
     /// raft: keys expire by a time that no other clock has confirmed
     #[cfg(feature = "built-in")]
     TrustsEveryStamp,
-    /// raft: a leader counts an acknowledgement from an earlier term
-    #[cfg(feature = "built-in")]
-    StaleAcknowledgement,
 }
 
 impl Bug {
@@ -88,17 +77,9 @@ impl Bug {
         let in_database = |bug: Regression| Some((BuiltIn::Database, erased::<Rebalance>(bug)));
         match self {
             #[cfg(feature = "built-in")]
-            Self::PromiseAcrossCollection => in_database(Regression::PromiseAcrossCollection),
-            #[cfg(feature = "built-in")]
-            Self::OwnProposalForgotten => in_database(Regression::OwnProposalForgotten),
-            #[cfg(feature = "built-in")]
             Self::AbsentTakenForDeleted => in_database(Regression::AbsentTakenForDeleted),
             #[cfg(feature = "built-in")]
             Self::TrustsEveryStamp => Some((BuiltIn::Raft, erased::<Server>(TrustsEveryStamp))),
-            #[cfg(feature = "built-in")]
-            Self::StaleAcknowledgement => {
-                Some((BuiltIn::Raft, erased::<Server>(CountsStaleAcknowledgements)))
-            }
             Self::NoFlush
             | Self::SendBeforeFlush
             | Self::ReplyBeforeFlush

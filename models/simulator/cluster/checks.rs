@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use quorate_checker::histories::{Operation, OperationId};
 
+use super::Tally;
 use super::calls::{Record, Reply, by_key};
 use super::commands::{Class, Verb};
 use super::promises::{Guarantee, Order};
-use super::tally::Tally;
 use crate::workload::Workload;
 
 mod linearizable;

@@ -55,8 +55,7 @@ impl Simulation {
             Violation::History(_)
             | Violation::Stopped(_)
             | Violation::Uncollected(_)
-            | Violation::Degraded(_)
-            | Violation::Unspecified(_) => violation,
+            | Violation::Degraded(_) => violation,
         };
         let began = self.now;
         self.serves().map_err(explained)?;

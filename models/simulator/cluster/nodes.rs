@@ -170,7 +170,6 @@ impl Simulation {
             is_alone,
             recorder: &mut recorder,
             tally: &self.observed,
-            verdicts: &self.verdicts,
         };
         let (ms, error_ms) = host.clocks(self.now);
         with_clock_at(ms, error_ms, || self.deployment.start(boot))

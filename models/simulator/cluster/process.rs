@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate_machine::{Coins, NodeId, NodeSet};
+use quorate_machine::{Coins, NodeId};
 use quorate_protocols::consensus::raft::{Elections, server::Server};
 use quorate_runtime::journal::{Journal, JournalError, Recovered};
 use quorate_runtime::net::{SecretKey, Transport};
@@ -21,6 +21,7 @@ use quorate_server::ports::redis::simulated::{ClientEnd, SimulatedMember};
 use quorate_server::served::{Answer, Command, Factory, Served, Stored};
 use quorate_server::settings::Cluster;
 
+use super::Tally;
 use super::bug::Bug;
 use super::chance::about;
 use super::commands::Repertoire;
@@ -30,8 +31,6 @@ use super::network::SimulatedSocket;
 use super::observer::Observer;
 use super::port_bugs;
 use super::schedule::Setup;
-use super::step_checker::{SharedVerdicts, StepChecker};
-use super::tally::Tally;
 
 /// A protocol as a program serves it.
 pub(super) trait Deployment: Send + Sync {
@@ -63,7 +62,6 @@ pub(super) struct Boot<'a> {
     pub(super) recorder: &'a mut dyn FnMut() -> Result<Option<Recorder>, Stop>,
     /// The counters of the machine's inputs, and of torn journals.
     pub(super) tally: &'a Arc<Mutex<Tally>>,
-    pub(super) verdicts: &'a SharedVerdicts,
 }
 
 pub(super) enum StartError {
@@ -167,12 +165,6 @@ impl<M: Served> Deployment for Factory<M> {
             // With PreVote, an isolated member would never raise its term.
             raft.elections = Elections::Direct;
         }
-        let checker = StepChecker::new(node, NodeSet::first(boot.setup.nodes()), boot.verdicts);
-        if let Some(checker) = checker.as_ref().filter(|_| boot.verdicts.lock().is_open) {
-            // The member boots by itself. Booting is a pure function, so this is the same step,
-            // except that any random choices in it may have other outcomes.
-            checker.boot(&machine, &durable, &Coins::seeded(boot.seed));
-        }
         let member = Member::with_machine(machine, node, durable, io, seeds);
         let mut member = member.map_err(StartError::Stopped)?;
         if boot.setup.has_keys {
@@ -182,7 +174,6 @@ impl<M: Served> Deployment for Factory<M> {
             boot.seed,
             Arc::clone(boot.tally),
             bug.and_then(Bug::modification),
-            checker,
         );
         member.event_loop_mut().intercept(Box::new(observer));
         let ids = RefCell::new(about(seeds.client_ids, "connections"));

@@ -3,10 +3,10 @@
 
 use quorate_server::settings::profile::MemberChanges;
 
+use super::Tally;
 use super::commands::{Repertoire, Verb};
 use super::schedule::Damage;
 use super::subject::Subject;
-use super::tally::Tally;
 
 const OF_ALL_BUILT_IN: [&str; 19] = [
     "connections borrowed from a pool",

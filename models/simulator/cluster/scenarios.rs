@@ -53,8 +53,6 @@ pub enum Scenario {
     CacheLostDisk,
     /// log: the only batcher returns with an empty disk
     BatcherLostDisk,
-    /// store: the leader receives nothing any more
-    DeafLeader,
     /// membership: the worker that runs the service loses its link to the lease authority
     AuthorityUnreachable,
     /// raft: one of three members is dead, and an operator removes another
@@ -101,7 +99,6 @@ impl Scenario {
             Self::HolderLostDisk => membership().run(|run| lost_disk(run, 0)),
             Self::CacheLostDisk => cluster(plan(BuiltIn::Cache), 2, 0).run(|run| lost_disk(run, 1)),
             Self::BatcherLostDisk => cluster(plan(BuiltIn::Log), 2, 0).run(|run| lost_disk(run, 1)),
-            Self::DeafLeader => cluster(plan(BuiltIn::Store), 3, 0).run(deaf_leader),
             Self::AuthorityUnreachable => membership().run(authority_unreachable),
             Self::FatalRemoval => raft(3).run(fatal_removal),
             Self::OrphanedIncrement => agreed_database().run(orphaned_increment),
@@ -273,11 +270,6 @@ fn lost_disk(run: &mut Simulation, node: usize) -> Verdict {
     }
     run.replace_disk(node);
     run.serves()
-}
-
-fn deaf_leader(run: &mut Simulation) -> Verdict {
-    let leader = leader(run)?;
-    run.endure(&Cut::Deaf(id(leader)))
 }
 
 /// Cuts the link between n0, the worker that runs the service, and n3, the lease authority.

@@ -26,7 +26,8 @@
 //! - **Assumes.** No two nodes share a token, which [`Ring::new`] checks.
 //! - **Leaves out.** Several data centres. Weights of nodes, except by their number of tokens.
 //! - **Limits of the check.** No world states these guarantees. `cargo test-long ring` checks them
-//!   on every small ring, and `cargo test --test laws ring` some of them on random larger rings.
+//!   on every small ring, and `cargo test --test protocols ring` some of them on random larger
+//!   rings.
 
 use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::sync::Arc;

@@ -61,7 +61,7 @@
 //! - **Limits of the check.** In the worlds `keyspace/clocks-*`, a clock is right, a little ahead
 //!   or far off, and real time passes only while a member is frozen. Round trips, the aging of
 //!   readings, and clocks that go wrong in turn among more than three members are covered only by
-//!   the tests in `tests/laws/wall_clock.rs`.
+//!   the tests in `tests/protocols/wall_clock.rs`.
 //!
 //! All times are in milliseconds. A *clock* counts from 1970 and may jump. An *uptime* is
 //! monotonic, and counts from the member's start.

@@ -14,7 +14,7 @@ states() { "$@" | tr -d , | grep -oE '[0-9]+ states' | sed -n 1p; }
 build() {
     cd "$root"
     cargo package -q --no-verify --allow-dirty --exclude-lockfile --target-dir "$folder" \
-        -pquorate{,-machine,-papers,-protocols,-runtime,-server,-checker,-checker-core,-distributed-search,-drawing,-histories,-check-history,-proofs,-simulator,-tour} \
+        -pquorate{,-machine,-papers,-protocols,-runtime,-server,-checker,-checker-core,-distributed-search,-drawing,-histories,-check-history,-proofs,-simulation,-simulator,-tour} \
         -pquorate-{clients,commit,consensus,membership,storage,values}{,-models} -pquorate-{,common-,papers-}models
     mkdir "$folder/ours"
     cd "$folder/ours"

@@ -16,7 +16,7 @@ use fastrand::Rng;
 use crate::engine::{Options, ignore_progress, search};
 use crate::error::SoundnessError;
 use crate::oracles::brute_force::{successors, visit};
-use crate::oracles::random_walk::WALK;
+use crate::reductions::WALK;
 use crate::reductions::alike;
 use crate::reductions::images::{Images, class, swaps};
 pub use crate::reductions::permutation::Permutation;

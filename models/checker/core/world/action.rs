@@ -72,6 +72,17 @@ pub enum Action {
 }
 
 impl Action {
+    /// The arrival of a message that is the first on its link, or that a Byzantine node has forged.
+    #[doc(hidden)]
+    pub fn arrival(from: NodeId, to: NodeId, message: AnyValue, is_forged: bool) -> Self {
+        let envelope = AnyEnvelope::sent(from, to, message);
+        if is_forged {
+            Self::Forge(envelope)
+        } else {
+            Self::Deliver(envelope)
+        }
+    }
+
     /// The action without the outcomes of its choices.
     pub fn plain(&self) -> &Self {
         if let Self::Choosing { action, .. } = self {

@@ -16,6 +16,7 @@ use crate::reductions::permutation::Permutation;
 use crate::world::World;
 use crate::world::action::Cut;
 use crate::world::ghost::Ghost;
+use crate::world::node::{AnyMachine, downcast_machines, erase_machines};
 use crate::world::property::Within;
 use crate::world::rerun::NEW_CALL;
 use crate::world::scope::{observed, of_clients};
@@ -265,21 +266,35 @@ impl<P: Protocol> RecordsCalls<Variant<Member<P>>> for Calls<P> {
     }
 }
 
+/// The members of a cluster with `count` nodes.
+fn members<P: Protocol>(protocol: &P, count: usize) -> impl Iterator<Item = Member<P>> {
+    let all = NodeSet::first(count);
+    let member = move |id| Member::new(protocol.clone(), id, all).with_signer(Symbolic(id));
+    (0..).map(NodeId).take(count).map(member)
+}
+
+/// The machines of `count` nodes, with the settings and the seeded bugs of the first of `machines`.
+fn resize<P: Protocol>(machines: &[Arc<dyn AnyMachine>], count: usize) -> Vec<Arc<dyn AnyMachine>> {
+    let first = downcast_machines::<MachineOf<P>>(machines).take(1);
+    let resized = first.flat_map(|first| {
+        members(&first.machine().protocol, count).map(|member| first.seeded_in(member))
+    });
+    erase_machines(resized.collect())
+}
+
 impl<P: Protocol> WorldOf<P> {
     /// A world of `count` nodes that run `protocol`, with the properties [`RETURNS`] and
     /// [`RETURNS_ONCE`]. Its network loses, repeats and reorders messages; add clients and other
     /// faults.
     pub fn of(name: &str, count: usize, protocol: P) -> Self {
-        let members = NodeSet::first(count);
-        let member = |id| {
-            let member = Member::new(protocol.clone(), NodeId(id), members);
-            Variant::correct(member.with_signer(Symbolic(NodeId(id))))
-        };
-        let calls = CallHistory::default();
         // A world has at most 64 nodes. Building at most 65 is enough for validation to report a
         // larger `count`, however large it is.
-        Self::new(name, (0..=64).take(count).map(member).collect(), calls)
-            .with(|world| world.faults.has_signatures = P::SIGNS)
+        let machines = members(&protocol, count).take(65).map(Variant::correct);
+        Self::new(name, machines.collect(), CallHistory::default())
+            .with(|world| {
+                world.faults.has_signatures = P::SIGNS;
+                world.resize = Some(resize::<P>);
+            })
             .describe(&format!("{count} nodes of {protocol:?}"))
             .expects_answers()
     }

@@ -35,6 +35,9 @@ pub const NO_PANIC: &str = "no machine panics";
 /// node.
 pub const INVARIANTS: &str = "local invariants hold";
 
+/// Given the machines of a world, makes those of a cluster with so many nodes.
+pub(super) type Resize = fn(&[Arc<dyn AnyMachine>], usize) -> Vec<Arc<dyn AnyMachine>>;
+
 /// A [`World`] with the types of its machine and its ghost erased.
 pub struct AnyWorld {
     pub(crate) name: String,
@@ -45,6 +48,12 @@ pub struct AnyWorld {
     pub(super) own_contacts: Vec<Option<NodeSet>>,
     #[doc(hidden)]
     pub scripts: Vec<Vec<AnyValue>>,
+    /// The number of times that each script repeats its first calls: see [`AnyWorld::enlarged`].
+    pub(super) rounds: usize,
+    /// True if [`AnyWorld::enlarged`] has made this world.
+    pub(super) is_enlarged: bool,
+    /// Makes the machines of a larger cluster, if the world knows how to.
+    pub(super) resize: Option<Resize>,
     #[doc(hidden)]
     pub faults: Faults,
     pub(crate) ghost: AnyGhost,
@@ -129,6 +138,9 @@ impl Clone for AnyWorld {
             contacts: self.contacts,
             own_contacts: self.own_contacts.clone(),
             scripts: self.scripts.clone(),
+            rounds: self.rounds,
+            is_enlarged: self.is_enlarged,
+            resize: self.resize,
             faults: self.faults.clone(),
             ghost: self.ghost.clone(),
             properties: self.properties.clone(),
@@ -178,6 +190,9 @@ impl AnyWorld {
             own_contacts: Vec::new(),
             machines,
             scripts: Vec::new(),
+            rounds: 1,
+            is_enlarged: false,
+            resize: None,
             faults: Faults::NONE,
             ghost,
             properties: Vec::new(),

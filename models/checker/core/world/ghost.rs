@@ -132,6 +132,7 @@ trait Erased: Any + Debug + Send + Sync {
     fn fingerprint(&self) -> u64;
     fn equals(&self, other: &dyn Any) -> bool;
     fn call_id(&self, call: &AnyValue) -> Option<CallId>;
+    fn with_id(&self, call: &AnyValue, id: CallId) -> AnyValue;
     fn finished(&self, event: &AnyValue) -> Option<CallId>;
     fn is_refusal(&self, event: &AnyValue) -> bool;
     fn on_call(&self, client: usize, node: NodeId, call: &AnyValue) -> AnyGhost;
@@ -167,6 +168,12 @@ impl<M: Machine, G: Ghost<M>> Erased for Typed<M, G> {
 
     fn call_id(&self, call: &AnyValue) -> Option<CallId> {
         G::call_id(call.typed())
+    }
+
+    fn with_id(&self, call: &AnyValue, id: CallId) -> AnyValue {
+        let mut call = call.typed::<M::Call>().clone();
+        G::assign_id(&mut call, id);
+        AnyValue::new(call)
     }
 
     fn finished(&self, event: &AnyValue) -> Option<CallId> {
@@ -219,6 +226,11 @@ impl AnyGhost {
 
     pub(crate) fn call_id(&self, call: &AnyValue) -> Option<CallId> {
         self.0.call_id(call)
+    }
+
+    /// The same call with another id.
+    pub(crate) fn with_id(&self, call: &AnyValue, id: CallId) -> AnyValue {
+        self.0.with_id(call, id)
     }
 
     pub(crate) fn finished(&self, event: &AnyValue) -> Option<CallId> {

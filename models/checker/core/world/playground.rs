@@ -20,8 +20,7 @@ impl AnyWorld {
     pub const PLAYGROUND: &str = "+playground";
 
     /// Lets every correct node crash, and every node or link be cut off, again and again. Lifts the
-    /// world's bounds too, unless it has a prefix, whose steps may rely on them, or
-    /// lying disks, which a machine without bounds does not have.
+    /// world's bounds too.
     #[doc(hidden)]
     #[must_use]
     pub fn playground(mut self) -> Self {
@@ -36,17 +35,23 @@ impl AnyWorld {
                 world.faults.cuts.push(cut);
             }
         }
-        world.boundary = None;
-        if world.prefix.is_empty() && world.faults.disk == DiskModel::Honest {
+        world.lift_bounds();
+        self
+    }
+
+    /// Lifts the world's bounds. Those inside its machines stay if it has a prefix, whose steps may
+    /// rely on them, or lying disks, which a machine without bounds does not have.
+    pub(super) fn lift_bounds(&mut self) {
+        self.boundary = None;
+        if self.prefix.is_empty() && self.faults.disk == DiskModel::Honest {
             // A message that is obsolete within the bounds may matter beyond them.
-            world.obsolete = None;
-            world.late = None;
-            for machine in &mut world.machines {
+            self.obsolete = None;
+            self.late = None;
+            for machine in &mut self.machines {
                 *machine = Arc::new(Unbounded(Arc::clone(machine)));
             }
-            let bounded = world.only_within_bounds.clone();
-            world.properties.retain(|it| !bounded.contains(&it.name));
+            let bounded = self.only_within_bounds.clone();
+            self.properties.retain(|it| !bounded.contains(&it.name));
         }
-        self
     }
 }

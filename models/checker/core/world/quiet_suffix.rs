@@ -386,6 +386,9 @@ struct Schedule<'a> {
     /// True once the world's assumption has been broken, even if it holds again by now.
     is_beyond_assumption: bool,
     attempts: Attempts,
+    /// For each client, the place in its script before which it stops. In an enlarged world that is
+    /// the end of its present round, since the limits of a quiet suffix were chosen for one round.
+    script_ends: Vec<usize>,
     /// The steps so far, if they are wanted for a trace.
     log: Option<Vec<Taken>>,
     /// The reason why the quiet suffix was given up. Written only if there is a `log`.
@@ -423,6 +426,7 @@ impl<'a> Schedule<'a> {
             violated: None,
             is_beyond_assumption: false,
             attempts: Attempts::default(),
+            script_ends: world.ends_of_rounds(&state.environment.clients),
             log,
             end: String::new(),
         };
@@ -733,7 +737,14 @@ impl<'a> Schedule<'a> {
     /// Delivers messages and lets clients call until nothing is left to do. Returns false if that
     /// does not end, or if a node fails.
     fn settle(&mut self) -> bool {
-        for _ in 0..DELIVERIES_MAX {
+        // A long run of an enlarged world may have left many messages, each of which may cause one
+        // for every node. The worlds that are searched must have the limit that the engine has.
+        let backlog = if self.world.is_enlarged {
+            self.in_flight.len() * self.world.len()
+        } else {
+            0
+        };
+        for _ in 0..DELIVERIES_MAX as usize + backlog {
             if self.has_failed() {
                 break;
             }
@@ -773,7 +784,9 @@ impl<'a> Schedule<'a> {
         let clients = self.state.environment.clients.iter().enumerate();
         let mut idle = clients.filter(|(_, at)| at.waiting.is_none());
         idle.find_map(|(client, at)| {
-            self.world.call(client, *at)?;
+            if at.next as usize >= self.script_ends[client] {
+                return None;
+            }
             let contacts = self.world.contacts_of(client).intersection(running);
             let node = self.attempts.choose(client, *at, contacts)?;
             Some(Action::Call { client, node })

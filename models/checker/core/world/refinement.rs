@@ -86,6 +86,20 @@ pub trait Oracle<M: Machine>: Send + Sync + 'static {
     }
 }
 
+impl<M: Machine> Oracle<M> for Arc<dyn Oracle<M>> {
+    fn specification(&self) -> &str {
+        (**self).specification()
+    }
+
+    fn check(&self, step: &Step<'_, M>) -> Result<(), String> {
+        (**self).check(step)
+    }
+
+    fn explain(&self, step: &Step<'_, M>) -> Result<Vec<String>, String> {
+        (**self).explain(step)
+    }
+}
+
 /// A machine that is the machine `M`, or wraps it. One [`Oracle`] of `M` then serves the worlds of
 /// all its wrappers. Each method returns the part that belongs to `M`, if there is one.
 #[expect(missing_docs, reason = "the trait's description covers its methods")]
@@ -360,8 +374,8 @@ impl AnyWorld {
     }
 
     /// Computes and checks the step of a node. Returns `None` if the node cannot take the input.
-    /// Every search, walk and replay gets its steps from here. The step's first random choices have
-    /// the given `outcomes`.
+    /// Every search, simulation and replay gets its steps from here. The step's first random
+    /// choices have the given `outcomes`.
     pub(crate) fn step(
         &self,
         node: NodeId,

@@ -39,7 +39,7 @@ impl Rerun {
         let contacts = scripts.flat_map(|(client, script)| {
             std::iter::repeat_n(
                 world.contacts_of(client).intersection(running),
-                script.len(),
+                script.len() / world.rounds,
             )
         });
         (0..)

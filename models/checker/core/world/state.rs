@@ -136,6 +136,11 @@ impl Environment {
     pub(crate) fn is_starting(&self) -> bool {
         self.adversary.unstarted > 0 && self.failure.is_none()
     }
+
+    /// True once all nodes have booted, and until one fails.
+    pub(crate) fn is_running(&self) -> bool {
+        self.adversary.unstarted == 0 && self.failure.is_none()
+    }
 }
 
 /// The state of a whole world.

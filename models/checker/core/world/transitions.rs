@@ -483,7 +483,29 @@ impl AnyWorld {
     /// Calls `visit` with every action that is possible in `last`, in a fixed order. Some actions
     /// may change nothing, in which case [`AnyWorld::apply`] returns `None`.
     pub fn each_action(&self, last: &WorldState, mut visit: impl FnMut(Action)) {
-        self.offer(last, &mut |action| self.branch(last, action, &mut visit));
+        let mut branch = |action| self.branch(last, action, &mut visit);
+        self.offer(last, &mut branch);
+        self.offer_forgeries(last, &mut branch);
+        self.offer_breaks(last, &mut branch);
+    }
+
+    /// True if the action is among [`AnyWorld::actions`]. No other action's handler is run.
+    pub(crate) fn is_possible(&self, last: &WorldState, action: &Action) -> bool {
+        let plain = action.plain();
+        self.is_offered(last, plain) && self.branches(last, plain.clone()).contains(action)
+    }
+
+    /// True if an action, which has no outcomes of choices, is possible with some outcomes.
+    pub(crate) fn is_offered(&self, last: &WorldState, action: &Action) -> bool {
+        let mut is_offered = false;
+        let mut compare = |other| is_offered |= other == *action;
+        if matches!(action, Action::Forge(_)) {
+            self.offer_forgeries(last, &mut compare);
+        } else {
+            self.offer(last, &mut compare);
+            self.offer_breaks(last, &mut compare);
+        }
+        is_offered
     }
 
     /// Calls `visit` with the action, or, if its handler makes choices, once for each list of their
@@ -517,7 +539,8 @@ impl AnyWorld {
         actions
     }
 
-    fn offer(&self, last: &WorldState, visit: &mut dyn FnMut(Action)) {
+    /// Offers the possible actions, except forgeries and breaks of links.
+    pub(crate) fn offer(&self, last: &WorldState, visit: &mut dyn FnMut(Action)) {
         let environment = &last.environment;
         if environment.failure.is_some() {
             return;
@@ -556,6 +579,13 @@ impl AnyWorld {
             }
         }
         self.offer_faults(last, visit);
+    }
+
+    /// Offers the resets and the broken connections of ordered links.
+    pub(crate) fn offer_breaks(&self, last: &WorldState, visit: &mut dyn FnMut(Action)) {
+        if !last.environment.is_running() {
+            return;
+        }
         if self.has_notices() {
             self.offer_disconnections(last, visit);
         } else if self.faults.network.is_ordered() {
@@ -587,7 +617,14 @@ impl AnyWorld {
             }
             None => {}
         }
-        let cut = adversary.cut.and_then(|cut| self.faults.cuts.get(cut));
+    }
+
+    pub(crate) fn offer_forgeries(&self, last: &WorldState, visit: &mut dyn FnMut(Action)) {
+        if !last.environment.is_running() {
+            return;
+        }
+        let cut = last.environment.adversary.cut;
+        let cut = cut.and_then(|cut| self.faults.cuts.get(cut));
         for from in self.faults.byzantine {
             let envelopes = last.network.iter().map(|envelope| &**envelope);
             let seen: Vec<_> = envelopes.filter(|envelope| envelope.to == from).collect();

@@ -121,6 +121,14 @@ impl<M: Machine> Variant<M> {
         Self::correct(machine).with_bug(bug)
     }
 
+    /// Wraps the correct machine, and seeds `bug` into it if there is one.
+    pub fn with(machine: M, bug: Option<Arc<dyn Modification<M>>>) -> Self {
+        Self {
+            correct: machine,
+            layers: bug.map(Layer::Bug).into_iter().collect(),
+        }
+    }
+
     /// Adds a bug as the innermost layer, so that existing bounds apply to the buggy machine too.
     pub(crate) fn with_bug(mut self, bug: impl Modification<M>) -> Self {
         self.layers.insert(0, Layer::Bug(Arc::new(bug)));

@@ -10,12 +10,12 @@ use quorate_consensus::pbft::{
 };
 use quorate_machine::protocol::Answer;
 use quorate_simulation::{
-    Adversary, Attempt, Dice, Member, Promises, Retries, Simulation, Subject, Tolerance,
+    Adversary, Attempt, Bug, Dice, Member, Promises, Retries, Simulation, Subject, Tolerance,
     encoded_bytes, ms,
 };
 use quorate_values::kv::{CLIENTS_MAX, Operation, Reply, RequestId};
 
-use super::{Symbolic, refinement};
+use super::{Symbolic, reads, refinement};
 use crate::prelude::*;
 use crate::workload::{self, KeyValues};
 
@@ -97,7 +97,7 @@ impl Subject for SimulatedPbft {
     }
 
     fn oracle(&self) -> Option<Arc<dyn Oracle<Replica>>> {
-        Some(Arc::new(refinement::<Symbolic>()))
+        Some(Arc::new(refinement::<Symbolic>().and(reads::refinement())))
     }
 
     fn position(&self, member: &Member<Replica>, _: &Operation) -> u64 {
@@ -165,6 +165,54 @@ impl Subject for SimulatedPbft {
         }
     }
 
+    /// The limits are those of the book's table of what a replica stores.
+    fn broken_promise(
+        replica: &Replica,
+        before: &pbft::Durable,
+        State { durable, volatile }: &State<Replica>,
+    ) -> Option<&'static str> {
+        let size = |number: u64| usize::try_from(number).unwrap_or(usize::MAX);
+        let window = size(replica.watermarks.window);
+        let checkpoints = window / size(replica.watermarks.interval) + 1;
+        let sizes = replica.sizes;
+        let mut stable = durable.stable.iter();
+        let mut certificates = durable.certificates.values();
+        let promises = [
+            (
+                "a replica never goes back",
+                durable.view >= before.view
+                    && durable.low() >= before.low()
+                    && durable.service.executed >= before.service.executed,
+            ),
+            // Others would refuse the view changes of a replica whose proofs have another size.
+            (
+                "a proof has exactly a quorum",
+                stable.all(|it| it.proof.0.len() == sizes.checkpoints)
+                    && certificates.all(|it| it.prepares.0.len() == sizes.prepares),
+            ),
+            (
+                "the disk is bounded",
+                durable.batches.len() <= window.saturating_mul(size(durable.view.next().0))
+                    && durable.snapshots.len() <= checkpoints
+                    && durable.service.sessions.len() <= size(replica.clients_max.into()),
+            ),
+            (
+                "few requests wait",
+                volatile.pending.len().max(volatile.arrivals.len()) <= replica.pending_max
+                    && volatile.reads.len() <= replica.pending_max,
+            ),
+            (
+                "few votes are kept",
+                volatile.votes.len() <= window
+                    && volatile.checkpoints.len() < checkpoints + sizes.replicas.len()
+                    && volatile.view_changes.len().max(volatile.loans.len())
+                        <= sizes.replicas.len(),
+            ),
+        ];
+        let broken = promises.into_iter().find(|(_, is_kept)| !is_kept);
+        broken.map(|(promise, _)| promise)
+    }
+
     fn adversary(&self, replica: &Replica) -> Option<Adversary<Replica>> {
         Some(Adversary {
             candidates: replica.sizes.replicas,
@@ -172,6 +220,50 @@ impl Subject for SimulatedPbft {
             lie,
             invent,
         })
+    }
+
+    fn bugs(&self) -> Vec<Bug<Replica>> {
+        vec![Bug::new(
+            "read-waits-for-slots",
+            "a read waits for the slots that are filled, and not for the certificates",
+            ReadWaitsForSlots,
+        )]
+    }
+}
+
+/// The two differ only during a view change, which empties the slots and keeps the certificates.
+#[derive(Clone, Copy, Debug)]
+struct ReadWaitsForSlots;
+
+impl Modification<Replica> for ReadWaitsForSlots {
+    fn modifies_outputs(&self) -> bool {
+        false
+    }
+
+    fn modify_input(
+        &self,
+        correct: &Replica,
+        state: &mut State<Replica>,
+        input: Input<Replica>,
+        out: &mut Outbox<Replica>,
+    ) -> Option<Input<Replica>> {
+        let Input::Message {
+            from,
+            message: message @ Message::Read(_),
+        } = input
+        else {
+            return Some(input);
+        };
+        // The correct machine handles the read, but sees no certificate without a slot.
+        let certificates = state.durable.certificates.clone();
+        for sequence in certificates.keys() {
+            if !state.durable.slots.contains_key(sequence) {
+                state.durable.certificates.remove(sequence);
+            }
+        }
+        correct.on_message(state, from, message, out);
+        state.durable.certificates = certificates;
+        None
     }
 }
 

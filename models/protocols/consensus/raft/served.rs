@@ -4,7 +4,7 @@
 //! to the leader, and sending entries before they are on the leader's disk are on in every world
 //! here. No search can exhaust all that these features do at once, so a [`Setup`] withholds some
 //! inputs, and each verdict names them. `grid.rs` builds worlds for every pair of [`Feature`]s, and
-//! `worlds.rs` has those for what the grid cannot reach. [`large`] is a world for random walks.
+//! `worlds.rs` has those for what the grid cannot reach.
 //!
 //! Progress is checked by a *quiet suffix*: one fair run without further faults, which the checker
 //! starts from every reachable state. The bounds of a world do not apply in a quiet suffix.
@@ -56,7 +56,6 @@ pub use features::Feature;
 pub use grid::{DURING_CHANGE, REELECTED};
 use history::ServerHistory;
 use properties::HasServer;
-pub use worlds::large;
 
 const READ: &str = "a read returns";
 

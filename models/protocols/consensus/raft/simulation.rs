@@ -19,7 +19,6 @@ use super::abstraction::{Voters, reads, refinement};
 use crate::prelude::*;
 use crate::workload::{self, KeyValues};
 
-const PIECES_MAX: u32 = 3;
 /// The most that a message takes besides its entries or pieces, in bytes.
 const HEADER_BYTES: usize = 24;
 
@@ -44,6 +43,7 @@ impl Subject for SimulatedRaft {
 
     const NAME: &'static str = "raft";
     const RARE_EVENTS: &'static [&'static str] = &[
+        "action LoseDisk",
         "event Installed",
         "event Leased",
         "event Transferred",
@@ -74,7 +74,7 @@ impl Subject for SimulatedRaft {
             entries: dice.any_of(&[1, 2, 5]),
             kept: dice.any_of(&[0, 0, 2, 10]),
             kept_max: dice.any_of(&[0, 0, 20]),
-            pieces_max: PIECES_MAX,
+            pieces_max: 3,
         };
         raft.clients_max = dice.any_of(&[4, 12]);
         raft.batch_entries_max = dice.any_of(&[1, 2, 4]);
@@ -164,6 +164,31 @@ impl Subject for SimulatedRaft {
         Some(Call::Members { call_id, change })
     }
 
+    /// A member has promised to keep its disk. So it gets an empty one only after its removal, and
+    /// once no node can return to an entry that names it.
+    fn replaceable(&self, cluster: &Simulation<Server>) -> NodeSet {
+        let Some(leader) = leader(cluster) else {
+            return NodeSet::EMPTY;
+        };
+        let raft = &leader.machine.raft;
+        let members = leader.state.volatile.raft.members;
+        let has_applied = |node| {
+            let member = cluster.members.get(&node);
+            let memory = member.map(|it| &it.state.volatile.raft);
+            memory.is_some_and(|it| it.members == members && it.commit >= members.index)
+        };
+        let others = raft
+            .members
+            .union(raft.spares)
+            .difference(members.membership.everyone());
+        // Of two nodes that were removed, one may still take the other for a voter.
+        if others.len() == 1 && members.membership.everyone().iter().all(has_applied) {
+            others
+        } else {
+            NodeSet::EMPTY
+        }
+    }
+
     fn serving(&self, cluster: &Simulation<Server>) -> NodeSet {
         leader(cluster).map_or(NodeSet::EMPTY, |it| membership(it).everyone())
     }
@@ -213,7 +238,10 @@ impl Subject for SimulatedRaft {
         let (items, items_max) = if let Message::AppendEntries { entries, .. } = message {
             (entries.len(), server.raft.batch_entries_max)
         } else if let Message::InstallSnapshot { chunk, .. } = message {
-            (chunk.pieces.len(), PIECES_MAX)
+            let Snapshots::Every { pieces_max, .. } = server.raft.snapshots else {
+                return true;
+            };
+            (chunk.pieces.len(), pieces_max)
         } else {
             return true;
         };

@@ -41,7 +41,8 @@ fn answered<'a>(world: &View<'a>, sites: &[NodeId]) -> Vec<Answered<'a>> {
             Call::Read(key) => (key, operation.reply?),
         };
         Some(Answered {
-            site: sites[operation.id.0 as usize],
+            // A simulation repeats the scripts, and the ids go on counting.
+            site: sites[operation.id.0 as usize % sites.len()],
             key,
             value: value.as_deref(),
             is_update: matches!(operation.call, Call::Update(..)),

@@ -57,11 +57,11 @@ pub(super) enum Call<T> {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) enum Message<T, D> {
     /// A message of the store, with the number of the journal of n0 that the sender admits.
-    Session(u8, T),
+    Session(u32, T),
     /// The first round of a replacement: the receiver admits only this journal of n0 from now on.
-    Fence(u8),
+    Fence(u32),
     /// The second round: collects a copy of each node's disk, from which n0 rebuilds its own.
-    Copy(u8, Vec<(NodeId, D)>),
+    Copy(u32, Vec<(NodeId, D)>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -76,10 +76,10 @@ pub(super) enum Timer<T> {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct HostDurable<D> {
     /// The number of the journal of n0 that this node admits, or that n0 has. The first is 1.
-    pub(super) journal: u8,
+    pub(super) journal: u32,
     /// The latest journal whose round of copies has reached this node. The node has ended all
     /// transport sessions that carry an earlier journal number.
-    copied: u8,
+    copied: u32,
     pub(super) store: D,
 }
 
@@ -244,7 +244,7 @@ impl<M: Replica> Host<M> {
         }
     }
 
-    fn fence(&self, state: &mut State<Self>, journal: u8, out: &mut Outbox<Self>) {
+    fn fence(&self, state: &mut State<Self>, journal: u32, out: &mut Outbox<Self>) {
         state.durable.journal = journal;
         if self.bug != Some(Bug::NoRestart) {
             self.restart(state, out);

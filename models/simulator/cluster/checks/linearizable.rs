@@ -10,10 +10,10 @@ use std::time::Duration;
 use quorate_checker::histories::{self, Effect, Limits, Operation, OperationId, Specification};
 
 use super::{Terms, lines, position};
+use crate::cluster::Tally;
 use crate::cluster::calls::{Record, Reply};
 use crate::cluster::commands::Verb;
 use crate::cluster::schedule::Time;
-use crate::cluster::tally::Tally;
 
 /// The memory at which the search of one key gives up. The run then counts the key as undecided.
 const MEMORY_BYTES_MAX: usize = 4 << 20;

@@ -20,7 +20,7 @@ use crate::engine::storage::numbers::{
 use crate::engine::storage::state_vectors::StateVectors;
 use crate::engine::successors::Successors;
 use crate::error::SoundnessError;
-use crate::oracles::random_walk::WALK;
+use crate::reductions::WALK;
 use crate::world::AnyWorld;
 use crate::world::state::{AnyEnvelope, WorldState};
 use crate::world::value::Shared;

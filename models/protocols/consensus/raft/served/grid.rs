@@ -6,7 +6,7 @@
 //!
 //! In all rows but one, a client writes while the features act. Heartbeats, retries, quorum checks
 //! and the timeouts of calls fire only in quiet suffixes: with two terms and heartbeats at any
-//! time, no search ends. [Random walks](super::large) have those timers.
+//! time, no search ends. The [simulation](crate::raft::SimulatedRaft) has those timers.
 
 use quorate_checker::check::Check;
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, deliver, fire, pattern};

@@ -8,11 +8,11 @@ use quorate_checker::check::Check;
 use quorate_checker::prefix::{N0, N1, N2, N3, crash, deliver, fire, pattern};
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::variant::Make;
-use quorate_checker::world::{AnyWorld, TransitionKind};
+use quorate_checker::world::TransitionKind;
 use quorate_consensus::raft::MemberChange::{AddLearner, Promote, Remove, Replace};
 use quorate_consensus::raft::server::{Call, Message, Server};
 use quorate_consensus::raft::{Leadership, MemberChange, MemberChanges, Operation, Snapshots};
-use quorate_machine::{NodeId, NodeSet};
+use quorate_machine::NodeSet;
 
 use super::super::leases::TICK_MS;
 use super::super::script::Op::{Get, Increment, Put, Retry, ReuseRequestId, Since};
@@ -508,44 +508,4 @@ pub(super) fn worlds() -> Vec<Check> {
     let by_subsumption = by_subsumption
         .map(|(name, build)| Check::holds_by_subsumption(move || build(name, CORRECT)));
     by_state.into_iter().chain(by_subsumption).collect()
-}
-
-/// A world for random walks, which no search can exhaust: five members and a spare, with every
-/// timer free to fire at any time.
-///
-/// Leases are left out, because their history measures the clock of the first leader only.
-pub fn large() -> AnyWorld {
-    const ANYONE: &[u64] = &[0, 1, 2, 3, 4, 5];
-    let setup = Setup {
-        members: 5,
-        spares: 1,
-        voters_min: 3,
-        candidates: &[ANYONE; 8],
-        rounds: u64::MAX,
-        checks_quorum: true,
-        gives_up: true,
-        repeats: true,
-        snapshots: snapshots(1, 1),
-        ..QUIET
-    };
-    let spare = NodeId(5);
-    // Only the leader accepts these calls, and the walk picks a random node for each, so each call
-    // is made three times.
-    let steps = [AddLearner(spare), Promote(spare), Remove(N0), Remove(N1)];
-    let mut operator = changes(steps.map(|change| [change; 3]).as_flattened());
-    operator.splice(6..6, [2, 3, 4].map(transfer));
-    let mut world = reading(setup.world("served-walks", CORRECT))
-        .client(calls(0, &[Put("A"), Increment, Retry, Get, Increment]))
-        .client(calls(1, &[Increment, Get, Increment, Retry, Get]))
-        .client(operator)
-        .crashes(setup.nodes(), 3);
-    for feature in [
-        Feature::Snapshots,
-        Feature::Membership,
-        Feature::Transfer,
-        Feature::Crash,
-    ] {
-        world = showing(world, &[feature]);
-    }
-    world.into()
 }

@@ -1,0 +1,50 @@
+//! The steps of directed tests, which script their faults and wait for single answers.
+
+use std::time::Duration;
+
+use quorate_machine::protocol::Answer;
+use quorate_machine::{CallId, Machine, NodeId, State};
+
+use crate::cluster::Cluster;
+use crate::ms;
+use crate::subject::{ReplyOf, Subject};
+
+/// # Directed tests
+impl<S: Subject> Cluster<'_, S> {
+    /// The state of a live node.
+    pub fn state(&self, node: NodeId) -> &State<S::Machine> {
+        &self.simulation.members[&node].state
+    }
+
+    /// Runs until the goal is reached, which must take at most `limit`. Unlike
+    /// [`Cluster::reaches`], this stops soon after the goal, however long that took.
+    #[track_caller]
+    pub fn within(&mut self, limit: Duration, goal: impl Fn(&Self) -> bool) {
+        let end = self.simulation.now + limit;
+        while !goal(self) {
+            assert!(self.simulation.now < end, "not within {limit:?}");
+            self.run(ms(2).max(limit / 200));
+        }
+    }
+
+    /// Waits for at most `limit` until a call is answered. Returns the event that answers it.
+    #[track_caller]
+    pub fn await_answer(
+        &mut self,
+        limit: Duration,
+        call_id: CallId,
+    ) -> <S::Machine as Machine>::Event {
+        self.within(limit, |it| it.answers.contains_key(&call_id));
+        self.answers[&call_id].clone()
+    }
+
+    /// Like [`Cluster::await_answer`], for an answer that must be a reply.
+    #[track_caller]
+    pub fn await_reply(&mut self, limit: Duration, call_id: CallId) -> ReplyOf<S> {
+        let event = self.await_answer(limit, call_id);
+        match self.subject.answer(event.clone()) {
+            Some((_, Answer::Reply(reply))) => reply,
+            Some(_) | None => panic!("{event:?} is no reply"),
+        }
+    }
+}

@@ -1,0 +1,489 @@
+//! The random test of a protocol that has only a world.
+//!
+//! The simulation decides when each message arrives and each timer fires, and the world takes those
+//! steps. So the world's properties, its specification and its coins all apply, and a failing run
+//! is a counterexample like those of a search. A fault that the world lacks does not happen: a
+//! simulated node only seems to crash if its world has no crashes, and a lost message stays in
+//! flight.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::hash::{Hash, Hasher};
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use quorate_checker_core::Network;
+use quorate_checker_core::action::Action as Move;
+use quorate_checker_core::calls::REPLIES;
+use quorate_checker_core::error::CheckError;
+use quorate_checker_core::property::Kind;
+use quorate_checker_core::state::AnyEnvelope;
+use quorate_checker_core::value::{AnyValue, Shared};
+use quorate_checker_core::world::AnyWorld;
+use quorate_checker_core::world::run::{Outputs, Run};
+use quorate_machine::{Data, Machine, NodeId, NodeSet, Outbox, State};
+use serde::{Deserialize, Serialize};
+
+use crate::dice::Dice;
+use crate::ms;
+use crate::nemesis::Nemesis;
+use crate::network::{FAST, Simulation};
+use crate::plan::{Failure, Path, Plan};
+use crate::schedule::{self, Action, Step};
+use crate::tally::{Tally, beginning, kind_of};
+
+/// The number of inputs of each node after which a run ends. Only a protocol that never falls
+/// silent, or whose timers were shortened, gets that far.
+const INPUTS_PER_NODE_MAX: usize = 600;
+/// The number of random forgeries among which one that changes its receiver is sought.
+const FORGERIES_TRIED: usize = 30;
+/// A time that no run reaches.
+const HOUR: Duration = Duration::from_secs(3_600);
+
+/// The random test of a world with more nodes, calls and crashes, and without its bounds.
+///
+/// Safety and refinement are checked after each step. Progress is checked by the world's own quiet
+/// suffixes, from a few states of each run whose timers were not shortened.
+#[derive(Debug)]
+pub struct Enlarged {
+    world: AnyWorld,
+    /// The most nodes that are down at once: the crashes of one round.
+    down_max: usize,
+    unchecked: Vec<&'static str>,
+}
+
+impl Enlarged {
+    /// The test of a world with so many `nodes`, by default its own number. Each client makes its
+    /// calls up to `rounds` times, and the world's crashes may happen as often. The default is
+    /// eight rounds, or one if the world does not number its calls itself.
+    ///
+    /// # Errors
+    ///
+    /// If the world is not valid, or cannot have that size. Only a world that `World::of` has built
+    /// can get more nodes.
+    pub fn new(
+        world: &AnyWorld,
+        nodes: Option<usize>,
+        rounds: Option<usize>,
+    ) -> Result<Self, CheckError> {
+        let enlarged = world.enlarged(nodes, rounds)?;
+        let is_kept = |name| enlarged.properties().iter().any(|it| it.name == name);
+        let promises = world
+            .properties()
+            .iter()
+            .filter(|it| it.kind != Kind::Sometimes);
+        let unchecked = promises.filter(|it| it.kind == Kind::Eventually || !is_kept(it.name));
+        Ok(Self {
+            unchecked: unchecked.map(|it| it.name).collect(),
+            down_max: world.fault_budget().crashes as usize,
+            world: enlarged,
+        })
+    }
+
+    /// The enlarged world.
+    pub fn world(&self) -> &AnyWorld {
+        &self.world
+    }
+
+    /// The promises of the original world that no run checks: those about endless runs, those that
+    /// hold only within its bounds, and, if there are more nodes, those about lasting cuts.
+    pub fn unchecked(&self) -> &[&'static str] {
+        &self.unchecked
+    }
+}
+
+/// The schedule of a seed. Every run meddles, which here also delivers messages out of turn.
+fn draw(seed: u64) -> (Vec<Step>, Dice) {
+    let mut dice = Dice::new(seed);
+    (schedule::draw(&mut dice.fork(), true), dice)
+}
+
+impl Plan for Enlarged {
+    fn steps(&self, seed: u64) -> usize {
+        draw(seed).0.len()
+    }
+
+    fn follow(
+        &self,
+        seed: u64,
+        is_kept: &dyn Fn(usize) -> bool,
+        is_explained: bool,
+    ) -> Result<Tally, Failure> {
+        let (steps, mut dice) = draw(seed);
+        let mut driver = Driver::new(self, seed, &mut dice);
+        for (_, step) in steps.iter().enumerate().filter(|it| is_kept(it.0)) {
+            driver.take(step);
+        }
+        driver.simulation.run_for(ms(dice.any_of(&[0, 10, 300])));
+        let mut stage = driver.stage.lock();
+        stage.check_progress();
+        if let Some(property) = stage.run.violated {
+            return Err(Failure {
+                seed,
+                violation: property.to_owned(),
+                log: Vec::new(),
+                path: is_explained.then(|| Path::shrunk(&stage.run)),
+            });
+        }
+        Ok(tally(&stage.run))
+    }
+}
+
+/// The kinds of steps of a run, and the `sometimes` properties that it has reached.
+fn tally(run: &Run) -> Tally {
+    let mut tally = Tally::default();
+    tally.expect("steps");
+    if run.world().properties().iter().any(|it| it.name == REPLIES) {
+        tally.expect(&format!("runs in which {REPLIES}"));
+    }
+    // One such property for each scripted call would only repeat `REPLIES`.
+    let is_of_one_call = |name: &str| name != REPLIES && name.ends_with("] gets a reply");
+    for name in run.reached.iter().filter(|it| !is_of_one_call(it)) {
+        tally.count(&format!("runs in which {name}"));
+    }
+    for action in &run.path {
+        tally.count("steps");
+        if !action.outcomes().is_empty() {
+            tally.count("steps with coins");
+        }
+        tally.count(&match action.plain() {
+            Move::Deliver(sent) => kind_of("message", &sent.message),
+            Move::Fire { timer, .. } => kind_of("timer", timer),
+            Move::Call { .. } | Move::Retry { .. } => "calls".into(),
+            Move::Crash(_) => "crashes".into(),
+            Move::Forge(_) => "forgeries".into(),
+            Move::Reset { .. } | Move::Disconnect(..) => "broken links".into(),
+            Move::Restart { .. } | Move::Cut(_) | Move::Heal | Move::Choosing { .. } => continue,
+        });
+    }
+    tally
+}
+
+fn is_ordered(run: &Run) -> bool {
+    matches!(run.world().chosen_network(), Network::Ordered { .. })
+}
+
+/// The run of the world, which all simulated nodes share.
+struct Stage {
+    run: Run,
+    /// Tosses the protocol's coins.
+    dice: Dice,
+    /// The messages that were sent, by their numbers.
+    messages: Vec<Shared<AnyEnvelope>>,
+    /// The timers that were set, by their numbers, each with the factor by which it is too slow.
+    timers: Vec<(AnyValue, u32)>,
+    /// The factors from which each timer draws its own. Some runs let a few timers be far too late,
+    /// or a timeout could always keep the protocol from doing something else.
+    slowness: &'static [u32],
+    timer_numbers: BTreeMap<AnyValue, usize>,
+    /// The actions that the driver has chosen, by their numbers.
+    chosen: Vec<Move>,
+    /// The longest delay of a timer. In a world, a timer may fire at any time. A run with a low
+    /// limit lets timers overtake messages, and reaches those that are longer than a whole run.
+    delay_max: Duration,
+    inputs_left: usize,
+}
+
+impl Stage {
+    /// Takes an action at a simulated node, and passes its messages and timers on.
+    fn take(&mut self, action: Option<Move>, out: &mut Outbox<Actor>) {
+        let Some(action) = action.filter(|_| self.inputs_left > 0) else {
+            return;
+        };
+        self.inputs_left -= 1;
+        let outputs = self
+            .run
+            .take(action, &mut |count| self.dice.any_place(count));
+        self.emit(outputs, out);
+    }
+
+    fn emit(&mut self, outputs: Outputs, out: &mut Outbox<Actor>) {
+        for sent in outputs.sent {
+            out.send(sent.to, self.ticket(sent));
+        }
+        for timer in outputs.timers {
+            let next = self.timers.len();
+            let number = *self.timer_numbers.entry(timer.clone()).or_insert(next);
+            if number == next {
+                self.timers.push((timer, self.dice.any_of(self.slowness)));
+            }
+            out.set_timer(number);
+        }
+    }
+
+    fn ticket(&mut self, sent: Shared<AnyEnvelope>) -> Ticket {
+        let ticket = Ticket {
+            number: self.messages.len(),
+            text: beginning(&sent.message),
+        };
+        self.messages.push(sent);
+        ticket
+    }
+
+    /// Checks progress, unless timers were shortened. A timeout that doubles could then have grown
+    /// far beyond what the length of the run permits, and beyond any promised time.
+    fn check_progress(&mut self) {
+        if self.delay_max == HOUR {
+            self.run.check_progress();
+        }
+    }
+
+    /// One of the possible actions that are wanted, if there is any.
+    fn any(&mut self, is_wanted: impl Fn(&Move) -> bool) -> Option<Move> {
+        let possible = self.run.possible(is_wanted);
+        self.dice.pick(&possible)
+    }
+}
+
+#[derive(Clone)]
+struct SharedStage(Arc<Mutex<Stage>>);
+
+impl SharedStage {
+    fn lock(&self) -> MutexGuard<'_, Stage> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The stand-in for a message of the world on the simulated network.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+struct Ticket {
+    number: usize,
+    /// The beginning of the message's text, by which the nemesis tells its kind.
+    text: String,
+}
+
+impl Data for Ticket {}
+
+impl fmt::Debug for Ticket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+/// The stand-in for a node of the world. Unlike a real machine it has no state of its own, and is
+/// not pure: each of its inputs is a step of the shared [`Stage`].
+#[derive(Clone)]
+struct Actor {
+    me: NodeId,
+    stage: SharedStage,
+}
+
+impl fmt::Debug for Actor {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}", self.me)
+    }
+}
+
+impl PartialEq for Actor {
+    fn eq(&self, other: &Self) -> bool {
+        self.me == other.me
+    }
+}
+
+impl Eq for Actor {}
+
+impl Hash for Actor {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        self.me.hash(state);
+    }
+}
+
+impl Machine for Actor {
+    /// The number of an action that the driver has chosen.
+    type Call = usize;
+    type Message = Ticket;
+    /// The number of a timer.
+    type Timer = usize;
+    type Event = ();
+    /// True once the node has booted.
+    type Durable = bool;
+    type Volatile = ();
+
+    fn boot(&self, has_booted: &mut bool, out: &mut Outbox<Self>) {
+        let mut stage = self.stage.lock();
+        let is_first = !std::mem::replace(has_booted, true);
+        // The node may be up in the world: in the initial state, or if it could not crash there.
+        let in_flight = stage.run.state().network.iter();
+        let sent = in_flight.filter(|it| is_first && it.from == self.me);
+        let outputs = Outputs {
+            sent: sent.cloned().collect(),
+            timers: stage.run.timers(self.me),
+        };
+        stage.emit(outputs, out);
+        let restart = stage.any(|it| matches!(it, Move::Restart { node, .. } if *node == self.me));
+        stage.take(restart, out);
+    }
+
+    fn on_call(&self, _: &mut State<Self>, number: usize, out: &mut Outbox<Self>) {
+        let mut stage = self.stage.lock();
+        let action = Some(stage.chosen[number].clone());
+        let action = action.filter(|it| stage.run.is_possible(it));
+        stage.take(action, out);
+    }
+
+    fn on_message(&self, _: &mut State<Self>, _: NodeId, ticket: Ticket, out: &mut Outbox<Self>) {
+        let mut stage = self.stage.lock();
+        let sent = stage.messages[ticket.number].clone();
+        // On an ordered link, only the oldest message can arrive.
+        let is_ordered = is_ordered(&stage.run);
+        let delivery = stage.any(|it| {
+            matches!(it, Move::Deliver(it) if (it.from, it.to) == (sent.from, sent.to)
+                && (is_ordered || *it == sent))
+        });
+        stage.take(delivery, out);
+    }
+
+    fn on_timer(&self, _: &mut State<Self>, number: usize, out: &mut Outbox<Self>) {
+        let mut stage = self.stage.lock();
+        let node = self.me;
+        let timer = stage.timers[number].0.clone();
+        let fire = Move::Fire { node, timer };
+        // A timer that was cancelled is no longer possible.
+        let fire = Some(fire).filter(|it| stage.run.is_possible(it));
+        stage.take(fire, out);
+        // The world may have held the timer back, for an assumption or a full link.
+        if stage.inputs_left > 0 && stage.run.timers(node).contains(&stage.timers[number].0) {
+            out.set_timer(number);
+        }
+    }
+
+    fn delay(&self, number: &usize) -> Range<Duration> {
+        let stage = self.stage.lock();
+        let (timer, slowness) = &stage.timers[*number];
+        let mut delay = stage.run.delay(self.me, timer);
+        if delay.end > stage.delay_max {
+            delay = stage.delay_max / 4..stage.delay_max;
+        }
+        // Without any delay, time could stand still.
+        delay.start.max(ms(1)) * *slowness..delay.end * *slowness
+    }
+}
+
+/// Follows a schedule in a world.
+struct Driver {
+    stage: SharedStage,
+    simulation: Simulation<Actor>,
+    nemesis: Nemesis<Actor>,
+    /// Only one call in this many is made. A short script would otherwise end before the faults.
+    calls_one_in: u64,
+    /// Only one crash in this many happens in the world, whose budget is soon used up.
+    crashes_one_in: u64,
+    down_max: usize,
+}
+
+impl Driver {
+    fn new(plan: &Enlarged, seed: u64, dice: &mut Dice) -> Self {
+        let world = plan.world.clone();
+        let nodes = NodeSet::first(world.len());
+        let stage = SharedStage(Arc::new(Mutex::new(Stage {
+            run: Run::new(world),
+            dice: dice.fork(),
+            messages: Vec::new(),
+            timers: Vec::new(),
+            slowness: if dice.one_in(3) { &[1, 1, 30] } else { &[1] },
+            timer_numbers: BTreeMap::new(),
+            chosen: Vec::new(),
+            delay_max: dice.any_of(&[ms(40), ms(300), HOUR, HOUR]),
+            inputs_left: INPUTS_PER_NODE_MAX * nodes.len(),
+        })));
+        let mut simulation = Simulation::new([], FAST, seed);
+        simulation.jitter = ms(dice.any_of(&[1, 5, 50, 200]));
+        let nemesis = Nemesis::new(&mut simulation, nodes, NodeSet::EMPTY, None, dice.fork());
+        simulation.start_all(nodes.iter().map(|me| Actor {
+            me,
+            stage: stage.clone(),
+        }));
+        Self {
+            stage,
+            simulation,
+            nemesis,
+            calls_one_in: dice.any_of(&[1, 1, 2, 6]),
+            down_max: plan.down_max,
+            crashes_one_in: dice.any_of(&[1, 1, 3]),
+        }
+    }
+
+    /// Runs until the time of the step, and takes it.
+    fn take(&mut self, step: &Step) {
+        if self.stage.lock().run.violated.is_some() {
+            return;
+        }
+        self.simulation.run_until(step.at, |_, _, ()| ());
+        let dice = &mut step.dice.clone();
+        let victim = self.nemesis.victim(dice);
+        // A world has no operator, so those steps restart nodes in the midst of calls.
+        let is_restart = matches!(step.action, Action::Operate | Action::LoseDisk);
+        let action = if is_restart {
+            Action::Restart
+        } else {
+            step.action
+        };
+        if matches!(action, Action::Call | Action::Retry) {
+            // The client is drawn first, or one that may call any node would make most calls.
+            let stage = self.stage.lock();
+            let clients = 0..stage.run.state().environment.clients.len();
+            let calls_of = |wanted| {
+                stage.run.possible(|it| {
+                    matches!(it, Move::Call { client, .. } | Move::Retry { client, .. }
+                        if *client == wanted)
+                })
+            };
+            let calls: Vec<_> = clients.map(calls_of).filter(|it| !it.is_empty()).collect();
+            drop(stage);
+            let call = dice.pick(&calls).and_then(|calls| dice.pick(&calls));
+            let call = call.filter(|_| dice.one_in(self.calls_one_in));
+            return self.choose(call);
+        } else if action == Action::Meddle {
+            let meddling = self.meddling(dice);
+            return self.choose(meddling);
+        }
+        let mut stage = self.stage.lock();
+        let crash = Move::Crash(victim);
+        let world = stage.run.world();
+        let correct = world.len() - world.fault_budget().byzantine;
+        let down = correct - stage.run.state().running().count();
+        let is_crash = matches!(action, Action::Crash | Action::Restart) && down < self.down_max;
+        if is_crash && dice.one_in(self.crashes_one_in) && stage.run.is_possible(&crash) {
+            stage.run.take(crash, &mut |_| 0);
+        } else if action == Action::Heal && dice.one_in(4) {
+            stage.check_progress();
+        }
+        // A lost message would hold up an ordered link for ever, and nobody has sent the notice of
+        // a broken connection. So all that is queued there arrives when the links heal.
+        if action == Action::Heal && is_ordered(&stage.run) {
+            let queued = stage.run.state().network.clone();
+            for sent in queued.iter() {
+                let ticket = stage.ticket(sent.clone());
+                self.simulation.inject(sent.from, sent.to, ticket);
+            }
+        }
+        drop(stage);
+        self.nemesis
+            .inject(&mut self.simulation, action, victim, dice);
+    }
+
+    /// A forgery that changes its receiver, a break of a link, or the arrival of any message.
+    fn meddling(&self, dice: &mut Dice) -> Option<Move> {
+        let run = &self.stage.lock().run;
+        let forgeries = run.forgeries();
+        let mut tried = (0..FORGERIES_TRIED).filter_map(|_| dice.pick(&forgeries));
+        if let Some(forgery) = tried.find(|it| run.has_effect(it)) {
+            return Some(forgery);
+        }
+        let breaks = run.possible(|it| matches!(it, Move::Reset { .. } | Move::Disconnect(..)));
+        let broken = dice.pick(&breaks).filter(|_| dice.one_in(4));
+        broken.or_else(|| dice.pick(&run.possible(|it| matches!(it, Move::Deliver(_)))))
+    }
+
+    /// Has an action taken at once, by its own node if it has one.
+    fn choose(&mut self, action: Option<Move>) {
+        let Some(action) = action else {
+            return;
+        };
+        let node = action.node().unwrap_or(NodeId(0));
+        let chosen = &mut self.stage.lock().chosen;
+        chosen.push(action);
+        self.simulation.call(node, |_| chosen.len() - 1);
+    }
+}

@@ -1,0 +1,273 @@
+//! The execution of a schedule's faults, on a simulation of any machine.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use quorate_checker_core::action::Cut;
+use quorate_machine::{Machine, NodeId, NodeSet};
+
+use crate::dice::Dice;
+use crate::ms;
+use crate::network::{FAST, Sent, Simulation};
+use crate::schedule::Action;
+use crate::subject::Adversary;
+use crate::tally::kind_of;
+
+/// The number of old messages that are kept, of which some arrive again much later.
+const OLD_MESSAGES_MAX: usize = 300;
+
+/// A cut that hits `node`, unless that is the only one of `all`.
+fn any_cut(dice: &mut Dice, node: NodeId, all: NodeSet) -> Option<Cut> {
+    let other = dice.any_node(all.difference(node.into()))?;
+    let side = dice.any_subset(all).union(node.into());
+    Some(dice.any_of(&[
+        Cut::Isolate(node),
+        Cut::Isolate(node),
+        Cut::Split(side),
+        Cut::Deaf(node),
+        Cut::Mute(node.into()),
+        Cut::Link(node, other),
+        Cut::OneWay {
+            from: node,
+            to: other,
+        },
+    ]))
+}
+
+/// The way in which the Byzantine nodes treat one receiver.
+#[derive(Clone, Copy, Debug)]
+enum Manner {
+    Truth,
+    Lie,
+    Both,
+    Silence,
+}
+
+/// The faults that depend on the content of messages, and what is remembered of the traffic.
+struct Links<M: Machine> {
+    dice: Dice,
+    byzantine: NodeSet,
+    lie: Option<fn(NodeId, M::Message) -> M::Message>,
+    manners: BTreeMap<NodeId, Manner>,
+    /// The kinds of messages that are lost, each with the receivers that miss them.
+    lost_kinds: Vec<(String, NodeSet)>,
+    /// A sample of all messages so far, each with its sender and its receiver.
+    old_messages: Vec<Sent<M>>,
+    /// The senders of the latest messages. The most frequent one is usually the leader.
+    senders: Vec<NodeId>,
+}
+
+impl<M: Machine> Links<M> {
+    fn pass(&mut self, from: NodeId, to: NodeId, message: M::Message) -> Vec<M::Message> {
+        if self.senders.len() == 64 {
+            self.senders.drain(..32);
+        }
+        self.senders.push(from);
+        // Few messages replace an old one, so that some outlive many terms.
+        if self.old_messages.len() < OLD_MESSAGES_MAX {
+            self.old_messages.push((from, to, message.clone()));
+        } else if self.dice.one_in(4) {
+            let place = self.dice.any_place(OLD_MESSAGES_MAX);
+            self.old_messages[place] = (from, to, message.clone());
+        }
+        let mut lost = self.lost_kinds.iter().filter(|it| it.1.contains(to));
+        if lost.any(|(kind, _)| *kind == kind_of("message", &message)) {
+            return Vec::new();
+        }
+        let lie = self.lie.filter(|_| self.byzantine.contains(from));
+        match lie.zip(self.manners.get(&to)) {
+            Some((lie, Manner::Lie)) => vec![lie(from, message)],
+            Some((lie, Manner::Both)) => vec![lie(from, message.clone()), message],
+            Some((_, Manner::Silence)) => Vec::new(),
+            Some((_, Manner::Truth)) | None => vec![message],
+        }
+    }
+}
+
+/// Injects faults into one simulation, whose messages it intercepts. Each method that injects a
+/// fault returns a line for the log, or `None` if the fault is not possible.
+pub(crate) struct Nemesis<M: Machine> {
+    nodes: NodeSet,
+    invent: Option<fn(&mut Dice, NodeId) -> M::Message>,
+    links: Rc<RefCell<Links<M>>>,
+}
+
+impl<M: Machine> Nemesis<M> {
+    /// The nemesis of a simulation with these `nodes`. The `adversary` controls the `byzantine`
+    /// ones.
+    pub(crate) fn new(
+        simulation: &mut Simulation<M>,
+        nodes: NodeSet,
+        byzantine: NodeSet,
+        adversary: Option<&Adversary<M>>,
+        dice: Dice,
+    ) -> Self {
+        let links = Rc::new(RefCell::new(Links {
+            dice,
+            byzantine,
+            lie: adversary.map(|it| it.lie),
+            manners: BTreeMap::new(),
+            lost_kinds: Vec::new(),
+            old_messages: Vec::new(),
+            senders: Vec::new(),
+        }));
+        let shared = Rc::clone(&links);
+        let pass = move |from, to, message| shared.borrow_mut().pass(from, to, message);
+        simulation.interceptor = Some(Box::new(pass));
+        Self {
+            nodes,
+            invent: adversary.map(|it| it.invent),
+            links,
+        }
+    }
+
+    /// The node that has sent most of the latest messages.
+    pub(crate) fn busiest(&self) -> NodeId {
+        let senders = &self.links.borrow().senders;
+        let sent = |node: &&NodeId| senders.iter().filter(|it| it == node).count();
+        senders.iter().max_by_key(sent).map_or(NodeId(0), |it| *it)
+    }
+
+    /// A node for a fault to hit. Half of the time it is the busiest.
+    pub(crate) fn victim(&self, dice: &mut Dice) -> NodeId {
+        let any = dice.any_node(self.nodes).filter(|_| dice.one_in(2));
+        any.unwrap_or_else(|| self.busiest())
+    }
+
+    /// Injects a fault, which hits `node` if it hits only one. Calls, clocks and disks are left to
+    /// the caller.
+    pub(crate) fn inject(
+        &self,
+        simulation: &mut Simulation<M>,
+        fault: Action,
+        node: NodeId,
+        dice: &mut Dice,
+    ) -> Option<String> {
+        let all = self.nodes;
+        let faults = &mut simulation.faults;
+        let lateness_max = ms(dice.any_of(&[10, 100, 600]));
+        Some(match fault {
+            Action::Crash => {
+                simulation.crash(node);
+                format!("{node} crashes")
+            }
+            Action::Restart => {
+                simulation.restart(node);
+                format!("{node} restarts")
+            }
+            Action::Cut => {
+                let cut = any_cut(dice, node, all)?;
+                simulation.cut(&cut);
+                cut.to_string()
+            }
+            Action::RandomLinks => {
+                let percent = dice.any_of(&[25, 40, 60]);
+                let links = all
+                    .iter()
+                    .flat_map(|from| all.iter().map(move |to| (from, to)));
+                let links = links.filter(|(from, to)| from != to && dice.below(100) < percent);
+                faults.cuts = links.collect();
+                format!("the links {:?} are cut, and no others", faults.cuts)
+            }
+            Action::BadLinks => {
+                let [lost, repeated, late] = [(); 3].map(|()| dice.any_of(&[0, 10, 25, 50]));
+                faults.lost_percent = lost;
+                faults.repeated_percent = repeated;
+                faults.late_percent = late;
+                faults.lateness_max = lateness_max;
+                format!(
+                    "{lost} % of all messages are lost, {repeated} % repeated, and {late} % up to \
+                     {lateness_max:?} late"
+                )
+            }
+            Action::HeavyLoss => {
+                faults.lost_percent = dice.any_of(&[25, 35, 50]);
+                format!("{} % of all messages are lost", faults.lost_percent)
+            }
+            Action::SlowNode => {
+                faults.slow.insert(node);
+                faults.lateness_max = lateness_max;
+                format!("the messages from and to {node} are up to {lateness_max:?} late")
+            }
+            Action::Distance => {
+                simulation.speed.round_trip = ms(dice.any_of(&[4, 10, 40]));
+                format!("a round trip takes {:?}", simulation.speed.round_trip)
+            }
+            Action::Ambush => {
+                let one_in = dice.any_of(&[2, 2, 2, 4, 8]);
+                faults.ambush_one_in = Some(one_in);
+                format!("at one broadcast in {one_in}, the sender is cut off in place of the last")
+            }
+            Action::Heal => self.heal(simulation),
+            Action::LoseKind => self.lose_kind(dice)?,
+            Action::OldMessages => self.repeat_old_messages(simulation, dice)?,
+            Action::Equivocate => self.equivocate(dice)?,
+            Action::Meddle => self.meddle(simulation, dice)?,
+            Action::Call
+            | Action::Retry
+            | Action::Operate
+            | Action::WrongClock
+            | Action::LoseDisk => return None,
+        })
+    }
+
+    /// Ends the faults of nodes and links. Byzantine nodes keep lying.
+    fn heal(&self, simulation: &mut Simulation<M>) -> String {
+        simulation.heal();
+        simulation.speed = FAST;
+        self.links.borrow_mut().lost_kinds.clear();
+        "all links heal, and crashed nodes restart".into()
+    }
+
+    fn lose_kind(&self, dice: &mut Dice) -> Option<String> {
+        let mut links = self.links.borrow_mut();
+        let messages = links.old_messages.iter();
+        let kinds: BTreeSet<String> = messages.map(|it| kind_of("message", &it.2)).collect();
+        let kind = dice.pick(&Vec::from_iter(kinds))?;
+        let spared = dice.any_subset(self.nodes);
+        let spared = spared.intersection(dice.any_subset(self.nodes));
+        let receivers = self.nodes.difference(spared);
+        let done = format!("each {kind} to {receivers} is lost");
+        links.lost_kinds.push((kind, receivers));
+        Some(done)
+    }
+
+    fn repeat_old_messages(
+        &self,
+        simulation: &mut Simulation<M>,
+        dice: &mut Dice,
+    ) -> Option<String> {
+        let links = self.links.borrow();
+        let mut count = 0;
+        for (from, to, message) in links.old_messages.iter().filter(|_| dice.one_in(6)) {
+            simulation.inject(*from, *to, message.clone());
+            count += 1;
+        }
+        (count > 0).then(|| format!("{count} old messages arrive again"))
+    }
+
+    fn equivocate(&self, dice: &mut Dice) -> Option<String> {
+        use Manner::{Both, Lie, Silence, Truth};
+        let mut links = self.links.borrow_mut();
+        if links.byzantine.is_empty() {
+            return None;
+        }
+        let manner = |node| (node, dice.any_of(&[Truth, Truth, Lie, Lie, Both, Silence]));
+        links.manners = self.nodes.iter().map(manner).collect();
+        Some(format!("{} tell {:?}", links.byzantine, links.manners))
+    }
+
+    fn meddle(&self, simulation: &mut Simulation<M>, dice: &mut Dice) -> Option<String> {
+        let links = self.links.borrow();
+        let from = dice.any_node(links.byzantine)?;
+        let to = dice.any_node(self.nodes)?;
+        let message = match dice.pick(&links.old_messages).filter(|_| dice.one_in(2)) {
+            Some((_, _, overheard)) => overheard,
+            None => (self.invent?)(dice, from),
+        };
+        let done = format!("{from} sends {to} {message:?}");
+        simulation.inject(from, to, message);
+        Some(done)
+    }
+}

@@ -1,0 +1,325 @@
+//! The random test of a [`Subject`].
+//!
+//! A seed draws the machines, and a schedule of faults and calls. After those, the cluster must
+//! answer all calls, serve new ones, come to rest, and survive a lasting failure.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use quorate_checker_core::rules::guard::quietly;
+use quorate_machine::{NodeId, NodeSet};
+
+use crate::cluster::Cluster;
+use crate::dice::Dice;
+use crate::ms;
+use crate::nemesis::Nemesis;
+use crate::plan::{Failure, Plan};
+use crate::recording;
+use crate::schedule::{self, Action, Step};
+use crate::subject::{Adversary, Bug, Retries, Subject, Workload as _};
+use crate::tally::Tally;
+
+/// The number of writes after Byzantine nodes have crashed. It is enough for a replica that was
+/// left behind to catch up at a checkpoint.
+const WRITES_WITHOUT_BYZANTINE: usize = 8;
+
+/// The choices that are not left to a seed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options<'a> {
+    /// The number of members.
+    pub members: Option<usize>,
+    /// The name of a bug to seed into all nodes.
+    pub bug: Option<&'a str>,
+}
+
+/// A [`Subject`] of any type, as a list of protocols holds it.
+pub trait Simulated: Sync {
+    /// The subject's [name](Subject::NAME).
+    fn name(&self) -> &'static str;
+
+    /// The name and the description of each seeded bug.
+    fn bug_names(&self) -> Vec<(&'static str, &'static str)>;
+
+    /// The subject's random test. A bug that the subject lacks is not seeded.
+    fn plan(&self, options: Options<'_>) -> Box<dyn Plan + '_>;
+
+    /// Runs these seeds, as a test.
+    ///
+    /// # Panics
+    ///
+    /// With the shrunk run, if a check fails. Also if the runs together lack a rare event.
+    fn assert_holds(&self, seeds: Range<u64>) {
+        let tally = self.plan(Options::default()).search(seeds);
+        let tally = tally.unwrap_or_else(|failure| panic!("{failure}"));
+        let missing = tally.missing();
+        assert!(
+            missing.is_empty() && tally.of("replies") > 0,
+            "no run has a reply, or {missing:?}; they have {tally}"
+        );
+    }
+}
+
+impl<S: Subject> Simulated for S {
+    fn name(&self) -> &'static str {
+        S::NAME
+    }
+
+    fn bug_names(&self) -> Vec<(&'static str, &'static str)> {
+        self.bugs().iter().map(|it| (it.name, it.about)).collect()
+    }
+
+    fn plan(&self, options: Options<'_>) -> Box<dyn Plan + '_> {
+        let mut bugs = self.bugs().into_iter();
+        Box::new(Swarm {
+            subject: self,
+            members: options.members,
+            bug: bugs.find(|bug| Some(bug.name) == options.bug),
+        })
+    }
+}
+
+struct Swarm<'a, S: Subject> {
+    subject: &'a S,
+    members: Option<usize>,
+    bug: Option<Bug<S::Machine>>,
+}
+
+/// All that a seed draws before its run begins.
+struct Drawn<S: Subject> {
+    machines: Vec<S::Machine>,
+    adversary: Option<Adversary<S::Machine>>,
+    /// As many nodes as a Byzantine protocol tolerates. They crash in the end.
+    doomed: NodeSet,
+    /// The doomed nodes, or none.
+    byzantine: NodeSet,
+    steps: Vec<Step>,
+    dice: Dice,
+}
+
+impl<S: Subject> Swarm<'_, S> {
+    fn draw(&self, seed: u64) -> Drawn<S> {
+        let mut dice = Dice::new(seed);
+        let machines = self.subject.machines(&mut dice.fork(), self.members);
+        let adversary = self.subject.adversary(&machines[0]);
+        let mut doomed = NodeSet::EMPTY;
+        if let Some(adversary) = &adversary {
+            for _ in 0..adversary.count {
+                // The first nodes are the first leaders.
+                let candidates = adversary.candidates.difference(doomed).iter().take(3);
+                doomed.extend(dice.any_node(candidates.collect()));
+            }
+        }
+        let byzantine = dice.any_of(&[NodeSet::EMPTY, doomed, doomed]);
+        Drawn {
+            machines,
+            adversary,
+            doomed,
+            byzantine,
+            steps: schedule::draw(&mut dice.fork(), !byzantine.is_empty()),
+            dice,
+        }
+    }
+
+    /// Enters the events into a tally that some run must meet.
+    fn expect(&self, tally: &mut Tally, drawn: &Drawn<S>) {
+        let mut kinds = vec!["replies", "histories linearizable"];
+        kinds.extend(S::RARE_EVENTS);
+        let mut actions = Action::FAULTS.to_vec();
+        actions.push(Action::Ambush);
+        if self.subject.oracle().is_some() {
+            kinds.push("steps refined");
+        }
+        if self.subject.promises(&drawn.machines[0]).retries != Retries::Never {
+            kinds.push("replies repeated");
+        }
+        if drawn.adversary.is_some() {
+            actions.extend([Action::Equivocate, Action::Meddle, Action::LoseDisk]);
+        }
+        kinds.iter().for_each(|kind| tally.expect(kind));
+        actions.iter().for_each(|it| tally.expect(&it.kind()));
+    }
+}
+
+impl<S: Subject> Plan for Swarm<'_, S> {
+    fn steps(&self, seed: u64) -> usize {
+        self.draw(seed).steps.len()
+    }
+
+    fn follow(
+        &self,
+        seed: u64,
+        is_kept: &dyn Fn(usize) -> bool,
+        is_explained: bool,
+    ) -> Result<Tally, Failure> {
+        let mut drawn = self.draw(seed);
+        let bug = self.bug.as_ref().map(|it| it.modification.clone());
+        let mut cluster = Cluster::unstarted(self.subject, &drawn.machines, seed);
+        cluster.simulation.bug.clone_from(&bug);
+        cluster.monitor().checks_invariant = bug.is_none();
+        cluster.monitor().byzantine = drawn.byzantine;
+        cluster.simulation.jitter = drawn.dice.any_of(&[Duration::ZERO, ms(1), ms(1)]);
+        if is_explained {
+            let machines = &drawn.machines;
+            cluster.log = Some(vec![format!(
+                "{} nodes like {:?}",
+                machines.len(),
+                machines[0]
+            )]);
+            cluster.simulation.recording = Some(Vec::new());
+        }
+        let nemesis = Nemesis::new(
+            &mut cluster.simulation,
+            NodeSet::first(drawn.machines.len()),
+            drawn.byzantine,
+            drawn.adversary.as_ref(),
+            drawn.dice.fork(),
+        );
+        let mut run = Run { cluster, nemesis };
+        let outcome = quietly(&mut || {
+            run.cluster.simulation.start_all(drawn.machines.clone());
+            for (_, step) in drawn.steps.iter().enumerate().filter(|it| is_kept(it.0)) {
+                run.take(step);
+            }
+            run.end(drawn.doomed, &mut drawn.dice);
+        });
+        let Err(violation) = outcome else {
+            let mut tally = run.cluster.tally().clone();
+            self.expect(&mut tally, &drawn);
+            return Ok(tally);
+        };
+        let path = run.cluster.simulation.recording.take().map(|recording| {
+            let name = format!("seed-{seed}");
+            let oracle = self.subject.oracle();
+            recording::path(
+                &name,
+                &drawn.machines,
+                bug,
+                oracle,
+                drawn.byzantine,
+                &recording,
+            )
+        });
+        Err(Failure {
+            seed,
+            violation,
+            log: run.cluster.log.take().unwrap_or_default(),
+            path,
+        })
+    }
+}
+
+/// A cluster that follows a schedule.
+struct Run<'a, S: Subject> {
+    cluster: Cluster<'a, S>,
+    nemesis: Nemesis<S::Machine>,
+}
+
+impl<S: Subject> Run<'_, S> {
+    /// Runs until the time of the step, and takes it.
+    fn take(&mut self, step: &Step) {
+        let pause = step.at.saturating_sub(self.cluster.simulation.now);
+        self.cluster.run(pause);
+        self.act(step.action, &mut step.dice.clone());
+    }
+
+    fn act(&mut self, action: Action, dice: &mut Dice) {
+        let any = dice.any_node(self.cluster.monitor().nodes);
+        let any = any.unwrap_or(NodeId(0));
+        let victim = self.nemesis.victim(dice);
+        let is_taken = if action == Action::Call {
+            self.call(any, dice)
+        } else if action == Action::Retry {
+            self.retry(any, dice)
+        } else if action == Action::Operate {
+            self.operate(dice)
+        } else if action == Action::LoseDisk {
+            self.lose_disk(dice)
+        } else if action == Action::WrongClock {
+            let error = dice.any_of(&[-5_000, -50, 0, 1, 50, 5_000]);
+            self.cluster.clock_errors.insert(victim, error);
+            self.cluster
+                .note(|| format!("the clock of {victim} is off by {error} ms"));
+            true
+        } else {
+            let done = self
+                .nemesis
+                .inject(&mut self.cluster.simulation, action, victim, dice);
+            done.map(|line| self.cluster.note(|| line)).is_some()
+        };
+        if is_taken {
+            self.cluster.monitor().tally.count(&action.kind());
+        }
+    }
+
+    /// True if clients may call this node.
+    fn is_usable(&mut self, node: NodeId) -> bool {
+        self.cluster.simulation.live().contains(node)
+            && !self.cluster.monitor().byzantine.contains(node)
+    }
+
+    fn call(&mut self, node: NodeId, dice: &mut Dice) -> bool {
+        let is_usable = self.is_usable(node);
+        if is_usable {
+            let operation = self.cluster.workload.any(dice, &self.cluster.operations);
+            self.cluster.call(node, operation, dice.one_in(2));
+        }
+        is_usable
+    }
+
+    /// Repeats one of the last few requests.
+    fn retry(&mut self, node: NodeId, dice: &mut Dice) -> bool {
+        let age = dice.any_of(&[1, 2, 3, 5, 8, 20]);
+        let request = self.cluster.operations.len().checked_sub(age);
+        let request = request.filter(|_| self.is_usable(node));
+        request
+            .and_then(|it| self.cluster.retry(node, it))
+            .is_some()
+    }
+
+    fn operate(&mut self, dice: &mut Dice) -> bool {
+        let node = self.nemesis.busiest();
+        let is_usable = self.is_usable(node);
+        if is_usable {
+            self.cluster.operate(node, dice);
+        }
+        is_usable
+    }
+
+    /// Restarts a node with an empty disk. A Byzantine node may always forget what it has said.
+    fn lose_disk(&mut self, dice: &mut Dice) -> bool {
+        let cluster = &mut self.cluster;
+        let replaceable = cluster.subject.replaceable(&cluster.simulation);
+        let nodes = replaceable.union(cluster.monitor().byzantine);
+        let Some(node) = dice.any_node(nodes.intersection(cluster.simulation.live())) else {
+            return false;
+        };
+        cluster.note(|| format!("{node} restarts with an empty disk"));
+        let machine = cluster.simulation.members[&node].machine.clone();
+        cluster.simulation.start(node, machine, Default::default());
+        true
+    }
+
+    /// Ends the faults, and checks progress and the whole history. Clocks stay wrong. The `doomed`
+    /// nodes are as many as a Byzantine protocol tolerates.
+    fn end(&mut self, doomed: NodeSet, dice: &mut Dice) {
+        self.act(Action::Heal, dice);
+        self.act(Action::OldMessages, dice);
+        let cluster = &mut self.cluster;
+        let all = cluster.simulation.live();
+        cluster.simulation.jitter = Duration::ZERO;
+        cluster.assert_all_answered();
+        cluster.assert_serves(all, 1);
+        if !doomed.is_empty() {
+            // Byzantine nodes could keep the others busy for ever, so only their end brings rest.
+            cluster.note(|| format!("{doomed} crash for good"));
+            doomed.iter().for_each(|it| cluster.simulation.crash(it));
+            cluster.assert_serves(all, WRITES_WITHOUT_BYZANTINE);
+        }
+        let last_arrival = cluster.simulation.last_arrival().unwrap_or_default();
+        cluster.run((last_arrival + ms(1)).saturating_sub(cluster.simulation.now));
+        cluster.assert_comes_to_rest();
+        cluster.assert_serves_at_once();
+        cluster.assert_survives_a_failure(self.nemesis.busiest(), dice);
+        cluster.assert_linearizable();
+    }
+}

@@ -1,0 +1,535 @@
+//! The causal store: single nodes, long random runs of three, and the laws of its values.
+
+mod storm;
+
+use std::collections::VecDeque;
+
+use quorate_checker::engine::{Options, ignore_progress, search};
+use quorate_checker::world::AnyWorld;
+use quorate_machine::{
+    CallId, Input, Machine as _, NodeId, NodeSet, Output, State, Step, boot, step,
+};
+use quorate_protocols::storage::causal::{
+    COUNT_MAX, Call, Causal, Durable, Event, KEY_BYTES_MAX, Message, PUSHED_MAX, Refusal, Timer,
+    Update, VALUE_BYTES_MAX, Version, WAITING_MAX,
+};
+use quorate_protocols::values::clock::{Relation, Vector};
+use quorate_published_models::causal_broadcast::{causal_broadcast, repeated_broadcast};
+
+use crate::prelude::*;
+
+#[test]
+#[ignore = "long: `cargo test-long` runs it"]
+fn causal_broadcast_has_the_published_counts_of_states() {
+    let states = |world: &AnyWorld| {
+        let outcome = search(world, Options::default(), &mut ignore_progress);
+        assert_eq!(outcome.verdict.to_string(), "EXHAUSTED");
+        outcome.unique
+    };
+    assert_eq!(states(&causal_broadcast(3, 3)), 5_131);
+    assert_eq!(states(&causal_broadcast(4, 3)), 155_505);
+    assert_eq!(states(&repeated_broadcast(3, 2)), 4_900);
+    assert_eq!(states(&repeated_broadcast(3, 3)), 732_262);
+}
+
+fn machine(me: u64) -> Causal {
+    Causal {
+        held_max: 4,
+        ..Causal::new(NodeId(me), NodeSet::first(3))
+    }
+}
+
+fn vector(counts: impl IntoIterator<Item = (u64, u64)>) -> Vector {
+    let counts = counts.into_iter();
+    counts.map(|(node, count)| (NodeId(node), count)).collect()
+}
+
+fn update(origin: u64, counts: impl IntoIterator<Item = (u64, u64)>, value: &str) -> Update {
+    Update {
+        key: "x".to_owned(),
+        version: Version {
+            origin: NodeId(origin),
+            stamp: vector(counts),
+            value: value.to_owned(),
+        },
+    }
+}
+
+fn put(call_id: CallId, token: Vector, value: &str) -> Input<Causal> {
+    let key = "x".to_owned();
+    let value = value.to_owned();
+    Input::Call(Call::Put {
+        call_id,
+        token,
+        key,
+        value,
+    })
+}
+
+fn get(call_id: CallId, token: Vector) -> Input<Causal> {
+    let key = "x".to_owned();
+    Input::Call(Call::Get {
+        call_id,
+        token,
+        key,
+    })
+}
+
+fn from(node: u64, update: Update) -> Input<Causal> {
+    let from = NodeId(node);
+    let message = Message::Update(update);
+    Input::Message { from, message }
+}
+
+fn events_of(inputs: impl IntoIterator<Item = Input<Causal>>) -> Vec<Event> {
+    events_in(outputs_of(&machine(0), inputs))
+}
+
+fn refusals(inputs: impl IntoIterator<Item = Input<Causal>>) -> Vec<Refusal> {
+    pick!(events_of(inputs), Event::Refused { refusal, .. } => refusal)
+}
+
+#[test]
+fn calls_out_of_bounds_are_refused() {
+    let sized_put = |key_bytes, value_bytes| Call::Put {
+        call_id: 0,
+        token: Vector::new(),
+        key: "k".repeat(key_bytes),
+        value: "v".repeat(value_bytes),
+    };
+    let sized_get = |key_bytes| Call::Get {
+        call_id: 0,
+        token: Vector::new(),
+        key: "k".repeat(key_bytes),
+    };
+    for longest in [
+        sized_put(KEY_BYTES_MAX, VALUE_BYTES_MAX),
+        sized_get(KEY_BYTES_MAX),
+    ] {
+        assert_eq!(refusals([Input::Call(longest)]), []);
+    }
+    for too_long in [
+        sized_put(KEY_BYTES_MAX + 1, 1),
+        sized_put(1, VALUE_BYTES_MAX + 1),
+        sized_get(KEY_BYTES_MAX + 1),
+    ] {
+        assert_eq!(refusals([Input::Call(too_long)]), [Refusal::TooLong]);
+    }
+    assert_eq!(
+        refusals([get(0, vector([(3, 1)]))]),
+        [Refusal::UnknownMember]
+    );
+    assert_eq!(
+        refusals([get(0, vector([(64, 1)]))]),
+        [Refusal::UnknownMember]
+    );
+}
+
+#[test]
+fn a_session_that_has_seen_an_update_lost_by_the_disk_is_refused() {
+    assert_eq!(refusals([get(0, vector([(0, 1)]))]), [Refusal::Behind]);
+}
+
+#[test]
+fn a_node_with_too_many_waiting_calls_refuses_more() {
+    let count = WAITING_MAX as u64;
+    let machine = machine(0);
+    let mut state = boot(&machine, Durable::default()).state;
+    let mut call = |call_id| events_in(give(&machine, &mut state, get(call_id, vector([(1, 1)]))));
+    assert!((0..count).all(|call_id| call(call_id).is_empty()));
+    let refusals = pick!(call(count), Event::Refused { refusal, .. } => refusal);
+    assert_eq!(refusals, [Refusal::Busy]);
+    assert!(machine.holds(&state));
+}
+
+#[test]
+fn a_call_waits_for_the_updates_in_its_token() {
+    let early = get(7, vector([(1, 1)]));
+    assert_eq!(events_of([early.clone()]), []);
+    let late = from(1, update(1, [(1, 1)], "A"));
+    let events = events_of([early.clone(), late]);
+    let call_id = 7;
+    let value = Some("A".to_owned());
+    let token = vector([(1, 1)]);
+    let got = Event::Got {
+        call_id,
+        value,
+        token,
+    };
+    assert_eq!(events.last(), Some(&got));
+    let never = Input::Timer(Timer::GiveUp(7));
+    let refusal = Refusal::Behind;
+    assert_eq!(
+        events_of([early, never]),
+        [Event::Refused { call_id, refusal }]
+    );
+}
+
+#[test]
+fn a_put_answers_with_the_token_that_a_get_elsewhere_needs() {
+    let events = events_of([
+        from(1, update(1, [(1, 1)], "A")),
+        put(3, vector([(1, 1)]), "B"),
+    ]);
+    let call_id = 3;
+    let token = vector([(0, 1), (1, 1)]);
+    assert_eq!(events.last(), Some(&Event::Done { call_id, token }));
+}
+
+#[test]
+fn a_node_refuses_puts_when_its_count_is_exhausted() {
+    let machine = machine(0);
+    let Step { mut state, .. } = boot(&machine, Durable::default());
+    let all = vector([(0, COUNT_MAX)]);
+    state.durable.clock = all.clone();
+    state.durable.stable = all.clone();
+    for other in [1, 2] {
+        state.durable.known.insert(NodeId(other), all.clone());
+    }
+    let Step { state, sealed } = step(&machine, state, put(0, Vector::new(), "A"));
+    assert_eq!(state.durable.clock, all);
+    let call_id = 0;
+    let refusal = Refusal::Exhausted;
+    let outputs = sealed.persist(|_| Ok::<(), ()>(()));
+    let refused = Output::Event(Event::Refused { call_id, refusal });
+    assert_eq!(outputs, Ok(vec![refused]));
+}
+
+/// Only a disk that lost updates leaves other nodes with more updates of a node than itself.
+#[test]
+fn an_update_with_a_lost_cause_of_the_own_node_is_not_held_back() {
+    let unknown = from(1, update(1, [(0, 1), (1, 1)], "A"));
+    let events = events_of([unknown, put(0, Vector::new(), "B")]);
+    let is_delivery = |event: &Event| matches!(event, Event::Delivered(_));
+    assert!(!events.iter().any(is_delivery));
+}
+
+#[test]
+fn invalid_messages_are_ignored() {
+    let machine = machine(0);
+    let state = boot(&machine, Durable::default()).state;
+    let ignores = |from, message| is_ignored(&machine, &state, NodeId(from), message);
+    let sized = |key_bytes, value_bytes| {
+        Message::Update(Update {
+            key: "k".repeat(key_bytes),
+            ..update(1, [(1, 1)], &"v".repeat(value_bytes))
+        })
+    };
+    let stamped = |counts: &[(u64, u64)]| Message::Update(update(1, counts.iter().copied(), "A"));
+    let relay = |member, counts: &[(u64, u64)]| Message::Relay {
+        member: NodeId(member),
+        delivered: vector(counts.iter().copied()),
+    };
+    assert!(!ignores(1, sized(KEY_BYTES_MAX, VALUE_BYTES_MAX)));
+    assert!(!ignores(1, stamped(&[(1, COUNT_MAX)])));
+    assert!(ignores(0, sized(1, 1)), "the sender is the node itself");
+    assert!(ignores(9, sized(1, 1)), "the sender is no member");
+    for invalid in [
+        sized(KEY_BYTES_MAX + 1, 1),
+        sized(1, VALUE_BYTES_MAX + 1),
+        stamped(&[]),
+        stamped(&[(1, 1), (9, 1)]),
+        stamped(&[(1, COUNT_MAX + 1)]),
+        stamped(&[(0, 1), (1, 1)]),
+        Message::Acknowledge(vector([(1, 1), (9, 1)])),
+        Message::Acknowledge(vector([(1, COUNT_MAX + 1)])),
+        relay(0, &[(1, 1)]),
+        relay(9, &[(1, 1)]),
+        relay(1, &[(1, 1), (9, 1)]),
+    ] {
+        assert!(ignores(1, invalid.clone()), "{invalid:?}");
+    }
+}
+
+/// No check can tell these updates from valid ones. Two of them have the same dot, and the one with
+/// the latest dot has a lower rank than both.
+#[test]
+fn forged_stamps_deliver_each_dot_once() {
+    let own = (0..3).map(|call_id| put(call_id, Vector::new(), "A"));
+    let forged = [
+        update(1, [(1, 3)], "B"),
+        update(1, [(0, 2), (1, 2)], "B"),
+        update(1, [(0, 3), (1, 2)], "B"),
+        update(1, [(1, 1)], "B"),
+    ];
+    let events = events_of(own.chain(forged.map(|update| from(1, update))));
+    let delivered = pick!(events, Event::Delivered(update) => update.version.dot().counter);
+    assert_eq!(delivered, [1, 2, 3]);
+}
+
+#[test]
+fn a_timeout_refuses_only_its_own_call() {
+    let events = events_of([
+        get(7, vector([(1, 1)])),
+        get(8, vector([(1, 1)])),
+        Input::Timer(Timer::GiveUp(7)),
+        Input::Timer(Timer::GiveUp(7)),
+        from(1, update(1, [(1, 1)], "A")),
+    ]);
+    assert_eq!(
+        pick!(&events, Event::Refused { call_id, .. } => *call_id),
+        [7]
+    );
+    assert_eq!(pick!(&events, Event::Got { call_id, .. } => *call_id), [8]);
+}
+
+/// A datagram has 1,200 bytes, of which the frame takes less than a tenth.
+#[test]
+fn the_longest_messages_fit_a_datagram() {
+    let members = NodeSet::first(64);
+    let longest: Vector = members.iter().map(|node| (node, COUNT_MAX)).collect();
+    let update = Update {
+        key: "k".repeat(KEY_BYTES_MAX),
+        version: Version {
+            origin: NodeId(63),
+            stamp: longest.clone(),
+            value: "v".repeat(VALUE_BYTES_MAX),
+        },
+    };
+    assert!(update.is_sound(members));
+    for message in [Message::Update(update), Message::Acknowledge(longest)] {
+        assert_fits(&message);
+    }
+}
+
+/// A message in flight.
+#[derive(Clone)]
+struct Sent {
+    from: NodeId,
+    to: NodeId,
+    message: Message,
+}
+
+/// Three nodes and a lossy network, for longer runs than those of the worlds.
+struct Cluster {
+    machines: Vec<Causal>,
+    states: Vec<State<Causal>>,
+    messages: VecDeque<Sent>,
+    events: Vec<Vec<Event>>,
+}
+
+impl Cluster {
+    fn new(held_max: usize) -> Self {
+        let machines: Vec<Causal> = (0..3)
+            .map(|me| Causal {
+                held_max,
+                ..machine(me)
+            })
+            .collect();
+        let booted = machines.iter().map(|it| boot(it, Durable::default()).state);
+        Self {
+            states: booted.collect(),
+            machines,
+            messages: VecDeque::new(),
+            events: vec![Vec::new(); 3],
+        }
+    }
+
+    fn act(&mut self, node: usize, input: Input<Causal>) {
+        let machine = &self.machines[node];
+        let Step { state, sealed } = step(machine, self.states[node].clone(), input);
+        assert!(machine.holds(&state));
+        self.states[node] = state;
+        for output in released(sealed) {
+            match output {
+                Output::Send { to, message } => self.messages.push_back(Sent {
+                    from: machine.me,
+                    to,
+                    message,
+                }),
+                Output::Event(event) => self.events[node].push(event),
+                Output::SetTimer(_) | Output::CancelTimer(_) => {}
+            }
+        }
+    }
+
+    fn receive(&mut self, Sent { from, to, message }: Sent) {
+        let to = usize::try_from(to.0).expect("one of three");
+        self.act(to, Input::Message { from, message });
+    }
+
+    /// Delivers all messages and fires timers until no node has anything left to send.
+    fn recover(&mut self) {
+        for _ in 0..1_000 {
+            while let Some(message) = self.messages.pop_front() {
+                self.receive(message);
+            }
+            if self.states.iter().all(|it| it.durable.log.is_empty()) {
+                return;
+            }
+            (0..3).for_each(|node| self.act(node, Input::Timer(Timer::Push)));
+        }
+        panic!("the recovery does not end");
+    }
+}
+
+/// A member that gained only one update in each interval would never catch up under load, and the
+/// logs of the others would grow without end.
+#[test]
+fn a_member_that_has_missed_updates_gains_a_full_batch_from_each_push() {
+    let mut cluster = Cluster::new(0);
+    for call_id in 0..3 * PUSHED_MAX as u64 {
+        cluster.act(0, put(call_id, Vector::new(), "A"));
+    }
+    cluster.messages.clear();
+    for _ in 0..3 {
+        cluster.act(0, Input::Timer(Timer::Push));
+        while let Some(message) = cluster.messages.pop_front() {
+            cluster.receive(message);
+        }
+    }
+    for state in &cluster.states {
+        assert_eq!(state.durable.clock, cluster.states[0].durable.clock);
+    }
+}
+
+#[derive(Clone, Debug)]
+enum Action {
+    Put(usize),
+    Push(usize),
+    /// Delivers one of the messages under way, and keeps it there.
+    Receive(prop::sample::Index),
+    Lose(prop::sample::Index),
+    Crash(usize),
+}
+
+fn action() -> impl Strategy<Value = Action> {
+    any_of! {
+        3 => Action::Put(0..3_usize),
+        1 => Action::Push(0..3_usize),
+        6 => Action::Receive(any::<prop::sample::Index>()),
+        3 => Action::Lose(any::<prop::sample::Index>()),
+        1 => Action::Crash(0..3_usize),
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(100))]
+
+    #[test]
+    fn long_runs_deliver_in_causal_order_and_converge(
+        held_max in 0..4_usize,
+        actions in vec(action(), 0..120),
+    ) {
+        let mut cluster = Cluster::new(held_max);
+        for (number, action) in (0..).zip(actions) {
+            match action {
+                Action::Put(node) => {
+                    cluster.act(node, put(number, Vector::new(), &number.to_string()));
+                }
+                Action::Push(node) => cluster.act(node, Input::Timer(Timer::Push)),
+                Action::Receive(_) | Action::Lose(_) if cluster.messages.is_empty() => {}
+                Action::Receive(which) => {
+                    let message = cluster.messages[which.index(cluster.messages.len())].clone();
+                    cluster.receive(message);
+                }
+                Action::Lose(which) => {
+                    let which = which.index(cluster.messages.len());
+                    cluster.messages.remove(which);
+                }
+                Action::Crash(node) => {
+                    let durable = cluster.states[node].durable.clone();
+                    cluster.states[node] = boot(&cluster.machines[node], durable).state;
+                }
+            }
+        }
+        cluster.recover();
+        let first = &cluster.states[0].durable;
+        for state in &cluster.states {
+            prop_assert_eq!(&state.durable.clock, &first.clock);
+            prop_assert_eq!(&state.durable.store, &first.store);
+        }
+        for events in &cluster.events {
+            let mut clock = Vector::new();
+            let mut count = 0;
+            for event in events {
+                if let Event::Sent(update) | Event::Delivered(update) = event {
+                    prop_assert!(update.version.is_next(&clock));
+                    clock.merge(&update.version.stamp);
+                    count += 1;
+                }
+            }
+            prop_assert_eq!(count, first.clock.iter().map(|(_, count)| count).sum::<u64>());
+        }
+    }
+}
+
+fn node() -> impl Strategy<Value = NodeId> {
+    prop_oneof![12 => 0..4_u64, 1 => Just(64_u64), 1 => any::<u64>()].prop_map(NodeId)
+}
+
+fn some_vector() -> impl Strategy<Value = Vector> {
+    let count = prop_oneof![16 => 1..4_u64, 1 => Just(COUNT_MAX), 1 => Just(u64::MAX)];
+    vec((node(), count), 0..4).prop_map(Vector::from_iter)
+}
+
+fn some_version() -> impl Strategy<Value = Version> {
+    let value = prop_oneof![8 => "[AB]", 1 => "v{513}"];
+    any_of! { Version { origin: node(), stamp: some_vector(), value: value } }
+}
+
+fn some_update() -> impl Strategy<Value = Update> {
+    any_of! { Update { key: "[xy]", version: some_version() } }
+}
+
+/// Messages with plausible stamps, and with any.
+fn message() -> impl Strategy<Value = Message> {
+    let early = (0..4_u64, 1..4_u64, 0..2_u64, "[AB]").prop_map(|(origin, count, cause, value)| {
+        let mut counts = vec![(origin, count)];
+        if cause > 0 {
+            counts.push(((origin + 1) % 3, cause));
+        }
+        update(origin, counts, &value)
+    });
+    any_of! {
+        8 => Message::Update(early),
+        4 => Message::Update(some_update()),
+        3 => Message::Acknowledge(some_vector()),
+    }
+}
+
+fn call() -> impl Strategy<Value = Call> {
+    let value = prop_oneof![8 => "[AB]", 1 => "v{513}"];
+    any_of! {
+        Call::Put { call_id: 0..8_u64, token: some_vector(), key: "[xy]", value: value },
+        Call::Get { call_id: 0..8_u64, token: some_vector(), key: "[xy]" },
+    }
+}
+
+fn one_move() -> impl Strategy<Value = Move<Causal>> {
+    let timer = any_of! { Timer::Push, Timer::Inquire, Timer::GiveUp(0..8_u64) };
+    any_move([4, 12, 2], call(), node(), message(), timer)
+}
+
+proptest! {
+    #[test]
+    fn the_contract_of_every_machine_holds(
+        me in 0..4_u64,
+        members in 1..4_usize,
+        held_max in 0..4_usize,
+        moves in vec(one_move(), 0..80),
+    ) {
+        let members = NodeSet::first(members);
+        let machine = Causal { held_max, ..Causal::new(NodeId(me), members) };
+        contract::check(&machine, moves);
+    }
+
+    #[test]
+    fn an_update_has_a_higher_rank_than_its_causes(one in some_version(), other in some_version()) {
+        let counts: u128 = other.stamp.iter().map(|(_, count)| u128::from(count)).sum();
+        prop_assume!(counts < u128::from(u64::MAX));
+        if one.stamp.compare(&other.stamp) == Relation::Before {
+            prop_assert!(one.rank() < other.rank());
+        }
+    }
+
+    #[test]
+    fn an_update_is_next_only_once(version in some_version(), clock in some_vector()) {
+        let mut later = clock.clone();
+        later.merge(&version.stamp);
+        if version.is_next(&clock) {
+            prop_assert!(!version.is_next(&later));
+            prop_assert!(!clock.covers(version.dot()) && later.covers(version.dot()));
+        }
+    }
+}

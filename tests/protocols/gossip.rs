@@ -1,0 +1,715 @@
+//! Gossip: the contract of every machine, refusals, trees, the cost of repairs, and random
+//! schedules beyond the worlds.
+
+mod repair;
+mod storm;
+mod tree;
+
+use std::collections::{BTreeSet, VecDeque};
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use quorate_checker::contract::{self, Move};
+use quorate_machine::{CallId, Input, Machine as _, NodeId, Output, State, boot};
+use quorate_protocols::storage::gossip::{
+    Batch, Call, Cell, Conflicts, Cursor, Digest, Durable, Event, Exchange, Gossip, KEY_BYTES_MAX,
+    Message, Overwrites, Refusal, SIBLINGS_MAX, Side, Tally, Timer, Update, VALUE_BYTES_MAX, Value,
+};
+use quorate_protocols::values::clock::{Dot, Vector, Version};
+use quorate_protocols::values::group::Group;
+
+use crate::harness::{any_move, events_in, give, node, outputs_of, pick};
+
+fn machine(members: usize, conflicts: Conflicts) -> Gossip {
+    Gossip {
+        conflicts,
+        batch_max: 2,
+        block_size: 3,
+        radix: 2,
+        retries_max: 1,
+        ..Gossip::new(NodeId(0), Group::first(members))
+    }
+}
+
+/// The events of a single node that gets these calls.
+fn events_of(machine: &Gossip, calls: impl IntoIterator<Item = Call>) -> Vec<Event> {
+    events_in(outputs_of(machine, calls.into_iter().map(Input::Call)))
+}
+
+fn put(call_id: CallId, key: &str, value: &str, overwrites: Overwrites) -> Call {
+    Call::Put {
+        call_id,
+        key: key.to_owned(),
+        value: value.to_owned(),
+        overwrites,
+    }
+}
+
+#[test]
+fn calls_that_fit_no_message_are_refused() {
+    let machine = machine(3, Conflicts::Siblings);
+    let refused = |call| match events_of(&machine, [call]).as_slice() {
+        [
+            Event::Refused {
+                call_id: 7,
+                refusal,
+            },
+        ] => Some(*refusal),
+        _ => None,
+    };
+    let long = "v".repeat(VALUE_BYTES_MAX + 1);
+    let key = "k".repeat(KEY_BYTES_MAX + 1);
+    let read = |node, time| Overwrites::Read([(NodeId(node), time)].into_iter().collect());
+    assert_eq!(
+        refused(put(7, "x", &long, Overwrites::Local)),
+        Some(Refusal::TooLong)
+    );
+    assert_eq!(
+        refused(put(7, &key, "A", Overwrites::Local)),
+        Some(Refusal::TooLong)
+    );
+    assert_eq!(
+        refused(put(7, "x", "A", read(3, 1))),
+        Some(Refusal::UnknownMember)
+    );
+    assert_eq!(
+        refused(put(7, "x", "A", read(1, u64::MAX))),
+        Some(Refusal::Exhausted)
+    );
+    assert_eq!(refused(put(7, "x", "A", read(1, 9))), None);
+    let longest = put(7, &key[1..], &long[1..], Overwrites::Local);
+    assert_eq!(refused(longest), None);
+}
+
+#[test]
+fn a_key_with_too_many_siblings_takes_no_blind_write() {
+    let machine = machine(3, Conflicts::Siblings);
+    let blind = |call_id| put(call_id, "x", "A", Overwrites::Read(Vector::new()));
+    let last = SIBLINGS_MAX as u64;
+    let refusal = Refusal::TooManySiblings;
+    let events = events_of(&machine, (0..=last).map(blind));
+    assert_eq!(
+        events.last(),
+        Some(&Event::Refused {
+            call_id: last,
+            refusal
+        })
+    );
+    let events = events_of(
+        &machine,
+        (0..last)
+            .map(blind)
+            .chain([put(last, "x", "B", Overwrites::Local)]),
+    );
+    assert!(matches!(events.last(), Some(Event::Done { .. })));
+}
+
+#[test]
+fn a_write_is_later_than_what_its_client_read_elsewhere() {
+    let machine = machine(3, Conflicts::LastWriterWins);
+    let read = Overwrites::Read([(NodeId(2), 41)].into_iter().collect());
+    let events = events_of(&machine, [put(0, "x", "A", read)]);
+    let [Event::Done { dot, .. }] = events.as_slice() else {
+        panic!("{events:?}");
+    };
+    let node = NodeId(0);
+    let counter = 42;
+    assert_eq!(*dot, Dot { node, counter });
+}
+
+#[test]
+fn a_write_replaces_exactly_the_values_that_its_client_has_read() {
+    let mut cluster = Cluster::new(&machine(2, Conflicts::Siblings), 2);
+    let mut write_and_read = |value, context| {
+        let write = put(0, "x", value, Overwrites::Read(context));
+        cluster.give(0, Input::Call(write));
+        let key = "x".to_owned();
+        match cluster
+            .give(0, Input::Call(Call::Get { call_id: 1, key }))
+            .pop()
+        {
+            Some(Event::Got {
+                values, context, ..
+            }) => (values, context),
+            other => panic!("{other:?}"),
+        }
+    };
+    let (_, context) = write_and_read("A", Vector::new());
+    assert_eq!(write_and_read("B", Vector::new()).0, ["A", "B"]);
+    assert_eq!(write_and_read("C", context).0, ["B", "C"]);
+}
+
+#[test]
+fn a_push_that_no_member_can_have_sent_is_ignored() {
+    let (me, peer, outsider) = (NodeId(0), NodeId(1), NodeId(9));
+    let update = |key: &str, node, past: &[(NodeId, u64)]| {
+        let version = Version {
+            dot: Dot { node, counter: 5 },
+            past: past.iter().copied().collect(),
+            value: Some("A".to_owned()),
+        };
+        Update {
+            origin: peer,
+            after: 0,
+            upto: 5,
+            cells: vec![(key.to_owned(), Cell::try_from(vec![version]).unwrap())],
+        }
+    };
+    let changes_the_node = |from, update| {
+        let mut cluster = Cluster::new(&machine(3, Conflicts::Siblings), 1);
+        let before = cluster.nodes[0].1.clone();
+        let message = Message::Push(update);
+        cluster.give(0, Input::Message { from, message });
+        cluster.nodes[0].1 != before
+    };
+    let valid = || update("x", peer, &[]);
+    assert!(changes_the_node(peer, valid()));
+    for (from, invalid) in [
+        (me, valid()),
+        (outsider, valid()),
+        (peer, update("x", outsider, &[])),
+        (peer, update("x", peer, &[(outsider, 1)])),
+        (peer, update("x", peer, &[(me, 6)])),
+        (peer, update(&"k".repeat(KEY_BYTES_MAX + 1), peer, &[])),
+        (
+            peer,
+            Update {
+                origin: outsider,
+                ..valid()
+            },
+        ),
+        (
+            peer,
+            Update {
+                after: 6,
+                ..valid()
+            },
+        ),
+    ] {
+        assert!(
+            !changes_the_node(from, invalid.clone()),
+            "{from}: {invalid:?}"
+        );
+    }
+}
+
+/// A timer that each write restarted would never fire under a steady load.
+#[test]
+fn steady_writes_postpone_no_timer() {
+    let machine = machine(4, Conflicts::Siblings);
+    let delete = |call_id: CallId| {
+        Input::Call(Call::Delete {
+            call_id,
+            key: call_id.to_string(),
+            overwrites: Overwrites::Local,
+        })
+    };
+    let push_after_gap = |after: u64| Input::Message {
+        from: NodeId(1),
+        message: Message::Push(Update {
+            origin: NodeId(1),
+            after,
+            upto: after + 1,
+            cells: Vec::new(),
+        }),
+    };
+    let inputs = (1..4).flat_map(|round| [delete(round), push_after_gap(round)]);
+    let started = pick!(outputs_of(&machine, inputs), Output::SetTimer(timer) => timer);
+    assert!(started.contains(&Timer::Sweep) && started.contains(&Timer::Repair(NodeId(1))));
+    assert_eq!(
+        BTreeSet::from_iter(&started).len(),
+        started.len(),
+        "{started:?}"
+    );
+}
+
+#[test]
+fn trees_span_all_with_small_views_and_tours_visit_all() {
+    for count in (1..40).chain([216, 217, 1_000]) {
+        let group = Group::first(count);
+        let me = NodeId(count as u64 / 3);
+        let depth = (0..5).find(|it| count <= 6_usize.pow(*it)).unwrap();
+        let mut level = vec![me];
+        let mut all = vec![me];
+        for _ in 0..depth {
+            for parent in std::mem::take(&mut level) {
+                let children = group.children(6, me, parent);
+                assert!(
+                    children
+                        .iter()
+                        .all(|it| group.parent(6, me, *it) == Some(parent))
+                );
+                level.extend(children);
+            }
+            all.extend(&level);
+        }
+        all.sort_unstable();
+        assert_eq!(all, group.ids());
+        let view: BTreeSet<_> = all
+            .iter()
+            .flat_map(|root| group.children(6, *root, me))
+            .collect();
+        assert!(view.len() <= 19.min(5 * depth as usize));
+        let tour = std::iter::successors(group.next_peer(me, None), |it| {
+            group.next_peer(me, Some(*it))
+        });
+        assert_eq!(
+            tour.take(count - 1)
+                .chain([me])
+                .collect::<BTreeSet<_>>()
+                .len(),
+            count
+        );
+    }
+}
+
+/// The operator's commands find the members that have not answered in this way.
+#[test]
+fn a_group_without_some_members_has_exactly_the_rest() {
+    let group = |ids: &[u64]| ids.iter().copied().map(NodeId).collect::<Group>();
+    let rest = group(&[0, 1, 70, 999]).without(&group(&[1, 2, 999]));
+    assert_eq!(rest, group(&[0, 70]));
+}
+
+/// The first members of a group, with their timers and the messages on their way.
+#[derive(Default)]
+struct Cluster {
+    nodes: Vec<(Gossip, State<Gossip>)>,
+    timers: BTreeSet<(usize, Timer)>,
+    network: VecDeque<(usize, Input<Gossip>)>,
+}
+
+impl Cluster {
+    fn new(machine: &Gossip, count: usize) -> Self {
+        let mut cluster = Self::default();
+        for (at, &me) in machine.members.ids()[..count].iter().enumerate() {
+            let state = boot(machine, Durable::default()).state;
+            cluster.nodes.push((
+                Gossip {
+                    me,
+                    ..machine.clone()
+                },
+                state,
+            ));
+            cluster.restart(at);
+        }
+        cluster
+    }
+
+    fn restart(&mut self, at: usize) {
+        let (machine, state) = &mut self.nodes[at];
+        let booted = boot(machine, state.durable.clone());
+        *state = booted.state;
+        self.timers.retain(|it| it.0 != at);
+        self.perform(at, booted.sealed.timers().cloned().collect());
+    }
+
+    fn give(&mut self, at: usize, input: Input<Gossip>) -> Vec<Event> {
+        let (machine, state) = &mut self.nodes[at];
+        let outputs = give(machine, state, input);
+        self.perform(at, outputs.clone());
+        events_in(outputs)
+    }
+
+    fn perform(&mut self, at: usize, outputs: Vec<Output<Gossip>>) {
+        let from = NodeId(at as u64);
+        for output in outputs {
+            match output {
+                Output::Send { to, message } => self
+                    .network
+                    .push_back((to.0.try_into().unwrap(), Input::Message { from, message })),
+                Output::SetTimer(timer) => _ = self.timers.insert((at, timer)),
+                Output::CancelTimer(timer) => _ = self.timers.remove(&(at, timer)),
+                Output::Event(_) => {}
+            }
+        }
+    }
+
+    fn fire(&mut self, is_due: impl Fn(usize) -> bool) {
+        for timer in self.timers.clone() {
+            if is_due(timer.0) && self.timers.remove(&timer) {
+                self.give(timer.0, Input::Timer(timer.1));
+            }
+        }
+    }
+
+    /// Runs the first `running` nodes without faults, for long enough that they converge.
+    fn run_rounds(&mut self, running: usize) {
+        for _ in 0..15 {
+            self.fire(|at| at < running);
+            self.settle(running);
+        }
+    }
+
+    fn assert_only_anti_entropy_continues(&self) {
+        assert_eq!(self.timers.len(), self.nodes.len(), "{:?}", self.timers);
+        for (_, State { volatile, .. }) in &self.nodes {
+            assert!(volatile.unacknowledged.is_empty() && volatile.repairs.is_empty());
+        }
+    }
+
+    /// Delivers all messages to the first nodes. Returns their lengths.
+    fn settle(&mut self, running: usize) -> Vec<usize> {
+        let mut lengths = Vec::new();
+        while let Some((to, input)) = self.network.pop_front() {
+            lengths.push(postcard::to_stdvec(&input).unwrap().len());
+            if to < running {
+                self.give(to, input);
+            }
+        }
+        lengths
+    }
+}
+
+#[test]
+fn an_exchange_costs_the_difference_whatever_the_clocks_did() {
+    let machine = Gossip {
+        is_eager: false,
+        ..Gossip::new(NodeId(0), Group::first(1_000))
+    };
+    let mut cluster = Cluster::new(&machine, 2);
+    let mut exchange = |puts: Vec<(usize, Call)>| {
+        cluster.give(0, Input::Timer(Timer::Gossip(NodeId(1))));
+        for (at, put) in puts {
+            cluster.give(at, Input::Call(put));
+        }
+        let lengths = cluster.settle(2);
+        assert_eq!(cluster.nodes[0].1.durable, cluster.nodes[1].1.durable);
+        // A batch has up to 16 datagrams of 1,200 bytes, of which a frame takes less than a tenth.
+        assert!(lengths.iter().all(|bytes| *bytes <= 16 * 1_100));
+        (lengths.len(), lengths.iter().sum::<usize>())
+    };
+    let value = "v".repeat(VALUE_BYTES_MAX);
+    let long = |key: usize| {
+        (
+            key % 2,
+            put(
+                0,
+                &format!("{key:KEY_BYTES_MAX$}"),
+                &value,
+                Overwrites::Local,
+            ),
+        )
+    };
+    let all = exchange((0..1_000).map(long).collect());
+    assert!(matches!(all, (..80, ..500_000)), "{all:?}");
+    let leap = Overwrites::Read([(NodeId(1), 1 << 60)].into_iter().collect());
+    assert!(matches!(
+        exchange(vec![(1, put(0, "x", "A", leap))]),
+        (4, ..200)
+    ));
+    assert_eq!(exchange(Vec::new()).0, 1);
+}
+
+#[test]
+fn an_exchange_of_equal_nodes_is_one_message_even_if_both_have_missed_a_write() {
+    let mut cluster = Cluster::new(&Gossip::new(NodeId(0), Group::first(3)), 3);
+    cluster.give(2, Input::Call(put(0, "lost", "A", Overwrites::Local)));
+    cluster.network.clear();
+    cluster.give(2, Input::Call(put(1, "x", "B", Overwrites::Local)));
+    cluster.settle(2);
+    assert_eq!(cluster.nodes[0].1.durable.values("x"), ["B"]);
+    cluster.give(0, Input::Timer(Timer::Gossip(NodeId(1))));
+    assert_eq!(cluster.settle(2).len(), 1);
+}
+
+#[test]
+fn a_write_takes_one_push_for_each_other_member() {
+    let machine = Gossip::new(NodeId(0), Group::first(43));
+    let mut cluster = Cluster::new(&machine, 43);
+    cluster.give(42, Input::Call(put(0, "x", "A", Overwrites::Local)));
+    let messages = cluster.settle(43).len();
+    assert!(
+        cluster
+            .nodes
+            .iter()
+            .all(|it| it.1.durable.values("x") == ["A"])
+    );
+    // Only a member that has children in the tree acknowledges a push.
+    assert!(
+        messages <= 42 + 43 / usize::from(machine.radix),
+        "{messages}"
+    );
+    cluster.assert_only_anti_entropy_continues();
+}
+
+/// Two keys may sort at the same time of an origin, if the context of one names the write of the
+/// other. The next batch begins after that time, so a batch that ended between them would lose one.
+#[test]
+fn one_exchange_carries_all_keys_in_the_smallest_batches() {
+    let machine = Gossip {
+        is_eager: false,
+        batch_max: 1,
+        block_size: 1,
+        ..machine(3, Conflicts::Siblings)
+    };
+    let mut cluster = Cluster::new(&machine, 3);
+    let read = Overwrites::Read([(NodeId(2), 1)].into_iter().collect());
+    cluster.give(2, Input::Call(put(0, "b", "B", Overwrites::Local)));
+    cluster.give(2, Input::Call(put(0, "c", "C", Overwrites::Local)));
+    cluster.give(1, Input::Call(put(0, "a", "A", read)));
+    for (at, peer) in [(1, 2), (0, 1)] {
+        cluster.give(at, Input::Timer(Timer::Gossip(NodeId(peer))));
+        cluster.settle(3);
+    }
+    assert_eq!(cluster.nodes[0].1.durable.cells.len(), 3);
+    assert_eq!(cluster.nodes[0].1.durable, cluster.nodes[1].1.durable);
+}
+
+/// One random step of [`converges`].
+#[derive(Clone, Copy, Debug)]
+struct RandomStep {
+    /// A number below 100 that selects a write, a delete, a restart, a timer or a delivery.
+    kind: u8,
+    /// The node that acts. For a delivery, a larger number selects a more recent message.
+    at: usize,
+    /// Selects the key of a write, or the message of a delivery.
+    choice: usize,
+}
+
+fn random_step() -> impl Strategy<Value = RandomStep> {
+    let numbers = (0..100_u8, 0..6_usize, 0..256_usize);
+    numbers.prop_map(|(kind, at, choice)| RandomStep { kind, at, choice })
+}
+
+/// Runs six nodes with four keys through writes, deletes, restarts, and messages in any order, and
+/// then without faults. All must end with the values that no write superseded, and without
+/// tombstones.
+fn converges(conflicts: Conflicts, moves: Vec<RandomStep>) {
+    let mut cluster = Cluster::new(&machine(6, conflicts), 6);
+    let mut writes = Vec::new();
+    for RandomStep { kind, at, choice } in moves {
+        match kind {
+            0..4 => {
+                let key = (choice % 4).to_string();
+                let overwrites = Overwrites::Local;
+                let value = (kind > 0).then(|| writes.len().to_string());
+                let call = match &value {
+                    Some(value) => put(0, &key, value, overwrites),
+                    None => Call::Delete {
+                        call_id: 0,
+                        key: key.clone(),
+                        overwrites,
+                    },
+                };
+                let Some(Event::Done { dot, past, .. }) = cluster.give(at, Input::Call(call)).pop()
+                else {
+                    panic!("refused")
+                };
+                writes.push((key, Version { dot, past, value }));
+            }
+            4 => cluster.restart(at),
+            5..20 => cluster.fire(|it| it == at),
+            // Mostly a recent message; sometimes a copy stays, to arrive much later.
+            _ => {
+                if let Some((to, input)) = cluster.network.remove(
+                    cluster
+                        .network
+                        .len()
+                        .saturating_sub(1 + (choice >> (2 * at))),
+                ) {
+                    if kind < 30 {
+                        cluster.network.push_front((to, input.clone()));
+                    }
+                    cluster.give(to, input);
+                }
+            }
+        }
+    }
+    let mut late = std::mem::take(&mut cluster.network);
+    // First without the last node.
+    for running in [5, 6] {
+        cluster.run_rounds(running);
+        let values = cluster.nodes[..running]
+            .iter()
+            .map(|it| ["0", "1", "2", "3"].map(|key| it.1.durable.values(key)));
+        assert_eq!(values.collect::<BTreeSet<_>>().len(), 1);
+    }
+    cluster.assert_only_anti_entropy_continues();
+    cluster.network.append(&mut late);
+    cluster.settle(6);
+    let left = writes.iter().filter(|(key, old)| {
+        old.value.is_some()
+            && !writes
+                .iter()
+                .any(|(other, new)| key == other && conflicts.is_superseded(old, new))
+    });
+    let left: BTreeSet<Dot> = left.map(|it| it.1.dot).collect();
+    for (machine, state) in &cluster.nodes {
+        let stored = state.durable.cells.values().flat_map(Cell::versions);
+        assert_eq!(stored.map(|it| it.dot).collect::<BTreeSet<_>>(), left);
+        assert!(machine.holds(state));
+    }
+    // A node that has restarted since it removed a tombstone no longer knows that the sweep is
+    // over. A late `Sweep` message rightly makes it sweep again, and that sweep must end, too.
+    cluster.run_rounds(6);
+    cluster.assert_only_anti_entropy_continues();
+}
+
+fn time() -> impl Strategy<Value = u64> {
+    prop_oneof![8 => 0..6_u64, 1 => Just(u64::MAX), 1 => any::<u64>()]
+}
+
+fn vector() -> impl Strategy<Value = Vector> {
+    vec((node(), time()), 0..4).prop_map(|counts| {
+        let counts = counts.into_iter().filter(|(_, count)| *count > 0);
+        counts.collect()
+    })
+}
+
+fn key() -> impl Strategy<Value = String> {
+    prop_oneof![8 => "[xy]", 1 => "k{65}"]
+}
+
+fn version() -> impl Strategy<Value = Version<Value>> {
+    let value =
+        prop_oneof![4 => Just(None), 8 => "[AB]".prop_map(Some), 1 => "v{385}".prop_map(Some)];
+    (node(), time(), vector(), value).prop_map(|(node, counter, past, value)| Version {
+        dot: Dot { node, counter },
+        past,
+        value,
+    })
+}
+
+fn cell() -> impl Strategy<Value = Cell> {
+    vec(version(), 0..3).prop_map(|mut versions| {
+        versions.sort_by_key(|version| version.dot);
+        Cell::try_from(versions).unwrap_or_default()
+    })
+}
+
+fn exchange() -> impl Strategy<Value = Exchange> {
+    prop_oneof![
+        Just(Exchange::Push),
+        Just(Exchange::Pull),
+        Just(Exchange::PushPull)
+    ]
+}
+
+fn update() -> impl Strategy<Value = Update> {
+    (node(), time(), time(), vec((key(), cell()), 0..4)).prop_map(|(origin, after, upto, cells)| {
+        Update {
+            origin,
+            after,
+            upto,
+            cells,
+        }
+    })
+}
+
+fn side() -> impl Strategy<Value = Side> {
+    let any = (time(), time()).prop_map(|(closed, acknowledged)| Side {
+        closed,
+        acknowledged,
+    });
+    prop_oneof![Just(Side::default()), any]
+}
+
+fn poll_or_tally() -> impl Strategy<Value = Message> {
+    let poll = (time(), any::<u64>()).prop_map(|(wanted, hash)| Message::Poll { wanted, hash });
+    let tally = (vector(), vector()).prop_map(|(closed, acknowledged)| Tally {
+        closed,
+        acknowledged,
+    });
+    let answer = (time(), tally, vector()).prop_map(|(stable, tally, written)| Message::Tally {
+        stable,
+        tally,
+        written,
+    });
+    prop_oneof![poll, answer]
+}
+
+fn message() -> impl Strategy<Value = Message> {
+    let cursor = (time(), time()).prop_map(|(upto, until)| Cursor { upto, until });
+    let batch = prop_oneof![
+        Just(Batch::Only),
+        Just(Batch::Last),
+        time().prop_map(Batch::Until)
+    ];
+    let block = prop_oneof![0..2_usize, any::<usize>()];
+    prop_oneof![
+        update().prop_map(Message::Push),
+        node().prop_map(Message::Ack),
+        vec(time(), 0..3).prop_map(Message::Summary),
+        (exchange(), block, vector(), vector()).prop_map(|(exchange, block, seen, strays)| {
+            Message::Digest(Digest {
+                exchange,
+                block,
+                seen,
+                strays: strays.into(),
+            })
+        }),
+        (version(), proptest::option::of(cursor)).prop_map(|(it, cursor)| Message::Fetch {
+            after: it.dot,
+            is_bulk: false,
+            cursor
+        }),
+        (update(), batch).prop_map(|(update, batch)| Message::Delta(update, batch)),
+        (time(), side()).prop_map(|(wanted, known)| Message::Sweep { wanted, known }),
+        (side(), side(), vector()).prop_map(|(known, side, seen)| Message::Report {
+            known,
+            side,
+            seen
+        }),
+        poll_or_tally(),
+    ]
+}
+
+fn call() -> impl Strategy<Value = Call> {
+    let overwrites = prop_oneof![Just(Overwrites::Local), vector().prop_map(Overwrites::Read)];
+    (any::<u64>(), key(), overwrites, 0..3_u8).prop_map(|(call_id, key, overwrites, kind)| {
+        match kind {
+            0 => Call::Get { call_id, key },
+            1 => Call::Delete {
+                call_id,
+                key,
+                overwrites,
+            },
+            _ => Call::Put {
+                call_id,
+                key,
+                value: "A".to_owned(),
+                overwrites,
+            },
+        }
+    })
+}
+
+fn timer() -> impl Strategy<Value = Timer> {
+    node().prop_flat_map(|peer| {
+        prop_oneof![
+            Just(Timer::Gossip(peer)),
+            Just(Timer::Visit(peer)),
+            Just(Timer::Bypass(peer, NodeId(0))),
+            Just(Timer::Repair(peer)),
+            Just(Timer::Sweep),
+            Just(Timer::Overdue)
+        ]
+    })
+}
+
+fn one_move() -> impl Strategy<Value = Move<Gossip>> {
+    any_move([4, 12, 2], call(), node(), message(), timer())
+}
+
+proptest! {
+    #[test]
+    #[ignore = "long: `cargo test-long` runs it"]
+    fn six_nodes_converge(moves in vec(random_step(), 0..1_000)) {
+        converges(Conflicts::Siblings, moves.clone());
+        converges(Conflicts::LastWriterWins, moves);
+    }
+
+    #[test]
+    fn the_contract_of_every_machine_holds(
+        me in 0..4_u64,
+        members in 1..6_usize,
+        siblings in any::<bool>(),
+        is_partial in any::<bool>(),
+        moves in vec(one_move(), 0..60),
+    ) {
+        let conflicts = if siblings { Conflicts::Siblings } else { Conflicts::LastWriterWins };
+        let machine = Gossip { me: NodeId(me), is_partial, ..machine(members, conflicts) };
+        contract::check(&machine, moves);
+    }
+}

@@ -1,0 +1,57 @@
+//! The tests of the protocols: random runs, directed runs, and single steps.
+#![allow(missing_docs, reason = "the names say it; this crate is not published")]
+
+mod atomic_commit;
+mod backoff;
+mod batch;
+mod cache;
+mod cap;
+mod causal;
+mod clock;
+mod crdt;
+mod database;
+mod detector;
+mod expired;
+mod gossip;
+mod harness;
+mod keyspace;
+mod kv;
+mod large_groups;
+mod lease;
+mod matrix;
+mod membership;
+mod merkle;
+mod paxos_commit;
+mod pbft;
+mod pbft_paper;
+mod raft;
+mod raft_paper;
+mod rebalance;
+mod register;
+mod request_ids;
+mod ring;
+mod service;
+mod shake;
+mod simulated;
+mod singleton;
+mod split_brain;
+mod store;
+mod swim;
+mod sync;
+mod tidy;
+mod timeout_conflicts;
+mod transaction_commit;
+mod two_phase_commit;
+mod vsr;
+mod wall_clock;
+
+// This links the crate, and with it the allocator.
+use quorate_tests as _;
+
+/// The names that most tests need.
+mod prelude {
+    pub(crate) use proptest::{collection::vec, option, prelude::*};
+    pub(crate) use quorate_checker::contract::{self, Move};
+
+    pub(crate) use crate::harness::*;
+}

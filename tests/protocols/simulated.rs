@@ -1,0 +1,131 @@
+//! Every protocol that is a subject of the simulation keeps its promises in random runs, and
+//! catches its seeded bugs. `cargo model simulate` runs further seeds.
+
+use quorate_checker::refinement::REFINES;
+use quorate_checker::trace::replay;
+use quorate_models::pbft::SimulatedPbft;
+use quorate_models::raft::SimulatedRaft;
+use quorate_models::rebalance::SimulatedDatabase;
+use quorate_models::register::SimulatedRegister;
+use quorate_models::store::SimulatedStore;
+use quorate_simulation::{Cluster, Dice, Enlarged, Failure, Options, Plan, Simulated, Subject};
+
+/// The number of seeds, from the first on, among which one must catch a seeded bug.
+const SEEDS_PER_BUG: u64 = 1_000;
+
+#[test]
+fn register() {
+    SimulatedRegister.assert_holds(0..20);
+}
+
+#[test]
+fn raft() {
+    SimulatedRaft.assert_holds(0..100);
+}
+
+#[test]
+fn pbft() {
+    SimulatedPbft.assert_holds(0..40);
+}
+
+#[test]
+fn database() {
+    SimulatedDatabase.assert_holds(0..40);
+}
+
+#[test]
+fn store() {
+    SimulatedStore.assert_holds(0..60);
+}
+
+/// The first run that catches a bug.
+fn catch(plan: &dyn Plan) -> Option<Failure> {
+    (0..SEEDS_PER_BUG).find_map(|seed| plan.run(seed).err())
+}
+
+fn with(bug: &str) -> Options<'_> {
+    Options {
+        bug: Some(bug),
+        ..Options::default()
+    }
+}
+
+#[test]
+#[ignore = "long: `cargo test-long` runs it"]
+fn each_seeded_bug_is_caught_by_a_seed_that_passes_without_it() {
+    for protocol in quorate_models::simulations() {
+        for (bug, _) in protocol.bug_names() {
+            let seed = catch(&*protocol.plan(with(bug))).expect(bug).seed;
+            let without = protocol.plan(Options::default()).run(seed);
+            assert!(without.is_ok(), "{bug}: {without:?}");
+        }
+    }
+}
+
+#[test]
+fn a_failing_run_is_shrunk_and_is_a_counterexample_of_a_world() {
+    let plan = SimulatedRaft.plan(with("stale-acknowledgement"));
+    let shrunk = plan.shrink(&catch(&*plan).unwrap());
+    assert_eq!(shrunk.promise(), REFINES);
+    // A whole run has about a hundred steps, and most of them get an answer too.
+    assert!((1..50).contains(&shrunk.log.len()), "{shrunk}");
+    let path = shrunk.path.unwrap();
+    assert_eq!(path.violated, Some(REFINES));
+    assert_eq!(
+        replay(&path.world, &path.actions).len(),
+        path.actions.len() + 1
+    );
+}
+
+#[test]
+fn a_run_is_a_function_of_its_seed() {
+    for protocol in quorate_models::simulations() {
+        let run = |seed| protocol.plan(Options::default()).run(seed).unwrap();
+        assert_eq!(run(1), run(1));
+        assert_ne!(run(1), run(2));
+    }
+}
+
+#[test]
+#[should_panic(expected = "no run has a reply")]
+fn a_search_in_which_nothing_happens_fails() {
+    SimulatedStore.assert_holds(0..0);
+}
+
+/// The axioms of a specification are tested when a member boots.
+#[test]
+#[ignore = "long: `cargo test-long` runs it"]
+fn the_real_quorums_satisfy_the_axioms_at_every_size() {
+    fn boot_each_size<S: Subject>(subject: &S, largest: usize) {
+        for members in 1..=largest {
+            let machines = subject.machines(&mut Dice::new(0), Some(members));
+            drop(Cluster::new(subject, machines, 0));
+        }
+    }
+    // PBFT is served with up to 25 members, and the others with up to 64, of which two subjects
+    // keep one as a spare.
+    boot_each_size(&SimulatedPbft, 25);
+    boot_each_size(&SimulatedRegister, 64);
+    boot_each_size(&SimulatedStore, 64);
+    boot_each_size(&SimulatedRaft, 63);
+    boot_each_size(&SimulatedDatabase, 63);
+}
+
+/// The first world of each protocol, beyond its bounds.
+#[test]
+#[ignore = "long: `cargo test-long` runs it"]
+fn every_protocol_keeps_its_properties_in_an_enlarged_world() {
+    for protocol in quorate_models::unpinned_registry() {
+        let Some(check) = protocol.worlds.first() else {
+            continue;
+        };
+        let plan = Enlarged::new(&check.world(), None, None).unwrap();
+        if let Err(failure) = plan.search(0..10) {
+            panic!(
+                "cargo model simulate {} --world {}: {failure}",
+                protocol.name,
+                check.name()
+            );
+        }
+    }
+}
