@@ -138,7 +138,7 @@ fn tally(run: &Run) -> Tally {
         tally.expect(&format!("runs in which {REPLIES}"));
     }
     // One such property for each scripted call would only repeat `REPLIES`.
-    let is_of_one_call = |name: &str| name != REPLIES && name.ends_with("] gets a reply");
+    let is_of_one_call = |name: &str| name.ends_with("] gets a reply");
     for name in run.reached.iter().filter(|it| !is_of_one_call(it)) {
         tally.count(&format!("runs in which {name}"));
     }
@@ -196,6 +196,12 @@ impl Stage {
             .run
             .take(action, &mut |count| self.dice.any_place(count));
         self.emit(outputs, out);
+    }
+
+    /// Like [`Stage::take`], for an action that may have become impossible.
+    fn take_if_possible(&mut self, action: Move, out: &mut Outbox<Actor>) {
+        let action = Some(action).filter(|it| self.run.is_possible(it));
+        self.take(action, out);
     }
 
     fn emit(&mut self, outputs: Outputs, out: &mut Outbox<Actor>) {
@@ -317,9 +323,8 @@ impl Machine for Actor {
 
     fn on_call(&self, _: &mut State<Self>, number: usize, out: &mut Outbox<Self>) {
         let mut stage = self.stage.lock();
-        let action = Some(stage.chosen[number].clone());
-        let action = action.filter(|it| stage.run.is_possible(it));
-        stage.take(action, out);
+        let action = stage.chosen[number].clone();
+        stage.take_if_possible(action, out);
     }
 
     fn on_message(&self, _: &mut State<Self>, _: NodeId, ticket: Ticket, out: &mut Outbox<Self>) {
@@ -338,10 +343,8 @@ impl Machine for Actor {
         let mut stage = self.stage.lock();
         let node = self.me;
         let timer = stage.timers[number].0.clone();
-        let fire = Move::Fire { node, timer };
-        // A timer that was cancelled is no longer possible.
-        let fire = Some(fire).filter(|it| stage.run.is_possible(it));
-        stage.take(fire, out);
+        // The timer may have been cancelled.
+        stage.take_if_possible(Move::Fire { node, timer }, out);
         // The world may have held the timer back, for an assumption or a full link.
         if stage.inputs_left > 0 && stage.run.timers(node).contains(&stage.timers[number].0) {
             out.set_timer(number);
@@ -420,47 +423,60 @@ impl Driver {
             step.action
         };
         if matches!(action, Action::Call | Action::Retry) {
-            // The client is drawn first, or one that may call any node would make most calls.
-            let stage = self.stage.lock();
-            let clients = 0..stage.run.state().environment.clients.len();
-            let calls_of = |wanted| {
-                stage.run.possible(|it| {
-                    matches!(it, Move::Call { client, .. } | Move::Retry { client, .. }
-                        if *client == wanted)
-                })
-            };
-            let calls: Vec<_> = clients.map(calls_of).filter(|it| !it.is_empty()).collect();
-            drop(stage);
-            let call = dice.pick(&calls).and_then(|calls| dice.pick(&calls));
-            let call = call.filter(|_| dice.one_in(self.calls_one_in));
-            return self.choose(call);
+            return self.choose(self.any_call(dice));
         } else if action == Action::Meddle {
-            let meddling = self.meddling(dice);
-            return self.choose(meddling);
+            return self.choose(self.meddling(dice));
+        } else if matches!(action, Action::Crash | Action::Restart) {
+            self.crash_in_world(victim, dice);
+        } else if action == Action::Heal {
+            if dice.one_in(4) {
+                self.stage.lock().check_progress();
+            }
+            self.drain_ordered_links();
         }
+        self.nemesis
+            .inject(&mut self.simulation, action, victim, dice);
+    }
+
+    /// The next call of a random client, unless this step is one of those that make none. The
+    /// client is drawn before its node, or one that may call any node would make most calls.
+    fn any_call(&self, dice: &mut Dice) -> Option<Move> {
+        let client_of = |action: &Move| {
+            if let Move::Call { client, .. } | Move::Retry { client, .. } = action {
+                Some(*client)
+            } else {
+                None
+            }
+        };
+        let calls = self.stage.lock().run.possible(|it| client_of(it).is_some());
+        let by_client = calls.chunk_by(|one, next| client_of(one) == client_of(next));
+        let of_client = dice.pick(&by_client.collect::<Vec<_>>())?;
+        dice.pick(of_client)
+            .filter(|_| dice.one_in(self.calls_one_in))
+    }
+
+    /// May let the node crash in the world too, if the world permits that.
+    fn crash_in_world(&self, node: NodeId, dice: &mut Dice) {
+        let run = &mut self.stage.lock().run;
+        let correct = run.world().len() - run.world().fault_budget().byzantine;
+        let down = correct - run.state().running().count();
+        let crash = Move::Crash(node);
+        if down < self.down_max && dice.one_in(self.crashes_one_in) && run.is_possible(&crash) {
+            run.take(crash, &mut |_| 0);
+        }
+    }
+
+    /// Lets all that is queued on ordered links arrive. A lost message would otherwise hold up its
+    /// link for ever, and nobody has sent the notice of a broken connection.
+    fn drain_ordered_links(&mut self) {
         let mut stage = self.stage.lock();
-        let crash = Move::Crash(victim);
-        let world = stage.run.world();
-        let correct = world.len() - world.fault_budget().byzantine;
-        let down = correct - stage.run.state().running().count();
-        let is_crash = matches!(action, Action::Crash | Action::Restart) && down < self.down_max;
-        if is_crash && dice.one_in(self.crashes_one_in) && stage.run.is_possible(&crash) {
-            stage.run.take(crash, &mut |_| 0);
-        } else if action == Action::Heal && dice.one_in(4) {
-            stage.check_progress();
-        }
-        // A lost message would hold up an ordered link for ever, and nobody has sent the notice of
-        // a broken connection. So all that is queued there arrives when the links heal.
-        if action == Action::Heal && is_ordered(&stage.run) {
+        if is_ordered(&stage.run) {
             let queued = stage.run.state().network.clone();
             for sent in queued.iter() {
                 let ticket = stage.ticket(sent.clone());
                 self.simulation.inject(sent.from, sent.to, ticket);
             }
         }
-        drop(stage);
-        self.nemesis
-            .inject(&mut self.simulation, action, victim, dice);
     }
 
     /// A forgery that changes its receiver, a break of a link, or the arrival of any message.

@@ -454,7 +454,7 @@ impl<M: Machine> Simulation<M> {
         events
     }
 
-    /// Puts a message on its link. Outside the checker, all messages between machines pass here.
+    /// Puts a message on its link, where it meets the interceptor and the faults.
     fn send(&mut self, from: NodeId, to: NodeId, message: M::Message, mut departure: Duration) {
         let bytes = encoded_bytes(&message);
         self.traffic.messages += 1;

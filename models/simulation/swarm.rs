@@ -40,7 +40,7 @@ pub trait Simulated: Sync {
     /// The name and the description of each seeded bug.
     fn bug_names(&self) -> Vec<(&'static str, &'static str)>;
 
-    /// The subject's random test. A bug that the subject lacks is not seeded.
+    /// The subject's random test. If the options name no bug of this subject, none is seeded.
     fn plan(&self, options: Options<'_>) -> Box<dyn Plan + '_>;
 
     /// Runs these seeds, as a test.
@@ -88,7 +88,7 @@ struct Swarm<'a, S: Subject> {
 struct Drawn<S: Subject> {
     machines: Vec<S::Machine>,
     adversary: Option<Adversary<S::Machine>>,
-    /// As many nodes as a Byzantine protocol tolerates. They crash in the end.
+    /// The f nodes whose failure a Byzantine protocol tolerates. They crash once the faults end.
     doomed: NodeSet,
     /// The doomed nodes, or none.
     byzantine: NodeSet,

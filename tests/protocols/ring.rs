@@ -355,8 +355,8 @@ static CLASHING: LazyLock<Vec<Layout>> = LazyLock::new(|| {
     layouts.collect()
 });
 
-/// The ring itself is slow to build, so it is compared with its specification once for each layout,
-/// and the properties share that placement.
+/// One test covers all properties, because a ring is slow to build. Each layout's ring is built
+/// here, and a property builds only the other rings that it compares with that one.
 #[test]
 #[ignore = "long: `cargo test-long` runs it"]
 fn every_small_ring_places_as_specified_and_has_the_properties() {

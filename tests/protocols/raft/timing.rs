@@ -152,8 +152,8 @@ impl Trio {
         follower
     }
 
-    /// Counts the traffic that reaches a node from now on. So many messages with entries are lost
-    /// first.
+    /// Counts the traffic that reaches a node from now on. Of the messages that are not heartbeats,
+    /// the first `losses` are lost, and are not counted.
     fn watch(&mut self, node: NodeId, mut losses: usize) -> Rc<Cell<Traffic>> {
         let traffic = Rc::new(Cell::new(Traffic::default()));
         let shared = Rc::clone(&traffic);
