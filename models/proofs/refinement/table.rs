@@ -1,5 +1,7 @@
 //! The true atoms of one symbol at one node.
 
+use std::hash::{Hash, Hasher};
+
 use super::values::Value;
 use crate::logic::{Column, Extent, Kind, Symbol};
 
@@ -24,12 +26,30 @@ pub(super) fn covers_row(columns: &[Column], given: &[Value], asked: &[Value]) -
 
 /// A sorted set of rows of one width. The table of a function has the result in its last column,
 /// and no row whose result is 0.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, Eq)]
 pub(super) struct Table {
     width: usize,
     /// Needed for the width 0, where the cells cannot tell whether there is a row.
     len: usize,
     cells: Vec<Value>,
+}
+
+/// True if two rows or lists of cells are equal. `==` would call `memcmp`, which on some processors
+/// is very slow for an empty list, because its pointer dangles. Most tables are empty.
+fn is_same(one: &[Value], other: &[Value]) -> bool {
+    one.len() == other.len() && one.iter().zip(other).all(|(one, other)| one == other)
+}
+
+impl PartialEq for Table {
+    fn eq(&self, other: &Self) -> bool {
+        (self.width, self.len) == (other.width, other.len) && is_same(&self.cells, &other.cells)
+    }
+}
+
+impl Hash for Table {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        (self.width, self.len, &self.cells).hash(hasher);
+    }
 }
 
 impl Table {
@@ -72,7 +92,7 @@ impl Table {
         prefix: &[Value],
     ) -> impl Iterator<Item = &'a [Value]> {
         let rows = (self.lower_bound(prefix)..self.len).map(|index| self.row(index));
-        rows.take_while(move |row| row.starts_with(prefix))
+        rows.take_while(move |row| is_same(&row[..prefix.len()], prefix))
     }
 
     pub(super) fn has(&self, row: &[Value]) -> bool {
