@@ -375,7 +375,7 @@ impl Collect<'_> {
                 Entry::Outputs { outputs, .. } => {
                     let Some(audit) = audit else { continue };
                     for event in outputs.into_iter().filter_map(event::<M>) {
-                        if let Some(call_id) = M::call_id(&event)
+                        if let Some((call_id, _)) = M::answered(&event)
                             && let Some(key) = keys.remove(&call_id)
                             && let Some(version) = audit.version(&event, &key)
                         {

@@ -196,6 +196,22 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
         let _ = before;
         self.holds(after)
     }
+
+    /// The id by which an event will answer `call`. By default no event does, so nobody waits.
+    fn call_id(call: &Self::Call) -> Option<CallId> {
+        let _ = call;
+        None
+    }
+
+    /// The call that `event` answers, if it answers one, and whether that call has taken effect.
+    /// The reply itself stays in the event.
+    ///
+    /// The clients of worlds, of simulations and of a deployed node all learn the end of a call
+    /// from this method. So a refusal means to a real client what it meant when it was checked.
+    fn answered(event: &Self::Event) -> Option<(CallId, protocol::Answer<()>)> {
+        let _ = event;
+        None
+    }
 }
 
 /// The whole state of one node, apart from its timers, which the runtime or the checker tracks.

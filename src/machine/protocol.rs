@@ -208,6 +208,17 @@ pub enum Answer<R> {
     Unknown,
 }
 
+impl<R> Answer<R> {
+    /// The same answer without its reply.
+    pub fn kind(&self) -> Answer<()> {
+        match self {
+            Self::Reply(_) => Answer::Reply(()),
+            Self::Refused => Answer::Refused,
+            Self::Unknown => Answer::Unknown,
+        }
+    }
+}
+
 /// Adapts one node of a [`Protocol`] to the [`Machine`] trait, which the checker and the runtime
 /// require.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -350,5 +361,13 @@ impl<P: Protocol> Machine for Member<P> {
 
     fn delay(&self, timer: &P::Timer) -> Range<Duration> {
         self.protocol.delay(timer)
+    }
+
+    fn call_id(call: &Self::Call) -> Option<CallId> {
+        Some(call.0)
+    }
+
+    fn answered(event: &Self::Event) -> Option<(CallId, Answer<()>)> {
+        Some((event.0, event.1.kind()))
     }
 }

@@ -80,7 +80,7 @@ impl<M: FromSettings> Cluster<M> {
                 match output {
                     Output::Send { to, message } => inputs
                         .push_back((to.0.try_into().unwrap(), Input::Message { from, message })),
-                    Output::Event(event) if M::call_id(&event).is_some() => answer = Some(event),
+                    Output::Event(event) if M::answered(&event).is_some() => answer = Some(event),
                     _ => {}
                 }
             }

@@ -138,14 +138,6 @@ impl Machine for Paxos {
 pub struct Chosen(NodeSet);
 
 impl Ghost<Paxos> for Chosen {
-    fn call_id((): &()) -> Option<u64> {
-        None
-    }
-
-    fn finished(_: &NodeId) -> Option<u64> {
-        None
-    }
-
     fn on_event(&mut self, _: NodeId, value: &NodeId) {
         self.0.insert(*value);
     }

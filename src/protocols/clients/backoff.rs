@@ -59,6 +59,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, NodeId, Outbox, State};
 
 /// One node: the server, or a client.
@@ -256,6 +257,18 @@ impl Machine for Backoff {
             let (Stage::Tries(doublings) | Stage::Waits(doublings)) = stage;
             doublings <= self.doublings_max
         })
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        Some(call.call_id)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        match event {
+            Event::Returned { call_id } => Some((*call_id, Answer::Reply(()))),
+            Event::Refused { call_id } => Some((*call_id, Answer::Refused)),
+            Event::Tried { .. } | Event::Waits { .. } => None,
+        }
     }
 }
 

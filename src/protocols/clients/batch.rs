@@ -66,6 +66,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Seq, State};
 use quorate_values::timeouts::{Timeout, spread};
 
@@ -429,6 +430,21 @@ impl Machine for Batch {
             && *in_flight <= self.items_max
             && batch_bytes <= u64::from(self.bytes_max)
             && state.volatile.taken <= self.room
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        let (Call::Append { call_id, .. } | Call::Read { call_id, .. }) = call;
+        Some(*call_id)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        match event {
+            Event::Returned { call_id, .. } | Event::Read { call_id, .. } => {
+                Some((*call_id, Answer::Reply(())))
+            }
+            Event::Refused { call_id, .. } => Some((*call_id, Answer::Refused)),
+            Event::Queued { .. } | Event::Sent { .. } | Event::Appended { .. } => None,
+        }
     }
 }
 

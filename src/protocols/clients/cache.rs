@@ -64,6 +64,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 use quorate_values::timeouts::{Timeout, spread};
 
@@ -534,5 +535,23 @@ impl Machine for Cache {
                 .entries
                 .values()
                 .all(|entry| entry.ticks <= self.kept_ticks)
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        let (Call::Get { call_id, .. } | Call::Put { call_id, .. }) = call;
+        Some(*call_id)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        match event {
+            Event::Got { call_id, .. } | Event::Put { call_id, .. } => {
+                Some((*call_id, Answer::Reply(())))
+            }
+            Event::Unanswered { call_id } | Event::Refused { call_id } => {
+                Some((*call_id, Answer::Refused))
+            }
+            Event::Unknown { call_id } => Some((*call_id, Answer::Unknown)),
+            Event::Ticked | Event::Stored { .. } => None,
+        }
     }
 }

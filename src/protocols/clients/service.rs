@@ -74,6 +74,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Element, Machine, Map, NodeId, Outbox, State, Value};
 
 mod breaker;
@@ -550,6 +551,24 @@ impl<W: Work> Machine for Service<W> {
                 (1..=self.retry.attempts_max).contains(&pending.attempt)
                     && pending.permit.generation <= breaker.generation
             })
+    }
+
+    fn call_id(call: &Self::Call) -> Option<CallId> {
+        Some(call.call_id)
+    }
+
+    fn answered(event: &Self::Event) -> Option<(CallId, Answer<()>)> {
+        match event {
+            Event::Returned { call_id, .. } => Some((*call_id, Answer::Reply(()))),
+            Event::Refused { call_id, .. } => Some((*call_id, Answer::Refused)),
+            Event::Unknown { call_id } => Some((*call_id, Answer::Unknown)),
+            Event::Attempted { .. }
+            | Event::Granted
+            | Event::Closed { .. }
+            | Event::Opened { .. }
+            | Event::Cooled { .. }
+            | Event::Executed { .. } => None,
+        }
     }
 }
 

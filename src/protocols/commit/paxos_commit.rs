@@ -78,6 +78,7 @@ use crate::two_phase_commit::{
     BranchChange, Branches, Call, Event, Outcome, Transaction, VOTING_MAX, Vote, Writes, fits,
     refusal,
 };
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Quorums, State};
 use quorate_values::timeouts::spread;
 
@@ -439,6 +440,14 @@ impl Machine for PaxosCommit {
                     && (is_mine(leading.ballot) || pending.contains_key(name))
                     && leading.outcome(&self.acceptors).is_none()
             })
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        crate::two_phase_commit::Commit::call_id(call)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        crate::two_phase_commit::Commit::answered(event)
     }
 }
 

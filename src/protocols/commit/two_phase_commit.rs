@@ -70,6 +70,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 use quorate_values::timeouts::spread;
 
@@ -461,6 +462,22 @@ impl Machine for Commit {
                 let others = commits.get(name).copied().unwrap_or_default();
                 !missing.is_empty() && missing.is_subset(others)
             })
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        let Call::Begin { call_id, .. } = call;
+        Some(*call_id)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        match event {
+            Event::Done { call_id, .. } => Some((*call_id, Answer::Reply(()))),
+            Event::Refused { call_id, .. } => Some((*call_id, Answer::Refused)),
+            Event::Begun { .. }
+            | Event::Voted { .. }
+            | Event::Decided { .. }
+            | Event::TimedOut { .. } => None,
+        }
     }
 }
 

@@ -106,7 +106,7 @@
 use core::ops::Range;
 use core::time::Duration;
 
-use quorate_machine::{Machine, NodeId, Outbox, State};
+use quorate_machine::{CallId, Machine, NodeId, Outbox, State, protocol};
 use quorate_values::timeouts::spread;
 
 mod batching;
@@ -256,6 +256,22 @@ impl<K: Keys> Machine for Pbft<K> {
                 self.is_within(new.low(), *sequence)
                     && slot.all(|slot| self.is_sound(new, *sequence, slot))
             })
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        Some(call.call_id)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, protocol::Answer<()>)> {
+        match event {
+            Event::Replied { call_id, .. } => Some((*call_id, protocol::Answer::Reply(()))),
+            Event::Refused { call_id, .. } => Some((*call_id, protocol::Answer::Refused)),
+            Event::Prepared { .. }
+            | Event::Executed { .. }
+            | Event::Stabilised { .. }
+            | Event::Transferred { .. }
+            | Event::Entered { .. } => None,
+        }
     }
 }
 

@@ -113,7 +113,8 @@
 use core::ops::Range;
 use core::time::Duration;
 
-use quorate_machine::{Machine, NodeId, Outbox, State};
+use quorate_machine::protocol::Answer;
+use quorate_machine::{CallId, Machine, NodeId, Outbox, State};
 use quorate_values::timeouts::spread;
 
 mod backoff;
@@ -335,6 +336,31 @@ impl<A: Application> Machine for Raft<A> {
             && snapshot.position.index <= commit
             && log.contains(snapshot.position);
         sound && compacted && last.term <= *term && commit <= last.index
+    }
+
+    fn call_id(call: &Call<A>) -> Option<CallId> {
+        let (Call::Command { call_id, .. }
+        | Call::Read { call_id, .. }
+        | Call::Members { call_id, .. }
+        | Call::Transfer { call_id, .. }) = call;
+        Some(*call_id)
+    }
+
+    fn answered(event: &Event<A>) -> Option<(CallId, Answer<()>)> {
+        match event {
+            Event::Replied { call_id, .. } | Event::Transferred { call_id, .. } => {
+                Some((*call_id, Answer::Reply(())))
+            }
+            Event::Refused { call_id, .. } => Some((*call_id, Answer::Refused)),
+            Event::Abandoned { call_id } => Some((*call_id, Answer::Unknown)),
+            Event::Elected { .. }
+            | Event::Proposed { .. }
+            | Event::Decided { .. }
+            | Event::Committed { .. }
+            | Event::Installed { .. }
+            | Event::Leased { .. }
+            | Event::LeaseEnded { .. } => None,
+        }
     }
 }
 

@@ -66,6 +66,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 
 pub mod phi;
@@ -316,6 +317,18 @@ impl Machine for Detector {
         let peers = &state.volatile.peers;
         let known: NodeSet = peers.keys().copied().collect();
         known == self.peers() && peers.values().all(|peer| peer.mistakes <= self.steps_max)
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        let Call::Suspects { call_id } = call;
+        Some(*call_id)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        match event {
+            Event::Suspects { call_id, .. } => Some((*call_id, Answer::Reply(()))),
+            Event::Suspected { .. } | Event::Trusted { .. } => None,
+        }
     }
 }
 

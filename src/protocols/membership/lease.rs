@@ -72,6 +72,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 
 pub use quorate_values::operation_id::OperationId as RequestId;
@@ -461,6 +462,27 @@ impl Machine for Lease {
             && (is_part(Part::Authority) || durable.authority == Authority::default())
             && (is_part(Part::Resource) || durable.resource == Resource::default())
             && (is_part(Part::Holder) || (durable.incarnation, volatile) == (0, &Holder::default()))
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        let (Call::Acquire { call_id } | Call::Renew { call_id } | Call::Write { call_id, .. }) =
+            call;
+        Some(*call_id)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        let Event::Done { call_id, outcome } = event else {
+            return None;
+        };
+        let answer = match outcome {
+            Outcome::Acquired(_) | Outcome::Renewed | Outcome::Written => Answer::Reply(()),
+            Outcome::NotHolding | Outcome::Busy | Outcome::TooLong | Outcome::NoHolder => {
+                Answer::Refused
+            }
+            // The authority or the resource may have accepted an earlier copy of the request.
+            Outcome::GaveUp | Outcome::Fenced | Outcome::Unknown => Answer::Unknown,
+        };
+        Some((*call_id, answer))
     }
 }
 

@@ -85,6 +85,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use lease::{Lease, Part};
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 use quorate_values::group::Group;
 use quorate_values::timeouts::Timeout;
@@ -285,6 +286,18 @@ impl Machine for Membership {
             volatile: volatile.singleton,
         };
         (!self.is_worker(self.swim.me) || self.swim.holds(&swim)) && self.singleton.holds(&service)
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        let (Call::Members { call_id } | Call::Write { call_id, .. }) = call;
+        Some(*call_id)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        match event {
+            Event::Swim(event) => Swim::answered(event),
+            Event::Singleton(event) => Singleton::answered(event),
+        }
     }
 }
 

@@ -70,6 +70,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::lease::{self, Durable, Holder, Lease, Outcome, Part, RequestId};
 use crate::split_brain::{Roster, Strategy, Turn, Verdict, View, resolve};
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 
 pub use links::{Links, UNANSWERED_MAX};
@@ -323,6 +324,20 @@ impl Machine for Singleton {
             volatile: lease.clone(),
         };
         self.lease.holds(&inner) && (*role == Role::Aside || view.is_some())
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        match call {
+            Call::ViewChanged { .. } => None,
+            Call::Write { call_id, .. } => Some(*call_id),
+        }
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        match event {
+            Event::Lease(event) => Lease::answered(event),
+            Event::Decided(_) => None,
+        }
     }
 }
 

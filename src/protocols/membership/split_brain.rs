@@ -69,6 +69,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_machine::protocol;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 
 mod roster;
@@ -377,6 +378,20 @@ impl Machine for SplitBrain {
                 }
                 Status::Whole | Status::Undecided | Status::Stays | Status::Aside => true,
             }
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        let (Call::MayServe { call_id }
+        | Call::Admit { call_id, .. }
+        | Call::Retire { call_id, .. }) = call;
+        Some(*call_id)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, protocol::Answer<()>)> {
+        match event {
+            Event::Answered { call_id, .. } => Some((*call_id, protocol::Answer::Reply(()))),
+            Event::StatusChanged(_) => None,
+        }
     }
 }
 

@@ -89,6 +89,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 use quorate_values::group::{Group, MEMBERS_MAX};
 
@@ -596,6 +597,23 @@ impl Machine for Swim {
                     && view.contains_key(node)
                     && (1..=self.update_pings).contains(left)
             })
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        let (Call::Members { call_id } | Call::Leave { call_id }) = call;
+        Some(*call_id)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        match event {
+            Event::Members { call_id, .. } | Event::Left { call_id } => {
+                Some((*call_id, Answer::Reply(())))
+            }
+            Event::Began { .. }
+            | Event::Refuted { .. }
+            | Event::Suspected { .. }
+            | Event::Changed { .. } => None,
+        }
     }
 }
 

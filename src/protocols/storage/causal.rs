@@ -72,6 +72,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Seq, State};
 use quorate_values::clock::{Dot, Stamp, Vector};
 use quorate_values::timeouts::spread;
@@ -388,6 +389,20 @@ impl Machine for Causal {
                 earlier.is_none_or(|earlier| earlier.rank() <= version.rank())
             })
             && self.is_sound(after, new.log.changed_since(&old.log))
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        Some(call.call_id())
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        match event {
+            Event::Done { call_id, .. } | Event::Got { call_id, .. } => {
+                Some((*call_id, Answer::Reply(())))
+            }
+            Event::Refused { call_id, .. } => Some((*call_id, Answer::Refused)),
+            Event::Sent(_) | Event::Delivered(_) => None,
+        }
     }
 }
 

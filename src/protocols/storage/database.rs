@@ -101,7 +101,7 @@ use alloc::string::String;
 use core::ops::Range;
 use core::time::Duration;
 
-use quorate_machine::{Machine, NodeId, Outbox, State};
+use quorate_machine::{CallId, Machine, NodeId, Outbox, State, protocol};
 use quorate_values::merkle::keyed::Shape;
 use quorate_values::timeouts::{spread, spread_by_fraction};
 
@@ -279,6 +279,32 @@ impl Machine for Database {
 
     fn still_holds(&self, _: &State<Self>, after: &State<Self>) -> bool {
         after.volatile.is_sound(self.limits)
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        match call {
+            Call::Write { call_id, .. }
+            | Call::Read { call_id, .. }
+            | Call::Transact { call_id, .. } => Some(*call_id),
+            Call::Suspect { .. } => None,
+        }
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, protocol::Answer<()>)> {
+        match event {
+            Event::Wrote { call_id, .. }
+            | Event::Read { call_id, .. }
+            | Event::Replied { call_id, .. } => Some((*call_id, protocol::Answer::Reply(()))),
+            Event::Refused { call_id, .. }
+            | Event::Failed {
+                call_id,
+                failure: Failure::NoEffect,
+            } => Some((*call_id, protocol::Answer::Refused)),
+            Event::Failed {
+                call_id,
+                failure: Failure::TimedOut | Failure::TooOld,
+            } => Some((*call_id, protocol::Answer::Unknown)),
+        }
     }
 }
 

@@ -78,6 +78,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, Outbox, State};
 use quorate_values::clock::{Exhausted, Version};
 use quorate_values::group::Group;
@@ -290,6 +291,21 @@ impl Machine for Gossip {
         let changed = new.cells.changed_since(&old.cells);
 
         new.seen.dominates(&old.seen) && self.is_sound(after, changed.map(|(_, cell)| cell))
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        let (Call::Put { call_id, .. } | Call::Delete { call_id, .. } | Call::Get { call_id, .. }) =
+            call;
+        Some(*call_id)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        match event {
+            Event::Done { call_id, .. } | Event::Got { call_id, .. } => {
+                Some((*call_id, Answer::Reply(())))
+            }
+            Event::Refused { call_id, .. } => Some((*call_id, Answer::Refused)),
+        }
     }
 }
 

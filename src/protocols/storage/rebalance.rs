@@ -94,6 +94,7 @@ use crate::database::{
     self, Cell, Cleanup, Conflicts, Database, Hints, Key, Limits, Placement, Promise, Promises,
     QuorumMode, ReadRepair, Tombstones, Turns,
 };
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 use quorate_values::merkle::keyed::Shape;
 use quorate_values::ring::{Epoch, Member, Move, Rack, Ring, RingError, Token};
@@ -517,6 +518,29 @@ impl Machine for Rebalance {
 
     fn holds(&self, state: &State<Self>) -> bool {
         state.volatile.database.is_sound(self.database.limits)
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        match call {
+            Call::Database(call) => Database::call_id(call),
+            Call::Change { call_id, .. } => Some(*call_id),
+        }
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        match event {
+            Event::Database(event) => Database::answered(event),
+            Event::Decided {
+                call_id,
+                is_chosen: true,
+            } => Some((*call_id, Answer::Reply(()))),
+            Event::Refused { call_id, .. }
+            | Event::Decided {
+                call_id,
+                is_chosen: false,
+            } => Some((*call_id, Answer::Refused)),
+            Event::Proposed { .. } | Event::Learned { .. } | Event::Streamed { .. } => None,
+        }
     }
 }
 

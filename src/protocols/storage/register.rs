@@ -59,6 +59,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Quorums, State};
 use quorate_values::timeouts::spread;
 
@@ -443,6 +444,20 @@ impl Machine for Register {
                         }
                     }
             })
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        let (Call::Put { call_id, .. } | Call::Get { call_id, .. }) = call;
+        Some(*call_id)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        match event {
+            Event::Done { call_id } | Event::Got { call_id, .. } => {
+                Some((*call_id, Answer::Reply(())))
+            }
+            Event::Refused { call_id, .. } => Some((*call_id, Answer::Refused)),
+        }
     }
 }
 

@@ -96,6 +96,7 @@ use core::time::Duration;
 use serde::{Deserialize, Serialize};
 
 use crate::expired::Expired;
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 use quorate_values::timeouts::spread;
 
@@ -428,15 +429,7 @@ impl Call {
 impl Event {
     /// The call that the event answers, if any.
     pub fn call_id(&self) -> Option<CallId> {
-        match self {
-            Self::Done { call_id }
-            | Self::Got { call_id, .. }
-            | Self::Mismatched { call_id }
-            | Self::Replied { call_id, .. }
-            | Self::Refused { call_id, .. }
-            | Self::Unknown { call_id } => Some(*call_id),
-            Self::Promised { .. } | Self::Elected { .. } | Self::Decided { .. } => None,
-        }
+        Store::answered(self).map(|(call_id, _)| call_id)
     }
 }
 
@@ -667,6 +660,22 @@ impl Machine for Store {
         let changed = after.durable.records.changed_since(&before.durable.records);
         let records = changed.map(|(_, record)| record);
         before.durable.term <= after.durable.term && self.is_sound(after, records)
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        Some(call.id())
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        match event {
+            Event::Done { call_id }
+            | Event::Got { call_id, .. }
+            | Event::Mismatched { call_id }
+            | Event::Replied { call_id, .. } => Some((*call_id, Answer::Reply(()))),
+            Event::Refused { call_id, .. } => Some((*call_id, Answer::Refused)),
+            Event::Unknown { call_id } => Some((*call_id, Answer::Unknown)),
+            Event::Promised { .. } | Event::Elected { .. } | Event::Decided { .. } => None,
+        }
     }
 }
 

@@ -63,6 +63,7 @@ use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 use quorate_values::clock::Stamp;
 use quorate_values::merkle::keyed::{KeyHasher, KeyedTree, Place, Shape};
@@ -358,6 +359,21 @@ impl<H: KeyHasher> Machine for Sync<H> {
 
     fn holds(&self, state: &State<Self>) -> bool {
         state.volatile.tree.len() == state.durable.entries.len()
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        let (Call::Get { call_id, .. } | Call::Put { call_id, .. }) = call;
+        Some(*call_id)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        match event {
+            Event::Done { call_id, .. } | Event::Got { call_id, .. } => {
+                Some((*call_id, Answer::Reply(())))
+            }
+            Event::Refused { call_id } => Some((*call_id, Answer::Refused)),
+            Event::Stored { .. } => None,
+        }
     }
 }
 

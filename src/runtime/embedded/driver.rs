@@ -27,7 +27,6 @@ pub(super) enum Request<M: Machine> {
     Call {
         id: CallId,
         call: M::Call,
-        call_id_of: fn(&M::Event) -> Option<CallId>,
         answer_to: flume::Sender<Outcome<M>>,
     },
     Subscribe(Subscriber<M>),
@@ -71,7 +70,6 @@ pub(super) struct Driver<M: Machine> {
     call_timeout: Duration,
     byzantine_max: usize,
     started: Instant,
-    call_id_of: fn(&M::Event) -> Option<CallId>,
     waiting: BTreeMap<CallId, Waiting<M>>,
     /// The calls that are held back until the event loop has room for more unflushed writes.
     held: Vec<M::Call>,
@@ -93,7 +91,6 @@ impl<M: Machine> Driver<M> {
             call_timeout,
             byzantine_max,
             started: Instant::now(),
-            call_id_of: |_| None,
             waiting: BTreeMap::new(),
             held: Vec::new(),
             subscribers: Vec::new(),
@@ -166,10 +163,8 @@ impl<M: Machine> Driver<M> {
                 Request::Call {
                     id,
                     call,
-                    call_id_of,
                     answer_to,
                 } => {
-                    self.call_id_of = call_id_of;
                     let until = now.saturating_add(self.call_timeout);
                     self.waiting.insert(id, Waiting { answer_to, until });
                     self.held.push(call);
@@ -211,7 +206,7 @@ impl<M: Machine> Driver<M> {
                     subscriber.missed + 1
                 };
             }
-            if let Some(call) = (self.call_id_of)(&event).and_then(|id| self.waiting.remove(&id)) {
+            if let Some(call) = M::answered(&event).and_then(|(id, _)| self.waiting.remove(&id)) {
                 drop(call.answer_to.send(Outcome::Answered(event)));
             }
         }

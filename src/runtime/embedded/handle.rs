@@ -20,8 +20,8 @@ const EVENTS_MAX: usize = 4096;
 
 /// A machine whose events answer its calls, so that [`Handle::call`] can wait for an answer.
 ///
-/// The member of every [`Protocol`] implements this trait. Implement it for a [`Machine`] of your
-/// own.
+/// The member of every [`Protocol`] implements this trait. For a [`Machine`] of your own,
+/// implement it together with [`Machine::answered`].
 pub trait Calls: Machine {
     /// A call without its id.
     type Request;
@@ -31,9 +31,7 @@ pub trait Calls: Machine {
     /// Builds the machine's call from a request and its id. The handle counts ids from a random
     /// start, so that they differ between nodes and restarts.
     fn call(id: CallId, request: Self::Request) -> Self::Call;
-    /// The id of the call that an event answers, if it answers one.
-    fn call_id(event: &Self::Event) -> Option<CallId>;
-    /// Extracts the answer from an event for which [`Calls::call_id`] returned an id.
+    /// Extracts the answer from an event that [answers](Machine::answered) a call.
     fn answer(event: Self::Event) -> Answer<Self::Reply>;
 }
 
@@ -43,10 +41,6 @@ impl<P: Protocol> Calls for Member<P> {
 
     fn call(id: CallId, request: P::Call) -> Self::Call {
         Numbered(id, request)
-    }
-
-    fn call_id(event: &Self::Event) -> Option<CallId> {
-        Some(event.0)
     }
 
     fn answer(event: Self::Event) -> Answer<P::Reply> {
@@ -250,7 +244,6 @@ impl<M: Calls> Handle<M> {
         self.request(Request::Call {
             id,
             call: M::call(id, request),
-            call_id_of: M::call_id,
             answer_to,
         })?;
         Ok(answer)

@@ -11,6 +11,7 @@ use crate::ParseError;
 use crate::clock::StepGuard;
 use crate::member::Value;
 use crate::served::{Answer, Command, IssuedId, Served};
+use quorate_machine::protocol;
 use quorate_machine::{CallId, NodeId, State};
 use quorate_protocols::values::bytes::Bytes;
 use std::sync::mpsc::SyncSender;
@@ -206,13 +207,18 @@ impl<M: Served> RequestTable<M> {
     /// Returns the client's answer for an event of the machine, if the event answers a call that is
     /// still waiting. `state` is the machine's current state.
     pub(crate) fn on_event(&mut self, event: M::Event, state: &State<M>) -> Option<PendingReply> {
-        let call_id = M::call_id(&event)?;
+        let (call_id, outcome) = M::answered(&event)?;
         let waiting = self.waiting.remove(&call_id)?;
         // A closed connection has no session, and needs no answer.
         let session = self.sessions.get_mut(&waiting.connection)?;
+        let answer = if outcome == protocol::Answer::Unknown {
+            Answer::Unknown
+        } else {
+            M::answer(event, session, state).to(&waiting.command)
+        };
         Some(PendingReply {
             call_id,
-            answer: M::answer(event, session, state).to(&waiting.command),
+            answer,
             command: waiting.command,
             to: waiting.reply_to,
         })

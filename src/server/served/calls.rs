@@ -48,10 +48,8 @@ pub trait Calls: Machine {
         command: Command,
     ) -> Result<Self::Call, Answer>;
 
-    /// The call that an event answers, if it answers one.
-    fn call_id(event: &Self::Event) -> Option<u64>;
-
-    /// Translates an event into the client's answer, and updates the client's session.
+    /// Translates an event that [answers](Machine::answered) a call into the client's answer, and
+    /// updates the client's session. An unknown outcome needs no translation.
     fn answer(event: Self::Event, session: &mut Self::Session, state: &State<Self>) -> Answer;
 }
 

@@ -170,10 +170,6 @@ impl<P: Protocol> Calls for Member<P> {
         Ok(Numbered(id, call))
     }
 
-    fn call_id(answer: &Self::Event) -> Option<u64> {
-        Some(answer.0)
-    }
-
     fn answer(answer: Self::Event, (): &mut (), _: &State<Self>) -> Answer {
         match answer.1 {
             protocol::Answer::Reply(reply) => Answer::Value(Some(to_json(&reply))),

@@ -210,14 +210,6 @@ impl<P: Protocol> Ghost<Variant<Member<P>>> for Calls<P> {
         call.0 = id;
     }
 
-    fn call_id(call: &Numbered<P::Call>) -> Option<CallId> {
-        Some(call.0)
-    }
-
-    fn finished(answer: &Numbered<Answer<P::Reply>>) -> Option<CallId> {
-        Some(answer.0)
-    }
-
     fn on_call(&mut self, _: usize, node: NodeId, Numbered(id, call): &Numbered<P::Call>) {
         self.record_call(node, *id, call.clone());
     }

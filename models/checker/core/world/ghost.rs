@@ -30,12 +30,16 @@ pub trait Ghost<M: Machine>: Clone + Debug + Eq + Hash + Send + Sync + 'static {
         let _ = (call, id);
     }
 
-    /// The id by which an event will answer `call`. Returns `None` if no event answers the call, in
-    /// which case the client does not wait.
-    fn call_id(call: &M::Call) -> Option<CallId>;
+    /// The id by which an event will answer `call`, or `None` if the client does not wait. The
+    /// default asks the machine. Override it for a world whose clients are more or less patient.
+    fn call_id(call: &M::Call) -> Option<CallId> {
+        M::call_id(call)
+    }
 
-    /// The id of the call that `event` answers, if it answers one.
-    fn finished(event: &M::Event) -> Option<CallId>;
+    /// The id of the call whose client stops waiting at `event`. The default asks the machine.
+    fn finished(event: &M::Event) -> Option<CallId> {
+        M::answered(event).map(|(call_id, _)| call_id)
+    }
 
     /// True if `event` refuses a call. In the search, the client then either retries the call,
     /// once, or goes on to its next call. In a [quiet suffix](crate::world::quiet_suffix), the run
@@ -69,7 +73,7 @@ pub trait Ghost<M: Machine>: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     }
 }
 
-/// The ghost of worlds whose properties need no history.
+/// The ghost of worlds whose properties need no history. Their clients wait for no answers.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 pub struct NoGhost;
 

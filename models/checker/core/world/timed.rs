@@ -21,7 +21,10 @@ use std::hash::Hash;
 use std::ops::Range;
 use std::time::Duration;
 
-use quorate_machine::{Element, Input, Machine, NodeId, Outbox, Output, State, Value, handle};
+use quorate_machine::protocol::Answer;
+use quorate_machine::{
+    CallId, Element, Input, Machine, NodeId, Outbox, Output, State, Value, handle,
+};
 use serde::{Deserialize, Serialize};
 
 pub use cluster::{ClusterStep, SystemModel, TimedCluster, TimedNode, TimedNodeOf};
@@ -244,5 +247,16 @@ impl<M: Machine, C: Timing<M>> Machine for Timed<M, C> {
             durable: state.durable.clone(),
             volatile: state.volatile.volatile.clone(),
         })
+    }
+
+    fn call_id(call: &M::Call) -> Option<CallId> {
+        M::call_id(call)
+    }
+
+    fn answered(event: &Self::Event) -> Option<(CallId, Answer<()>)> {
+        match event {
+            TimedEvent::Event(event) => M::answered(event),
+            TimedEvent::Ticked | TimedEvent::Started(_) | TimedEvent::Stopped(_) => None,
+        }
     }
 }

@@ -12,7 +12,8 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_machine::{Input, Machine, NodeId, Outbox, Output, State, handle};
+use quorate_machine::protocol::Answer;
+use quorate_machine::{CallId, Input, Machine, NodeId, Outbox, Output, State, handle};
 
 use crate::world::extent::announce;
 
@@ -316,6 +317,14 @@ impl<M: Machine> Machine for Variant<M> {
         let after = unwrapped(after);
         self.own_invariant(&after)
             .unwrap_or_else(|| self.correct.still_holds(&unwrapped(before), &after))
+    }
+
+    fn call_id(call: &M::Call) -> Option<CallId> {
+        M::call_id(call)
+    }
+
+    fn answered(event: &M::Event) -> Option<(CallId, Answer<()>)> {
+        M::answered(event)
     }
 }
 

@@ -61,17 +61,6 @@ impl fmt::Debug for History {
 }
 
 impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
-    fn call_id(call: &Call) -> Option<u64> {
-        Some(call.call_id)
-    }
-
-    fn finished(event: &Event) -> Option<u64> {
-        match event {
-            Event::Returned { call_id } | Event::Refused { call_id } => Some(*call_id),
-            Event::Tried { .. } | Event::Waits { .. } => None,
-        }
-    }
-
     fn on_event(&mut self, _: NodeId, event: &Event) {
         match event {
             Event::Tried {

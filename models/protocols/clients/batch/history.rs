@@ -46,21 +46,6 @@ impl fmt::Debug for History {
 }
 
 impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
-    fn call_id(call: &Call) -> Option<u64> {
-        match call {
-            Call::Append { call_id, .. } | Call::Read { call_id, .. } => Some(*call_id),
-        }
-    }
-
-    fn finished(event: &Event) -> Option<u64> {
-        match event {
-            Event::Returned { call_id, .. }
-            | Event::Refused { call_id, .. }
-            | Event::Read { call_id, .. } => Some(*call_id),
-            Event::Queued { .. } | Event::Sent { .. } | Event::Appended { .. } => None,
-        }
-    }
-
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
         if let Call::Append { call_id, value } = call {
             self.items.insert(*call_id, value.clone());

@@ -95,22 +95,6 @@ impl fmt::Debug for History {
 }
 
 impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
-    fn call_id(call: &Call) -> Option<u64> {
-        let (Call::Get { call_id, .. } | Call::Put { call_id, .. }) = call;
-        Some(*call_id)
-    }
-
-    fn finished(event: &Event) -> Option<u64> {
-        match event {
-            Event::Got { call_id, .. }
-            | Event::Unanswered { call_id }
-            | Event::Put { call_id, .. }
-            | Event::Unknown { call_id }
-            | Event::Refused { call_id } => Some(*call_id),
-            Event::Ticked | Event::Stored { .. } => None,
-        }
-    }
-
     fn on_call(&mut self, _: usize, node: NodeId, call: &Call) {
         let in_progress = self.open.values().filter(|open| open.node == node).count();
         let is_refused =

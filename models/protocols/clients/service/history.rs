@@ -90,24 +90,6 @@ impl fmt::Debug for History {
 }
 
 impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
-    fn call_id(call: &Call) -> Option<u64> {
-        Some(call.call_id)
-    }
-
-    fn finished(event: &Event) -> Option<u64> {
-        match event {
-            Event::Returned { call_id, .. }
-            | Event::Unknown { call_id }
-            | Event::Refused { call_id, .. } => Some(*call_id),
-            Event::Attempted { .. }
-            | Event::Closed { .. }
-            | Event::Opened { .. }
-            | Event::Cooled { .. }
-            | Event::Granted
-            | Event::Executed { .. } => None,
-        }
-    }
-
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
         self.calls.insert(call.call_id, (call.tenant, call.request));
         if call.again {

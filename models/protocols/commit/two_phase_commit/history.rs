@@ -87,21 +87,6 @@ impl fmt::Debug for History {
 }
 
 impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
-    fn call_id(call: &Call) -> Option<u64> {
-        let Call::Begin { call_id, .. } = call;
-        Some(*call_id)
-    }
-
-    fn finished(event: &Event) -> Option<u64> {
-        match event {
-            Event::Done { call_id, .. } | Event::Refused { call_id, .. } => Some(*call_id),
-            Event::Begun { .. }
-            | Event::Voted { .. }
-            | Event::Decided { .. }
-            | Event::TimedOut { .. } => None,
-        }
-    }
-
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
         let Call::Begin { call_id, branches } = call;
         self.calls.insert(*call_id, branches.clone());

@@ -62,14 +62,6 @@ impl Volatile {
 struct WrongClocks(NodeSet);
 
 impl Ghost<Variant<Member>> for WrongClocks {
-    fn call_id(_: &SetClock) -> Option<CallId> {
-        None
-    }
-
-    fn finished(_: &Never) -> Option<CallId> {
-        None
-    }
-
     fn on_call(&mut self, _: usize, node: NodeId, SetClock(clock): &SetClock) {
         self.0 = if *clock == REAL_TIME {
             self.0.difference(node.into())

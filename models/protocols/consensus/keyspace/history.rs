@@ -148,23 +148,6 @@ impl History {
 }
 
 impl Ghost<Variant<Server>> for History {
-    fn call_id(call: &Call) -> Option<CallId> {
-        let (Call::Command { call_id, .. } | Call::Read { call_id, .. }) = call else {
-            return None;
-        };
-        Some(*call_id)
-    }
-
-    fn finished(event: &Event) -> Option<CallId> {
-        let (Event::Replied { call_id, .. }
-        | Event::Refused { call_id, .. }
-        | Event::Abandoned { call_id }) = event
-        else {
-            return None;
-        };
-        Some(*call_id)
-    }
-
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
         if let Call::Command {
             call_id, operation, ..
@@ -188,17 +171,6 @@ impl Ghost<Variant<Server>> for History {
 }
 
 impl Ghost<Variant<Pbft<Symbolic>>> for History {
-    fn call_id(call: &pbft::Call) -> Option<CallId> {
-        Some(call.call_id)
-    }
-
-    fn finished(event: &pbft::Event) -> Option<CallId> {
-        let pbft::Event::Replied { call_id, .. } = event else {
-            return None;
-        };
-        Some(*call_id)
-    }
-
     fn on_call(&mut self, _: usize, _: NodeId, call: &pbft::Call) {
         self.called(call.call_id, &call.operation);
     }

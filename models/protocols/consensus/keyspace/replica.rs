@@ -360,14 +360,6 @@ impl Twin {
 }
 
 impl Ghost<Variant<Replica>> for Twin {
-    fn call_id(_: &Command) -> Option<CallId> {
-        None
-    }
-
-    fn finished(_: &Executed) -> Option<CallId> {
-        None
-    }
-
     fn on_event(&mut self, _: NodeId, executed: &Executed) {
         let operation = match &executed.command {
             Command::Transactions { now, transactions } => {

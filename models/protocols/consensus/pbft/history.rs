@@ -6,7 +6,7 @@ use quorate_checker::ghost::{Ghost, Violations};
 use quorate_checker::symmetry::Permutation;
 use quorate_checker::variant::Variant;
 use quorate_consensus::pbft::{Assignment, Batch, Call, Client, Digest, Event, Sequence, View};
-use quorate_machine::{CallId, Map, NodeId};
+use quorate_machine::{Map, NodeId};
 
 use super::symbolic::signature;
 use super::{AGREEMENT, IN_ORDER, Replica, UNIQUE, VALIDITY};
@@ -140,14 +140,6 @@ impl History {
 }
 
 impl Ghost<Variant<Replica>> for History {
-    fn call_id(call: &Call) -> Option<CallId> {
-        Some(call.call_id)
-    }
-
-    fn finished(event: &Event) -> Option<CallId> {
-        finished(event)
-    }
-
     fn on_call(&mut self, client: usize, node: NodeId, call: &Call) {
         self.clients.on_call(client, node, call);
     }
@@ -182,17 +174,6 @@ impl Ghost<Variant<Replica>> for History {
     }
 }
 
-fn finished(event: &Event) -> Option<CallId> {
-    match event {
-        Event::Replied { call_id, .. } | Event::Refused { call_id, .. } => Some(*call_id),
-        Event::Prepared { .. }
-        | Event::Executed { .. }
-        | Event::Stabilised { .. }
-        | Event::Transferred { .. }
-        | Event::Entered { .. } => None,
-    }
-}
-
 /// The calls of correct clients, and their replies.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
 pub(super) struct Clients(pub(super) ClientHistory);
@@ -207,14 +188,6 @@ impl fmt::Debug for Clients {
 }
 
 impl Ghost<Variant<Replica>> for Clients {
-    fn call_id(call: &Call) -> Option<CallId> {
-        Some(call.call_id)
-    }
-
-    fn finished(event: &Event) -> Option<CallId> {
-        finished(event)
-    }
-
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
         let id = operation_id(call.call_id);
         self.0.asked(id, call.operation.clone());

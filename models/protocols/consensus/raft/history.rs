@@ -235,25 +235,6 @@ impl KeyValueStore for Keyspace {
 }
 
 impl<A: KeyValueStore, M: Machine<Call = Call<A>, Event = Event<A>>> Ghost<M> for ClientHistory<A> {
-    fn call_id(call: &Call<A>) -> Option<CallId> {
-        let (Call::Command { call_id, .. }
-        | Call::Read { call_id, .. }
-        | Call::Members { call_id, .. }
-        | Call::Transfer { call_id, .. }) = call;
-        Some(*call_id)
-    }
-
-    fn finished(event: &Event<A>) -> Option<CallId> {
-        let (Event::Replied { call_id, .. }
-        | Event::Abandoned { call_id }
-        | Event::Transferred { call_id, .. }
-        | Event::Refused { call_id, .. }) = event
-        else {
-            return None;
-        };
-        Some(*call_id)
-    }
-
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call<A>) {
         let (call_id, operation) = match call {
             Call::Command {

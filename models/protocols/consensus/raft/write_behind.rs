@@ -23,7 +23,8 @@ use quorate_checker::state::NodeState;
 use quorate_checker::variant::Variant;
 use quorate_checker::world::World;
 use quorate_consensus::raft::{Call, Durable, Event, Message, Raft, Timer, Volatile};
-use quorate_machine::{Machine, NodeId, NodeSet, Outbox, Output, State};
+use quorate_machine::protocol::Answer;
+use quorate_machine::{CallId, Machine, NodeId, NodeSet, Outbox, Output, State};
 use serde::{Deserialize, Serialize};
 
 use super::abstraction::{Voters, refinement};
@@ -203,6 +204,14 @@ impl Machine for WriteBehind {
     fn holds(&self, state: &State<Self>) -> bool {
         let WriteBehindVolatile { volatile, durable } = state.volatile.clone();
         self.member.holds(&State { durable, volatile })
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        <Raft>::call_id(call)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        <Raft>::answered(event)
     }
 }
 

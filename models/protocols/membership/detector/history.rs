@@ -31,14 +31,6 @@ impl fmt::Debug for History {
 }
 
 impl Ghost<TimedCluster<PartiallySynchronous>> for History {
-    fn call_id((): &()) -> Option<CallId> {
-        None
-    }
-
-    fn finished(_: &ClusterEvent) -> Option<CallId> {
-        None
-    }
-
     fn on_event(&mut self, _: NodeId, event: &ClusterEvent) {
         match event {
             ClusterEvent::Ticked => {

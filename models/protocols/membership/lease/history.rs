@@ -2,7 +2,7 @@
 //! the drift of the clocks. A *term* is the time for which a lease is granted.
 
 use quorate_checker::timed::TimedEvent;
-use quorate_membership::lease::{Call, Epoch, Event, Outcome, RequestId, Timer};
+use quorate_membership::lease::{Epoch, Event, Outcome, RequestId, Timer};
 
 use super::{AUTHORITY, TERM, TimedLease};
 use crate::prelude::*;
@@ -246,22 +246,6 @@ impl History {
 }
 
 impl Ghost<TimedLease> for History {
-    fn call_id(call: &Call) -> Option<CallId> {
-        let (Call::Acquire { call_id } | Call::Renew { call_id } | Call::Write { call_id, .. }) =
-            call;
-        Some(*call_id)
-    }
-
-    fn finished(event: &TimedEvent<Event, Timer>) -> Option<CallId> {
-        match event {
-            TimedEvent::Event(Event::Done { call_id, .. }) => Some(*call_id),
-            TimedEvent::Ticked
-            | TimedEvent::Started(_)
-            | TimedEvent::Stopped(_)
-            | TimedEvent::Event(_) => None,
-        }
-    }
-
     fn on_event(&mut self, node: NodeId, event: &TimedEvent<Event, Timer>) {
         match event {
             TimedEvent::Ticked => self.on_tick(node),

@@ -16,7 +16,7 @@ use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Snapshot, nobody_waits};
 use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::{TransitionKind, World, kind};
-use quorate_machine::{CallId, NodeId, NodeSet, State};
+use quorate_machine::{NodeId, NodeSet, State};
 use quorate_membership::lease::{self, Lease, Outcome};
 use quorate_membership::singleton::{self, Role, Singleton};
 use quorate_membership::split_brain::Strategy;
@@ -28,6 +28,7 @@ use crate::singleton::{History as ServiceHistory, NEVER_FALL, ONE_WRITER, RUNS_A
 
 mod bugs;
 mod served;
+
 
 use bugs::Bug;
 
@@ -77,19 +78,6 @@ impl fmt::Debug for History {
 }
 
 impl Ghost<Variant<Membership>> for History {
-    fn call_id(call: &Call) -> Option<CallId> {
-        let (Call::Members { call_id } | Call::Write { call_id, .. }) = call;
-        Some(*call_id)
-    }
-
-    fn finished(event: &Event) -> Option<CallId> {
-        match event {
-            Event::Singleton(event) => ServiceHistory::finished(event),
-            Event::Swim(swim::Event::Members { call_id, .. }) => Some(*call_id),
-            Event::Swim(_) => None,
-        }
-    }
-
     fn on_call(&mut self, client: usize, node: NodeId, call: &Call) {
         if let Call::Write { call_id, value } = call.clone() {
             let write = singleton::Call::Write { call_id, value };

@@ -61,20 +61,6 @@ impl History {
 }
 
 impl Ghost<Variant<Singleton>> for History {
-    fn call_id(call: &Call) -> Option<CallId> {
-        match call {
-            Call::ViewChanged { .. } => None,
-            Call::Write { call_id, .. } => Some(*call_id),
-        }
-    }
-
-    fn finished(event: &Event) -> Option<CallId> {
-        match event {
-            Event::Lease(lease::Event::Done { call_id, .. }) => Some(*call_id),
-            Event::Decided(_) | Event::Lease(_) => None,
-        }
-    }
-
     fn on_call(&mut self, _: usize, node: NodeId, call: &Call) {
         if let Call::Write { call_id, .. } = call
             && !self.runs(node)

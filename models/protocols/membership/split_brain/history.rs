@@ -59,14 +59,6 @@ impl History {
 }
 
 impl Ghost<TimedCluster<Synchronous>> for History {
-    fn call_id((): &()) -> Option<CallId> {
-        None
-    }
-
-    fn finished(_: &NodeEvent) -> Option<CallId> {
-        None
-    }
-
     fn on_event(&mut self, _: NodeId, NodeEvent { node, event }: &NodeEvent) {
         match event {
             Event::StatusChanged(status) => {

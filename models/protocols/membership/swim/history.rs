@@ -5,8 +5,8 @@ use std::fmt;
 
 use quorate_checker::ghost::{Ghost, Violations};
 use quorate_checker::symmetry::Permutation;
-use quorate_machine::{CallId, Map, NodeId, NodeSet};
-use quorate_membership::swim::{Call, Event, MemberState, MemberStates, Status};
+use quorate_machine::{Map, NodeId, NodeSet};
+use quorate_membership::swim::{Event, MemberState, MemberStates, Status};
 
 use super::Member;
 
@@ -71,21 +71,6 @@ impl fmt::Debug for History {
 }
 
 impl Ghost<Member> for History {
-    fn call_id(call: &Call) -> Option<CallId> {
-        let (Call::Members { call_id } | Call::Leave { call_id }) = call;
-        Some(*call_id)
-    }
-
-    fn finished(event: &Event) -> Option<CallId> {
-        match event {
-            Event::Members { call_id, .. } | Event::Left { call_id } => Some(*call_id),
-            Event::Began { .. }
-            | Event::Refuted { .. }
-            | Event::Suspected { .. }
-            | Event::Changed { .. } => None,
-        }
-    }
-
     fn on_event(&mut self, node: NodeId, event: &Event) {
         match event {
             Event::Began { incarnation } => self.on_incarnation(node, *incarnation),

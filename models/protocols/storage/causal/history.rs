@@ -101,19 +101,6 @@ fn short(operation: &Operation<String, String>) -> String {
 }
 
 impl Ghost<Member> for History {
-    fn call_id(call: &Call) -> Option<u64> {
-        Some(call.call_id())
-    }
-
-    fn finished(event: &Event) -> Option<u64> {
-        match event {
-            Event::Done { call_id, .. }
-            | Event::Got { call_id, .. }
-            | Event::Refused { call_id, .. } => Some(*call_id),
-            Event::Sent(_) | Event::Delivered(_) => None,
-        }
-    }
-
     fn on_call(&mut self, client: usize, node: NodeId, call: &Call) {
         let session = self
             .sessions

@@ -5,6 +5,7 @@
 //! message: the node that answers sends it to all nodes, and the next call of the session begins at
 //! its node when the token arrives there. A session whose token is lost ends.
 
+use quorate_machine::protocol::Answer;
 use quorate_storage::causal::{self, Call, Causal, Durable, Event, Timer};
 use quorate_values::clock::Vector;
 
@@ -118,6 +119,14 @@ impl Machine for Member {
     fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
         self.store
             .still_holds(&Self::store_state(before), &Self::store_state(after))
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        Causal::call_id(call)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        Causal::answered(event)
     }
 }
 

@@ -3,7 +3,7 @@
 use quorate_storage::database::{Call, Database, Event, Stamp, Value};
 
 use super::properties::{DELETED_STAYS, MONOTONIC, NEWER_WINS, REGULAR, RETURN_ONCE};
-use super::{KEY, answered_call, call_id};
+use super::{KEY, answered_call};
 use crate::prelude::*;
 
 /// The history variable for the key `x`: the stamps (timestamps) that calls have returned, and the
@@ -67,16 +67,8 @@ impl fmt::Debug for History {
 }
 
 impl Ghost<Variant<Database>> for History {
-    fn call_id(call: &Call) -> Option<CallId> {
-        call_id(call)
-    }
-
-    fn finished(event: &Event) -> Option<CallId> {
-        Some(answered_call(event))
-    }
-
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
-        let Some(call_id) = call_id(call) else {
+        let Some(call_id) = Database::call_id(call) else {
             return;
         };
         let write = match call {

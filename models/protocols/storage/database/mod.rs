@@ -246,23 +246,9 @@ fn write_call(
     }
 }
 
-/// The id of a call, or `None` if the call gets no answer.
-fn call_id(call: &Call) -> Option<CallId> {
-    match call {
-        Call::Write { call_id, .. }
-        | Call::Read { call_id, .. }
-        | Call::Transact { call_id, .. } => Some(*call_id),
-        Call::Suspect { .. } => None,
-    }
-}
-
 fn answered_call(event: &Event) -> CallId {
-    let (Event::Wrote { call_id, .. }
-    | Event::Read { call_id, .. }
-    | Event::Replied { call_id, .. }
-    | Event::Refused { call_id, .. }
-    | Event::Failed { call_id, .. }) = event;
-    *call_id
+    let (call_id, _) = Database::answered(event).expect("each event answers a call");
+    call_id
 }
 
 type Model<G = History> = World<Variant<Database>, G>;

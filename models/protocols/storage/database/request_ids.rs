@@ -19,7 +19,7 @@ use super::properties::{
 };
 use super::repair::COLLECTED;
 use super::transactions::{ONE_BALLOT, TWO_BALLOTS};
-use super::{Cluster, KEY, NEW_CALL, ROUNDS, answered_call, call_id, refinement, serving};
+use super::{Cluster, KEY, NEW_CALL, ROUNDS, refinement, serving};
 use crate::kv::{CONFLICT, ClientHistory, FORGOTTEN, RETRIED, RETRY, operation_id};
 use crate::prelude::*;
 
@@ -89,14 +89,6 @@ impl fmt::Debug for History {
 }
 
 impl Ghost<Variant<Database>> for History {
-    fn call_id(call: &Call) -> Option<CallId> {
-        call_id(call)
-    }
-
-    fn finished(event: &Event) -> Option<CallId> {
-        Some(answered_call(event))
-    }
-
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
         if let Call::Transact {
             call_id, operation, ..

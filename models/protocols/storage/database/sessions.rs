@@ -1,6 +1,7 @@
 //! Worlds of session guarantees. A client carries a *token*, which records the stamps that it has
 //! written and read, from each answer to its next call at any node.
 
+use quorate_machine::protocol::Answer;
 use quorate_storage::database::{
     Call, Database, Durable, Event, Message, Stamp, Timer, Token, Volatile,
 };
@@ -12,8 +13,7 @@ use super::properties::{
 use super::script::Op::{Read, SetClockBack, Write};
 use super::script::Script;
 use super::{
-    Cluster, KEY, LEVEL_ONE, ROUNDS, answered_call, call_id, clients, new_write, scripts,
-    serving_in,
+    Cluster, KEY, LEVEL_ONE, ROUNDS, answered_call, clients, new_write, scripts, serving_in,
 };
 use crate::prelude::*;
 
@@ -44,16 +44,8 @@ impl fmt::Debug for History {
 }
 
 impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
-    fn call_id(call: &Call) -> Option<CallId> {
-        call_id(call)
-    }
-
-    fn finished(event: &Event) -> Option<CallId> {
-        Some(answered_call(event))
-    }
-
     fn on_call(&mut self, client: usize, _: NodeId, call: &Call) {
-        if let Some(call_id) = call_id(call) {
+        if let Some(call_id) = Database::call_id(call) {
             self.client_of.insert(call_id, client);
         }
     }
@@ -135,7 +127,10 @@ impl Machine for WithTokens {
     }
 
     fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
-        if call_id(&call).and_then(|id| self.previous(id)).is_some() {
+        if Database::call_id(&call)
+            .and_then(|id| self.previous(id))
+            .is_some()
+        {
             state.volatile.waiting.push(call);
         } else {
             self.handle(state, out, |database, state, out| {
@@ -157,13 +152,14 @@ impl Machine for WithTokens {
             }),
             Carried::Token(previous, arrived) => {
                 let waiting = &mut state.volatile.waiting;
-                let is_next =
-                    |call: &Call| call_id(call).and_then(|id| self.previous(id)) == Some(previous);
+                let is_next = |call: &Call| {
+                    Database::call_id(call).and_then(|id| self.previous(id)) == Some(previous)
+                };
                 let Some(place) = waiting.iter().position(is_next) else {
                     return;
                 };
                 let mut call = waiting.remove(place);
-                if let Some(id) = call_id(&call) {
+                if let Some(id) = Database::call_id(&call) {
                     state.volatile.tokens.insert(id, arrived.clone());
                 }
                 if let Call::Write { token, .. } | Call::Read { token, .. } = &mut call {
@@ -191,6 +187,14 @@ impl Machine for WithTokens {
             durable: state.durable.clone(),
             volatile: state.volatile.database.clone(),
         })
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        Database::call_id(call)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        Database::answered(event)
     }
 }
 
@@ -277,7 +281,7 @@ fn with_tokens(name: &str, cluster: Cluster, ops: &[Script]) -> World<WithTokens
     let scripts = scripts(ops, cluster);
     let sessions: Vec<Vec<CallId>> = scripts
         .iter()
-        .map(|calls| calls.iter().filter_map(call_id).collect())
+        .map(|calls| calls.iter().filter_map(Database::call_id).collect())
         .collect();
     let contacts = cluster.contacts();
     let machines = cluster.machines(|database| WithTokens {

@@ -9,7 +9,7 @@ use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::properties::{LINEARIZABLE, RETURN_ONCE, SETTLED};
 use super::script::TransactionOp::{SerialRead, SetIfAbsent};
 use super::script::{TransactionOp, TransactionScript};
-use super::{Cluster, KEY, NEW_CALL, QUORUM, answered_call, call_id, refinement, serving};
+use super::{Cluster, KEY, NEW_CALL, QUORUM, refinement, serving};
 use crate::kv::OneStore;
 use crate::prelude::*;
 
@@ -129,14 +129,6 @@ fn operation_id(call_id: CallId) -> OperationId {
 }
 
 impl Ghost<Variant<Database>> for History {
-    fn call_id(call: &Call) -> Option<CallId> {
-        call_id(call)
-    }
-
-    fn finished(event: &Event) -> Option<CallId> {
-        Some(answered_call(event))
-    }
-
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
         if let Call::Transact {
             call_id, operation, ..

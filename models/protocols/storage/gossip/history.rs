@@ -138,19 +138,6 @@ impl History {
 }
 
 impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
-    fn call_id(call: &Call) -> Option<CallId> {
-        let (Call::Put { call_id, .. } | Call::Delete { call_id, .. } | Call::Get { call_id, .. }) =
-            call;
-        Some(*call_id)
-    }
-
-    fn finished(event: &Event) -> Option<CallId> {
-        let (Event::Done { call_id, .. }
-        | Event::Got { call_id, .. }
-        | Event::Refused { call_id, .. }) = event;
-        Some(*call_id)
-    }
-
     fn on_call(&mut self, client: usize, _: NodeId, call: &Call) {
         if matches!(call, Call::Put { key, .. } if key != KEY) {
             return;

@@ -69,13 +69,6 @@ impl<G: fmt::Debug> fmt::Debug for History<G> {
 }
 
 impl<G: Ghost<Variant<Database>>> Ghost<Variant<Rebalance>> for History<G> {
-    fn call_id(call: &Call) -> Option<CallId> {
-        match call {
-            Call::Database(call) => G::call_id(call),
-            Call::Change { call_id, .. } => Some(*call_id),
-        }
-    }
-
     fn finished(event: &Event) -> Option<CallId> {
         match event {
             Event::Database(event) => G::finished(event),

@@ -47,19 +47,6 @@ fn operation_id(call_id: CallId) -> OperationId {
 }
 
 impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
-    fn call_id(call: &Call) -> Option<CallId> {
-        let (Call::Put { call_id, .. } | Call::Get { call_id, .. }) = call;
-        Some(*call_id)
-    }
-
-    fn finished(event: &Event) -> Option<CallId> {
-        match event {
-            Event::Done { call_id }
-            | Event::Got { call_id, .. }
-            | Event::Refused { call_id, .. } => Some(*call_id),
-        }
-    }
-
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
         let (call_id, call) = match call {
             Call::Put { call_id, value, .. } => (call_id, RegisterCall::Put(Some(value.clone()))),

@@ -12,7 +12,7 @@ use std::time::Duration;
 use quorate_checker::ghost::Ghost;
 use quorate_checker::scope::observed;
 use quorate_checker::world::World;
-use quorate_machine::{CallId, Machine, Never, NodeId, NodeSet, Outbox, State};
+use quorate_machine::{Machine, Never, NodeId, NodeSet, Outbox, State};
 use quorate_storage::replace::Mark;
 use serde::{Deserialize, Serialize};
 
@@ -173,14 +173,6 @@ pub(super) struct History {
 }
 
 impl Ghost<Roster> for History {
-    fn call_id(_: &Call) -> Option<CallId> {
-        None
-    }
-
-    fn finished(_: &Verdict) -> Option<CallId> {
-        None
-    }
-
     fn on_event(&mut self, _: NodeId, verdict: &Verdict) {
         self.is_swapped |= verdict.is_swapped;
         self.was_evident |= verdict.is_evident;

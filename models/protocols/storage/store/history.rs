@@ -78,14 +78,6 @@ fn place(node: NodeId) -> usize {
 }
 
 impl<M: Member> Ghost<M> for History {
-    fn call_id(call: &Call) -> Option<CallId> {
-        Some(call.id())
-    }
-
-    fn finished(event: &Event) -> Option<CallId> {
-        event.call_id()
-    }
-
     fn on_call(&mut self, _: usize, node: NodeId, call: &Call) {
         let (call_id, operation) = match call.clone() {
             Call::Get { call_id, key } => (call_id, Operation::Get { key }),

@@ -34,20 +34,6 @@ impl fmt::Debug for History {
 }
 
 impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
-    fn call_id(call: &Call) -> Option<u64> {
-        let (Call::Get { call_id, .. } | Call::Put { call_id, .. }) = call;
-        Some(*call_id)
-    }
-
-    fn finished(event: &Event) -> Option<u64> {
-        match event {
-            Event::Done { call_id, .. }
-            | Event::Got { call_id, .. }
-            | Event::Refused { call_id } => Some(*call_id),
-            Event::Stored { .. } => None,
-        }
-    }
-
     fn on_event(&mut self, node: NodeId, event: &Event) {
         if let Event::Stored { key, entry } = event {
             self.on_stored(node, key, entry);

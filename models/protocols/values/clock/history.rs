@@ -122,14 +122,6 @@ impl<R: Rules> History<R> {
 }
 
 impl<R: Rules> Ghost<Process<R>> for History<R> {
-    fn call_id((): &()) -> Option<u64> {
-        None
-    }
-
-    fn finished(_: &Event<R::Stamp>) -> Option<u64> {
-        None
-    }
-
     fn on_event(&mut self, _: NodeId, event: &Event<R::Stamp>) {
         match event {
             Event::Stamped {

@@ -171,14 +171,6 @@ impl Abstraction {
 pub(super) struct AreOrdered(pub(super) bool);
 
 impl Ghost<Abstraction> for AreOrdered {
-    fn call_id((): &()) -> Option<u64> {
-        None
-    }
-
-    fn finished(_: &Event) -> Option<u64> {
-        None
-    }
-
     fn on_event(&mut self, _: NodeId, event: &Event) {
         let mut causes = [Some(event.last), event.received].into_iter().flatten();
         self.0 &= causes.all(|cause| cause < event.time);

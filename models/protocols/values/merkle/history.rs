@@ -37,14 +37,6 @@ impl fmt::Debug for Followed {
 }
 
 impl Ghost<Follower> for Followed {
-    fn call_id((): &()) -> Option<u64> {
-        None
-    }
-
-    fn finished(_: &follower::Event) -> Option<u64> {
-        None
-    }
-
     fn on_event(&mut self, node: NodeId, event: &follower::Event) {
         match event {
             follower::Event::Accepted(head) => {
@@ -85,14 +77,6 @@ impl fmt::Debug for Read {
 }
 
 impl Ghost<Reader> for Read {
-    fn call_id((): &()) -> Option<u64> {
-        None
-    }
-
-    fn finished(_: &reader::Event) -> Option<u64> {
-        None
-    }
-
     fn on_event(&mut self, _: NodeId, event: &reader::Event) {
         match event {
             reader::Event::Entry(index, proven) => {

@@ -20,6 +20,7 @@ use core::mem::{replace, take};
 use core::ops::Range;
 use core::time::Duration;
 
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 use serde::{Deserialize, Serialize};
 
@@ -229,6 +230,14 @@ impl Machine for Server {
         let durable = state.durable.clone();
         let volatile = state.volatile.raft.clone();
         self.raft.holds(&State { durable, volatile })
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        Raft::call_id(call)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        Raft::answered(event)
     }
 }
 

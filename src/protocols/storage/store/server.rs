@@ -22,6 +22,7 @@ use core::mem::{replace, take};
 use core::ops::Range;
 use core::time::Duration;
 
+use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, State};
 use serde::{Deserialize, Serialize};
 
@@ -204,6 +205,14 @@ impl Machine for Server {
 
     fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
         self.0.still_holds(&inner(before), &inner(after))
+    }
+
+    fn call_id(call: &Call) -> Option<CallId> {
+        Store::call_id(call)
+    }
+
+    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+        Store::answered(event)
     }
 }
 

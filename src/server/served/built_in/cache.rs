@@ -217,17 +217,6 @@ impl Calls for Cache {
         Ok(call)
     }
 
-    fn call_id(event: &Event) -> Option<u64> {
-        match event {
-            Event::Got { call_id, .. }
-            | Event::Unanswered { call_id }
-            | Event::Put { call_id, .. }
-            | Event::Unknown { call_id }
-            | Event::Refused { call_id } => Some(*call_id),
-            Event::Ticked | Event::Stored { .. } => None,
-        }
-    }
-
     fn answer(event: Event, client: &mut Client, _: &State<Self>) -> Answer {
         match event {
             Event::Got { value, age, .. } => match (client.age_tick_ms, age) {

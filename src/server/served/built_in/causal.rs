@@ -107,15 +107,6 @@ impl Calls for Causal {
         }
     }
 
-    fn call_id(event: &Event) -> Option<u64> {
-        match event {
-            Event::Done { call_id, .. }
-            | Event::Got { call_id, .. }
-            | Event::Refused { call_id, .. } => Some(*call_id),
-            Event::Sent(_) | Event::Delivered(_) => None,
-        }
-    }
-
     fn answer(event: Event, session: &mut Vector, _: &State<Self>) -> Answer {
         match event {
             Event::Done { token, .. } => {

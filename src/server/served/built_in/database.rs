@@ -287,21 +287,6 @@ impl Calls for Rebalance {
         Ok(Call::Change { call_id, proposal })
     }
 
-    fn call_id(event: &Event) -> Option<u64> {
-        match event {
-            Event::Database(
-                database::Event::Wrote { call_id, .. }
-                | database::Event::Read { call_id, .. }
-                | database::Event::Replied { call_id, .. }
-                | database::Event::Refused { call_id, .. }
-                | database::Event::Failed { call_id, .. },
-            )
-            | Event::Decided { call_id, .. }
-            | Event::Refused { call_id, .. } => Some(*call_id),
-            Event::Proposed { .. } | Event::Learned { .. } | Event::Streamed { .. } => None,
-        }
-    }
-
     fn answer(event: Event, client: &mut Client, state: &State<Self>) -> Answer {
         match event {
             Event::Database(event) => answer(event, client),

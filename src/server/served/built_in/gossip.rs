@@ -112,13 +112,6 @@ impl Calls for Gossip {
         }
     }
 
-    fn call_id(event: &Event) -> Option<u64> {
-        let (Event::Done { call_id, .. }
-        | Event::Got { call_id, .. }
-        | Event::Refused { call_id, .. }) = event;
-        Some(*call_id)
-    }
-
     fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {
         match event {
             Event::Done { .. } => Answer::Done,

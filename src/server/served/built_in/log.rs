@@ -106,15 +106,6 @@ impl Calls for Batch {
         }
     }
 
-    fn call_id(event: &Event) -> Option<u64> {
-        match event {
-            Event::Returned { call_id, .. }
-            | Event::Refused { call_id, .. }
-            | Event::Read { call_id, .. } => Some(*call_id),
-            Event::Queued { .. } | Event::Sent { .. } | Event::Appended { .. } => None,
-        }
-    }
-
     fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {
         let too_long =
             || Answer::Refused(std::format!("an item has at most {ITEM_BYTES_MAX} bytes"));

@@ -92,15 +92,6 @@ impl Calls for Membership {
         }
     }
 
-    fn call_id(event: &Event) -> Option<u64> {
-        match event {
-            Event::Singleton(singleton::Event::Lease(lease::Event::Done { call_id, .. })) => {
-                Some(*call_id)
-            }
-            Event::Singleton(_) | Event::Swim(_) => None,
-        }
-    }
-
     fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {
         let Event::Singleton(singleton::Event::Lease(lease::Event::Done { outcome, .. })) = event
         else {

@@ -228,17 +228,6 @@ impl<K: MemberKeys> Calls for Pbft<K> {
         })
     }
 
-    fn call_id(event: &Event) -> Option<u64> {
-        match event {
-            Event::Replied { call_id, .. } | Event::Refused { call_id, .. } => Some(*call_id),
-            Event::Prepared { .. }
-            | Event::Executed { .. }
-            | Event::Stabilised { .. }
-            | Event::Transferred { .. }
-            | Event::Entered { .. } => None,
-        }
-    }
-
     fn answer(event: Event, _: &mut Serials, _: &State<Self>) -> Answer {
         let reply = match event {
             Event::Replied { reply, .. } => reply,

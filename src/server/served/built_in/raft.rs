@@ -146,22 +146,6 @@ impl Calls for Server {
         })
     }
 
-    fn call_id(event: &Event) -> Option<u64> {
-        match event {
-            Event::Replied { call_id, .. }
-            | Event::Abandoned { call_id }
-            | Event::Transferred { call_id, .. }
-            | Event::Refused { call_id, .. } => Some(*call_id),
-            Event::Elected { .. }
-            | Event::Proposed { .. }
-            | Event::Decided { .. }
-            | Event::Installed { .. }
-            | Event::Leased { .. }
-            | Event::LeaseEnded { .. }
-            | Event::Committed { .. } => None,
-        }
-    }
-
     fn answer(event: Event, _: &mut Serials, state: &State<Self>) -> Answer {
         match event {
             Event::Replied { reply, .. } => request_ids::answer(reply),

@@ -86,14 +86,6 @@ impl Calls for Register {
         }
     }
 
-    fn call_id(event: &Event) -> Option<u64> {
-        match event {
-            Event::Done { call_id }
-            | Event::Got { call_id, .. }
-            | Event::Refused { call_id, .. } => Some(*call_id),
-        }
-    }
-
     fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {
         match event {
             Event::Done { .. } => Answer::Done,

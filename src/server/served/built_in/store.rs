@@ -101,10 +101,6 @@ impl Calls for Server {
         })
     }
 
-    fn call_id(event: &Event) -> Option<u64> {
-        event.call_id()
-    }
-
     fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {
         match event {
             Event::Done { .. } => Answer::Done,

@@ -6,7 +6,7 @@ use std::fmt;
 use quorate_checker::ghost::Ghost;
 use quorate_checker::timed::{Timed, TimedEvent};
 use quorate_consensus::raft::{Application, Call, Event, KeyValues, Reply, Timer};
-use quorate_machine::{CallId, Machine, NodeId};
+use quorate_machine::{Machine, NodeId};
 
 use super::super::history::{ClientHistory, History, KeyValueStore};
 use super::{HasTimers, LEADER, LEASE_EXCLUSIVE, TIMEOUT, Timeouts};
@@ -172,17 +172,6 @@ where
     A: KeyValueStore,
     M: HasTimers + Machine<Call = Call<A>, Event = Event<A>>,
 {
-    fn call_id(call: &Call<A>) -> Option<CallId> {
-        <ClientHistory<A> as Ghost<M>>::call_id(call)
-    }
-
-    fn finished(event: &TimedEvent<Event<A>, M::Timer>) -> Option<CallId> {
-        match event {
-            TimedEvent::Event(event) => <ClientHistory<A> as Ghost<M>>::finished(event),
-            TimedEvent::Ticked | TimedEvent::Started(_) | TimedEvent::Stopped(_) => None,
-        }
-    }
-
     fn on_call(&mut self, client: usize, node: NodeId, call: &Call<A>) {
         Ghost::<M>::on_call(&mut self.clients, client, node, call);
     }

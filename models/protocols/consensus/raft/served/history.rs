@@ -62,14 +62,6 @@ impl ServerHistory {
 }
 
 impl Ghost<Member> for ServerHistory {
-    fn call_id(call: &Call) -> Option<CallId> {
-        <ClientHistory<Keyspace> as Ghost<Member>>::call_id(call)
-    }
-
-    fn finished(event: &Event) -> Option<CallId> {
-        <ClientHistory<Keyspace> as Ghost<Member>>::finished(event)
-    }
-
     fn on_call(&mut self, client: usize, node: NodeId, call: &Call) {
         let change = match call {
             Call::Members { change, .. } => Some(*change),

@@ -14,7 +14,6 @@ use quorate_storage::database::{Call, Database, Event, Failure, Key, Value};
 use quorate_values::kv::{Reply, RequestId};
 
 use super::deployment::Stored;
-use crate::database::History;
 use crate::kv::OneStore;
 use crate::prelude::*;
 
@@ -200,14 +199,6 @@ impl Register {
 }
 
 impl Ghost<Variant<Database>> for OneMap {
-    fn call_id(call: &Call) -> Option<CallId> {
-        History::call_id(call)
-    }
-
-    fn finished(event: &Event) -> Option<CallId> {
-        History::finished(event)
-    }
-
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
         // A served cluster accepts no batches, so each call has one key.
         let (call_id, key) = match call {
