@@ -117,23 +117,33 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&two_phase_commit::SPECIFICATION, &["commit"]),
         of(&paxos_commit::SPECIFICATION, &["paxos_commit"]),
         of(&database::SPECIFICATION, &["database", "rebalance"]),
+        of(&rebalance::RING_CHANGE, &["database", "rebalance"]),
         of(&raft::abstraction::FIXED_VOTERS, &["raft_paper", "raft"]),
         of(&raft::abstraction::CHANGING_VOTERS, &["raft"]),
         of(&raft::abstraction::READ_INDEX, &["raft"]),
         of(&store::SPECIFICATION, &["store"]),
         of(&pbft::SPECIFICATION, &["pbft_paper", "pbft"]),
         of(&pbft::READS, &["pbft"]),
+        of(&pbft::REPLIES, &["pbft"]),
     ]
 }
 
 /// Every protocol that can be [simulated](quorate_simulation).
-pub fn simulations() -> [&'static dyn Simulated; 5] {
+pub fn simulations() -> [&'static dyn Simulated; 13] {
     [
         &register::SimulatedRegister,
         &raft::SimulatedRaft,
         &pbft::SimulatedPbft,
         &rebalance::SimulatedDatabase,
+        &rebalance::SimulatedLastWriteWins,
         &store::SimulatedStore,
+        &gossip::SimulatedGossip,
+        &causal::SimulatedCausal,
+        &swim::SimulatedSwim,
+        &lease::SimulatedLease,
+        &membership::SimulatedMembership,
+        &cache::SimulatedCache,
+        &batch::SimulatedLog,
     ]
 }
 

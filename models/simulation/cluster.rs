@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_checker_core::histories::{Operation, OperationId, Verdict};
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet};
 
@@ -11,24 +10,32 @@ use crate::dice::Dice;
 use crate::monitor::Monitor;
 use crate::ms;
 use crate::network::{FAST, Simulation};
-use crate::subject::{Attempt, OperationOf, Promises, ReplyOf, Retries, Subject, Workload as _};
+use crate::subject::{Attempt, Observer as _, OperationOf, Promises, ReplyOf, Retries, Subject};
 use crate::tally::Tally;
+use crate::workload::{Record, Workload as _};
 
 /// The time on a right clock when a simulation begins, in milliseconds. Wrong clocks can be behind.
 const CLOCK_AT_START: u64 = 1_000_000;
+
+/// The number of sessions among which the random calls are spread, if the workload has sessions.
+const SESSIONS: u64 = 4;
 
 /// An operation of a client, with all its attempts.
 struct Request<R> {
     /// The node of the first attempt.
     node: NodeId,
+    session: u64,
     since: u64,
     may_be_retried: bool,
     /// The number of attempts that were not refused.
     attempts: u32,
-    /// The position of the first attempt among all calls and replies.
-    called_at: usize,
-    /// The first reply, with its position.
-    reply: Option<(usize, R)>,
+    /// The time of the first attempt.
+    called: Duration,
+    /// The first reply, with its time.
+    reply: Option<(Duration, R)>,
+    /// The attempt that got this reply.
+    replied_to: Option<CallId>,
+    is_final: bool,
 }
 
 /// A call without an answer.
@@ -45,14 +52,18 @@ struct Open {
 ///
 /// Whatever a test does to the cluster, a [`Monitor`] checks every step. Besides, each call must
 /// get at most one answer, at its own node and within the promised time, and a repeated operation
-/// must get its first reply. When the cluster is dropped, all replies must be linearizable.
+/// must get its first reply. The subject's observer sees each call and each event. When the
+/// cluster is dropped, the workload's oracle checks all replies.
 pub struct Cluster<'a, S: Subject> {
     /// The nodes and their links. Run them only through the methods of the cluster.
     pub simulation: Simulation<S::Machine>,
     /// The promises of this cluster.
     pub promises: Promises,
     /// The error of each wrong clock, in milliseconds.
-    pub clock_errors: BTreeMap<NodeId, i64>,
+    clock_errors: BTreeMap<NodeId, i64>,
+    /// The least and the greatest error that any clock has had.
+    clock_error_range: (i64, i64),
+    pub(crate) observer: S::Observer,
     /// The calls and answers so far, each as a line, if they are to be kept.
     pub log: Option<Vec<String>>,
     pub(crate) subject: &'a S,
@@ -65,8 +76,10 @@ pub struct Cluster<'a, S: Subject> {
     pub(crate) answers: BTreeMap<CallId, <S::Machine as Machine>::Event>,
     /// True if the history is to be checked when the cluster is dropped.
     is_checked_at_drop: bool,
-    /// The number of calls and replies so far, which also gives each call its id.
-    time: usize,
+    /// The number of calls so far, which is also the id of the last one.
+    calls: CallId,
+    /// The time of the last call or reply in the history.
+    last_recorded: Duration,
 }
 
 impl<'a, S: Subject> Cluster<'a, S> {
@@ -92,15 +105,18 @@ impl<'a, S: Subject> Cluster<'a, S> {
             simulation,
             promises,
             clock_errors: BTreeMap::new(),
+            clock_error_range: (0, 0),
+            observer: S::Observer::default(),
             log: None,
             subject,
-            workload: subject.workload(&mut Dice::new(seed)),
+            workload: subject.workload(&mut Dice::of_run(!seed), &machines[0]),
             operations: Vec::new(),
             requests: Vec::new(),
             open: BTreeMap::new(),
             answers: BTreeMap::new(),
             is_checked_at_drop: false,
-            time: 0,
+            calls: 0,
+            last_recorded: Duration::ZERO,
         }
     }
 
@@ -124,6 +140,53 @@ impl<'a, S: Subject> Cluster<'a, S> {
         }
     }
 
+    /// Sets the clock of a node ahead by so many milliseconds, or back.
+    pub(crate) fn set_clock_error(&mut self, node: NodeId, error: i64) {
+        self.clock_errors.insert(node, error);
+        let (least, greatest) = self.clock_error_range;
+        self.clock_error_range = (least.min(error), greatest.max(error));
+    }
+
+    /// The time at which a call or a reply enters the history. No two have the same time, so the
+    /// history keeps their order, even if a node answers at once.
+    fn record_time(&mut self, now: Duration) -> Duration {
+        self.last_recorded = now.max(self.last_recorded + Duration::from_nanos(1));
+        self.last_recorded
+    }
+
+    /// Makes a random call at a live node. If the workload has sessions, the call continues one in
+    /// which no call is open.
+    pub(crate) fn call_any(&mut self, node: NodeId, dice: &mut Dice) {
+        let operation = self.workload.any(dice, &self.operations);
+        let node = self.taker(node, &operation);
+        let request = self.add_request(node, operation, dice.one_in(2));
+        if self.workload.has_sessions() {
+            let session = dice.below(SESSIONS);
+            let mut open = self.owed().filter_map(|(_, call)| call.request);
+            if !open.any(|it| self.requests[it].session == session) {
+                drop(open);
+                self.requests[request].session = session;
+            }
+        }
+        self.attempt(node, request);
+    }
+
+    /// Makes a read that must see all that has been acknowledged, since the cluster is at rest.
+    pub(crate) fn read_finally(&mut self, node: NodeId, read: OperationOf<S>) -> usize {
+        let request = self.call(self.taker(node, &read), read, false);
+        self.requests[request].is_final = true;
+        request
+    }
+
+    /// The first live node from `node` on, in a circle, whose role accepts the operation. If there
+    /// is none, `node` has to refuse it.
+    fn taker(&self, node: NodeId, operation: &OperationOf<S>) -> NodeId {
+        let members = &self.simulation.members;
+        let mut circle = members.range(node..).chain(members.range(..node));
+        let taker = circle.find(|(_, it)| self.subject.accepts(&it.machine, operation));
+        taker.map_or(node, |(taker, _)| *taker)
+    }
+
     /// Makes the first attempt at an operation, at a live node. Returns the number of the request.
     /// Only an operation that `may_be_retried` needs a request id.
     pub fn call(&mut self, node: NodeId, operation: OperationOf<S>, may_be_retried: bool) -> usize {
@@ -138,16 +201,20 @@ impl<'a, S: Subject> Cluster<'a, S> {
         operation: OperationOf<S>,
         may_be_retried: bool,
     ) -> usize {
+        let called = self.record_time(self.simulation.now);
         let member = &self.simulation.members[&node];
         self.requests.push(Request {
             node,
+            session: SESSIONS + self.requests.len() as u64,
             since: self.subject.position(member, &operation),
             may_be_retried: may_be_retried
                 && self.promises.retries != Retries::Never
                 && !self.workload.only_reads(&operation),
             attempts: 0,
-            called_at: self.time + 1,
+            called,
             reply: None,
+            replied_to: None,
+            is_final: false,
         });
         self.operations.push(operation);
         self.requests.len() - 1
@@ -190,7 +257,12 @@ impl<'a, S: Subject> Cluster<'a, S> {
         let elapsed = u64::try_from(self.simulation.now.as_millis()).unwrap_or(u64::MAX);
         let error = self.clock_errors.get(&node).copied().unwrap_or(0);
         let request = &self.requests[number];
+        let earlier = self.operations.iter().zip(&self.requests[..number]);
+        let earlier = earlier.filter(|(_, it)| it.session == request.session);
+        let session =
+            earlier.filter_map(|(asked, it)| Some((asked, self.answers.get(&it.replied_to?)?)));
         let call = self.subject.call(Attempt {
+            session: session.collect(),
             call_id,
             now: (CLOCK_AT_START + elapsed).saturating_add_signed(error),
             operation: self.operations[number].clone(),
@@ -198,6 +270,8 @@ impl<'a, S: Subject> Cluster<'a, S> {
             since: request.since,
             may_be_retried: request.may_be_retried,
         });
+        self.observer
+            .on_call(&self.simulation, request.session, &call);
         self.hand_over(node, call);
         call_id
     }
@@ -205,13 +279,13 @@ impl<'a, S: Subject> Cluster<'a, S> {
     /// Makes a random call of an operator at a live node, if the protocol has any.
     pub(crate) fn operate(&mut self, node: NodeId, dice: &mut Dice) {
         let member = &self.simulation.members[&node];
-        if let Some(call) = self.subject.operate(dice, member, self.time as u64 + 1) {
+        if let Some(call) = self.subject.operate(dice, member, self.calls + 1) {
             self.send(node, None, |_| call);
         }
     }
 
     fn open_call(&mut self, node: NodeId, request: Option<usize>) -> CallId {
-        self.time += 1;
+        self.calls += 1;
         if let Some(number) = request {
             self.requests[number].attempts += 1;
         }
@@ -221,8 +295,8 @@ impl<'a, S: Subject> Cluster<'a, S> {
             boot: self.simulation.members[&node].boot,
             since: self.simulation.now,
         };
-        self.open.insert(self.time as u64, call);
-        self.time as u64
+        self.open.insert(self.calls, call);
+        self.calls
     }
 
     fn hand_over(&mut self, node: NodeId, call: <S::Machine as Machine>::Call) {
@@ -255,11 +329,14 @@ impl<'a, S: Subject> Cluster<'a, S> {
 
     /// Lets time pass.
     pub fn run(&mut self, time: Duration) {
-        for (node, event) in self.simulation.run_for(time) {
-            if let Some((call_id, answer)) = self.subject.answer(event.clone()) {
-                self.on_answer(node, call_id, answer);
-                self.answers.insert(call_id, event);
-            }
+        let mut events = Vec::new();
+        let end = self.simulation.now + time;
+        self.simulation.run_until(end, |simulation, node, event| {
+            self.observer.on_event(simulation, node, &event);
+            events.push((simulation.now, node, event));
+        });
+        for (time, node, event) in events {
+            self.on_event(time, node, event);
         }
         let Some(deadline) = self.promises.deadline else {
             return;
@@ -287,21 +364,33 @@ impl<'a, S: Subject> Cluster<'a, S> {
         true
     }
 
-    fn on_answer(&mut self, node: NodeId, call_id: CallId, answer: Answer<ReplyOf<S>>) {
-        self.note(|| format!("{node} has answered call {call_id}: {answer:?}"));
+    fn on_event(&mut self, time: Duration, node: NodeId, event: <S::Machine as Machine>::Event) {
+        let Some((call_id, answer)) = S::Machine::answered(&event) else {
+            return;
+        };
+        self.note(|| format!("{node} has answered with {event:?}"));
+        self.answers.insert(call_id, event.clone());
         let call = self.open.remove(&call_id).filter(|it| it.node == node);
         let Some(call) = call else {
             panic!("a call returns at most once, at its own node: {node} answers call {call_id}");
         };
         let Some(number) = call.request else {
-            let is_done = matches!(answer, Answer::Reply(_));
+            let is_done = answer == Answer::Reply(());
             return self.monitor().tally.count(if is_done {
                 "operator's calls done"
             } else {
                 "operator's calls failed"
             });
         };
-        self.time += 1;
+        let answer = match answer {
+            Answer::Reply(()) => self
+                .subject
+                .reply(event)
+                .map_or(Answer::Unknown, Answer::Reply),
+            Answer::Refused => Answer::Refused,
+            Answer::Unknown => Answer::Unknown,
+        };
+        let time = self.record_time(time);
         let request = &mut self.requests[number];
         let kind = match (answer, &request.reply) {
             (Answer::Unknown, _) => "unknown outcomes",
@@ -318,39 +407,52 @@ impl<'a, S: Subject> Cluster<'a, S> {
                 "replies repeated"
             }
             (Answer::Reply(reply), None) => {
-                request.reply = Some((self.time, reply));
+                request.reply = Some((time, reply));
+                request.replied_to = Some(call_id);
                 "replies"
             }
         };
         self.monitor().tally.count(kind);
     }
 
-    /// Checks that one object without faults could have given all replies so far, and that each
-    /// journal restores its disk.
-    pub fn assert_linearizable(&mut self) {
+    /// Checks all replies so far by the workload's oracle, and that each journal restores its disk.
+    pub fn assert_history_is_valid(&mut self) {
         self.simulation.check_journals();
-        let numbered = (0..).map(OperationId).zip(&self.operations);
-        let history = numbered.zip(&self.requests).filter_map(|((id, call), it)| {
-            let may_have_effect = it.attempts > 0 && !self.workload.only_reads(call);
-            let reply = it.reply.as_ref().map(|(time, reply)| (*time, reply));
-            (may_have_effect || reply.is_some())
-                .then(|| Operation::new(id, (it.called_at, call), reply))
+        let requests = self.operations.iter().zip(&self.requests);
+        let history = requests.filter_map(|(operation, it)| {
+            let may_have_effect = it.attempts > 0 && !self.workload.only_reads(operation);
+            (may_have_effect || it.reply.is_some()).then(|| Record {
+                node: it.node,
+                session: it.session,
+                operation: operation.clone(),
+                called: it.called,
+                reply: it.reply.clone(),
+                is_final: it.is_final,
+            })
         });
         let history: Vec<_> = history.collect();
-        let report = self.workload.check(&history);
-        if let Some(violation) = report.violations.first() {
-            let conflict = history
-                .iter()
-                .filter(|it| violation.conflict.contains(&it.id));
-            let lines = conflict.map(|it| format!("\n  {:?} -> {:?}", it.call, it.reply));
-            panic!(
-                "linearizable: no order explains{}",
-                lines.collect::<String>()
-            );
-        }
-        let is_decided = report.verdict() == Verdict::Valid;
+        let (least, greatest) = self.clock_error_range;
+        // Clocks are read in whole milliseconds.
+        let skew = ms(greatest.abs_diff(least) + 2);
+        let is_decided = self
+            .workload
+            .check(&history, skew)
+            .unwrap_or_else(|anomaly| {
+                let lines = anomaly.evidence.iter().map(|at| {
+                    format!(
+                        "
+  {}",
+                        history[*at]
+                    )
+                });
+                panic!(
+                    "{}: nothing explains{}",
+                    anomaly.promise,
+                    lines.collect::<String>()
+                )
+            });
         self.monitor().tally.count(if is_decided {
-            "histories linearizable"
+            "histories valid"
         } else {
             "histories undecided"
         });
@@ -361,7 +463,7 @@ impl<'a, S: Subject> Cluster<'a, S> {
 impl<S: Subject> Drop for Cluster<'_, S> {
     fn drop(&mut self) {
         if self.is_checked_at_drop && !std::thread::panicking() {
-            self.assert_linearizable();
+            self.assert_history_is_valid();
         }
     }
 }

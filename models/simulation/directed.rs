@@ -42,9 +42,10 @@ impl<S: Subject> Cluster<'_, S> {
     #[track_caller]
     pub fn await_reply(&mut self, limit: Duration, call_id: CallId) -> ReplyOf<S> {
         let event = self.await_answer(limit, call_id);
-        match self.subject.answer(event.clone()) {
-            Some((_, Answer::Reply(reply))) => reply,
-            Some(_) | None => panic!("{event:?} is no reply"),
-        }
+        let is_reply = S::Machine::answered(&event) == Some((call_id, Answer::Reply(())));
+        let reply = is_reply.then(|| self.subject.reply(event.clone()));
+        reply
+            .flatten()
+            .unwrap_or_else(|| panic!("{event:?} is no reply"))
     }
 }

@@ -8,12 +8,18 @@ use quorate_machine::{NodeId, NodeSet};
 use crate::cluster::Cluster;
 use crate::dice::Dice;
 use crate::ms;
-use crate::subject::{Subject, Tolerance, Workload as _};
+use crate::network::Member;
+use crate::subject::{Observer as _, Subject, Tolerance};
+use crate::workload::Workload as _;
 
 /// The time for which a cluster at rest is watched.
 const IDLE_TIME: Duration = ms(400);
 /// The pause of a client before it tries again.
 const PAUSE: Duration = ms(20);
+/// The number of writes of a steady load in the time that garbage may last.
+const WRITES_PER_PERIOD: u32 = 24;
+/// The number of such periods within which garbage must level off.
+const PERIODS_MAX: usize = 10;
 
 /// # Progress
 impl<S: Subject> Cluster<'_, S> {
@@ -64,6 +70,80 @@ impl<S: Subject> Cluster<'_, S> {
         }
     }
 
+    /// Lets a random node crash, if the others promise to repair that, and requires that they do.
+    /// Then the node restarts.
+    pub(crate) fn assert_survivors_repair(&mut self, dice: &mut Dice) {
+        let Some(limit) = self.promises.repair else {
+            return;
+        };
+        let Some(victim) = dice.any_node(self.simulation.live()) else {
+            return;
+        };
+        self.note(|| format!("{victim} crashes until the others have repaired that"));
+        self.simulation.crash(victim);
+        let unrepaired = |cluster: &Self| cluster.subject.unrepaired(&cluster.simulation);
+        if !self.reaches(limit, |it| unrepaired(it).is_none()) {
+            let work = unrepaired(self).unwrap_or_default();
+            panic!("the survivors of a crash repair it: after {limit:?}, {work}");
+        }
+        self.simulation.restart(victim);
+    }
+
+    /// Requires that the size of all nodes stops growing under a load that adds no live data, if
+    /// the cluster promises that.
+    ///
+    /// Garbage is freed in batches, so each period is measured by its least size. Tables fill up at
+    /// first, and counters get longer. But a leak costs at least a byte for each write, in every
+    /// period.
+    pub fn assert_garbage_levels_off(&mut self, dice: &mut Dice) {
+        let Some(collection) = self.promises.collection else {
+            return;
+        };
+        let all = self.simulation.live();
+        if collection.survives_a_broken_link && all.len() >= 3 {
+            let one = dice.any_node(all).expect("three nodes");
+            let other = dice.any_node(all.difference(one.into()));
+            let cut = Cut::Link(one, other.expect("three nodes"));
+            self.note(|| format!("during the load, {cut}"));
+            self.simulation.cut(&cut);
+        }
+        let mut sizes: Vec<usize> = Vec::new();
+        let leak = WRITES_PER_PERIOD as usize;
+        while !matches!(sizes[..], [.., before, last] if last < before + leak) {
+            assert!(
+                sizes.len() < PERIODS_MAX,
+                "garbage levels off: in periods of {:?}, the nodes grow to {sizes:?} bytes",
+                collection.within
+            );
+            let write = |_| -> usize {
+                self.churn(collection.frees_deleted_keys, dice);
+                self.run(collection.within / WRITES_PER_PERIOD);
+                self.simulation
+                    .members
+                    .values()
+                    .map(Member::footprint)
+                    .sum()
+            };
+            sizes.extend((0..WRITES_PER_PERIOD).map(write).min());
+        }
+        self.simulation.faults.cuts.clear();
+        self.monitor()
+            .tally
+            .count("loads under which garbage levels off");
+    }
+
+    /// Overwrites a key at a random node, or perhaps deletes a new one. The call has no request id,
+    /// since stores remember many of those on purpose.
+    fn churn(&mut self, may_delete: bool, dice: &mut Dice) {
+        let number = self.operations.len();
+        let delete = self.workload.delete(number);
+        let operation = delete.filter(|_| may_delete && dice.one_in(2));
+        let operation = operation.unwrap_or_else(|| self.workload.write(number));
+        if let Some(node) = dice.any_node(self.serving()) {
+            self.call(node, operation, false);
+        }
+    }
+
     /// Requires that the cluster finishes all its work, and then stays idle: no node writes to its
     /// disk, so no leader changes, and few messages travel.
     pub fn assert_comes_to_rest(&mut self) {
@@ -75,6 +155,7 @@ impl<S: Subject> Cluster<'_, S> {
         }
         // The last messages of that work arrive.
         self.run(self.promises.latency);
+        self.observer.at_rest(&self.simulation);
         let serving = self.serving();
         let disks = |cluster: &Self| -> Vec<_> {
             let disk = |node| cluster.simulation.members[&node].state.durable.clone();
@@ -104,11 +185,20 @@ impl<S: Subject> Cluster<'_, S> {
     pub fn assert_serves_at_once(&mut self) {
         let nodes: Vec<NodeId> = self.serving().iter().collect();
         let writes = (0..nodes.len()).map(|number| self.workload.write(number));
-        let operations: Vec<_> = self.workload.reads().into_iter().chain(writes).collect();
+        let operations: Vec<_> = self
+            .workload
+            .reads(&self.operations)
+            .into_iter()
+            .chain(writes)
+            .collect();
         let mut limit = self.promises.recovery;
         for (operation, node) in operations.into_iter().zip(nodes.into_iter().cycle()) {
             let start = self.simulation.now;
-            let request = self.call(node, operation, false);
+            let request = if self.workload.only_reads(&operation) {
+                self.read_finally(node, operation)
+            } else {
+                self.call(node, operation, false)
+            };
             self.reaches(limit, |it| !it.is_waiting(request));
             assert!(
                 self.reply(request).is_some(),

@@ -95,7 +95,7 @@ impl Enlarged {
 
 /// The schedule of a seed. Every run meddles, which here also delivers messages out of turn.
 fn draw(seed: u64) -> (Vec<Step>, Dice) {
-    let mut dice = Dice::new(seed);
+    let mut dice = Dice::of_run(seed);
     (schedule::draw(&mut dice.fork(), true), dice)
 }
 

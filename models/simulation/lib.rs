@@ -10,6 +10,8 @@
 //! | [`Cluster`] | clients, and a check of every step and answer | directed tests of a [`Subject`] |
 //! | [`Plan`] | faults and calls that a seed draws; progress; shrinking | random tests |
 //!
+//! A test that needs one exact interleaving stops the time of a simulation, with [`Manual`].
+//!
 //! There are two kinds of plans. A protocol that implements [`Subject`] draws its own limits, and
 //! gets clients with a rich workload. Any other protocol has a world, which is [`Enlarged`].
 //!
@@ -24,6 +26,7 @@ mod dice;
 mod directed;
 mod ending;
 mod enlarged;
+mod manual;
 mod monitor;
 mod nemesis;
 mod network;
@@ -33,18 +36,23 @@ mod schedule;
 mod subject;
 mod swarm;
 mod tally;
+mod workload;
 
 pub use cluster::Cluster;
 pub use dice::Dice;
 pub use enlarged::Enlarged;
+pub use manual::Manual;
 pub use monitor::Monitor;
 pub use network::{
     FAST, Faults, Heartbeats, Interceptor, Member, Sent, Simulation, Speed, Traffic, encoded_bytes,
 };
 pub use plan::{Failure, Path, Plan};
-pub use subject::{Adversary, Attempt, Bug, Promises, Retries, Subject, Tolerance, Workload};
+pub use subject::{
+    Adversary, Attempt, Bug, Collection, Observer, Promises, Retries, Subject, Tolerance,
+};
 pub use swarm::{Options, Simulated};
 pub use tally::{Tally, kind_of};
+pub use workload::{Anomaly, Record, Requests, Workload};
 
 /// A duration in milliseconds.
 pub const fn ms(count: u64) -> std::time::Duration {

@@ -9,7 +9,7 @@ use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::dice::Dice;
 use crate::ms;
-use crate::network::{FAST, Sent, Simulation};
+use crate::network::{FAST, Faults, Sent, Simulation};
 use crate::schedule::Action;
 use crate::subject::Adversary;
 use crate::tally::kind_of;
@@ -199,6 +199,7 @@ impl<M: Machine> Nemesis<M> {
                 faults.ambush_one_in = Some(one_in);
                 format!("at one broadcast in {one_in}, the sender is cut off in place of the last")
             }
+            Action::AmbushKinds => self.ambush_kinds(faults, dice)?,
             Action::Heal => self.heal(simulation),
             Action::LoseKind => self.lose_kind(dice)?,
             Action::OldMessages => self.repeat_old_messages(simulation, dice)?,
@@ -220,11 +221,34 @@ impl<M: Machine> Nemesis<M> {
         "all links heal, and crashed nodes restart".into()
     }
 
+    /// The kinds of messages that have been sent lately.
+    fn kinds(&self) -> Vec<String> {
+        let messages = &self.links.borrow().old_messages;
+        let kinds: BTreeSet<String> = messages
+            .iter()
+            .map(|it| kind_of("message", &it.2))
+            .collect();
+        Vec::from_iter(kinds)
+    }
+
+    fn ambush_kinds(&self, faults: &mut Faults, dice: &mut Dice) -> Option<String> {
+        let mut kinds = self.kinds();
+        kinds.retain(|_| dice.one_in(2));
+        if kinds.is_empty() {
+            return None;
+        }
+        let done = format!(
+            "the sender of each broadcast of a {} is cut off in place of the last",
+            kinds.join(", a ")
+        );
+        faults.ambush_one_in = Some(1);
+        faults.ambushed_kinds = kinds;
+        Some(done)
+    }
+
     fn lose_kind(&self, dice: &mut Dice) -> Option<String> {
+        let kind = dice.pick(&self.kinds())?;
         let mut links = self.links.borrow_mut();
-        let messages = links.old_messages.iter();
-        let kinds: BTreeSet<String> = messages.map(|it| kind_of("message", &it.2)).collect();
-        let kind = dice.pick(&Vec::from_iter(kinds))?;
         let spared = dice.any_subset(self.nodes);
         let spared = spared.intersection(dice.any_subset(self.nodes));
         let receivers = self.nodes.difference(spared);

@@ -16,6 +16,7 @@ use quorate_machine::{Coins, Input, Machine, NodeId, NodeSet, Outbox, Output, St
 
 use crate::dice::Dice;
 use crate::monitor::{Monitor, Taken, running};
+use crate::tally::kind_of;
 
 /// The speed of all links and disks.
 #[derive(Clone, Copy, Debug)]
@@ -54,6 +55,9 @@ pub struct Faults {
     /// ambushes in a row lead to situations like Figure 8 of the Raft paper, which faults at random
     /// times seldom do.
     pub ambush_one_in: Option<u64>,
+    /// The kinds of messages whose broadcasts can be ambushed, or none for all kinds. A protocol
+    /// that needs several broadcasts in a row gets to the last one only if the others are spared.
+    pub ambushed_kinds: Vec<String>,
     /// The victim of the latest ambush. All messages from and to it are lost.
     pub ambushed: Option<NodeId>,
     /// The rate of each link, if it is limited. A message waits until the earlier ones have left.
@@ -103,7 +107,7 @@ pub struct Member<M: Machine> {
     /// A number that no other boot of any node has.
     pub(crate) boot: u64,
     /// The moment at which each running timer fires, which is its key in [`Simulation::agenda`].
-    timers: BTreeMap<M::Timer, Moment>,
+    pub(crate) timers: BTreeMap<M::Timer, Moment>,
     /// The time at which all changes so far are on disk.
     flushed: Duration,
     /// The last heartbeat to each peer, if heartbeats are repeated.
@@ -124,7 +128,7 @@ pub fn encoded_bytes(value: &impl serde::Serialize) -> usize {
 
 /// A time, and a serial number that orders the inputs of one time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Moment {
+pub(crate) struct Moment {
     time: Duration,
     serial: u64,
 }
@@ -365,7 +369,27 @@ impl<M: Machine> Simulation<M> {
         events
     }
 
-    fn step(&mut self, node: NodeId, input: Input<M>) -> Vec<M::Event> {
+    /// Runs until the goal is reached, which must take at most `limit`. Returns the events.
+    ///
+    /// # Panics
+    ///
+    /// At the limit.
+    #[track_caller]
+    pub fn within(
+        &mut self,
+        limit: Duration,
+        goal: impl Fn(&Self) -> bool,
+    ) -> Vec<(NodeId, M::Event)> {
+        let end = self.now + limit;
+        let mut events = Vec::new();
+        while !goal(self) {
+            assert!(self.now < end, "not within {limit:?}");
+            events.extend(self.run_for(limit / 50));
+        }
+        events
+    }
+
+    pub(crate) fn step(&mut self, node: NodeId, input: Input<M>) -> Vec<M::Event> {
         let Some(member) = self.members.get_mut(&node) else {
             return Vec::new(); // The member is dead.
         };
@@ -403,17 +427,24 @@ impl<M: Machine> Simulation<M> {
         if member.flushed <= self.now + self.speed.flush && disk_before != member.state.durable {
             self.occupy_disk(node, self.speed.flush);
         }
-        let sent = outputs
-            .iter()
-            .filter(|it| matches!(it, Output::Send { .. }));
-        if let Some(count) = self.faults.ambush_one_in
-            && !is_timer
-            && sent.count() > 1
-            && self.dice.one_in(count)
-        {
+        if !is_timer && self.is_ambushed(&outputs) {
             self.faults.ambushed = Some(node);
         }
         self.perform(node, outputs)
+    }
+
+    /// Decides whether the node of a step with these outputs is ambushed.
+    fn is_ambushed(&mut self, outputs: &[Output<M>]) -> bool {
+        let Some(count) = self.faults.ambush_one_in else {
+            return false;
+        };
+        let sent = outputs.iter().filter_map(|output| match output {
+            Output::Send { message, .. } => Some(message),
+            Output::SetTimer(_) | Output::CancelTimer(_) | Output::Event(_) => None,
+        });
+        let kinds = &self.faults.ambushed_kinds;
+        let hit = sent.filter(|it| kinds.is_empty() || kinds.contains(&kind_of("message", it)));
+        hit.count() > 1 && self.dice.one_in(count)
     }
 
     /// Keeps the disk of a live node busy for this time, after the flush that is under way.

@@ -36,6 +36,8 @@ pub(crate) enum Action {
     LoseKind,
     /// Nodes are cut off just when they have something to tell the others.
     Ambush,
+    /// The same, at every broadcast of some kinds of messages, and at no other.
+    AmbushKinds,
     /// A node restarts with an empty disk, if the protocol allows that.
     LoseDisk,
     /// Some messages arrive again, perhaps many terms after they were sent.
@@ -115,14 +117,21 @@ pub(crate) fn draw(dice: &mut Dice, has_byzantine: bool) -> Vec<Step> {
     }
     // A cut loses whole exchanges. It takes one of these in every period to leave many of them half
     // done, and then few other faults, or nothing would get far enough.
-    let ambush = Some(Action::Ambush);
-    let lasting = dice.any_of(&[None, None, Some(Action::HeavyLoss), ambush, ambush, ambush]);
+    let mut lasting = vec![None, None, Some(Action::HeavyLoss)];
+    lasting.extend([Some(Action::Ambush), Some(Action::AmbushKinds)].repeat(3));
+    let lasting = dice.any_of(&lasting);
     let faults_max = dice.any_of(if lasting.is_some() {
         &[0, 0, 0, 2]
     } else {
         &[2, 2, 4, 4]
     });
-    let heals_one_in = dice.any_of(&[1, 2, 2]);
+    // An ambush at every broadcast of a kind always has a victim. Only a heal lets all nodes meet
+    // what the victims have left behind.
+    let heals_one_in = if lasting == Some(Action::AmbushKinds) {
+        1
+    } else {
+        dice.any_of(&[1, 2, 2])
+    };
     let pause_max = ms(dice.any_of(&[60, 150, 300]));
     // Most protocols elect a leader within this time.
     let election = ms(400);

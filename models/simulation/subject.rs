@@ -3,38 +3,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_checker_core::histories::{Operation, Report};
 use quorate_checker_core::refinement::Oracle;
 use quorate_checker_core::variant::Modification;
-use quorate_machine::protocol::Answer;
-use quorate_machine::{CallId, Machine, NodeId, NodeSet, State, Value};
+use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 
 use crate::dice::Dice;
 use crate::network::{Member, Simulation};
-
-/// The operations of clients on one kind of object, such as a key-value store, and the oracle for
-/// their replies. All protocols that implement the object share its workload.
-pub trait Workload {
-    /// An operation of a client.
-    type Operation: Value;
-    /// The reply to an operation.
-    type Reply: Value;
-
-    /// A random operation, which follows the `earlier` ones.
-    fn any(&self, dice: &mut Dice, earlier: &[Self::Operation]) -> Self::Operation;
-
-    /// An operation that changes the object, and may be repeated at will.
-    fn write(&self, number: usize) -> Self::Operation;
-
-    /// The operations that together read the whole object.
-    fn reads(&self) -> Vec<Self::Operation>;
-
-    /// True if the operation never changes the object.
-    fn only_reads(&self, operation: &Self::Operation) -> bool;
-
-    /// Decides whether a history is linearizable.
-    fn check(&self, history: &[Operation<'_, Self::Operation, Self::Reply>]) -> Report;
-}
+use crate::workload::Workload;
 
 /// The operations of a subject's clients.
 pub(crate) type OperationOf<S> = <<S as Subject>::Workload as Workload>::Operation;
@@ -48,6 +23,8 @@ pub trait Subject: Sync {
     type Machine: Machine;
     /// The object that the protocol implements.
     type Workload: Workload;
+    /// The check of the protocol's own properties, or `()` if the replies show them all.
+    type Observer: Observer<Self::Machine>;
 
     /// The name on the command line.
     const NAME: &'static str;
@@ -55,8 +32,8 @@ pub trait Subject: Sync {
     /// them. List those that take the most to reach.
     const RARE_EVENTS: &'static [&'static str] = &[];
 
-    /// The workload of the clients. The dice draw its mix of operations.
-    fn workload(&self, dice: &mut Dice) -> Self::Workload;
+    /// The workload of a cluster with this machine. The dice draw its mix of operations.
+    fn workload(&self, dice: &mut Dice, machine: &Self::Machine) -> Self::Workload;
 
     /// The machines of a cluster, in the order of their ids. The dice draw their features and
     /// limits, which should be so small that a hundred calls reach them. The dice also draw the
@@ -67,7 +44,14 @@ pub trait Subject: Sync {
     fn promises(&self, machine: &Self::Machine) -> Promises;
 
     /// The tie to the protocol's specification, if it has one.
-    fn oracle(&self) -> Option<Arc<dyn Oracle<Self::Machine>>>;
+    fn oracle(&self) -> Option<Arc<dyn Oracle<Self::Machine>>> {
+        None
+    }
+
+    /// True if the node with this machine has a role in which it takes the operation.
+    fn accepts(&self, _: &Self::Machine, _: &OperationOf<Self>) -> bool {
+        true
+    }
 
     /// The position of the store, as this member would put it into a new request id.
     fn position(&self, _: &Member<Self::Machine>, _: &OperationOf<Self>) -> u64 {
@@ -75,14 +59,11 @@ pub trait Subject: Sync {
     }
 
     /// Translates an attempt of a client into a call.
-    fn call(&self, attempt: Attempt<OperationOf<Self>>) -> <Self::Machine as Machine>::Call;
+    fn call(&self, attempt: Attempt<'_, Self>) -> <Self::Machine as Machine>::Call;
 
-    /// Translates an event into the answer to a call, if it is one. Any reply to an operator will
-    /// do, since nothing checks it.
-    fn answer(
-        &self,
-        event: <Self::Machine as Machine>::Event,
-    ) -> Option<(CallId, Answer<ReplyOf<Self>>)>;
+    /// The reply in an event that [answers](Machine::answered) a client's call with one. Returns
+    /// `None` if the reply leaves the outcome unknown.
+    fn reply(&self, event: <Self::Machine as Machine>::Event) -> Option<ReplyOf<Self>>;
 
     /// A random call of an operator at this member, such as a change of the members.
     fn operate(
@@ -111,6 +92,12 @@ pub trait Subject: Sync {
     /// anything. Without faults and calls, there must soon be nothing.
     fn unfinished(&self, cluster: &Simulation<Self::Machine>) -> Option<String>;
 
+    /// Describes something that the survivors of a crash have yet to learn or to copy, if there is
+    /// anything. They get the time of [`Promises::repair`].
+    fn unrepaired(&self, _: &Simulation<Self::Machine>) -> Option<String> {
+        None
+    }
+
     /// True if the message is within the limits of this machine's settings.
     fn fits(_: &Self::Machine, _: &<Self::Machine as Machine>::Message) -> bool {
         true
@@ -138,15 +125,32 @@ pub trait Subject: Sync {
     }
 }
 
+/// The properties of a protocol that span its nodes or its past. Each method panics if one is
+/// violated, with a message of the form `property: what was seen`.
+pub trait Observer<M: Machine>: Default {
+    /// Sees a call of the client with this `session`, just before its node does.
+    fn on_call(&mut self, _: &Simulation<M>, _session: u64, _: &M::Call) {}
+
+    /// Sees an event of a node, just after the step that has emitted it.
+    fn on_event(&mut self, _: &Simulation<M>, _: NodeId, _: &M::Event) {}
+
+    /// Sees a cluster that has come to rest.
+    fn at_rest(&self, _: &Simulation<M>) {}
+}
+
+impl<M: Machine> Observer<M> for () {}
+
 /// One attempt of a client at an operation.
-#[derive(Clone, Debug)]
-pub struct Attempt<O> {
+pub struct Attempt<'a, S: Subject + ?Sized> {
     /// The id of the call, which no other attempt has.
     pub call_id: CallId,
     /// The time on the clock of the node that is called, in milliseconds. It may be wrong.
     pub now: u64,
     /// The operation.
-    pub operation: O,
+    pub operation: OperationOf<S>,
+    /// The earlier operations of the client's session that have replies, each with the event of its
+    /// reply, oldest first. It is empty unless the workload [has sessions](Workload::has_sessions).
+    pub session: Vec<(&'a OperationOf<S>, &'a <S::Machine as Machine>::Event)>,
     /// The number of the operation, which all its attempts share.
     pub client: u64,
     /// The [position](Subject::position) of the store before the first attempt.
@@ -170,6 +174,37 @@ pub struct Promises {
     pub idle_interval: Option<Duration>,
     /// The nodes that recognise a repeated operation.
     pub retries: Retries,
+    /// The time within which the others get over the crash of any one node, if they promise that:
+    /// see [`Subject::unrepaired`].
+    pub repair: Option<Duration>,
+    /// The freeing of garbage under load, if all that the nodes keep besides live data is freed.
+    pub collection: Option<Collection>,
+}
+
+impl Promises {
+    /// The promises of a cluster that is silent when idle, and promises only these two times.
+    pub fn new(recovery: Duration, latency: Duration) -> Self {
+        Self {
+            recovery,
+            latency,
+            deadline: None,
+            idle_interval: None,
+            retries: Retries::Never,
+            repair: None,
+            collection: None,
+        }
+    }
+}
+
+/// The promise that garbage levels off under a load that never pauses.
+#[derive(Clone, Copy, Debug)]
+pub struct Collection {
+    /// The time within which a piece of garbage is freed, on fast links.
+    pub within: Duration,
+    /// True if a deleted key takes no room in the end.
+    pub frees_deleted_keys: bool,
+    /// True if garbage is freed although two of at least three nodes have lost their link.
+    pub survives_a_broken_link: bool,
 }
 
 /// The nodes at which an operation with a request id may be attempted again.

@@ -1,7 +1,8 @@
 //! The random test of a [`Subject`].
 //!
 //! A seed draws the machines, and a schedule of faults and calls. After those, the cluster must
-//! answer all calls, serve new ones, come to rest, and survive a lasting failure.
+//! answer all calls, serve new ones, free its garbage under load, come to rest, and survive a
+//! lasting failure.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -16,12 +17,14 @@ use crate::nemesis::Nemesis;
 use crate::plan::{Failure, Plan};
 use crate::recording;
 use crate::schedule::{self, Action, Step};
-use crate::subject::{Adversary, Bug, Retries, Subject, Workload as _};
+use crate::subject::{Adversary, Bug, Retries, Subject};
 use crate::tally::Tally;
 
 /// The number of writes after Byzantine nodes have crashed. It is enough for a replica that was
 /// left behind to catch up at a checkpoint.
 const WRITES_WITHOUT_BYZANTINE: usize = 8;
+/// One run in this many gets a steady load, which takes as long as all the rest of it.
+const RUNS_PER_LOAD: u64 = 6;
 
 /// The choices that are not left to a seed.
 #[derive(Clone, Copy, Debug, Default)]
@@ -98,7 +101,7 @@ struct Drawn<S: Subject> {
 
 impl<S: Subject> Swarm<'_, S> {
     fn draw(&self, seed: u64) -> Drawn<S> {
-        let mut dice = Dice::new(seed);
+        let mut dice = Dice::of_run(seed);
         let machines = self.subject.machines(&mut dice.fork(), self.members);
         let adversary = self.subject.adversary(&machines[0]);
         let mut doomed = NodeSet::EMPTY;
@@ -122,15 +125,19 @@ impl<S: Subject> Swarm<'_, S> {
 
     /// Enters the events into a tally that some run must meet.
     fn expect(&self, tally: &mut Tally, drawn: &Drawn<S>) {
-        let mut kinds = vec!["replies", "histories linearizable"];
+        let mut kinds = vec!["replies", "histories valid"];
         kinds.extend(S::RARE_EVENTS);
         let mut actions = Action::FAULTS.to_vec();
-        actions.push(Action::Ambush);
+        actions.extend([Action::Ambush, Action::AmbushKinds]);
         if self.subject.oracle().is_some() {
             kinds.push("steps refined");
         }
-        if self.subject.promises(&drawn.machines[0]).retries != Retries::Never {
+        let promises = self.subject.promises(&drawn.machines[0]);
+        if promises.retries != Retries::Never {
             kinds.push("replies repeated");
+        }
+        if promises.collection.is_some() {
+            kinds.push("loads under which garbage levels off");
         }
         if drawn.adversary.is_some() {
             actions.extend([Action::Equivocate, Action::Meddle, Action::LoseDisk]);
@@ -236,7 +243,7 @@ impl<S: Subject> Run<'_, S> {
             self.lose_disk(dice)
         } else if action == Action::WrongClock {
             let error = dice.any_of(&[-5_000, -50, 0, 1, 50, 5_000]);
-            self.cluster.clock_errors.insert(victim, error);
+            self.cluster.set_clock_error(victim, error);
             self.cluster
                 .note(|| format!("the clock of {victim} is off by {error} ms"));
             true
@@ -260,8 +267,7 @@ impl<S: Subject> Run<'_, S> {
     fn call(&mut self, node: NodeId, dice: &mut Dice) -> bool {
         let is_usable = self.is_usable(node);
         if is_usable {
-            let operation = self.cluster.workload.any(dice, &self.cluster.operations);
-            self.cluster.call(node, operation, dice.one_in(2));
+            self.cluster.call_any(node, dice);
         }
         is_usable
     }
@@ -317,9 +323,13 @@ impl<S: Subject> Run<'_, S> {
         }
         let last_arrival = cluster.simulation.last_arrival().unwrap_or_default();
         cluster.run((last_arrival + ms(1)).saturating_sub(cluster.simulation.now));
+        cluster.assert_survivors_repair(dice);
+        if dice.one_in(RUNS_PER_LOAD) {
+            cluster.assert_garbage_levels_off(dice);
+        }
         cluster.assert_comes_to_rest();
         cluster.assert_serves_at_once();
         cluster.assert_survives_a_failure(self.nemesis.busiest(), dice);
-        cluster.assert_linearizable();
+        cluster.assert_history_is_valid();
     }
 }

@@ -13,10 +13,10 @@ use quorate_checker::check::{Check, Depth, Expected, Suite};
 use quorate_checker::engine::{Options, ignore_progress, search};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::state::FailureKind;
-use quorate_checker::stored;
+use quorate_checker::{simulation, stored};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_models::raft::abstraction::{CHANGING_VOTERS, RaftAbstraction, Voters};
-use quorate_models::specifications;
+use quorate_models::{simulations, specifications};
 use quorate_proofs::cli::BuiltIn;
 use quorate_proofs::{Verdict, pair};
 use quorate_protocols::consensus::raft::Raft;
@@ -25,6 +25,8 @@ use quorate_protocols::consensus::raft::Raft;
 const LIES: [&str; 1] = ["lie"];
 /// The most states of one world in which an action is looked for.
 const STATES_MAX: usize = 100_000;
+/// The most runs of a simulation in which an action is looked for.
+const SEEDS_MAX: u64 = 100;
 
 pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let mut tests = Vec::new();
@@ -90,6 +92,7 @@ fn every_world_refines(registry: &[Suite]) -> Result<(), Failed> {
 }
 
 /// Searches the worlds of a specification, the smallest first, until each action has been needed.
+/// The simulation has to supply an action that takes too long to reach for any world.
 fn each_action_is_taken(registry: &[Suite], built_in: BuiltIn) -> Result<(), Failed> {
     let specification = built_in.specification;
     let protocols = registry
@@ -113,15 +116,26 @@ fn each_action_is_taken(registry: &[Suite], built_in: BuiltIn) -> Result<(), Fai
                 .split(" and ");
             names.any(|name| name == specification.name())
         });
+    let subjects = simulations()
+        .into_iter()
+        .filter(|it| built_in.protocols.contains(&it.name()));
+    let plans: Vec<_> = subjects
+        .map(|it| it.plan(simulation::Options::default()))
+        .collect();
+    let mut runs = (0..SEEDS_MAX).flat_map(|seed| plans.iter().map(move |plan| (plan, seed)));
     loop {
         let mut untaken = specification.untaken_actions()?;
         untaken.retain(|action| !LIES.contains(action));
         if untaken.is_empty() {
             return Ok(());
         }
-        let world = worlds
-            .next()
-            .ok_or_else(|| format!("no world needs {untaken:?}"))?;
+        let Some(world) = worlds.next() else {
+            let (plan, seed) = runs
+                .next()
+                .ok_or_else(|| format!("no world and no run needs {untaken:?}"))?;
+            plan.run(seed).map_err(|failure| failure.to_string())?;
+            continue;
+        };
         let options = Options {
             states_max: Some(STATES_MAX),
             samples: 0,

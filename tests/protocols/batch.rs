@@ -1,7 +1,5 @@
 //! Batching: the contract of every machine, and when a batch is sent.
 
-mod promises;
-
 use quorate_machine::{CallId, Input, Machine as _, NodeId, NodeSet, Output};
 use quorate_protocols::clients::batch::{Batch, Call, Event, Message, Outcome, Refusal, Timer};
 
@@ -51,6 +49,13 @@ fn batches(outputs: &[Output<Batch>]) -> Vec<(u64, u32)> {
 fn lingers(outputs: &[Output<Batch>]) -> usize {
     let is_linger = |output: &&Output<Batch>| matches!(output, Output::SetTimer(Timer::Linger));
     outputs.iter().filter(is_linger).count()
+}
+
+#[test]
+fn the_linger_time_can_be_set_by_name() {
+    let mut machine = Batch::new(NodeId(0), NodeSet::first(2));
+    let timeouts = machine.timeouts_by_name();
+    assert!(timeouts.iter().any(|it| it.name == "linger_ms"));
 }
 
 #[test]

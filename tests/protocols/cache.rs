@@ -1,6 +1,6 @@
 //! The cache: the contract of every machine, and the values that it answers from memory.
 
-mod promises;
+mod slow;
 
 use quorate_machine::{CallId, Input, NodeId, NodeSet, Output};
 use quorate_protocols::clients::cache::{

@@ -1,20 +1,15 @@
-//! The causal store: single nodes, long random runs of three, and the laws of its values.
-
-mod storm;
-
-use std::collections::VecDeque;
+//! The causal store: single nodes, a member that is behind, and the laws of its values.
 
 use quorate_checker::engine::{Options, ignore_progress, search};
 use quorate_checker::world::AnyWorld;
-use quorate_machine::{
-    CallId, Input, Machine as _, NodeId, NodeSet, Output, State, Step, boot, step,
-};
+use quorate_machine::{CallId, Input, Machine as _, NodeId, NodeSet, Output, Step, boot, step};
 use quorate_protocols::storage::causal::{
     COUNT_MAX, Call, Causal, Durable, Event, KEY_BYTES_MAX, Message, PUSHED_MAX, Refusal, Timer,
     Update, VALUE_BYTES_MAX, Version, WAITING_MAX,
 };
 use quorate_protocols::values::clock::{Relation, Vector};
 use quorate_published_models::causal_broadcast::{causal_broadcast, repeated_broadcast};
+use quorate_simulation::Manual;
 
 use crate::prelude::*;
 
@@ -292,165 +287,24 @@ fn the_longest_messages_fit_a_datagram() {
     }
 }
 
-/// A message in flight.
-#[derive(Clone)]
-struct Sent {
-    from: NodeId,
-    to: NodeId,
-    message: Message,
-}
-
-/// Three nodes and a lossy network, for longer runs than those of the worlds.
-struct Cluster {
-    machines: Vec<Causal>,
-    states: Vec<State<Causal>>,
-    messages: VecDeque<Sent>,
-    events: Vec<Vec<Event>>,
-}
-
-impl Cluster {
-    fn new(held_max: usize) -> Self {
-        let machines: Vec<Causal> = (0..3)
-            .map(|me| Causal {
-                held_max,
-                ..machine(me)
-            })
-            .collect();
-        let booted = machines.iter().map(|it| boot(it, Durable::default()).state);
-        Self {
-            states: booted.collect(),
-            machines,
-            messages: VecDeque::new(),
-            events: vec![Vec::new(); 3],
-        }
-    }
-
-    fn act(&mut self, node: usize, input: Input<Causal>) {
-        let machine = &self.machines[node];
-        let Step { state, sealed } = step(machine, self.states[node].clone(), input);
-        assert!(machine.holds(&state));
-        self.states[node] = state;
-        for output in released(sealed) {
-            match output {
-                Output::Send { to, message } => self.messages.push_back(Sent {
-                    from: machine.me,
-                    to,
-                    message,
-                }),
-                Output::Event(event) => self.events[node].push(event),
-                Output::SetTimer(_) | Output::CancelTimer(_) => {}
-            }
-        }
-    }
-
-    fn receive(&mut self, Sent { from, to, message }: Sent) {
-        let to = usize::try_from(to.0).expect("one of three");
-        self.act(to, Input::Message { from, message });
-    }
-
-    /// Delivers all messages and fires timers until no node has anything left to send.
-    fn recover(&mut self) {
-        for _ in 0..1_000 {
-            while let Some(message) = self.messages.pop_front() {
-                self.receive(message);
-            }
-            if self.states.iter().all(|it| it.durable.log.is_empty()) {
-                return;
-            }
-            (0..3).for_each(|node| self.act(node, Input::Timer(Timer::Push)));
-        }
-        panic!("the recovery does not end");
-    }
-}
-
 /// A member that gained only one update in each interval would never catch up under load, and the
 /// logs of the others would grow without end.
 #[test]
 fn a_member_that_has_missed_updates_gains_a_full_batch_from_each_push() {
-    let mut cluster = Cluster::new(0);
+    let mut cluster = Manual::new(3, |me| Causal {
+        held_max: 0,
+        ..machine(me)
+    });
     for call_id in 0..3 * PUSHED_MAX as u64 {
-        cluster.act(0, put(call_id, Vector::new(), "A"));
+        cluster.give(0, put(call_id, Vector::new(), "A"));
     }
-    cluster.messages.clear();
+    cluster.in_flight.clear();
     for _ in 0..3 {
-        cluster.act(0, Input::Timer(Timer::Push));
-        while let Some(message) = cluster.messages.pop_front() {
-            cluster.receive(message);
-        }
+        cluster.give(0, Input::Timer(Timer::Push));
+        cluster.deliver(|_, _, _| true);
     }
-    for state in &cluster.states {
-        assert_eq!(state.durable.clock, cluster.states[0].durable.clock);
-    }
-}
-
-#[derive(Clone, Debug)]
-enum Action {
-    Put(usize),
-    Push(usize),
-    /// Delivers one of the messages under way, and keeps it there.
-    Receive(prop::sample::Index),
-    Lose(prop::sample::Index),
-    Crash(usize),
-}
-
-fn action() -> impl Strategy<Value = Action> {
-    any_of! {
-        3 => Action::Put(0..3_usize),
-        1 => Action::Push(0..3_usize),
-        6 => Action::Receive(any::<prop::sample::Index>()),
-        3 => Action::Lose(any::<prop::sample::Index>()),
-        1 => Action::Crash(0..3_usize),
-    }
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(100))]
-
-    #[test]
-    fn long_runs_deliver_in_causal_order_and_converge(
-        held_max in 0..4_usize,
-        actions in vec(action(), 0..120),
-    ) {
-        let mut cluster = Cluster::new(held_max);
-        for (number, action) in (0..).zip(actions) {
-            match action {
-                Action::Put(node) => {
-                    cluster.act(node, put(number, Vector::new(), &number.to_string()));
-                }
-                Action::Push(node) => cluster.act(node, Input::Timer(Timer::Push)),
-                Action::Receive(_) | Action::Lose(_) if cluster.messages.is_empty() => {}
-                Action::Receive(which) => {
-                    let message = cluster.messages[which.index(cluster.messages.len())].clone();
-                    cluster.receive(message);
-                }
-                Action::Lose(which) => {
-                    let which = which.index(cluster.messages.len());
-                    cluster.messages.remove(which);
-                }
-                Action::Crash(node) => {
-                    let durable = cluster.states[node].durable.clone();
-                    cluster.states[node] = boot(&cluster.machines[node], durable).state;
-                }
-            }
-        }
-        cluster.recover();
-        let first = &cluster.states[0].durable;
-        for state in &cluster.states {
-            prop_assert_eq!(&state.durable.clock, &first.clock);
-            prop_assert_eq!(&state.durable.store, &first.store);
-        }
-        for events in &cluster.events {
-            let mut clock = Vector::new();
-            let mut count = 0;
-            for event in events {
-                if let Event::Sent(update) | Event::Delivered(update) = event {
-                    prop_assert!(update.version.is_next(&clock));
-                    clock.merge(&update.version.stamp);
-                    count += 1;
-                }
-            }
-            prop_assert_eq!(count, first.clock.iter().map(|(_, count)| count).sum::<u64>());
-        }
+    for state in cluster.states() {
+        assert_eq!(state.durable.clock, cluster.state(0).durable.clock);
     }
 }
 

@@ -9,17 +9,14 @@ use quorate_protocols::values::clock::HybridTime;
 use quorate_protocols::values::merkle::keyed::Shape;
 
 mod batches;
-mod clients;
 mod collection;
 mod contention;
 mod interruptions;
 mod limits;
-pub(crate) mod network;
 mod options;
 mod ring_changes;
 mod sessions;
 mod siblings;
-mod storm;
 pub(crate) mod strategies;
 mod upkeep;
 

@@ -1,24 +1,23 @@
-//! Gossip: the contract of every machine, refusals, trees, the cost of repairs, and random
-//! schedules beyond the worlds.
+//! Gossip: the contract of every machine, refusals, trees, and the cost of repairs.
 
 mod repair;
-mod storm;
 mod tree;
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_checker::contract::{self, Move};
-use quorate_machine::{CallId, Input, Machine as _, NodeId, Output, State, boot};
+use quorate_machine::{CallId, Input, NodeId, Output};
 use quorate_protocols::storage::gossip::{
-    Batch, Call, Cell, Conflicts, Cursor, Digest, Durable, Event, Exchange, Gossip, KEY_BYTES_MAX,
-    Message, Overwrites, Refusal, SIBLINGS_MAX, Side, Tally, Timer, Update, VALUE_BYTES_MAX, Value,
+    Batch, Call, Cell, Conflicts, Cursor, Digest, Event, Exchange, Gossip, KEY_BYTES_MAX, Message,
+    Overwrites, Refusal, SIBLINGS_MAX, Side, Tally, Timer, Update, VALUE_BYTES_MAX, Value,
 };
 use quorate_protocols::values::clock::{Dot, Vector, Version};
 use quorate_protocols::values::group::Group;
+use quorate_simulation::{Manual, encoded_bytes};
 
-use crate::harness::{any_move, events_in, give, node, outputs_of, pick};
+use crate::harness::{any_move, events_in, node, outputs_of, pick};
 
 fn machine(members: usize, conflicts: Conflicts) -> Gossip {
     Gossip {
@@ -119,15 +118,13 @@ fn a_write_is_later_than_what_its_client_read_elsewhere() {
 
 #[test]
 fn a_write_replaces_exactly_the_values_that_its_client_has_read() {
-    let mut cluster = Cluster::new(&machine(2, Conflicts::Siblings), 2);
+    let mut cluster = first_members(&machine(2, Conflicts::Siblings), 2);
     let mut write_and_read = |value, context| {
         let write = put(0, "x", value, Overwrites::Read(context));
         cluster.give(0, Input::Call(write));
         let key = "x".to_owned();
-        match cluster
-            .give(0, Input::Call(Call::Get { call_id: 1, key }))
-            .pop()
-        {
+        cluster.give(0, Input::Call(Call::Get { call_id: 1, key }));
+        match cluster.events.pop() {
             Some(Event::Got {
                 values, context, ..
             }) => (values, context),
@@ -156,11 +153,11 @@ fn a_push_that_no_member_can_have_sent_is_ignored() {
         }
     };
     let changes_the_node = |from, update| {
-        let mut cluster = Cluster::new(&machine(3, Conflicts::Siblings), 1);
-        let before = cluster.nodes[0].1.clone();
+        let mut cluster = first_members(&machine(3, Conflicts::Siblings), 1);
+        let before = cluster.state(0).clone();
         let message = Message::Push(update);
         cluster.give(0, Input::Message { from, message });
-        cluster.nodes[0].1 != before
+        *cluster.state(0) != before
     };
     let valid = || update("x", peer, &[]);
     assert!(changes_the_node(peer, valid()));
@@ -271,94 +268,26 @@ fn a_group_without_some_members_has_exactly_the_rest() {
     assert_eq!(rest, group(&[0, 70]));
 }
 
-/// The first members of a group, with their timers and the messages on their way.
-#[derive(Default)]
-struct Cluster {
-    nodes: Vec<(Gossip, State<Gossip>)>,
-    timers: BTreeSet<(usize, Timer)>,
-    network: VecDeque<(usize, Input<Gossip>)>,
+/// The first members of a group.
+fn first_members(machine: &Gossip, count: u64) -> Manual<Gossip> {
+    Manual::new(count, |me| Gossip {
+        me: NodeId(me),
+        ..machine.clone()
+    })
 }
 
-impl Cluster {
-    fn new(machine: &Gossip, count: usize) -> Self {
-        let mut cluster = Self::default();
-        for (at, &me) in machine.members.ids()[..count].iter().enumerate() {
-            let state = boot(machine, Durable::default()).state;
-            cluster.nodes.push((
-                Gossip {
-                    me,
-                    ..machine.clone()
-                },
-                state,
-            ));
-            cluster.restart(at);
-        }
-        cluster
-    }
-
-    fn restart(&mut self, at: usize) {
-        let (machine, state) = &mut self.nodes[at];
-        let booted = boot(machine, state.durable.clone());
-        *state = booted.state;
-        self.timers.retain(|it| it.0 != at);
-        self.perform(at, booted.sealed.timers().cloned().collect());
-    }
-
-    fn give(&mut self, at: usize, input: Input<Gossip>) -> Vec<Event> {
-        let (machine, state) = &mut self.nodes[at];
-        let outputs = give(machine, state, input);
-        self.perform(at, outputs.clone());
-        events_in(outputs)
-    }
-
-    fn perform(&mut self, at: usize, outputs: Vec<Output<Gossip>>) {
-        let from = NodeId(at as u64);
-        for output in outputs {
-            match output {
-                Output::Send { to, message } => self
-                    .network
-                    .push_back((to.0.try_into().unwrap(), Input::Message { from, message })),
-                Output::SetTimer(timer) => _ = self.timers.insert((at, timer)),
-                Output::CancelTimer(timer) => _ = self.timers.remove(&(at, timer)),
-                Output::Event(_) => {}
-            }
+/// Delivers all messages to the first nodes, and loses the others. Returns the lengths of all.
+fn settle(cluster: &mut Manual<Gossip>, running: u64) -> Vec<usize> {
+    let mut lengths = Vec::new();
+    while let Some((_, to, message)) = cluster.in_flight.first() {
+        lengths.push(encoded_bytes(message));
+        if *to < running {
+            cluster.deliver_one();
+        } else {
+            cluster.in_flight.remove(0);
         }
     }
-
-    fn fire(&mut self, is_due: impl Fn(usize) -> bool) {
-        for timer in self.timers.clone() {
-            if is_due(timer.0) && self.timers.remove(&timer) {
-                self.give(timer.0, Input::Timer(timer.1));
-            }
-        }
-    }
-
-    /// Runs the first `running` nodes without faults, for long enough that they converge.
-    fn run_rounds(&mut self, running: usize) {
-        for _ in 0..15 {
-            self.fire(|at| at < running);
-            self.settle(running);
-        }
-    }
-
-    fn assert_only_anti_entropy_continues(&self) {
-        assert_eq!(self.timers.len(), self.nodes.len(), "{:?}", self.timers);
-        for (_, State { volatile, .. }) in &self.nodes {
-            assert!(volatile.unacknowledged.is_empty() && volatile.repairs.is_empty());
-        }
-    }
-
-    /// Delivers all messages to the first nodes. Returns their lengths.
-    fn settle(&mut self, running: usize) -> Vec<usize> {
-        let mut lengths = Vec::new();
-        while let Some((to, input)) = self.network.pop_front() {
-            lengths.push(postcard::to_stdvec(&input).unwrap().len());
-            if to < running {
-                self.give(to, input);
-            }
-        }
-        lengths
-    }
+    lengths
 }
 
 #[test]
@@ -367,20 +296,21 @@ fn an_exchange_costs_the_difference_whatever_the_clocks_did() {
         is_eager: false,
         ..Gossip::new(NodeId(0), Group::first(1_000))
     };
-    let mut cluster = Cluster::new(&machine, 2);
-    let mut exchange = |puts: Vec<(usize, Call)>| {
+    let mut cluster = first_members(&machine, 2);
+    cluster.skip_checks();
+    let mut exchange = |puts: Vec<(u64, Call)>| {
         cluster.give(0, Input::Timer(Timer::Gossip(NodeId(1))));
         for (at, put) in puts {
             cluster.give(at, Input::Call(put));
         }
-        let lengths = cluster.settle(2);
-        assert_eq!(cluster.nodes[0].1.durable, cluster.nodes[1].1.durable);
+        let lengths = settle(&mut cluster, 2);
+        assert_eq!(cluster.state(0).durable, cluster.state(1).durable);
         // A batch has up to 16 datagrams of 1,200 bytes, of which a frame takes less than a tenth.
         assert!(lengths.iter().all(|bytes| *bytes <= 16 * 1_100));
         (lengths.len(), lengths.iter().sum::<usize>())
     };
     let value = "v".repeat(VALUE_BYTES_MAX);
-    let long = |key: usize| {
+    let long = |key: u64| {
         (
             key % 2,
             put(
@@ -403,34 +333,30 @@ fn an_exchange_costs_the_difference_whatever_the_clocks_did() {
 
 #[test]
 fn an_exchange_of_equal_nodes_is_one_message_even_if_both_have_missed_a_write() {
-    let mut cluster = Cluster::new(&Gossip::new(NodeId(0), Group::first(3)), 3);
+    let mut cluster = first_members(&Gossip::new(NodeId(0), Group::first(3)), 3);
     cluster.give(2, Input::Call(put(0, "lost", "A", Overwrites::Local)));
-    cluster.network.clear();
+    cluster.in_flight.clear();
     cluster.give(2, Input::Call(put(1, "x", "B", Overwrites::Local)));
-    cluster.settle(2);
-    assert_eq!(cluster.nodes[0].1.durable.values("x"), ["B"]);
+    settle(&mut cluster, 2);
+    assert_eq!(cluster.state(0).durable.values("x"), ["B"]);
     cluster.give(0, Input::Timer(Timer::Gossip(NodeId(1))));
-    assert_eq!(cluster.settle(2).len(), 1);
+    assert_eq!(settle(&mut cluster, 2).len(), 1);
 }
 
 #[test]
 fn a_write_takes_one_push_for_each_other_member() {
     let machine = Gossip::new(NodeId(0), Group::first(43));
-    let mut cluster = Cluster::new(&machine, 43);
+    let mut cluster = first_members(&machine, 43);
     cluster.give(42, Input::Call(put(0, "x", "A", Overwrites::Local)));
-    let messages = cluster.settle(43).len();
-    assert!(
-        cluster
-            .nodes
-            .iter()
-            .all(|it| it.1.durable.values("x") == ["A"])
-    );
+    let messages = settle(&mut cluster, 43).len();
+    assert!(cluster.states().all(|it| it.durable.values("x") == ["A"]));
     // Only a member that has children in the tree acknowledges a push.
     assert!(
         messages <= 42 + 43 / usize::from(machine.radix),
         "{messages}"
     );
-    cluster.assert_only_anti_entropy_continues();
+    // Only anti-entropy continues.
+    assert!((0..43).all(|node| cluster.timers(node).len() == 1));
 }
 
 /// Two keys may sort at the same time of an origin, if the context of one names the write of the
@@ -443,107 +369,17 @@ fn one_exchange_carries_all_keys_in_the_smallest_batches() {
         block_size: 1,
         ..machine(3, Conflicts::Siblings)
     };
-    let mut cluster = Cluster::new(&machine, 3);
+    let mut cluster = first_members(&machine, 3);
     let read = Overwrites::Read([(NodeId(2), 1)].into_iter().collect());
     cluster.give(2, Input::Call(put(0, "b", "B", Overwrites::Local)));
     cluster.give(2, Input::Call(put(0, "c", "C", Overwrites::Local)));
     cluster.give(1, Input::Call(put(0, "a", "A", read)));
     for (at, peer) in [(1, 2), (0, 1)] {
         cluster.give(at, Input::Timer(Timer::Gossip(NodeId(peer))));
-        cluster.settle(3);
+        settle(&mut cluster, 3);
     }
-    assert_eq!(cluster.nodes[0].1.durable.cells.len(), 3);
-    assert_eq!(cluster.nodes[0].1.durable, cluster.nodes[1].1.durable);
-}
-
-/// One random step of [`converges`].
-#[derive(Clone, Copy, Debug)]
-struct RandomStep {
-    /// A number below 100 that selects a write, a delete, a restart, a timer or a delivery.
-    kind: u8,
-    /// The node that acts. For a delivery, a larger number selects a more recent message.
-    at: usize,
-    /// Selects the key of a write, or the message of a delivery.
-    choice: usize,
-}
-
-fn random_step() -> impl Strategy<Value = RandomStep> {
-    let numbers = (0..100_u8, 0..6_usize, 0..256_usize);
-    numbers.prop_map(|(kind, at, choice)| RandomStep { kind, at, choice })
-}
-
-/// Runs six nodes with four keys through writes, deletes, restarts, and messages in any order, and
-/// then without faults. All must end with the values that no write superseded, and without
-/// tombstones.
-fn converges(conflicts: Conflicts, moves: Vec<RandomStep>) {
-    let mut cluster = Cluster::new(&machine(6, conflicts), 6);
-    let mut writes = Vec::new();
-    for RandomStep { kind, at, choice } in moves {
-        match kind {
-            0..4 => {
-                let key = (choice % 4).to_string();
-                let overwrites = Overwrites::Local;
-                let value = (kind > 0).then(|| writes.len().to_string());
-                let call = match &value {
-                    Some(value) => put(0, &key, value, overwrites),
-                    None => Call::Delete {
-                        call_id: 0,
-                        key: key.clone(),
-                        overwrites,
-                    },
-                };
-                let Some(Event::Done { dot, past, .. }) = cluster.give(at, Input::Call(call)).pop()
-                else {
-                    panic!("refused")
-                };
-                writes.push((key, Version { dot, past, value }));
-            }
-            4 => cluster.restart(at),
-            5..20 => cluster.fire(|it| it == at),
-            // Mostly a recent message; sometimes a copy stays, to arrive much later.
-            _ => {
-                if let Some((to, input)) = cluster.network.remove(
-                    cluster
-                        .network
-                        .len()
-                        .saturating_sub(1 + (choice >> (2 * at))),
-                ) {
-                    if kind < 30 {
-                        cluster.network.push_front((to, input.clone()));
-                    }
-                    cluster.give(to, input);
-                }
-            }
-        }
-    }
-    let mut late = std::mem::take(&mut cluster.network);
-    // First without the last node.
-    for running in [5, 6] {
-        cluster.run_rounds(running);
-        let values = cluster.nodes[..running]
-            .iter()
-            .map(|it| ["0", "1", "2", "3"].map(|key| it.1.durable.values(key)));
-        assert_eq!(values.collect::<BTreeSet<_>>().len(), 1);
-    }
-    cluster.assert_only_anti_entropy_continues();
-    cluster.network.append(&mut late);
-    cluster.settle(6);
-    let left = writes.iter().filter(|(key, old)| {
-        old.value.is_some()
-            && !writes
-                .iter()
-                .any(|(other, new)| key == other && conflicts.is_superseded(old, new))
-    });
-    let left: BTreeSet<Dot> = left.map(|it| it.1.dot).collect();
-    for (machine, state) in &cluster.nodes {
-        let stored = state.durable.cells.values().flat_map(Cell::versions);
-        assert_eq!(stored.map(|it| it.dot).collect::<BTreeSet<_>>(), left);
-        assert!(machine.holds(state));
-    }
-    // A node that has restarted since it removed a tombstone no longer knows that the sweep is
-    // over. A late `Sweep` message rightly makes it sweep again, and that sweep must end, too.
-    cluster.run_rounds(6);
-    cluster.assert_only_anti_entropy_continues();
+    assert_eq!(cluster.state(0).durable.cells.len(), 3);
+    assert_eq!(cluster.state(0).durable, cluster.state(1).durable);
 }
 
 fn time() -> impl Strategy<Value = u64> {
@@ -693,13 +529,6 @@ fn one_move() -> impl Strategy<Value = Move<Gossip>> {
 }
 
 proptest! {
-    #[test]
-    #[ignore = "long: `cargo test-long` runs it"]
-    fn six_nodes_converge(moves in vec(random_step(), 0..1_000)) {
-        converges(Conflicts::Siblings, moves.clone());
-        converges(Conflicts::LastWriterWins, moves);
-    }
-
     #[test]
     fn the_contract_of_every_machine_holds(
         me in 0..4_u64,

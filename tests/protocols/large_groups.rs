@@ -48,22 +48,6 @@ fn split<M: Machine>(group: &mut Simulation<M>, half: u64) {
     group.lose(move |from, to, _| (from.0 < half) != (to.0 < half));
 }
 
-/// Runs until the goal holds, which must take at most `limit`. Returns the events.
-#[track_caller]
-fn within<M: Machine>(
-    group: &mut Simulation<M>,
-    limit: Duration,
-    goal: impl Fn(&Simulation<M>) -> bool,
-) -> Vec<(NodeId, M::Event)> {
-    let end = group.now + limit;
-    let mut events = Vec::new();
-    while !goal(group) {
-        assert!(group.now < end, "not within {limit:?}");
-        events.extend(group.run_for(ms(100)));
-    }
-    events
-}
-
 /// Returns a function that gives the most peers that any member has had since this call.
 fn count_peers<M: Machine>(group: &mut Simulation<M>) -> impl Fn() -> usize + use<M> {
     let links = Rc::new(RefCell::new(BTreeSet::new()));
@@ -100,7 +84,7 @@ fn write(group: &mut Simulation<Gossip>, count: usize, per_second: u32) {
 
 #[track_caller]
 fn assert_spread_within(group: &mut Simulation<Gossip>, limit: Duration, keys: usize) {
-    within(group, limit, |group| {
+    group.within(limit, |group| {
         let mut members = group.members.values();
         members.all(|it| it.state.durable.cells.len() == keys)
     });
@@ -187,7 +171,7 @@ fn all_of_1000_members_learn_of_a_death_from_few_peers() {
     let mut group = swim(1_000, 0);
     let dead = kill(&mut group, 1);
     let peers = count_peers(&mut group);
-    let events = within(&mut group, 15 * SECOND, |it| knows_of(it, &dead));
+    let events = group.within(15 * SECOND, |it| knows_of(it, &dead));
     assert!(!has_false_death(&events, &dead));
     assert!(peers() <= SESSIONS_MAX, "{} peers", peers());
 }
@@ -199,12 +183,12 @@ fn partial_views_recover_from_a_partition_and_the_death_of_half() {
     split(&mut group, 50);
     assert!(has_false_death(&group.run_for(30 * SECOND), &[]));
     group.interceptor = None;
-    within(&mut group, 60 * SECOND, |group| {
+    group.within(60 * SECOND, |group| {
         let mut views = group.members.values().map(|it| &it.state.volatile.view);
         views.all(|view| view.values().all(|it| it.is_live()))
     });
     let dead = kill(&mut group, 50);
-    within(&mut group, 60 * SECOND, |it| knows_of(it, &dead));
+    group.within(60 * SECOND, |it| knows_of(it, &dead));
 }
 
 /// The two survivors have no helper, so a tenth of their probes fail.
@@ -215,7 +199,7 @@ fn of_three_members_no_survivor_is_held_dead() {
         let mut group = swim(3, seed);
         let mut events = group.run_for(SECOND);
         let dead = kill(&mut group, 1);
-        events.extend(within(&mut group, 60 * SECOND, |it| knows_of(it, &dead)));
+        events.extend(group.within(60 * SECOND, |it| knows_of(it, &dead)));
         assert!(!has_false_death(&events, &dead), "seed {seed}");
     }
 }

@@ -15,13 +15,12 @@ use quorate_protocols::storage::replace::{self, Rebuild as _};
 use quorate_protocols::values::clock::HybridTime;
 use quorate_protocols::values::merkle::keyed::Shape;
 use quorate_protocols::values::ring::{Epoch, Member, Rack, Ring, Token};
+use quorate_simulation::Manual;
 
-use super::database::network::Network;
 use super::database::strategies;
 use crate::prelude::*;
 
-mod ledger;
-mod storm;
+mod changes;
 
 /// Every set of rules that is left out violates a property, and so does each rule by itself.
 #[test]
@@ -309,7 +308,7 @@ fn members_that_propose_different_changes_adopt_the_same_one_despite_delayed_ans
         }
     };
     for (first, rival, voter) in [(0, 1, 2), (0, 2, 1), (1, 2, 0)] {
-        let mut network = Network::new(3, replicated);
+        let mut network = Manual::new(3, replicated);
         network.give(first, change(join(3)));
         network.deliver(|from, to, _| (from, to) == (first, voter));
         network.give(rival, change(join(4)));
@@ -317,7 +316,7 @@ fn members_that_propose_different_changes_adopt_the_same_one_despite_delayed_ans
         network.deliver(|_, to, message| to == first && matches!(message, Message::Prepare { .. }));
         network.give(first, Input::Timer(Timer::Ballot));
         network.deliver(between([first, voter]));
-        let views = network.states.iter().map(|it| it.durable.view.as_ref());
+        let views = network.states().map(|it| it.durable.view.as_ref());
         let rings: Vec<NodeSet> = views.flatten().map(|it| it.next().members()).collect();
         let chosen = NodeSet::from_iter([0, 1, 2, 4].map(NodeId));
         assert_eq!(rings, [chosen; 2]);

@@ -5,7 +5,7 @@ use quorate_checker::refinement::REFINES;
 use quorate_checker::trace::replay;
 use quorate_models::pbft::SimulatedPbft;
 use quorate_models::raft::SimulatedRaft;
-use quorate_models::rebalance::SimulatedDatabase;
+use quorate_models::rebalance::{SimulatedDatabase, SimulatedLastWriteWins};
 use quorate_models::register::SimulatedRegister;
 use quorate_models::store::SimulatedStore;
 use quorate_simulation::{Cluster, Dice, Enlarged, Failure, Options, Plan, Simulated, Subject};
@@ -13,29 +13,30 @@ use quorate_simulation::{Cluster, Dice, Enlarged, Failure, Options, Plan, Simula
 /// The number of seeds, from the first on, among which one must catch a seeded bug.
 const SEEDS_PER_BUG: u64 = 1_000;
 
-#[test]
-fn register() {
-    SimulatedRegister.assert_holds(0..20);
+/// Declares a test for each subject, which runs so many seeds.
+macro_rules! first_seeds {
+    ($($name:ident: $subject:path, $count:literal;)+) => {$(
+        #[test]
+        fn $name() {
+            $subject.assert_holds(0..$count);
+        }
+    )+};
 }
 
-#[test]
-fn raft() {
-    SimulatedRaft.assert_holds(0..100);
-}
-
-#[test]
-fn pbft() {
-    SimulatedPbft.assert_holds(0..40);
-}
-
-#[test]
-fn database() {
-    SimulatedDatabase.assert_holds(0..40);
-}
-
-#[test]
-fn store() {
-    SimulatedStore.assert_holds(0..60);
+first_seeds! {
+    register: SimulatedRegister, 20;
+    raft: SimulatedRaft, 100;
+    pbft: SimulatedPbft, 40;
+    database: SimulatedDatabase, 40;
+    last_write_wins: SimulatedLastWriteWins, 40;
+    store: SimulatedStore, 60;
+    gossip: quorate_models::gossip::SimulatedGossip, 60;
+    causal: quorate_models::causal::SimulatedCausal, 40;
+    swim: quorate_models::swim::SimulatedSwim, 30;
+    lease: quorate_models::lease::SimulatedLease, 60;
+    membership: quorate_models::membership::SimulatedMembership, 20;
+    cache: quorate_models::cache::SimulatedCache, 40;
+    batch: quorate_models::batch::SimulatedLog, 40;
 }
 
 /// The first run that catches a bug.

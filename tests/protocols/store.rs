@@ -1,14 +1,14 @@
 //! The strong store: the contract of every machine, refusals, elections and the order of records.
 
 use std::cmp::Ordering;
-use std::collections::VecDeque;
 
-use quorate_machine::{CallId, Input, Machine, NodeId, NodeSet, Output, State, Step, boot, step};
+use quorate_machine::{CallId, Input, Machine, NodeId, NodeSet, Step, boot, step};
 use quorate_protocols::storage::store::{
     Call, Durable, Event, KEY_BYTES_MAX, KEYS_MAX, Message, Operation, REQUESTS_MAX, Record,
     Refusal, Reply, Role, Status, Store, Term, Timeouts, Timer, VALUE_BYTES_MAX, Write,
 };
 use quorate_protocols::values::kv::{self, Records};
+use quorate_simulation::Manual;
 
 use super::kv::strategies::{operation, records, request_id};
 use crate::prelude::*;
@@ -60,94 +60,35 @@ fn refused(call_id: CallId, refusal: Refusal) -> Event {
     Event::Refused { call_id, refusal }
 }
 
-/// A message in flight.
-#[derive(Clone)]
-struct Sent {
-    from: NodeId,
-    to: NodeId,
-    message: Message,
+type Members = Manual<Store>;
+
+fn start(count: usize) -> Members {
+    Manual::new(count as u64, |me| machine(me, count))
 }
 
-/// A cluster in which every message arrives, in the order of sending, unless the sender or the
-/// receiver is down.
-struct Members {
-    machines: Vec<Store>,
-    states: Vec<State<Store>>,
-    sent: VecDeque<Sent>,
-    events: Vec<(NodeId, Event)>,
-    down: NodeSet,
+/// A cluster that the first member leads.
+fn led(count: usize) -> Members {
+    let mut members = start(count);
+    members.give(0, Input::Timer(Timer::Election));
+    deliver(&mut members, &[]);
+    members
 }
 
-impl Members {
-    fn new(count: usize) -> Self {
-        let members = NodeSet::first(count).iter();
-        let machines: Vec<Store> = members.map(|me| machine(me.0, count)).collect();
-        let booted = machines
-            .iter()
-            .map(|machine| boot(machine, Durable::default()).state);
-        Self {
-            states: booted.collect(),
-            machines,
-            sent: VecDeque::new(),
-            events: Vec::new(),
-            down: NodeSet::EMPTY,
-        }
-    }
+/// Delivers all messages in the order of sending, and loses those to the members that are `down`.
+fn deliver(members: &mut Members, down: &[u64]) {
+    members.deliver(|_, to, _| !down.contains(&to));
+    members.in_flight.clear();
+}
 
-    /// A cluster that the first member leads.
-    fn led(count: usize) -> Self {
-        let mut members = Self::new(count);
-        members.give(0, Input::Timer(Timer::Election));
-        members.deliver();
-        members.events.clear();
-        members
-    }
-
-    fn give(&mut self, node: usize, input: Input<Store>) {
-        let state = self.states[node].clone();
-        let Step { state, sealed } = step(&self.machines[node], state, input);
-        self.states[node] = state;
-        let from = NodeId(node as u64);
-        for output in released(sealed) {
-            match output {
-                Output::Send { to, message } => self.sent.push_back(Sent { from, to, message }),
-                Output::Event(event) => self.events.push((from, event)),
-                Output::SetTimer(_) | Output::CancelTimer(_) => {}
-            }
-        }
-    }
-
-    fn call(&mut self, node: usize, call: Call) {
-        self.give(node, Input::Call(call));
-    }
-
-    fn deliver(&mut self) {
-        while let Some(Sent { from, to, message }) = self.sent.pop_front() {
-            if !self.down.contains(from) && !self.down.contains(to) {
-                let to = usize::try_from(to.0).expect("a member");
-                self.give(to, Input::Message { from, message });
-            }
-        }
-    }
-
-    /// The events of a member that answer calls.
-    fn replies(&self, node: usize) -> Vec<Event> {
-        let own = |(from, event): &(NodeId, Event)| match event {
-            Event::Promised { .. } | Event::Elected { .. } | Event::Decided { .. } => None,
-            Event::Done { .. }
-            | Event::Got { .. }
-            | Event::Mismatched { .. }
-            | Event::Replied { .. }
-            | Event::Refused { .. }
-            | Event::Unknown { .. } => (from.0 == node as u64).then(|| event.clone()),
-        };
-        self.events.iter().filter_map(own).collect()
-    }
+/// The events that answer calls.
+fn replies(members: &Members) -> Vec<Event> {
+    let answers = members.events.iter().filter(|it| it.call_id().is_some());
+    answers.cloned().collect()
 }
 
 #[test]
 fn a_cluster_of_one_serves_alone() {
-    let mut members = Members::led(1);
+    let mut members = led(1);
     for call in [
         get(0, "x"),
         put(1, "x", "A"),
@@ -156,9 +97,9 @@ fn a_cluster_of_one_serves_alone() {
         get(4, "x"),
         get(5, "y"),
     ] {
-        members.call(0, call);
+        members.give(0, Input::Call(call));
     }
-    assert!(members.sent.is_empty());
+    assert!(members.in_flight.is_empty());
     let expected = [
         got(0, None),
         Event::Done { call_id: 1 },
@@ -167,12 +108,12 @@ fn a_cluster_of_one_serves_alone() {
         got(4, Some("B")),
         got(5, None),
     ];
-    assert_eq!(members.replies(0), expected);
+    assert_eq!(replies(&members), expected);
 }
 
 #[test]
 fn requests_of_one_key_are_served_in_order_and_keys_concurrently() {
-    let mut members = Members::led(3);
+    let mut members = led(3);
     for call in [
         put(0, "x", "A"),
         put(1, "y", "B"),
@@ -181,11 +122,11 @@ fn requests_of_one_key_are_served_in_order_and_keys_concurrently() {
         get(4, "x"),
         get(5, "y"),
     ] {
-        members.call(0, call);
+        members.give(0, Input::Call(call));
     }
-    assert_eq!(members.replies(0), [], "no member has answered yet");
-    members.deliver();
-    let mut replies = members.replies(0);
+    assert_eq!(replies(&members), [], "no member has answered yet");
+    deliver(&mut members, &[]);
+    let mut replies = replies(&members);
     replies.sort();
     let expected = [
         Event::Done { call_id: 0 },
@@ -197,7 +138,7 @@ fn requests_of_one_key_are_served_in_order_and_keys_concurrently() {
     ];
     assert_eq!(replies, expected);
     // The second phase has reached every member.
-    for state in &members.states {
+    for state in members.states() {
         let mut records = state.durable.records.values();
         assert_eq!(state.durable.records.len(), 2);
         assert!(records.all(|record| record.status == Status::Committed));
@@ -212,73 +153,71 @@ fn repeating_a_write_repairs_a_member_that_missed_it() {
         value: "B".into(),
     };
     for operation in [Operation::Delete { key: key() }, rewrite] {
-        let mut members = Members::led(3);
-        members.call(0, put(0, "x", "A"));
-        members.deliver();
-        for (call_id, down) in [(1, NodeId(2).into()), (2, NodeSet::EMPTY)] {
-            members.down = down;
+        let mut members = led(3);
+        members.give(0, Input::Call(put(0, "x", "A")));
+        deliver(&mut members, &[]);
+        for (call_id, down) in [(1, &[2][..]), (2, &[])] {
             let operation = operation.clone();
-            members.call(0, Call::Apply { call_id, operation });
-            members.deliver();
+            members.give(0, Input::Call(Call::Apply { call_id, operation }));
+            deliver(&mut members, down);
         }
-        let records = |node: usize| &members.states[node].durable.records;
+        let records = |node: u64| &members.state(node).durable.records;
         assert_eq!(records(2), records(0), "{operation:?}");
     }
 }
 
 #[test]
 fn a_follower_refuses_and_names_the_leader() {
-    let mut members = Members::led(3);
+    let mut members = led(3);
     let leader = Some(NodeId(0));
-    members.call(1, get(7, "x"));
+    members.give(1, Input::Call(get(7, "x")));
     let refusal = Refusal::NotLeader { leader };
-    assert_eq!(members.replies(1), [refused(7, refusal)]);
+    assert_eq!(replies(&members), [refused(7, refusal)]);
     // A candidate knows no leader.
+    members.events.clear();
     members.give(2, Input::Timer(Timer::Election));
-    members.call(2, get(8, "x"));
+    members.give(2, Input::Call(get(8, "x")));
     let refusal = Refusal::NotLeader { leader: None };
-    assert_eq!(members.replies(2), [refused(8, refusal)]);
+    assert_eq!(replies(&members), [refused(8, refusal)]);
 }
 
 #[test]
 fn a_minority_answers_nothing() {
-    let mut members = Members::led(3);
-    members.down = [NodeId(1), NodeId(2)].into_iter().collect();
-    members.call(0, put(0, "x", "A"));
-    members.call(0, get(1, "y"));
-    members.deliver();
+    let mut members = led(3);
+    members.give(0, Input::Call(put(0, "x", "A")));
+    members.give(0, Input::Call(get(1, "y")));
+    deliver(&mut members, &[1, 2]);
     for _ in 0..3 {
         members.give(0, Input::Timer(Timer::Heartbeat));
-        members.deliver();
+        deliver(&mut members, &[1, 2]);
     }
-    assert_eq!(members.replies(0), []);
+    assert_eq!(replies(&members), []);
     // One more member makes a majority.
-    members.down.remove(NodeId(2));
     members.give(0, Input::Timer(Timer::Heartbeat));
-    members.deliver();
+    deliver(&mut members, &[1]);
     assert_eq!(
-        members.replies(0),
+        replies(&members),
         [got(1, None), Event::Done { call_id: 0 }]
     );
 }
 
 #[test]
 fn a_deposed_leader_reports_the_outcome_of_each_call() {
-    let mut members = Members::led(3);
-    members.call(0, put(0, "x", "A"));
-    members.deliver();
+    let mut members = led(3);
+    members.give(0, Input::Call(put(0, "x", "A")));
+    deliver(&mut members, &[]);
     members.events.clear();
     // The leader knows this key already: the second put is in its first phase.
-    members.call(0, put(1, "x", "B"));
-    members.call(0, get(2, "x"));
+    members.give(0, Input::Call(put(1, "x", "B")));
+    members.give(0, Input::Call(get(2, "x")));
     // For this key the leader still inquires.
-    members.call(0, put(3, "y", "C"));
-    members.sent.clear();
+    members.give(0, Input::Call(put(3, "y", "C")));
+    members.in_flight.clear();
     members.give(1, Input::Timer(Timer::Election));
-    members.deliver();
+    deliver(&mut members, &[]);
     let refusal = Refusal::NotLeader { leader: None };
     assert_eq!(
-        members.replies(0),
+        replies(&members),
         [
             Event::Unknown { call_id: 1 },
             refused(2, refusal),
@@ -286,49 +225,49 @@ fn a_deposed_leader_reports_the_outcome_of_each_call() {
         ]
     );
     // The next leader finds the write, and finishes it.
-    members.call(1, get(4, "x"));
-    members.call(1, get(5, "y"));
-    members.deliver();
-    assert_eq!(members.replies(1), [got(5, None), got(4, Some("B"))]);
+    members.events.clear();
+    members.give(1, Input::Call(get(4, "x")));
+    members.give(1, Input::Call(get(5, "y")));
+    deliver(&mut members, &[]);
+    assert_eq!(replies(&members), [got(5, None), got(4, Some("B"))]);
 }
 
 #[test]
 fn a_record_that_only_a_minority_prepared_is_aborted() {
-    let mut members = Members::led(3);
-    members.call(0, put(0, "x", "A"));
-    members.deliver();
-    members.call(0, put(1, "x", "B"));
-    members.sent.clear();
-    members.down.insert(NodeId(0));
+    let mut members = led(3);
+    members.give(0, Input::Call(put(0, "x", "A")));
+    deliver(&mut members, &[]);
+    members.give(0, Input::Call(put(1, "x", "B")));
+    members.in_flight.clear();
+    members.events.clear();
     members.give(1, Input::Timer(Timer::Election));
-    members.deliver();
-    members.call(1, get(2, "x"));
-    members.deliver();
-    members.call(1, put(3, "x", "C"));
-    members.deliver();
+    deliver(&mut members, &[0]);
+    members.give(1, Input::Call(get(2, "x")));
+    deliver(&mut members, &[0]);
+    members.give(1, Input::Call(put(3, "x", "C")));
+    deliver(&mut members, &[0]);
     assert_eq!(
-        members.replies(1),
+        replies(&members),
         [got(2, Some("A")), Event::Done { call_id: 3 }]
     );
     // The member that was down keeps the undecided record until it gets a newer one.
-    let value = |members: &Members| members.states[0].durable.records.get("x")?.value.clone();
+    let value = |members: &Members| members.state(0).durable.records.get("x")?.value.clone();
     assert_eq!(value(&members), Some("B".into()));
-    members.down.remove(NodeId(0));
     members.give(1, Input::Timer(Timer::Heartbeat));
-    members.call(1, put(4, "x", "D"));
-    members.deliver();
+    members.give(1, Input::Call(put(4, "x", "D")));
+    deliver(&mut members, &[]);
     assert_eq!(value(&members), Some("D".into()));
     let refusal = Refusal::NotLeader { leader: None };
-    assert!(!members.replies(0).contains(&refused(1, refusal)));
-    assert!(members.replies(0).contains(&Event::Unknown { call_id: 1 }));
+    assert!(!replies(&members).contains(&refused(1, refusal)));
+    assert!(replies(&members).contains(&Event::Unknown { call_id: 1 }));
 }
 
 #[test]
 fn a_member_ignores_messages_of_earlier_terms() {
-    let mut members = Members::led(3);
+    let mut members = led(3);
     members.give(1, Input::Timer(Timer::Election));
-    members.deliver();
-    let before = members.states[2].clone();
+    deliver(&mut members, &[]);
+    let before = members.state(2).clone();
     assert_eq!(before.durable.term, Term(2));
     let term = Term(1);
     let key = "x".to_owned();
@@ -354,17 +293,17 @@ fn a_member_ignores_messages_of_earlier_terms() {
         let from = NodeId(0);
         members.give(2, Input::Message { from, message });
     }
-    assert_eq!(members.states[2], before);
-    assert!(members.sent.is_empty(), "no answer");
+    assert_eq!(*members.state(2), before);
+    assert!(members.in_flight.is_empty(), "no answer");
 }
 
 #[test]
 fn a_restarted_member_follows_in_the_term_that_it_promised() {
-    let mut members = Members::led(3);
-    members.call(0, put(0, "x", "A"));
-    members.deliver();
-    let durable = members.states[0].durable.clone();
-    let restarted = boot(&members.machines[0], durable.clone()).state;
+    let mut members = led(3);
+    members.give(0, Input::Call(put(0, "x", "A")));
+    deliver(&mut members, &[]);
+    let durable = members.state(0).durable.clone();
+    let restarted = boot(members.machine(0), durable.clone()).state;
     assert_eq!(restarted.durable, durable);
     assert_eq!(durable.term, Term(1));
     assert_eq!(restarted.volatile.role, Role::Follower { leader: None });
@@ -372,7 +311,7 @@ fn a_restarted_member_follows_in_the_term_that_it_promised() {
 
 #[test]
 fn keys_and_values_that_fit_no_datagram_are_refused() {
-    let mut members = Members::led(3);
+    let mut members = led(3);
     let key = "k".repeat(KEY_BYTES_MAX + 1);
     let value = "v".repeat(VALUE_BYTES_MAX + 1);
     for call in [
@@ -382,15 +321,15 @@ fn keys_and_values_that_fit_no_datagram_are_refused() {
         swap(3, "x", None, &value),
         swap(4, "x", Some(&value), "A"),
     ] {
-        members.call(0, call);
+        members.give(0, Input::Call(call));
     }
     let expected: Vec<Event> = (0..5)
         .map(|call_id| refused(call_id, Refusal::TooLong))
         .collect();
-    assert_eq!(members.replies(0), expected);
-    members.call(0, get(5, &key[1..]));
-    members.call(0, put(6, &key[1..], &value[1..]));
-    assert_eq!(members.replies(0).len(), 5);
+    assert_eq!(replies(&members), expected);
+    members.give(0, Input::Call(get(5, &key[1..])));
+    members.give(0, Input::Call(put(6, &key[1..], &value[1..])));
+    assert_eq!(replies(&members).len(), 5);
 }
 
 /// A datagram has 1,200 bytes, of which a frame takes less than a tenth.
@@ -436,22 +375,22 @@ fn the_longest_messages_fit_a_datagram() {
 
 #[test]
 fn a_leader_that_is_busy_refuses_more() {
-    let mut members = Members::led(3);
+    let mut members = led(3);
     let count = REQUESTS_MAX as u64;
     for call_id in 0..=count {
-        members.call(0, get(call_id, "x"));
+        members.give(0, Input::Call(get(call_id, "x")));
     }
-    assert_eq!(members.replies(0), [refused(count, Refusal::Busy)]);
+    assert_eq!(replies(&members), [refused(count, Refusal::Busy)]);
     for call_id in 1..KEYS_MAX as u64 {
-        members.call(0, get(count + call_id, &call_id.to_string()));
+        members.give(0, Input::Call(get(count + call_id, &call_id.to_string())));
     }
-    assert_eq!(members.replies(0).len(), 1);
-    members.call(0, get(u64::MAX, "y"));
+    assert_eq!(replies(&members).len(), 1);
+    members.give(0, Input::Call(get(u64::MAX, "y")));
     assert_eq!(
-        members.replies(0).last(),
+        replies(&members).last(),
         Some(&refused(u64::MAX, Refusal::Busy))
     );
-    assert!(members.machines[0].holds(&members.states[0]));
+    assert!(members.machine(0).holds(members.state(0)));
 }
 
 #[test]
@@ -492,13 +431,13 @@ fn nodes_that_are_no_members_neither_vote_nor_stand() {
     let asked = step(&outsider, state.clone(), Input::Message { from, message });
     assert_eq!(asked.state, state);
 
-    let mut members = Members::new(3);
+    let mut members = start(3);
     members.give(0, Input::Timer(Timer::Election));
-    let before = members.states[0].clone();
+    let before = members.state(0).clone();
     let from = NodeId(7);
     let message = Message::Vote { term };
     members.give(0, Input::Message { from, message });
-    assert_eq!(members.states[0], before);
+    assert_eq!(*members.state(0), before);
 }
 
 fn number() -> impl Strategy<Value = u64> {
@@ -587,7 +526,7 @@ proptest! {
 
     #[test]
     fn a_member_keeps_the_newest_record_in_any_order_of_arrival(versions in vec(1..9_u64, 1..12)) {
-        let mut members = Members::new(3);
+        let mut members = start(3);
         for version in &versions {
             let message = Message::Prepare {
                 term: Term(1),
@@ -597,8 +536,8 @@ proptest! {
             };
             members.give(1, Input::Message { from: NodeId(0), message });
         }
-        let kept = members.states[1].durable.records.get("x").map(|record| record.version);
+        let kept = members.state(1).durable.records.get("x").map(|record| record.version);
         prop_assert_eq!(kept, versions.iter().copied().max());
-        prop_assert_eq!(members.sent.len(), versions.len(), "each is answered");
+        prop_assert_eq!(members.in_flight.len(), versions.len(), "each is answered");
     }
 }

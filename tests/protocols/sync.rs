@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use proptest::collection::{btree_map, vec};
-use quorate_machine::{Input, NodeId, NodeSet, Output, State, Step, boot, step};
+use quorate_machine::{Input, NodeId, NodeSet, Output, State, boot, step};
 use quorate_models::sync::{Encoding, SymbolicHash};
 use quorate_protocols::storage::sync::{
     BUCKET_MAX, Call, Durable, Entry, Event, Message, Sync, Timeouts, Timer,
@@ -11,6 +11,7 @@ use quorate_protocols::storage::sync::{
 use quorate_protocols::values::clock::Stamp;
 use quorate_protocols::values::merkle::keyed::{KeyHasher, KeyedTree, Place, Shape};
 use quorate_protocols::values::merkle::{Hasher, Sha256};
+use quorate_simulation::{Manual, encoded_bytes};
 
 use crate::prelude::*;
 
@@ -207,62 +208,56 @@ fn replica(me: u64) -> Sync<Sha256> {
 }
 
 /// Runs one comparison of two replicas to its end. Returns the number of messages.
-fn synchronize(states: &mut [State<Sync<Sha256>>; 2]) -> usize {
-    let machines = [replica(0), replica(1)];
-    let mut queue = vec![(0, Input::Timer(Timer::Compare(NodeId(1))))];
+fn synchronize(replicas: &mut Manual<Sync<Sha256>>) -> usize {
+    replicas.give(0, Input::Timer(Timer::Compare(NodeId(1))));
     let mut messages = 0;
-    while let Some((place, input)) = queue.pop() {
-        let Step { state, sealed } = step(&machines[place], states[place].clone(), input);
-        states[place] = state;
-        let outputs = released(sealed);
-        for output in outputs {
-            if let Output::Send { to, message } = output {
-                messages += 1;
-                let bytes = postcard::to_stdvec(&message).unwrap();
-                assert!(bytes.len() <= 1_162, "{} bytes in a datagram", bytes.len());
-                let from = NodeId(u64::try_from(place).unwrap());
-                let to = usize::try_from(to.0).unwrap();
-                queue.push((to, Input::Message { from, message }));
-            }
-        }
-    }
+    replicas.deliver(|_, _, message| {
+        messages += 1;
+        let bytes = encoded_bytes(message);
+        assert!(bytes <= 1_162, "{bytes} bytes in a datagram");
+        true
+    });
     messages
-}
-
-fn put(state: &mut State<Sync<Sha256>>, me: u64, key: &str, value: &str) {
-    let key = key.into();
-    let value = Some(value.into());
-    let call = Call::Put {
-        call_id: 1,
-        key,
-        value,
-    };
-    *state = step(&replica(me), state.clone(), Input::Call(call)).state;
 }
 
 #[test]
 #[ignore = "long: `cargo test-long` runs it"]
 fn one_comparison_makes_two_large_replicas_equal_by_messages_that_fit_datagrams() {
-    let first = |me| boot(&replica(me), Durable::default()).state;
-    let mut states = [first(0), first(1)];
+    let mut replicas = Manual::new(2, replica);
+    // A check of each step would hash the whole replica each time.
+    replicas.skip_checks();
     let long = "k".repeat(100);
     for number in 0_u64..3_000 {
         // Some keys are at one replica only, and of some the values differ.
         for me in [0, 1] {
             if number % 10 != 3 + me {
-                let place = usize::try_from(me).unwrap();
                 let value = (number + me * u64::from(number.is_multiple_of(7))).to_string();
-                put(&mut states[place], me, &format!("{long}{number}"), &value);
+                let key = format!("{long}{number}");
+                let put = Call::Put {
+                    call_id: 1,
+                    key,
+                    value: Some(value),
+                };
+                replicas.give(me, Input::Call(put));
             }
         }
     }
-    assert_ne!(states[0].durable.entries, states[1].durable.entries);
-    synchronize(&mut states);
-    assert_eq!(states[0].durable.entries, states[1].durable.entries);
-    assert_eq!(states[0].volatile.tree, states[1].volatile.tree);
-    assert_eq!(states[0].durable.entries.len(), 3_000);
+    assert_ne!(
+        replicas.state(0).durable.entries,
+        replicas.state(1).durable.entries
+    );
+    synchronize(&mut replicas);
+    assert_eq!(
+        replicas.state(0).durable.entries,
+        replicas.state(1).durable.entries
+    );
+    assert_eq!(
+        replicas.state(0).volatile.tree,
+        replicas.state(1).volatile.tree
+    );
+    assert_eq!(replicas.state(0).durable.entries.len(), 3_000);
     // Equal replicas exchange one digest.
-    assert_eq!(synchronize(&mut states), 1);
+    assert_eq!(synchronize(&mut replicas), 1);
 }
 
 #[test]

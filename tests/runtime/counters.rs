@@ -1,11 +1,8 @@
 //! The counters of the deployed machines at the ends of their ranges: see
 //! `models/book/internals/counters.md`.
 
-use std::collections::VecDeque;
-
-use quorate_machine::{
-    Input, Machine, NodeId, NodeSet, Outbox, Output, Quorums, State, boot, step,
-};
+use quorate_checker::simulation::Manual;
+use quorate_machine::{Input, Machine, NodeId, NodeSet, Outbox, Quorums};
 use quorate_protocols::clients::{
     batch::Batch,
     cache::{self, Cache},
@@ -29,14 +26,11 @@ use crate::members::{AGREED, profile};
 const LAST: u64 = u64::MAX;
 
 /// Three members on a perfect network.
-struct Cluster<M: FromSettings> {
-    machines: Vec<M>,
-    states: Vec<State<M>>,
-}
+struct Cluster<M: FromSettings>(Manual<M>);
 
 impl<M: FromSettings> Cluster<M> {
     /// Boots from prepared disks. The timers that `node` sets at its boot fire once.
-    fn boot(protocol: &str, node: usize, prepare: impl Fn(&mut M::Durable)) -> Self {
+    fn boot(protocol: &str, node: u64, prepare: impl Fn(&mut M::Durable)) -> Self {
         let member = |id| Member {
             id,
             address: format!("127.0.0.1:700{id}"),
@@ -50,49 +44,34 @@ impl<M: FromSettings> Cluster<M> {
             ..Settings::default()
         };
         let settings = settings.cluster(&BuiltIn::profiles()).unwrap();
-        let machines: Vec<M> = (0..3).map(|id| M::machine(&settings, NodeId(id))).collect();
+        let machine = |id| M::machine(&settings, NodeId(id));
+        let mut members = Manual::new(0, machine);
+        members.skip_checks();
         let mut durable = M::Durable::default();
         prepare(&mut durable);
-        let states = machines
-            .iter()
-            .map(|it| boot(it, durable.clone()).state)
-            .collect();
-        let mut out = Outbox::default();
-        machines[node].boot(&mut durable, &mut out);
-        let mut cluster = Self { machines, states };
-        for output in out.drain() {
-            if let Output::SetTimer(timer) = output {
-                cluster.give(node, Input::Timer(timer));
-            }
+        (0..3).for_each(|id| members.start(id, machine(id), durable.clone()));
+        members.in_flight.clear();
+        for timer in members.timers(node) {
+            members.give(node, Input::Timer(timer));
+            members.deliver(|_, _, _| true);
         }
-        cluster
-    }
-
-    /// Gives an input to a node and delivers all messages. Returns the event that answers a call.
-    fn give(&mut self, node: usize, input: Input<M>) -> Option<M::Event> {
-        let mut inputs = VecDeque::from([(node, input)]);
-        let mut answer = None;
-        while let Some((node, input)) = inputs.pop_front() {
-            let taken = step(&self.machines[node], self.states[node].clone(), input);
-            self.states[node] = taken.state;
-            let from = NodeId(node as u64);
-            for output in taken.sealed.persist(|_| Ok::<(), ()>(())).unwrap() {
-                match output {
-                    Output::Send { to, message } => inputs
-                        .push_back((to.0.try_into().unwrap(), Input::Message { from, message })),
-                    Output::Event(event) if M::answered(&event).is_some() => answer = Some(event),
-                    _ => {}
-                }
-            }
-        }
-        answer
+        Self(members)
     }
 
     fn ask(&mut self, command: Command) -> Option<Answer> {
+        let Self(members) = self;
         let mut session = M::session(fastrand::u64(..));
-        let call = self.machines[1].call(0, &mut session, &self.states[1], command.clone());
-        let event = self.give(1, Input::Call(call.unwrap()))?;
-        Some(M::answer(event, &mut session, &self.states[1]).to(&command))
+        let call = members
+            .machine(1)
+            .call(0, &mut session, members.state(1), command.clone());
+        members.events.clear();
+        members.give(1, Input::Call(call.unwrap()));
+        members.deliver(|_, _, _| true);
+        let event = members
+            .events
+            .iter()
+            .rfind(|it| M::answered(it).is_some())?;
+        Some(M::answer(event.clone(), &mut session, members.state(1)).to(&command))
     }
 
     fn writes(&mut self) -> bool {
@@ -109,8 +88,8 @@ fn ends<M: FromSettings>(protocol: &str, counter: fn(&mut M::Durable) -> &mut u6
         let mut cluster = Cluster::<M>::boot(protocol, 1, |durable| *counter(durable) = start);
         let writes = cluster.writes();
         let counts = cluster
-            .states
-            .iter_mut()
+            .0
+            .states_mut()
             .map(|state| *counter(&mut state.durable));
         let counts: Vec<u64> = counts.collect();
         assert!(
@@ -146,12 +125,12 @@ fn positions_and_versions_saturate() {
     }));
     let mut store = Cluster::<store::server::Server>::boot("store", 1, |_| {});
     assert!(store.writes());
-    for state in &mut store.states {
+    for state in store.0.states_mut() {
         state.durable.records.get_mut(&"k".into()).unwrap().version = LAST;
     }
     store.writes();
     assert_eq!(
-        store.states[1].durable.records.get("k").unwrap().version,
+        store.0.state(1).durable.records.get("k").unwrap().version,
         LAST
     );
 }
@@ -172,10 +151,13 @@ fn counts_of_boots_saturate() {
         .database
         .incarnation));
     boots(
-        &Cluster::<Batch>::boot("log", 1, |_| {}).machines[1],
+        Cluster::<Batch>::boot("log", 1, |_| {}).0.machine(1),
         |durable| &mut durable.incarnation,
     );
-    let worker = &Cluster::<Membership>::boot("membership", 0, |_| {}).machines[0];
+    let worker = &Cluster::<Membership>::boot("membership", 0, |_| {})
+        .0
+        .machine(0)
+        .clone();
     boots(worker, |durable| &mut durable.lease.incarnation);
     boots(worker, |durable| &mut durable.swim.next);
     let me = NodeId(0);
@@ -207,7 +189,7 @@ fn no_lease_follows_the_last_token() {
             durable.lease.authority.epoch.0 = epoch;
         });
         assert_eq!(
-            cluster.states[1].durable.lease.authority.grant.is_some(),
+            cluster.0.state(1).durable.lease.authority.grant.is_some(),
             is_granted
         );
     }

@@ -1,11 +1,10 @@
 //! Tests of Raft with a user's own state machine: its world finds mistakes in that state machine,
 //! and a large state reaches a lagging member.
 
-use std::collections::VecDeque;
-
+use quorate::checker::simulation::Manual;
 use quorate::checker::{check::Settings, engine::ignore_progress, obsolete, variant::Modification};
 use quorate::machine::protocol::{Answer, Member, Numbered};
-use quorate::machine::{Input, Output, boot, step};
+use quorate::machine::{Input, Output};
 use quorate::prelude::*;
 use quorate::protocols::consensus::raft::{COMMAND_BYTES_MAX, Message, Role, Timer};
 use quorate::replicated::{RESTORES, TRANSFERS};
@@ -97,71 +96,60 @@ fn each_property_is_violated_by_some_mistake() {
     obsolete::check_soundness(|| world(1, &[a()]).crashes(0..3, 1)).unwrap();
 }
 
-/// Three members with the settings of a deployment.
-#[derive(Default)]
-struct Cluster {
-    states: BTreeMap<u64, State<M>>,
-    answers: BTreeMap<CallId, Answer<String>>,
-    chunks: usize,
-}
-
-impl Cluster {
-    /// Handles an input at the member `at`, and then all messages that follow. Messages to the
-    /// members in `deaf` are lost.
-    fn run(&mut self, at: u64, input: Input<M>, deaf: &[u64]) {
-        let mut inputs = VecDeque::from([(NodeId(at), input)]);
-        while let Some((id, input)) = inputs.pop_front() {
-            let protocol = Replicated::small().deployed();
-            let members = NodeSet::first(3);
-            let member = Member::new(protocol, id, members);
-            let first = || boot(&member, Default::default()).state;
-            let next = step(
-                &member,
-                self.states.remove(&id.0).unwrap_or_else(first),
-                input,
-            );
-            self.states.insert(id.0, next.state);
-            for output in next.sealed.persist(|_| Ok::<_, ()>(())).unwrap() {
-                match output {
-                    Output::Send { to, message } if !deaf.contains(&to.0) => {
-                        let (_, payload) = net::pack(&message).unwrap();
-                        if let Message::InstallSnapshot { .. } = message {
-                            let datagram = payload.len() + net::FRAME_BYTES;
-                            assert!(datagram <= net::DATAGRAM_BYTES_MAX, "a chunk fits");
-                            self.chunks += 1;
-                        }
-                        inputs.push_back((to, Input::Message { from: id, message }));
-                    }
-                    Output::Event(Numbered(id, answer)) => {
-                        assert!(self.answers.insert(id, answer).is_none())
-                    }
-                    _ => {}
-                }
-            }
+/// Handles an input at the member `at`, and then all messages that follow. Messages to the members
+/// in `deaf` are lost. Returns the number of chunks of a snapshot that have arrived.
+fn run(cluster: &mut Manual<M>, at: u64, input: Input<M>, deaf: &[u64]) -> usize {
+    let mut chunks = 0;
+    cluster.give(at, input);
+    cluster.deliver(|_, to, message| {
+        if !deaf.contains(&to) && matches!(message, Message::InstallSnapshot { .. }) {
+            let (_, payload) = net::pack(message).unwrap();
+            let datagram = payload.len() + net::FRAME_BYTES;
+            assert!(datagram <= net::DATAGRAM_BYTES_MAX, "a chunk fits");
+            chunks += 1;
         }
-    }
+        !deaf.contains(&to)
+    });
+    cluster.in_flight.clear();
+    chunks
 }
 
 #[test]
 fn a_deposed_leader_learns_its_answers_from_a_snapshot_of_many_datagrams() {
     let append = |id, bytes| Input::Call(Numbered(id, Append("a".repeat(bytes))));
-    let mut cluster = Cluster::default();
-    cluster.run(0, Input::Timer(Timer::Election), &[]);
-    cluster.run(0, append(0, 1), &[]);
-    cluster.run(0, append(1, 1), &[0]);
-    cluster.run(0, append(2, 1), &[1, 2]);
-    cluster.run(2, Input::Timer(Timer::Election), &[0]);
-    cluster.run(1, Input::Timer(Timer::Election), &[0]);
-    cluster.run(1, append(3, COMMAND_BYTES_MAX), &[0]);
-    (4..12).for_each(|id| cluster.run(1, append(id, COMMAND_BYTES_MAX - 4), &[0]));
-    assert_eq!(cluster.answers.range(1..3).count(), 0);
-    cluster.run(1, Input::Timer(Timer::Heartbeat), &[]);
-    assert!(cluster.chunks > 400, "{}", cluster.chunks);
-    let answers = [1, 2, 3].map(|id| cluster.answers[&id].clone());
+    let member = |id| {
+        Member::new(
+            Replicated::small().deployed(),
+            NodeId(id),
+            NodeSet::first(3),
+        )
+    };
+    let mut cluster = Manual::new(3, member);
+    cluster.skip_checks();
+    run(&mut cluster, 0, Input::Timer(Timer::Election), &[]);
+    run(&mut cluster, 0, append(0, 1), &[]);
+    run(&mut cluster, 0, append(1, 1), &[0]);
+    run(&mut cluster, 0, append(2, 1), &[1, 2]);
+    run(&mut cluster, 2, Input::Timer(Timer::Election), &[0]);
+    run(&mut cluster, 1, Input::Timer(Timer::Election), &[0]);
+    run(&mut cluster, 1, append(3, COMMAND_BYTES_MAX), &[0]);
+    for id in 4..12 {
+        run(&mut cluster, 1, append(id, COMMAND_BYTES_MAX - 4), &[0]);
+    }
+    let answer = |cluster: &Manual<M>, id| {
+        let mut answers = cluster.events.iter().filter(|it| it.0 == id);
+        let first = answers.next().map(|it| it.1.clone());
+        assert_eq!(answers.next(), None);
+        first
+    };
+    assert_eq!([1, 2].map(|id| answer(&cluster, id)), [None, None]);
+    let chunks = run(&mut cluster, 1, Input::Timer(Timer::Heartbeat), &[]);
+    assert!(chunks > 400, "{chunks}");
+    let answers = [1, 2, 3].map(|id| answer(&cluster, id).unwrap());
     assert_eq!(
         answers,
         [Answer::Reply("aa".into()), Answer::Refused, Answer::Refused]
     );
-    let store = |id| &cluster.states[&id].volatile.raft.as_ref().unwrap().store;
+    let store = |id| &cluster.state(id).volatile.raft.as_ref().unwrap().store;
     assert!(store(0) == store(1));
 }

@@ -10,4 +10,4 @@ pub mod batch;
 pub mod cache;
 pub mod service;
 
-use quorate_common_models::{prelude, probes};
+use quorate_common_models::{prelude, probes, workload};

@@ -10,7 +10,7 @@ use std::fmt;
 use quorate_machine::{CallId, Value};
 use quorate_values::kv::{Operation, Presence, Records, Reply};
 
-use quorate_checker::histories::{self, History, OperationId, Specification};
+use quorate_checker::histories::{self, Effect, History, OperationId, Specification};
 
 pub const RETRIED: &str = "a retried command returns";
 pub const CONFLICT: &str = "a conflicting request id is refused";
@@ -113,6 +113,31 @@ impl Specification for OneStore {
             | Operation::Increment { .. }
             | Operation::Exchange { .. }
             | Operation::Batch(_) => false,
+        }
+    }
+
+    /// These hints let the search decide histories with many unknown outcomes.
+    fn effect(call: &Operation, reply: Option<&Reply>) -> Effect<Option<String>> {
+        match (call, reply) {
+            (Operation::Get { .. }, _) | (_, Some(Reply::Conflict | Reply::Mismatched)) => {
+                Effect::Reads
+            }
+            (Operation::Put { value, .. }, None | Some(Reply::Done)) => {
+                Effect::Overwrites(Some(value.clone()))
+            }
+            (Operation::Delete { .. }, None | Some(Reply::Done)) => Effect::Overwrites(None),
+            (
+                Operation::CompareAndSwap { new, .. }
+                | Operation::Exchange {
+                    new,
+                    presence: Presence::Any,
+                    ..
+                },
+                _,
+            )
+            | (Operation::Exchange { new, .. }, None) => Effect::Replaces(Some(new.clone())),
+            (Operation::Increment { .. }, Some(Reply::Value(sum))) => Effect::Replaces(sum.clone()),
+            _ => Effect::ANY,
         }
     }
 }

@@ -1,57 +1,175 @@
-//! The clients of a key-value store in a [simulation](quorate_simulation).
+//! The clients of a [simulation](quorate_simulation), and the oracles for their replies.
+//!
+//! | object | workload | promise |
+//! |---|---|---|
+//! | a strong store | [`KeyValues`] | [linearizable](linearizable::check) |
+//! | a weak store | [`WeakStore`] | [a read returns nothing older than it must know](ordered) |
+//! | a log | [`Log`] | [each item is there once](log::check) |
+//!
+//! The simulator of whole members sends the same [verbs](Verb) through the Redis port, and checks
+//! the replies by the same oracles.
 
-use quorate_checker::histories::{self, Limits, Report};
-use quorate_machine::protocol::Answer;
-use quorate_simulation::{Attempt, Dice, Workload};
+use quorate_simulation::{Attempt, Dice, Subject};
 use quorate_values::kv::{Operation, Presence, Reply, RequestId};
 
-use crate::kv::OneStore;
+pub mod linearizable;
+pub mod log;
+pub mod ordered;
+
+pub use linearizable::KeyValues;
+pub use log::Log;
+pub use ordered::WeakStore;
 
 /// The number of keys.
 const KEYS: usize = 6;
-/// The number of operations after which clients move on by one key. They use two keys at a time, so
-/// they compete, and yet no key has so many unknown outcomes that its history is hard to decide.
+/// The number of operations after which clients move on by one key. They use one or two keys at a
+/// time, so they compete, and yet no key has so many unknown outcomes that its history is hard to
+/// decide.
 const OPERATIONS_PER_KEY: usize = 14;
-/// The memory after which the search for a linearization of one history is given up.
-const MEMORY_BYTES_MAX: usize = 16 << 20;
+/// The factor between the number of a call and the value that it writes. Increments fit between two
+/// such values.
+const VALUE_STEP: i64 = 1_000_000;
 
-/// The operations of a key-value store. Its replies are judged by [`OneStore`].
-#[derive(Clone, Debug)]
-pub struct KeyValues {
-    /// The kinds of operations. A kind occurs as often as it is listed.
-    mix: Vec<Kind>,
-}
-
-#[derive(Clone, Copy, Debug)]
-enum Kind {
+/// A kind of command.
+///
+/// Every value is a number that only one call writes, and every [`Verb::Add`] adds a number of its
+/// own. So a reply shows which calls took effect, and a wrong one is unlikely to look right by
+/// chance. Only increments and deletes are the same in every call, as the commands of real clients
+/// often are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verb {
     Get,
-    Put,
+    Set,
     Delete,
-    CompareAndSwap,
+    /// A compare-and-set that expects the value that is most likely there.
+    Swap,
+    /// A write of a key that has no value.
+    Create,
+    /// A write of a key that has a value.
+    Replace,
+    /// A write that returns the previous value.
     Exchange,
+    Add,
+    /// An addition of one.
     Increment,
+    Append,
+    /// A read of a log, from this position on.
+    Page(u64),
+    /// The client's next call, in a protocol of your own.
+    Own,
 }
 
-impl KeyValues {
-    /// A random mix of gets and puts, in which gets are rare, common, or almost all.
-    pub fn gets_and_puts(dice: &mut Dice) -> Self {
-        let mut mix = vec![Kind::Get; dice.any_of(&[1, 4, 16])];
-        mix.push(Kind::Put);
-        Self { mix }
+impl Verb {
+    /// The verbs of stores and logs, except for the reads of logs.
+    pub const OF_STORES: [Self; 10] = [
+        Self::Get,
+        Self::Set,
+        Self::Delete,
+        Self::Swap,
+        Self::Create,
+        Self::Add,
+        Self::Append,
+        Self::Replace,
+        Self::Exchange,
+        Self::Increment,
+    ];
+
+    pub fn is_read(self) -> bool {
+        matches!(self, Self::Get | Self::Page(_))
     }
 
-    /// The same, with some of the other operations on single keys.
-    pub fn any_mix(dice: &mut Dice) -> Self {
-        let Self { mut mix } = Self::gets_and_puts(dice);
-        for kind in [
-            Kind::Delete,
-            Kind::CompareAndSwap,
-            Kind::Exchange,
-            Kind::Increment,
-        ] {
-            mix.extend(vec![kind; dice.any_of(&[0, 1, 2])]);
+    pub fn adds(self) -> bool {
+        matches!(self, Self::Add | Self::Increment)
+    }
+
+    /// The value that the call with this number writes if it succeeds, unless that depends on the
+    /// previous value.
+    pub fn written(self, number: u32) -> Option<i64> {
+        match self {
+            Self::Set
+            | Self::Swap
+            | Self::Create
+            | Self::Replace
+            | Self::Exchange
+            | Self::Append => Some(i64::from(number) * VALUE_STEP),
+            Self::Get | Self::Delete | Self::Add | Self::Increment | Self::Page(_) | Self::Own => {
+                None
+            }
         }
-        Self { mix }
+    }
+
+    /// The amount that the call with this number adds, if the verb [adds](Verb::adds).
+    pub fn amount(self, number: u32) -> i64 {
+        if self == Self::Add { number.into() } else { 1 }
+    }
+
+    /// The call with this number as an operation of a key-value store, if it is one. The value is
+    /// padded with dots to `width` bytes. Only a swap uses `expected`.
+    pub fn operation(
+        self,
+        key: String,
+        number: u32,
+        width: usize,
+        expected: Option<String>,
+    ) -> Option<Operation> {
+        let new = format!("{:.<width$}", self.written(number).unwrap_or(0));
+        let exchange = |key, new, presence| Operation::Exchange { key, new, presence };
+        Some(match self {
+            Self::Get => Operation::Get { key },
+            Self::Set => Operation::Put { key, value: new },
+            Self::Delete => Operation::Delete { key },
+            Self::Swap => Operation::CompareAndSwap { key, expected, new },
+            Self::Create => exchange(key, new, Presence::Absent),
+            Self::Replace => exchange(key, new, Presence::Present),
+            Self::Exchange => exchange(key, new, Presence::Any),
+            Self::Add | Self::Increment => {
+                let by = self.amount(number);
+                Operation::Increment { key, by }
+            }
+            Self::Append | Self::Page(_) | Self::Own => return None,
+        })
+    }
+}
+
+/// The operations of a run.
+#[derive(Clone, Debug)]
+struct Mix {
+    /// A verb occurs as often as it is listed.
+    verbs: Vec<Verb>,
+    keys_at_a_time: usize,
+}
+
+impl Mix {
+    /// A random mix of gets, puts and some of the `others`. Gets are rare, common, or almost all.
+    fn any(dice: &mut Dice, others: &[Verb]) -> Self {
+        let mut verbs = vec![Verb::Get; dice.any_of(&[1, 4, 16])];
+        verbs.push(Verb::Set);
+        for verb in others {
+            verbs.extend(vec![*verb; dice.any_of(&[0, 0, 1, 2])]);
+        }
+        Self {
+            verbs,
+            keys_at_a_time: dice.any_of(&[1, 1, 2]),
+        }
+    }
+
+    /// A random operation, which follows the `earlier` ones.
+    fn draw<'a>(
+        &self,
+        dice: &mut Dice,
+        earlier: impl ExactSizeIterator<Item = &'a Operation> + DoubleEndedIterator,
+    ) -> Operation {
+        let key = key(earlier.len() / OPERATIONS_PER_KEY + dice.any_place(self.keys_at_a_time));
+        let number = u32::try_from(earlier.len() + 1).unwrap_or(u32::MAX);
+        // Some values are long, to reach limits on bytes.
+        let width = dice.any_of(&[0, 0, 0, 0, 60, 250]);
+        // The value that was sent last is the most likely one to match.
+        let written = earlier.rev().find(|it| *it.key() == key && !it.is_read());
+        let expected = written.and_then(|it| it.values().last()).cloned();
+        let operation = dice
+            .any_of(&self.verbs)
+            .operation(key, number, width, expected);
+        operation.expect("a mix has only the verbs of stores")
     }
 }
 
@@ -59,68 +177,30 @@ fn key(number: usize) -> String {
     format!("k{}", number % KEYS)
 }
 
-impl Workload for KeyValues {
-    type Operation = Operation;
-    type Reply = Reply;
+/// The keys that random operations use.
+pub fn keys() -> Vec<String> {
+    (0..KEYS).map(key).collect()
+}
 
-    fn any(&self, dice: &mut Dice, earlier: &[Operation]) -> Operation {
-        let key = key(earlier.len() / OPERATIONS_PER_KEY + dice.any_of(&[0, 1, 1]));
-        // No two operations write the same value. Some values are long, to reach limits on bytes.
-        let number = 1_000 * (earlier.len() + 1);
-        let value = match dice.any_of(&[0, 0, 0, 0, 60, 250]) {
-            0 => number.to_string(),
-            width => format!("{number:.<width$}"),
-        };
-        match dice.any_of(&self.mix) {
-            Kind::Get => Operation::Get { key },
-            Kind::Put => Operation::Put { key, value },
-            Kind::Delete => Operation::Delete { key },
-            Kind::CompareAndSwap => {
-                // The value that was sent last is the most likely one to match.
-                let mut on_key = earlier.iter().rev().filter(|it| *it.key() == key);
-                let written = on_key.find(|it| !it.is_read());
-                let expected = written.and_then(|it| it.values().last()).cloned();
-                Operation::CompareAndSwap {
-                    key,
-                    expected,
-                    new: value,
-                }
-            }
-            Kind::Exchange => Operation::Exchange {
-                key,
-                new: value,
-                presence: dice.any_of(&[Presence::Any, Presence::Absent, Presence::Present]),
-            },
-            Kind::Increment => Operation::Increment { key, by: 1 },
-        }
-    }
+/// A write of one of two keys that random operations never use.
+fn probe(number: usize) -> Operation {
+    let key = format!("probe{}", number % 2);
+    let value = number.to_string();
+    Operation::Put { key, value }
+}
 
-    fn write(&self, number: usize) -> Operation {
-        let key = format!("probe{}", number % KEYS);
-        let value = number.to_string();
-        Operation::Put { key, value }
-    }
+fn delete_of_new_key(number: usize) -> Operation {
+    let key = format!("gone{number}");
+    Operation::Delete { key }
+}
 
-    fn reads(&self) -> Vec<Operation> {
-        let keys = (0..KEYS).map(key).chain(["probe0".into()]);
-        keys.map(|key| Operation::Get { key }).collect()
-    }
-
-    fn only_reads(&self, operation: &Operation) -> bool {
-        operation.is_read()
-    }
-
-    fn check(&self, history: &[histories::Operation<'_, Operation, Reply>]) -> Report {
-        let limits = Limits {
-            memory_bytes: MEMORY_BYTES_MAX,
-            ..Limits::default()
-        };
-        histories::check(&OneStore, history, limits)
-    }
+/// A get of each key that random operations use.
+fn gets() -> impl Iterator<Item = Operation> {
+    keys().into_iter().map(|key| Operation::Get { key })
 }
 
 /// The request id of an attempt. Each operation is a client of its own, as in the server.
-pub fn request_id(attempt: &Attempt<Operation>) -> RequestId {
+pub fn request_id<S: Subject>(attempt: &Attempt<'_, S>) -> RequestId {
     RequestId {
         client: attempt.client,
         serial: 1,
@@ -128,16 +208,12 @@ pub fn request_id(attempt: &Attempt<Operation>) -> RequestId {
     }
 }
 
-/// The answer that a store's reply amounts to.
+/// A store's reply, unless it leaves the outcome unknown.
 ///
 /// # Panics
 ///
 /// If the store takes a request id for that of another command, since no client reuses one.
-pub fn answer(reply: Reply) -> Answer<Reply> {
+pub fn known(reply: Reply) -> Option<Reply> {
     assert_ne!(reply, Reply::Conflict, "a request id names one command");
-    if reply == Reply::Forgotten {
-        Answer::Unknown
-    } else {
-        Answer::Reply(reply)
-    }
+    (reply != Reply::Forgotten).then_some(reply)
 }

@@ -1,18 +1,22 @@
 //! The checks of a run's history against the promises of its protocol. Each key is checked alone.
+//!
+//! The oracles are those of the simulation of machines. This module translates the calls for them.
 
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use quorate_checker::histories::{Operation, OperationId};
+use quorate_common_models::workload::log;
+use quorate_common_models::workload::ordered::{self, Access, Freshness, Level, Observed, Rule};
+use quorate_simulation::Anomaly;
 
 use super::Tally;
 use super::calls::{Record, Reply, by_key};
-use super::commands::{Class, Verb};
+use super::commands::{Class, PAGE, Verb};
 use super::promises::{Guarantee, Order};
+use super::schedule::id;
 use crate::workload::Workload;
 
 mod linearizable;
-mod ordered;
 
 /// The circumstances of a run on which the promises depend.
 #[derive(Clone, Copy, Debug)]
@@ -39,12 +43,20 @@ pub(super) fn check(records: &[Record], terms: Terms, tally: &mut Tally) -> Resu
     for (key, calls) in by_key(records) {
         let checked = match terms.guarantee {
             Guarantee::Linearizable if key.class == Class::Levelled => {
-                ordered::check(&calls, Order::STAMPS, terms)
+                let replicas = Some(terms.replicas);
+                is_ordered(
+                    &calls,
+                    Rule {
+                        replicas,
+                        ..Rule::of(Order::STAMPS)
+                    },
+                    terms.skew,
+                )
             }
             Guarantee::Linearizable | Guarantee::SingleService => {
                 linearizable::check(&calls, terms, tally)
             }
-            Guarantee::Convergent(order) => ordered::check(&calls, order, terms),
+            Guarantee::Convergent(order) => is_ordered(&calls, Rule::of(order), terms.skew),
             Guarantee::ExactlyOnce => is_logged(&calls),
         };
         checked.map_err(|why| format!("{key} {why}"))?;
@@ -78,35 +90,81 @@ fn lines<'a>(calls: impl IntoIterator<Item = &'a Record>) -> String {
     calls.map(|call| format!("\n    {call}")).collect()
 }
 
-/// Checks that each acknowledged item is in the log once, at the position in its reply, each item
-/// of unknown outcome at most once, and no other item at all.
+/// A call as an oracle knows it, with its `operation` and the translation of its reply.
+fn translated<O, R>(
+    call: &Record,
+    operation: O,
+    translate: impl FnOnce(&Reply) -> R,
+) -> quorate_simulation::Record<O, R> {
+    quorate_simulation::Record {
+        node: id(call.node),
+        session: call.session,
+        operation,
+        called: call.called,
+        reply: call.reply().map(|reply| (call.ended, translate(reply))),
+        is_final: call.is_final,
+    }
+}
+
+fn describe(anomaly: Anomaly, calls: &[&Record]) -> String {
+    let evidence = lines(anomaly.evidence.iter().map(|at| calls[*at]));
+    format!("breaks the promise that {}{evidence}", anomaly.promise)
+}
+
+/// The values that a read has returned, as text.
+fn texts(call: &Record) -> Vec<String> {
+    let values = call.values().unwrap_or_default();
+    values.iter().map(i64::to_string).collect()
+}
+
+fn is_ordered(calls: &[&Record], rule: Rule, skew: Duration) -> Result<(), String> {
+    let translate = |call: &&Record| {
+        let access = Access {
+            operation: call.operation.on_store().expect("a call of a store"),
+            level: match call.operation.form.level {
+                "@ALL" => Level::All,
+                "" | "@QUORUM" => Level::Quorum,
+                "@TWO" => Level::Two,
+                _ => Level::One,
+            },
+        };
+        translated(call, access, |reply| Observed {
+            freshness: match reply {
+                Reply::Current(_) => Freshness::Current,
+                Reply::Stored => Freshness::OnlyStored,
+                Reply::Done
+                | Reply::Values(_)
+                | Reply::Mismatched
+                | Reply::Number(_)
+                | Reply::Text(_) => Freshness::Usual,
+            },
+            ..Observed::of(texts(call))
+        })
+    };
+    let history: Vec<_> = calls.iter().map(translate).collect();
+    ordered::check(&history, rule, skew).map_err(|anomaly| describe(anomaly, calls))
+}
+
 fn is_logged(calls: &[&Record]) -> Result<(), String> {
-    let mut log = BTreeMap::new();
-    for call in calls {
-        if let (Verb::Page(first), Some(items)) = (call.verb(), call.values()) {
-            log.extend((first.cast_signed()..).zip(items));
+    let translate = |call: &&Record| {
+        if let Verb::Page(first) = call.verb() {
+            let page = log::Operation::Page { first, count: PAGE };
+            // The log is read only at the end of a run.
+            let mut read = translated(call, page, |_| log::Reply::Items(texts(call)));
+            read.is_final = true;
+            return read;
         }
-    }
-    let mut positions: BTreeMap<i64, Vec<i64>> = BTreeMap::new();
-    for (position, item) in log {
-        positions.entry(*item).or_default().push(position);
-    }
-    for call in calls {
-        let Some(item) = call.operation.written() else {
-            continue;
-        };
-        let found = positions.remove(&item).unwrap_or_default();
-        let is_right = match call.reply() {
+        let item = call.operation.written().unwrap_or(0).to_string();
+        translated(call, log::Operation::Append(item), |reply| {
             // An append returns the new length of the log.
-            Some(reply) => matches!(found[..], [at] if *reply == Reply::Number(at + 1)),
-            None => found.len() <= 1,
-        };
-        if !is_right {
-            return Err(format!("has {item} at {found:?}{}", lines([*call])));
-        }
-    }
-    match positions.pop_first() {
-        Some((item, found)) => Err(format!("has {item} at {found:?}, and nobody appended it")),
-        None => Ok(()),
-    }
+            let length = if let Reply::Number(length) = reply {
+                *length
+            } else {
+                0
+            };
+            log::Reply::Appended(length.cast_unsigned().wrapping_sub(1))
+        })
+    };
+    let history: Vec<_> = calls.iter().map(translate).collect();
+    log::check(&history).map_err(|anomaly| describe(anomaly, calls))
 }

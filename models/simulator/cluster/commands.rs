@@ -1,18 +1,15 @@
 //! The commands of the workload, and the way to learn which of them a store accepts.
 //!
-//! Every value is a number that only one call writes, and every `INCRBY` adds a number of its own.
-//! So a reply shows which calls took effect, and a wrong one is unlikely to look right by chance.
-//! Only `INCR` and `DEL` are the same in every call, as the commands of real clients often are.
+//! The [verbs](Verb) and their values are those of the simulation of machines. This module adds
+//! the forms of the Redis port: request ids, consistency levels, times to live, and transactions.
 
 use std::fmt;
 
-use quorate_protocols::values::kv::Presence;
+pub(super) use quorate_common_models::workload::Verb;
+use quorate_protocols::values::kv::{self, Presence};
 use quorate_server::served::Command;
 use quorate_server::settings::profile::{Deduplication, Profile, Writes};
 
-/// The factor between the number of a call and the value that it writes. Increments fit between two
-/// such values.
-const VALUE_STEP: i64 = 1_000_000;
 /// The name of the only key of a store that has no `GET`: a log, or a resource.
 const ONLY_KEY: &str = "log";
 /// The padding of the values of a resource, in bytes. A resource takes few writes, so they have to
@@ -24,54 +21,6 @@ pub(super) const PAGE: u32 = 40;
 const LEVELS: [&str; 7] = [
     "@ONE", "@TWO", "@QUORUM", "@ALL", "@CURRENT", "@CACHED", "@STALE",
 ];
-
-/// A kind of command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Verb {
-    Get,
-    Set,
-    Delete,
-    /// A compare-and-set that expects the last value that any client has seen.
-    Swap,
-    /// `SET NX`.
-    Create,
-    /// `SET XX`.
-    Replace,
-    /// `GETSET`, or `SET GET`.
-    Exchange,
-    Add,
-    /// `INCR`.
-    Increment,
-    Append,
-    /// A read of a log, from this position on.
-    Page(u64),
-    /// The client's next call, in a protocol of your own.
-    Own,
-}
-
-impl Verb {
-    /// The verbs that stores are asked about.
-    const OF_STORES: [Self; 10] = [
-        Self::Get,
-        Self::Set,
-        Self::Delete,
-        Self::Swap,
-        Self::Create,
-        Self::Add,
-        Self::Append,
-        Self::Replace,
-        Self::Exchange,
-        Self::Increment,
-    ];
-
-    pub(super) fn is_read(self) -> bool {
-        matches!(self, Self::Get | Self::Page(_))
-    }
-
-    pub(super) fn adds(self) -> bool {
-        matches!(self, Self::Add | Self::Increment)
-    }
-}
 
 /// A way to send a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -204,26 +153,20 @@ impl Operation {
 
     /// The value that the operation writes if it succeeds, unless that depends on the previous one.
     pub(super) fn written(&self) -> Option<i64> {
-        match self.form.verb {
-            Verb::Set
-            | Verb::Swap
-            | Verb::Create
-            | Verb::Replace
-            | Verb::Exchange
-            | Verb::Append => Some(i64::from(self.number) * VALUE_STEP),
-            Verb::Get | Verb::Delete | Verb::Add | Verb::Increment | Verb::Page(_) | Verb::Own => {
-                None
-            }
-        }
+        self.form.verb.written(self.number)
     }
 
     /// The amount that the operation adds, if its verb [adds](Verb::adds).
     pub(super) fn amount(&self) -> i64 {
-        if self.form.verb == Verb::Add {
-            self.number.into()
-        } else {
-            1
-        }
+        self.form.verb.amount(self.number)
+    }
+
+    /// The operation as the oracles know it, without its padding. A log has no such operations.
+    pub(super) fn on_store(&self) -> Option<kv::Operation> {
+        let expected = self.expected.map(|it| it.to_string());
+        self.form
+            .verb
+            .operation(self.key.to_string(), self.number, 0, expected)
     }
 
     /// True if the operation's command has an option for a time to live.

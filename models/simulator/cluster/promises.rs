@@ -3,6 +3,7 @@
 //! The workload names no protocol. It learns the commands from the machine, and the rest from the
 //! protocol's profile and from this table.
 
+pub(super) use quorate_common_models::workload::ordered::Order;
 use quorate_server::served::BuiltIn;
 
 /// The consistency guarantee of a protocol, against which the history of all its clients is
@@ -18,31 +19,6 @@ pub(crate) enum Guarantee {
     ExactlyOnce,
     /// Only the member that currently holds the lease writes, and all members see each other alive.
     SingleService,
-}
-
-/// The cases in which a store that is not linearizable orders a write after an earlier one.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Order {
-    /// The member that takes the write has returned the earlier one. Its reads do not go back.
-    pub(super) by_member: bool,
-    /// The client's session has seen the earlier one. The reads of a session do not go back.
-    pub(super) by_session: bool,
-    /// Any client has seen the earlier one, longer ago than the members' clocks differ.
-    pub(super) by_time: bool,
-}
-
-impl Order {
-    /// The order of timestamps from hybrid logical clocks, with session tokens.
-    pub(super) const STAMPS: Self = Self {
-        by_member: false,
-        by_session: true,
-        by_time: true,
-    };
-    const LOCAL: Self = Self {
-        by_member: true,
-        by_session: false,
-        by_time: false,
-    };
 }
 
 /// The facts about a protocol that neither its machine nor its profile states.
@@ -97,18 +73,12 @@ impl Promises {
                 ..usual
             },
             Some(BuiltIn::Causal) => Self {
-                guarantee: Guarantee::Convergent(Order {
-                    by_session: true,
-                    ..Order::LOCAL
-                }),
+                guarantee: Guarantee::Convergent(Order::CAUSAL),
                 long_value: 200,
                 ..usual
             },
             Some(BuiltIn::Cache) => Self {
-                guarantee: Guarantee::Convergent(Order {
-                    by_time: true,
-                    ..Order::LOCAL
-                }),
+                guarantee: Guarantee::Convergent(Order::CACHED),
                 keeps_items_long: true,
                 ..usual
             },

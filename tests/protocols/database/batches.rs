@@ -7,10 +7,9 @@ use quorate_protocols::storage::database::{
     Call, Database, Event, KEY_BYTES_MAX, Level, Refusal, Token, WRITE_KEYS_MAX,
 };
 use quorate_protocols::storage::rebalance::{self, Rebalance, View};
-use quorate_simulation::{FAST, Simulation};
+use quorate_simulation::{FAST, Manual, Simulation};
 
 use super::collection::{ask, finish};
-use super::network::Network;
 use super::ring_changes::{copies, key_with};
 
 const SPARE: NodeId = NodeId(3);
@@ -21,8 +20,8 @@ fn node(me: NodeId) -> Rebalance {
     Rebalance::in_racks(me, NodeSet::first(3), spares, 1, Vec::new()).unwrap()
 }
 
-fn members() -> Network<Database> {
-    Network::new(3, |me| {
+fn members() -> Manual<Database> {
+    Manual::new(3, |me| {
         let mut database = node(NodeId(me)).database;
         database.limits.pending_max = 2;
         database
@@ -48,7 +47,7 @@ fn batch(keys: &[String]) -> Call {
     }
 }
 
-fn succeeds(network: &mut Network<Database>, away: Option<u64>, keys: &[String]) -> bool {
+fn succeeds(network: &mut Manual<Database>, away: Option<u64>, keys: &[String]) -> bool {
     matches!(
         ask(network, 0, away, batch(keys))[..],
         [Event::Wrote { .. }]

@@ -4,8 +4,8 @@ use quorate_machine::{Input, NodeId, NodeSet};
 use quorate_protocols::storage::database::{Call, Database, Event, Level, Message, Timer, Token};
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
+use quorate_simulation::Manual;
 
-use super::network::Network;
 use crate::prelude::*;
 
 pub(super) const DELETED: &str = "the deleted key";
@@ -13,12 +13,12 @@ pub(super) const DELETED: &str = "the deleted key";
 pub(super) const OUTSIDER: u64 = 3;
 
 /// Three replicas of every key, and the outsider.
-pub(super) fn members() -> Network<Database> {
+pub(super) fn members() -> Manual<Database> {
     members_like(served())
 }
 
 /// Like [`members`], in a cluster that agrees on every command.
-pub(super) fn agreeing_members() -> Network<Database> {
+pub(super) fn agreeing_members() -> Manual<Database> {
     members_like(served().with_agreement())
 }
 
@@ -26,8 +26,8 @@ fn served() -> Rebalance {
     Rebalance::new(NodeId(0), NodeSet::first(3), NodeSet::EMPTY).expect("there is a member")
 }
 
-fn members_like(served: Rebalance) -> Network<Database> {
-    Network::new(4, |me| Database {
+fn members_like(served: Rebalance) -> Manual<Database> {
+    Manual::new(4, |me| Database {
         me: NodeId(me),
         ..served.database.clone()
     })
@@ -50,7 +50,7 @@ pub(super) fn replies(events: Vec<Event>) -> Vec<Reply> {
 
 /// Makes a call at `node` while the member `away`, if any, is cut off. Returns the answers.
 pub(super) fn ask(
-    network: &mut Network<Database>,
+    network: &mut Manual<Database>,
     node: u64,
     away: Option<u64>,
     call: Call,
@@ -83,7 +83,7 @@ pub(super) fn quorum_read(key: &str) -> Call {
 
 /// The values that a quorum read returns, if it is answered.
 pub(super) fn read(
-    network: &mut Network<Database>,
+    network: &mut Manual<Database>,
     node: u64,
     away: Option<u64>,
     key: &str,
@@ -92,29 +92,27 @@ pub(super) fn read(
 }
 
 /// Deletes [`DELETED`] at the time 20, and has its tombstone collected.
-pub(super) fn delete_and_collect(network: &mut Network<Database>) {
+pub(super) fn delete_and_collect(network: &mut Manual<Database>) {
     ask(network, 0, None, write(20, DELETED, None));
     collect(network);
 }
 
-fn collect(network: &mut Network<Database>) {
+fn collect(network: &mut Manual<Database>) {
     for _ in 0..2 {
         network.give(0, Input::Timer(Timer::Collect));
         network.deliver(|_, _, _| true);
     }
-    for state in &network.states {
+    for state in network.states() {
         assert!(!state.durable.table.cells.contains_key(DELETED));
     }
 }
 
 /// Delivers the messages to the nodes that `reaches` accepts, and lets `node` retry, until its
 /// calls have ended.
-pub(super) fn finish(network: &mut Network<Database>, node: u64, reaches: impl Fn(u64) -> bool) {
+pub(super) fn finish(network: &mut Manual<Database>, node: u64, reaches: impl Fn(u64) -> bool) {
     for _ in 0..100 {
         network.deliver(|_, to, _| reaches(to));
-        let pending = &network.states[usize::try_from(node).unwrap()]
-            .volatile
-            .pending;
+        let pending = &network.state(node).volatile.pending;
         let Some(&number) = pending.keys().next() else {
             return;
         };
@@ -128,8 +126,8 @@ fn a_collected_key_takes_no_room_on_any_disk_or_in_any_memory() {
     let is_in = |bytes: postcard::Result<Vec<u8>>| {
         String::from_utf8_lossy(&bytes.expect("it can be encoded")).contains(DELETED)
     };
-    let assert_kept = |network: &Network<Database>, is_kept: bool| {
-        for state in &network.states[..3] {
+    let assert_kept = |network: &Manual<Database>, is_kept: bool| {
+        for state in network.states().take(3) {
             assert_eq!(is_in(postcard::to_stdvec(&state.durable)), is_kept);
             assert_eq!(is_in(postcard::to_stdvec(&state.volatile)), is_kept);
         }
@@ -194,9 +192,9 @@ fn a_node_whose_clock_is_behind_a_collection_fails_one_write_at_most() {
 /// This is repeated at a replica and at the outsider, for each number of messages that arrive
 /// before the collection, and with the answers from before it arriving first or last.
 fn overtake_by_collection(
-    prepare: impl Fn(&mut Network<Database>),
+    prepare: impl Fn(&mut Manual<Database>),
     call: &Call,
-    judge: impl Fn(&mut Network<Database>, &Event),
+    judge: impl Fn(&mut Manual<Database>, &Event),
 ) {
     for (node, are_answers_last) in [(2, false), (OUTSIDER, false), (OUTSIDER, true)] {
         for early in 0.. {
@@ -234,7 +232,7 @@ fn a_read_that_a_collection_overtakes_succeeds_and_neither_revives_nor_loses_a_v
                 level,
                 token: Token::default(),
             };
-            let prepare = |network: &mut Network<Database>| {
+            let prepare = |network: &mut Manual<Database>| {
                 ask(network, 0, Some(away), write(10, key, Some("A")));
             };
             overtake_by_collection(prepare, &call, |network, answer| {
@@ -271,7 +269,7 @@ fn a_read_that_begins_after_a_delete_does_not_return_the_value_although_the_tomb
 fn a_read_that_begins_again_returns_only_what_a_quorum_has() {
     let is_write = |message: &Message| matches!(message, Message::Write { .. });
     let mut network = members();
-    let write_at_n0 = |network: &mut Network<Database>, now, value| {
+    let write_at_n0 = |network: &mut Manual<Database>, now, value| {
         network.give(0, Input::Call(write(now, "k", Some(value))));
         network.in_flight.clear();
     };
@@ -322,7 +320,7 @@ fn a_replica_with_a_slow_clock_can_write_after_a_collection() {
         network.give(2, Input::Timer(Timer::Collect));
         network.deliver(|_, _, _| true);
     }
-    assert!(!network.states[0].durable.table.cells.contains_key(DELETED));
+    assert!(!network.state(0).durable.table.cells.contains_key(DELETED));
     let answers = ask(&mut network, 0, None, write(1, "new", Some("B")));
     assert!(matches!(answers[..], [Event::Wrote { .. }]), "{answers:?}");
 }

@@ -4,11 +4,11 @@ use quorate_machine::Input;
 use quorate_protocols::storage::database::{Call, Database, Event, Level, Message, Timer, Token};
 use quorate_protocols::storage::expired::Expired;
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
+use quorate_simulation::Manual;
 
 use super::collection::{
     DELETED, OUTSIDER, agreeing_members, ask, command, finish, members, read, replies, write,
 };
-use super::network::Network;
 
 const KEY: &str = DELETED;
 
@@ -39,14 +39,14 @@ fn number(number: u64) -> Reply {
 }
 
 /// Reads the key by a transaction at n1.
-fn get(network: &mut Network<Database>, away: Option<u64>) -> Vec<Reply> {
+fn get(network: &mut Manual<Database>, away: Option<u64>) -> Vec<Reply> {
     expire_turns(network);
     let get = command(1, Operation::Get { key: KEY.into() });
     replies(ask(network, 1, away, get))
 }
 
 /// Creates a key, and begins to delete it at the time `now`.
-fn create_and_delete(network: &mut Network<Database>, now: u64, key: &str) {
+fn create_and_delete(network: &mut Manual<Database>, now: u64, key: &str) {
     let put = Operation::Put {
         key: key.into(),
         value: "old".into(),
@@ -58,7 +58,7 @@ fn create_and_delete(network: &mut Network<Database>, now: u64, key: &str) {
     );
 }
 
-fn expire_turns(network: &mut Network<Database>) {
+fn expire_turns(network: &mut Manual<Database>) {
     (0..3).for_each(|replica| network.give(replica, Input::Timer(Timer::Turn(KEY.into()))));
 }
 
@@ -106,7 +106,7 @@ fn a_command_outlasts_the_loss_of_its_first_messages_and_fails_if_all_are_lost()
     }
 }
 
-fn assert_outlasts_loss(network: &mut Network<Database>, call: &Call, is_reachable: bool) {
+fn assert_outlasts_loss(network: &mut Manual<Database>, call: &Call, is_reachable: bool) {
     network.give(OUTSIDER, Input::Call(call.clone()));
     network.in_flight.clear();
     finish(network, OUTSIDER, |_| is_reachable);
@@ -154,7 +154,7 @@ fn a_repeated_reservation_takes_no_further_place_and_holds_nobody_up() {
     reservations.retain(|(_, _, message)| is_reservation(message));
     network.in_flight.extend(reservations.clone());
     network.deliver(|_, _, message| is_reservation(message));
-    assert_eq!(network.states[1].volatile.queues.get(KEY).unwrap().len(), 2);
+    assert_eq!(network.state(1).volatile.queues.get(KEY).unwrap().len(), 2);
     network.deliver(|_, _, _| true);
     network.in_flight = reservations;
     network.deliver(|_, _, _| true);
@@ -163,7 +163,7 @@ fn a_repeated_reservation_takes_no_further_place_and_holds_nobody_up() {
 }
 
 /// Lets n0 collect, and returns the messages that would make the other replicas sweep.
-fn collect_at_n0_alone(network: &mut Network<Database>) -> Vec<(u64, u64, Message)> {
+fn collect_at_n0_alone(network: &mut Manual<Database>) -> Vec<(u64, u64, Message)> {
     for _ in 0..2 {
         network.give(0, Input::Timer(Timer::Collect));
         network.deliver(|_, _, message| !matches!(message, Message::Swept { .. }));
@@ -268,7 +268,7 @@ fn a_coordinator_does_not_take_the_success_of_another_change_for_its_own() {
 }
 
 /// Lets all replicas accept B from n0, which hears nothing of it.
-fn orphan_a_proposal(network: &mut Network<Database>) {
+fn orphan_a_proposal(network: &mut Manual<Database>) {
     expire_turns(network);
     network.give(0, Input::Call(swap(20, None, "B")));
     network.deliver(|_, _, message| !is_acceptance(message));
@@ -315,7 +315,7 @@ fn a_command_whose_record_has_expired_is_answered_and_not_executed_again() {
         for client in 1..=others {
             ask(&mut network, 0, None, increment(client));
         }
-        for state in network.states.iter_mut().filter(|_| have_forgotten) {
+        for state in network.states_mut().filter(|_| have_forgotten) {
             state.volatile.expired = Expired::default();
         }
         network.events.clear();

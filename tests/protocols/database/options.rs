@@ -6,16 +6,16 @@ use quorate_protocols::storage::database::{
 };
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::kv::{Operation, RequestId};
+use quorate_simulation::Manual;
 
 use super::collection::{OUTSIDER, agreeing_members, ask, command, finish, quorum_read, write};
-use super::network::Network;
 
 /// Three replicas of every key and the outsider, with the served settings except for `change`.
-pub(super) fn members_with(change: impl Fn(&mut Database)) -> Network<Database> {
+pub(super) fn members_with(change: impl Fn(&mut Database)) -> Manual<Database> {
     let served = Rebalance::new(NodeId(0), NodeSet::first(3), NodeSet::EMPTY);
     let mut database = served.expect("there is a member").database;
     change(&mut database);
-    Network::new(4, |me| Database {
+    Manual::new(4, |me| Database {
         me: NodeId(me),
         ..database.clone()
     })
@@ -34,7 +34,7 @@ fn a_sloppy_write_succeeds_exactly_if_enough_nodes_have_it_as_a_replica_or_as_a_
                 finish(&mut network, coordinator, |to| {
                     to < reachable || to == coordinator
                 });
-                let disks = network.states.iter().map(|state| &state.durable);
+                let disks = network.states().map(|state| &state.durable);
                 let copies = disks.filter(|it| it.table.has_value("k") || !it.hints.is_empty());
                 assert_eq!(
                     matches!(network.events[..], [Event::Wrote { .. }]),
@@ -59,7 +59,7 @@ fn a_sloppy_write_waits_for_a_quorum_of_replicas_until_its_first_timeout() {
 fn without_hints_a_dead_replica_takes_no_room_at_a_coordinator() {
     let mut network = members_with(|database| database.hints = Hints::Off);
     ask(&mut network, 0, Some(2), write(1, "k", Some("A")));
-    assert!(network.states[0].durable.hints.is_empty());
+    assert!(network.state(0).durable.hints.is_empty());
 }
 
 #[test]

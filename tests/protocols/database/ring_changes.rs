@@ -9,11 +9,10 @@ use quorate_protocols::storage::database::{
 use quorate_protocols::storage::rebalance::{
     Call, Durable, Event, Item, Message, Proposal, Rebalance, Refusal, Timer, VIRTUAL_NODES, View,
 };
-use quorate_simulation::{FAST, Simulation};
+use quorate_simulation::{FAST, Manual, Simulation};
 
 use super::collection::{quorum_read, write};
 use super::interruptions::swap;
-use super::network::Network;
 use super::upkeep::{disk, stamp};
 use crate::prelude::*;
 
@@ -208,7 +207,7 @@ fn a_call_that_a_step_of_the_ring_overtakes_begins_again_and_waits_for_no_timer(
     let proposal = Some(node(SPARE).join(SPARE));
     let stage = after_announcement(&node(SPARE)).1.stage();
     for call in [write(1, "k", None), quorum_read("k"), swap(1, None, "A")] {
-        let mut network = Network::new(5, |me| {
+        let mut network = Manual::new(5, |me| {
             if let database::Call::Transact { .. } = call {
                 return node(NodeId(me)).with_agreement();
             }

@@ -5,21 +5,21 @@ use quorate_protocols::storage::database::{
     Call, Conflicts, Database, Event, KEY_BYTES_MAX, Level, TOKEN_KEYS_MAX, Timer, Token,
     VALUE_BYTES_MAX, WRITE_BYTES_MAX,
 };
+use quorate_simulation::Manual;
 
 use super::collection::{OUTSIDER, ask, finish, read, write};
 use super::interruptions::swap;
-use super::network::Network;
 use super::options::{assert_not_here, members_with};
 use crate::prelude::*;
 
-fn members() -> Network<Database> {
+fn members() -> Manual<Database> {
     members_with(|database| database.conflicts = Conflicts::Siblings)
 }
 
 /// Writes at n0 while the member `away`, if any, is cut off, and adds the answer to the session.
 fn write_in(
     session: &mut Token,
-    network: &mut Network<Database>,
+    network: &mut Manual<Database>,
     away: Option<u64>,
     (key, value): (&str, &str),
 ) {
@@ -44,7 +44,7 @@ fn read_one(session: &Token, key: &str) -> Call {
 }
 
 /// Lets n0 compare its tree with those of the other replicas.
-fn compare(network: &mut Network<Database>) {
+fn compare(network: &mut Manual<Database>) {
     for peer in [1, 2] {
         network.give(0, Input::Timer(Timer::Compare(NodeId(peer))));
         network.deliver(|_, _, _| true);
@@ -91,7 +91,7 @@ fn a_replica_that_missed_an_overwrite_shows_the_session_no_old_value_and_catches
 
     network.in_flight.clear();
     compare(&mut network);
-    assert_eq!(network.states[2].durable.table.cell("k").values(), ["B"]);
+    assert_eq!(network.state(2).durable.table.cell("k").values(), ["B"]);
 }
 
 /// An outsider would give two writes the same number, and replicas would keep only one of them. And
@@ -115,7 +115,7 @@ fn the_longest_key_takes_siblings_up_to_the_documented_size() {
 }
 
 /// Two replicas each take a long value, unaware of the other. No write could carry both.
-fn members_with_long_siblings() -> Network<Database> {
+fn members_with_long_siblings() -> Manual<Database> {
     let mut network = members();
     let value = "v".repeat(VALUE_BYTES_MAX);
     for node in [0, 1] {

@@ -11,7 +11,6 @@ use quorate_protocols::values::group::Group;
 use quorate_simulation::{FAST, Simulation};
 
 use crate::harness::pick;
-use crate::shake::Shake as _;
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -95,34 +94,6 @@ impl Service {
         assert!(writers.iter().all(|it| *it == writers[0]), "{writers:?}");
         writers[0].expect("a worker runs the service")
     }
-}
-
-fn storm(seed: u64) {
-    println!("seed {seed}");
-    let mut service = Service::new(1 + usize::try_from(seed % 4).unwrap(), seed);
-    for _ in 0..8 {
-        service.cluster.shake(SECOND * 2);
-        let duration = service
-            .cluster
-            .dice
-            .any_of(&[SECOND / 4, SECOND, SECOND * 4]);
-        service.write_for(duration);
-    }
-    service.cluster.heal();
-    service.write_for(SECOND * 7);
-    service.steady_writer();
-    assert!(
-        service
-            .cluster
-            .members
-            .values()
-            .all(|it| it.footprint() < 150)
-    );
-}
-
-#[test]
-fn one_worker_runs_at_a_time_and_the_service_returns_whatever_the_faults() {
-    (0..20).for_each(storm);
 }
 
 /// The running worker's links to the authority and to the resource fail in turn, in each direction.

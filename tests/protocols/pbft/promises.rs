@@ -1,7 +1,5 @@
 //! PBFT: promises that need more views, batches, bytes or cluster sizes than the worlds have.
 
-use std::collections::VecDeque;
-
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Output, State, boot};
 use quorate_protocols::consensus::pbft::{
     Batch, Call, Certificate, Checkpoint, Commit, Digest, Durable, Kind, Message, NewView, Pbft,
@@ -11,6 +9,7 @@ use quorate_protocols::consensus::pbft::{
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use quorate_protocols::values::transaction;
 use quorate_protocols::values::wall_clock::Comparison;
+use quorate_simulation::Manual;
 
 use super::{
     NamedKeys, assignment, digest, execute, increment, order, replica, signatures, signed,
@@ -146,26 +145,19 @@ fn a_batch_outlives_a_checkpoint_if_it_is_ordered_again_after_it() {
 fn a_cluster_of_any_size_executes_a_call_without_a_timeout() {
     for count in 1..=7 {
         let sizes = Sizes::of(count);
-        let node = |NodeId(me)| {
-            let machine = replica(me);
-            Node::new(Pbft { sizes, ..machine })
-        };
-        let mut nodes: Vec<_> = sizes.replicas.iter().map(node).collect();
+        let mut replicas = Manual::new(count as u64, |me| Pbft {
+            sizes,
+            ..replica(me)
+        });
         let call = Call {
             call_id: 1,
             request_id: RequestId::new(0, 1),
             operation: increment(0, 1).value.operation,
         };
-        let mut inputs = VecDeque::from([(NodeId(0), Input::Call(call))]);
-        while let Some((from, input)) = inputs.pop_front() {
-            for output in nodes[usize::try_from(from.0).unwrap()].give(input) {
-                if let Output::Send { to, message } = output {
-                    inputs.push_back((to, Input::Message { from, message }));
-                }
-            }
-        }
-        for node in nodes {
-            let executed = node.state.durable.service.executed;
+        replicas.give(0, Input::Call(call));
+        replicas.deliver(|_, _, _| true);
+        for state in replicas.states() {
+            let executed = state.durable.service.executed;
             assert_eq!(executed, Sequence(1), "{count} replicas");
         }
     }

@@ -32,18 +32,6 @@ fn after_failed_elections() -> Cluster {
     cluster
 }
 
-/// The followers still get its heartbeats, so only the leader itself can end its term.
-#[test]
-fn a_leader_that_receives_nothing_is_replaced() {
-    for mut cluster in [start(3, 0, |_| {}), after_failed_elections()] {
-        cluster.run(ms(1000));
-        let [leader, follower, _] = cluster.roles();
-        cluster.simulation.lose(move |_, to, _| to == leader);
-        let write = cluster.increment(follower);
-        cluster.await_reply(ms(1500), write);
-    }
-}
-
 #[test]
 fn a_follower_that_misses_all_heartbeats_does_not_depose_the_leader() {
     for reads in [Reads::ReadIndex, LEASE] {

@@ -1,6 +1,5 @@
 //! The store finds a leader in the situations that its growing timeouts make hard.
 
-use quorate_checker::action::Cut;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_models::store::SimulatedStore;
 use quorate_protocols::storage::store::{Durable, Role, Term};
@@ -44,23 +43,6 @@ fn former_leaders_elect_one_of_themselves() {
         cluster.run(cluster.promises.recovery);
         cluster.simulation.heal();
         cluster.assert_serves(cluster.simulation.live(), 1);
-    }
-}
-
-/// The followers of a deaf leader still get its heartbeats, so only the leader can end its term.
-/// The second leader turns deaf so soon that its timeout is still the longer one.
-#[test]
-fn one_deaf_leader_after_another_is_replaced() {
-    for seed in 0..8 {
-        let mut cluster = start(5, seed);
-        let mut hearing = NodeSet::first(5);
-        for _ in 0..2 {
-            let leader = await_leader(&mut cluster, hearing);
-            cluster.run(cluster.promises.latency);
-            hearing.remove(leader);
-            cluster.simulation.cut(&Cut::Deaf(leader));
-        }
-        cluster.assert_serves(hearing, 1);
     }
 }
 

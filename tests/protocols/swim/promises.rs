@@ -1,16 +1,14 @@
-//! The promises of SWIM in real time, in simulated groups whose seed draws the size, the settings
-//! and the faults.
+//! The promises of SWIM in real time that need certain settings, or a certain failure.
 
 use std::time::Duration;
 
 use quorate_machine::{Machine, NodeId, NodeSet};
-use quorate_protocols::membership::swim::{Call, Durable, Event, MemberState, Status, Swim, Timer};
+use quorate_protocols::membership::swim::{Call, Event, MemberState, Status, Swim, Timer};
 use quorate_protocols::values::group::Group;
 use quorate_simulation::{FAST, Simulation};
 
 use super::{ack, at, message_about};
 use crate::harness::pick;
-use crate::shake::Shake as _;
 
 const PERIOD: Duration = Duration::from_millis(200);
 
@@ -41,105 +39,6 @@ fn views_agree(group: &Simulation<Swim>) -> bool {
 fn is_given_up(group: &Simulation<Swim>, node: NodeId) -> bool {
     let mut others = group.members.values().filter(|it| it.machine.me != node);
     others.all(|it| !it.state.volatile.view[&node].is_live())
-}
-
-/// Runs until `is_reached`, which must take no longer than `limit`.
-#[track_caller]
-fn reach(
-    group: &mut Simulation<Swim>,
-    limit: Duration,
-    is_reached: impl Fn(&Simulation<Swim>) -> bool,
-) {
-    let deadline = group.now + limit;
-    while !is_reached(group) {
-        assert!(group.now < deadline, "not reached within {limit:?}");
-        group.run_for(PERIOD);
-    }
-    assert!(group.members.values().all(|it| it.machine.holds(&it.state)));
-}
-
-/// Asserts that nobody is suspected any more, and that each member only pings and answers.
-#[track_caller]
-fn assert_comes_to_rest(group: &mut Simulation<Swim>) {
-    reach(group, PERIOD * 100, |group| {
-        let mut states = group.members.values().map(|it| &it.state.volatile);
-        views_agree(group) && states.all(|it| it.updates.is_empty() && it.suspicions.is_empty())
-    });
-    let before = group.traffic.messages;
-    assert_eq!(group.run_for(PERIOD * 10), []);
-    let each = (group.traffic.messages - before) / group.members.len();
-    assert!((10..=26).contains(&each), "{each} messages in ten periods");
-}
-
-fn storm(seed: u64) {
-    println!("seed {seed}");
-    let mut dice = Simulation::<Swim>::new([], FAST, seed);
-    let count = dice.dice.any_of(&[3, 4, 5, 7]);
-    let settings = Swim {
-        neighbours_max: dice.dice.any_of(&[None, None, Some(3)]),
-        helpers: dice.dice.any_of(&[1, 2]),
-        updates_max: dice.dice.any_of(&[1, 4]),
-        update_pings: dice.dice.any_of(&[1, 3]),
-        health_max: dice.dice.any_of(&[0, 2]),
-        suspicion_periods: dice.dice.any_of(&[1, 3]),
-        confirmations_max: dice.dice.any_of(&[0, 2]),
-        ..deployed(count)
-    };
-    let nodes = settings.members.ids();
-    let mut group = group(&settings, seed);
-    for _ in 0..6 {
-        group.shake(PERIOD * 10);
-        if group.dice.below(4) == 0 {
-            // A member loses its disk.
-            let me = group.dice.any_of(nodes);
-            group.start(
-                me,
-                Swim {
-                    me,
-                    ..settings.clone()
-                },
-                Durable::default(),
-            );
-        }
-        let periods = group.dice.any_of(&[2, 8, 25]);
-        group.run_for(PERIOD * periods);
-    }
-    group.heal();
-    if settings.neighbours_max.is_none() {
-        // Two members that have no link learn through the others that both are alive.
-        let ends = [NodeId(0), NodeId(1)];
-        group
-            .faults
-            .cuts
-            .extend([(ends[0], ends[1]), (ends[1], ends[0])]);
-        group.run_for(PERIOD * 10);
-        reach(&mut group, PERIOD * 200, |group| {
-            let mut views = group.members.values().map(|it| &it.state.volatile.view);
-            views.all(|view| view.values().all(|it| it.status == Status::Alive))
-        });
-        group.heal();
-    }
-    group.run_for(PERIOD * 10); // The last late messages arrive.
-    assert_comes_to_rest(&mut group);
-
-    // With partial views, members that do not ping the victim may have to wait for exchanges.
-    let detection = Duration::from_millis(settings.detection_ms_max(count as u64 - 1));
-    let limit = detection * settings.neighbours_max.map_or(1, |_| 3);
-    let victim = group.dice.any_of(nodes);
-    group.crash(victim);
-    reach(&mut group, limit, |group| is_given_up(group, victim));
-    group.restart(victim);
-    reach(&mut group, PERIOD * 60, views_agree);
-
-    group.call(victim, |call_id| Call::Leave { call_id });
-    reach(&mut group, limit, |group| is_given_up(group, victim));
-    group.restart(victim);
-    reach(&mut group, PERIOD * 60, views_agree);
-}
-
-#[test]
-fn views_become_right_whatever_the_faults() {
-    (0..40).for_each(storm);
 }
 
 /// A false death moves the service of `membership`, or stops it.
@@ -186,7 +85,7 @@ fn members_without_a_link_do_not_believe_each_other_dead_for_ever() {
         .faults
         .cuts
         .retain(|(from, to)| ![*from, *to].contains(&NodeId(2)));
-    reach(&mut group, PERIOD * 40, views_agree);
+    group.within(PERIOD * 40, views_agree);
 }
 
 #[test]
@@ -203,7 +102,7 @@ fn members_that_know_only_a_seed_find_each_other_although_it_starts_last() {
         group.crash(NodeId(0));
         group.run_for(PERIOD * 20);
         group.heal();
-        assert_comes_to_rest(&mut group);
+        group.within(PERIOD * 100, views_agree);
     }
 }
 
@@ -249,7 +148,7 @@ fn neither_churn_nor_late_answers_postpone_the_detection_of_a_crash() {
 fn a_pair_detects_a_crash_within_three_seconds() {
     let mut group = group(&deployed(2), 0);
     group.crash(NodeId(1));
-    reach(&mut group, PERIOD * 15, |it| is_given_up(it, NodeId(1)));
+    group.within(PERIOD * 15, |it| is_given_up(it, NodeId(1)));
 }
 
 /// Lifeguard's local health. At the full rate, the member would accuse another every two periods.

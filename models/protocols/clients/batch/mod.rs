@@ -9,6 +9,9 @@ use quorate_clients::batch::{Batch, Call, Event, Message};
 mod bugs;
 mod history;
 mod served;
+mod simulation;
+
+pub use simulation::SimulatedLog;
 
 use bugs::Bug;
 use history::{History, Reached};

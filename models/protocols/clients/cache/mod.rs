@@ -10,6 +10,9 @@ use quorate_clients::cache::{Cache, Call, Event, Fallback, Message, Need, Reques
 mod bugs;
 mod history;
 mod served;
+mod simulation;
+
+pub use simulation::SimulatedCache;
 
 use bugs::Bug;
 use history::{History, Reached};

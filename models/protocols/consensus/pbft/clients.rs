@@ -123,7 +123,10 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
             move |envelope, to| obsolete.holds(envelope, to),
         )
         .always(observed(LINEARIZABLE), |seen| seen.ghost.0.linearizable)
-        .refines(refinement::<Symbolic>().and(super::reads::refinement()))
+        .refines(
+            refinement::<Symbolic>()
+                .and(super::reads::refinement().and(super::replies::refinement())),
+        )
 }
 
 /// Lets the Byzantine replicas behave as the cluster says.

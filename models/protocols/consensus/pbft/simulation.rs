@@ -8,14 +8,13 @@ use quorate_consensus::pbft::{
     PrePrepare, Prepare, Reading, Reads, Request, Sequence, Signed, Sizes, Statement, Timeouts,
     View, ViewChange, Watermarks,
 };
-use quorate_machine::protocol::Answer;
 use quorate_simulation::{
-    Adversary, Attempt, Bug, Dice, Member, Promises, Retries, Simulation, Subject, Tolerance,
-    encoded_bytes, ms,
+    Adversary, Attempt, Bug, Collection, Dice, Member, Promises, Retries, Simulation, Subject,
+    Tolerance, encoded_bytes, ms,
 };
 use quorate_values::kv::{CLIENTS_MAX, Operation, Reply, RequestId};
 
-use super::{Symbolic, reads, refinement};
+use super::{Symbolic, reads, refinement, replies};
 use crate::prelude::*;
 use crate::workload::{self, KeyValues};
 
@@ -31,6 +30,7 @@ pub struct SimulatedPbft;
 impl Subject for SimulatedPbft {
     type Machine = Replica;
     type Workload = KeyValues;
+    type Observer = ();
 
     const NAME: &'static str = "pbft";
     const RARE_EVENTS: &'static [&'static str] = &[
@@ -40,7 +40,7 @@ impl Subject for SimulatedPbft {
         "message Page",
     ];
 
-    fn workload(&self, dice: &mut Dice) -> KeyValues {
+    fn workload(&self, dice: &mut Dice, _: &Replica) -> KeyValues {
         KeyValues::any_mix(dice)
     }
 
@@ -93,18 +93,27 @@ impl Subject for SimulatedPbft {
             deadline: None,
             idle_interval: None,
             retries: Retries::AtSameNode,
+            repair: None,
+            // With the deployed number, the records of clients would still be filling up.
+            collection: (replica.clients_max < CLIENTS_MAX).then_some(Collection {
+                within: 4 * ms(timeouts.resend_ms.into()),
+                frees_deleted_keys: true,
+                survives_a_broken_link: false,
+            }),
         }
     }
 
     fn oracle(&self) -> Option<Arc<dyn Oracle<Replica>>> {
-        Some(Arc::new(refinement::<Symbolic>().and(reads::refinement())))
+        Some(Arc::new(
+            refinement::<Symbolic>().and(reads::refinement().and(replies::refinement())),
+        ))
     }
 
     fn position(&self, member: &Member<Replica>, _: &Operation) -> u64 {
         member.state.durable.service.executed.0
     }
 
-    fn call(&self, attempt: Attempt<Operation>) -> Call {
+    fn call(&self, attempt: Attempt<'_, Self>) -> Call {
         Call {
             call_id: attempt.call_id,
             request_id: workload::request_id(&attempt),
@@ -112,16 +121,11 @@ impl Subject for SimulatedPbft {
         }
     }
 
-    fn answer(&self, event: Event) -> Option<(CallId, Answer<Reply>)> {
-        match event {
-            Event::Replied { call_id, reply } => Some((call_id, workload::answer(reply))),
-            Event::Refused { call_id, .. } => Some((call_id, Answer::Refused)),
-            Event::Prepared { .. }
-            | Event::Executed { .. }
-            | Event::Stabilised { .. }
-            | Event::Transferred { .. }
-            | Event::Entered { .. } => None,
-        }
+    fn reply(&self, event: Event) -> Option<Reply> {
+        let Event::Replied { reply, .. } = event else {
+            return None;
+        };
+        workload::known(reply)
     }
 
     /// The node that is only a client knows no position for its request ids. They expire once

@@ -236,6 +236,7 @@ impl<M: HasRaft> RaftAbstraction<M> {
     ) {
         view.fact("entry", (term.0, position.index.0, position.term.0));
         view.fact("decided", (term.0, position.index.0));
+        view.fact("reached", position.index.0);
         self.add_governing(position, self.governing(members), view);
     }
 
@@ -291,10 +292,15 @@ impl<M: HasRaft> Abstraction for RaftAbstraction<M> {
         let proposed = state.volatile.and_then(M::unwritten).unwrap_or(log);
         self.add_contents(state.durable, proposed, view);
 
-        let Some(volatile) = state.volatile.map(M::volatile) else {
-            return view.local("commit", snapshot.position.index.0);
+        // A node applies each entry in the step in which it learns of the commit.
+        let volatile = state.volatile.map(M::volatile);
+        let commit = volatile.map_or(snapshot.position.index, |it| it.commit).0;
+        view.local("commit", commit);
+        view.local("done", commit);
+        view.fact("reached", commit);
+        let Some(volatile) = volatile else {
+            return;
         };
-        view.local("commit", volatile.commit.0);
         // The node counts its quorums among these members, and does not look at its log for that.
         self.add_governing(
             proposed.last(),
@@ -357,7 +363,16 @@ impl<M: HasRaft> Abstraction for RaftAbstraction<M> {
         }
     }
 
-    fn event(&self, event: &M::Event, _: &Step<'_, M>, view: &mut View<'_>) {
+    fn event(&self, event: &M::Event, step: &Step<'_, M>, view: &mut View<'_>) {
+        // A leader that answers the call of an entry says that the entry has been applied, unless
+        // it only passes on the answer of an earlier leader.
+        if let Event::Replied { call_id, .. } = event
+            && !matches!(step.received, Some((_, Message::Answer(..))))
+            && let Some(Role::Leader(leader)) = step.before.volatile.map(|it| &M::volatile(it).role)
+            && let Some((index, _)) = leader.waiting.iter().find(|(_, it)| *it == call_id)
+        {
+            view.fact("reached", index.0);
+        }
         if let Event::Committed { index, entry, .. } = event {
             view.fact("applied", (index.0, hashed(&entry.command)));
             // This tells the search what was proposed, if the step also compacts the entry.
@@ -413,6 +428,7 @@ impl<M: HasRaft> Abstraction for RaftAbstraction<M> {
                 .volatile
                 .is_some_and(|it| M::volatile(it).commit.0 < commit)
             {
+                suggest_writes(step, commit, suggestions);
                 suggestions.action("decide", (commit, old.index.0, term.0, from));
             }
             suggestions.action(
@@ -420,5 +436,23 @@ impl<M: HasRaft> Abstraction for RaftAbstraction<M> {
                 (new.index.0, old.index.0, term.0, from, to, command),
             );
         }
+    }
+}
+
+/// Suggests that a leader writes the entries up to `commit` that it has only sent so far. It cannot
+/// commit them before that.
+fn suggest_writes<M: HasRaft>(step: &Step<'_, M>, commit: u64, suggestions: &mut Suggestions<'_>) {
+    let Some(proposed) = step.before.volatile.and_then(M::unwritten) else {
+        return;
+    };
+    let indices = step.before.durable.log.last().index.0..=commit;
+    let positions: Vec<_> = indices
+        .filter_map(|it| proposed.position(Index(it)))
+        .collect();
+    for (previous, next) in positions.iter().zip(positions.iter().skip(1)) {
+        suggestions.action(
+            "store",
+            (previous.index.0, next.index.0, previous.term.0, next.term.0),
+        );
     }
 }

@@ -21,6 +21,7 @@ local relation log(node, index, term)
 local function last(node): index
 local function last_term(node): term
 local function commit(node): index
+local function done(node): index
 local function end(node): index
 
 fact asks(node, term, index, term)
@@ -32,10 +33,22 @@ fact governs(index, term, index, members) # the last change at or before an entr
 fact stored(node, term, ..index)
 fact decided(term, ..index)
 fact applied(index, command)
+fact reached(..index)
 
-init { log(N, 0, 0) := true;  emit governs(0, 0, 0, first) }
+ghost relation was_applied(index)
+ghost relation includes(node, index)
+ghost relation repeated(node, index)
+ghost relation applied_in(term, index, command)
+
+init { log(N, 0, 0) := true;  emit reached(0);  emit governs(0, 0, 0, first) }
 
 safety [state_machine_safety] applied(I, X) & applied(I, Y) -> X = Y
+safety [in_order] applied(I, X) & 0 < J & J <= I -> was_applied(J)
+safety [once] !repeated(N, I)
+# A write is acknowledged only after it was applied. From then on every later leader has it.
+safety [write_stays] applied_in(T, I, X) & leader(N) & T < term(N)
+    -> I <= last(N) & (log(N, I, U) -> holds(I, U, X))
+    using applied_in
 
 # Elections. A candidate counts votes among the last members in its log, committed or not.
 action resign(n: node) {
@@ -100,7 +113,7 @@ action acknowledge(n: node, i: index, u: term) {
 # Commitment. A leader counts among the last members that it has proposed.
 action decide(n: node, i, k: index, w: term, a: members) {
     require leader(n) & entry(term(n), end(n), w) & governs(end(n), w, k, a)
-    require log(n, i, term(n)) & majority(a) M. stored(M, term(n), i)
+    require commit(n) < i & log(n, i, term(n)) & majority(a) M. stored(M, term(n), i)
     commit(n) := i
 }
 action learn(n: node, j, i: index, w: term) {
@@ -108,8 +121,8 @@ action learn(n: node, j, i: index, w: term) {
     commit(n) := i
 }
 action apply(n: node, i: index, u: term, x: command) {
-    require i <= commit(n) & log(n, i, u) & holds(i, u, x)
-    emit applied(i, x)
+    require next(done(n), i) & i <= commit(n) & log(n, i, u) & holds(i, u, x)
+    done(n) := i;  emit applied(i, x);  emit reached(i)
 }
 
 # Snapshots and restarts.
@@ -120,10 +133,19 @@ action compact(n: node, i: index) {
 action install(n: node, i: index, u: term) {
     require !candidate(n)
     require entry(term(n), i, u) & decided(term(n), i) & !log(n, i, u) & commit(n) < i
+    require reached(i)
     log(n, K, T) := K = i & T = u
-    last(n) := i;  last_term(n) := u;  commit(n) := i
+    last(n) := i;  last_term(n) := u;  commit(n) := i;  done(n) := i
 }
 action forget(n: node, i: index, u: term) {
-    require i <= commit(n) & log(n, i, u)
-    commit(n) := i
+    require i <= commit(n) & log(n, i, u) & i <= done(n)
+    commit(n) := i;  done(n) := i
 }
+
+# The ghosts record the past for the promises. No action depends on them.
+before apply {
+    was_applied(i) := true;  applied_in(term(n), i, x) := true
+    repeated(n, i) := includes(n, i);  includes(n, i) := true
+}
+before install { includes(n, I) := I <= i }
+before forget { includes(n, I) := I <= i }

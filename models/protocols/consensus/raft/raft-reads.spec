@@ -27,6 +27,7 @@ local relation log(node, index, term)
 local function last(node): index
 local function last_term(node): term
 local function commit(node): index
+local function done(node): index
 local function end(node): index
 local function round(node): round                   # a leader's latest round, from 0 in each term
 local relation pending(node, read, round, index)    # a read waits for a round, and for its index
@@ -38,6 +39,7 @@ fact holds(index, term, command)
 fact stored(node, term, ..index)
 fact decided(term, ..index)
 fact applied(index, command)
+fact reached(..index)
 fact called(read)
 fact begun(term, ..round)                 # the leader of a term has begun a round
 fact confirms(node, term, ..round)        # a node was still in the term after the round began
@@ -48,7 +50,7 @@ ghost constant top: index                 # the highest entry that any leader ha
 ghost constant top_term: term
 ghost function floor(read): index         # the value of top when the read was called
 
-init { log(N, 0, 0) := true }
+init { log(N, 0, 0) := true;  emit reached(0) }
 
 safety [state_machine_safety] applied(I, X) & applied(I, Y) -> X = Y
 # A read is answered from a committed state, which includes all that was applied before its call.
@@ -103,8 +105,8 @@ action learn(n: node, j, i: index, w: term) {
     commit(n) := i
 }
 action apply(n: node, i: index, u: term, x: command) {
-    require i <= commit(n) & log(n, i, u) & holds(i, u, x)
-    emit applied(i, x)
+    require next(done(n), i) & i <= commit(n) & log(n, i, u) & holds(i, u, x)
+    done(n) := i;  emit applied(i, x);  emit reached(i)
 }
 action compact(n: node, i: index) {
     require i <= commit(n)
@@ -112,8 +114,9 @@ action compact(n: node, i: index) {
 }
 action install(n: node, i: index, u: term) {
     require entry(term(n), i, u) & decided(term(n), i) & !log(n, i, u) & commit(n) < i
+    require reached(i)
     log(n, K, T) := K = i & T = u
-    last(n) := i;  last_term(n) := u;  commit(n) := i
+    last(n) := i;  last_term(n) := u;  commit(n) := i;  done(n) := i
 }
 
 # Reads (§6.4). Any node may take the call, and any number of leaders may accept it.
@@ -149,8 +152,8 @@ action resign(n: node) {
     round(n) := 0;  pending(n, R, K, I) := false
 }
 action forget(n: node, i: index, u: term) {
-    require !leader(n) & i <= commit(n) & log(n, i, u)
-    commit(n) := i
+    require !leader(n) & i <= commit(n) & log(n, i, u) & i <= done(n)
+    commit(n) := i;  done(n) := i
 }
 
 # The ghosts record the past for the promise. No action depends on them.

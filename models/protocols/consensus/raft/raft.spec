@@ -22,6 +22,7 @@ local relation log(node, index, term)     # the entries on disk that are not com
 local function last(node): index          # the last entry on disk
 local function last_term(node): term
 local function commit(node): index
+local function done(node): index          # the last entry that its state machine has applied
 local function end(node): index           # the last index that a leader has proposed
 
 fact asks(node, term, index, term)        # a candidate asks for votes, and names its last entry
@@ -31,10 +32,21 @@ fact holds(index, term, command)          # the command in an entry
 fact stored(node, term, ..index)          # a node has the leader's log up to an index
 fact decided(term, ..index)               # the leader's log is committed up to an index
 fact applied(index, command)
+fact reached(..index)                     # some state machine has applied all up to an index
 
-init { log(N, 0, 0) := true }
+ghost relation was_applied(index)
+ghost relation includes(node, index)      # the entries whose effects its state machine has
+ghost relation repeated(node, index)
+ghost constant top: index                 # the highest committed entry
+ghost constant top_term: term             # and the term in which it was committed
+
+init { log(N, 0, 0) := true;  emit reached(0) }
 
 safety [state_machine_safety] applied(I, X) & applied(I, Y) -> X = Y
+safety [in_order] applied(I, X) & 0 < J & J <= I -> was_applied(J)
+safety [once] !repeated(N, I)
+# A write is acknowledged only after it was applied. No leader from then on has another in its place.
+safety [write_stays] applied(I, X) & top_term <= T & entry(T, I, U) -> holds(I, U, X)
 
 # Elections (§5.2, §5.4.1).
 action resign(n: node) {                  # by a timeout, by a crash, or for no reason
@@ -91,8 +103,8 @@ action learn(n: node, j, i: index, w: term) {
     commit(n) := i
 }
 action apply(n: node, i: index, u: term, x: command) {
-    require i <= commit(n) & log(n, i, u) & holds(i, u, x)
-    emit applied(i, x)
+    require next(done(n), i) & i <= commit(n) & log(n, i, u) & holds(i, u, x)
+    done(n) := i;  emit applied(i, x);  emit reached(i)
 }
 
 # Snapshots (§7) and restarts.
@@ -102,10 +114,19 @@ action compact(n: node, i: index) {
 }
 action install(n: node, i: index, u: term) {
     require entry(term(n), i, u) & decided(term(n), i) & !log(n, i, u) & commit(n) < i
+    require reached(i)
     log(n, K, T) := K = i & T = u
-    last(n) := i;  last_term(n) := u;  commit(n) := i
+    last(n) := i;  last_term(n) := u;  commit(n) := i;  done(n) := i
 }
 action forget(n: node, i: index, u: term) {           # the commit index is not on disk
-    require i <= commit(n) & log(n, i, u)
-    commit(n) := i
+    require i <= commit(n) & log(n, i, u) & i <= done(n)
+    commit(n) := i;  done(n) := i
 }
+
+# The ghosts record the past for the promises. No action depends on them.
+before decide { if top < i { top := i;  top_term := u } }
+before apply {
+    was_applied(i) := true;  repeated(n, i) := includes(n, i);  includes(n, i) := true
+}
+before install { includes(n, I) := I <= i }
+before forget { includes(n, I) := I <= i }

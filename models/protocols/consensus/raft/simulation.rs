@@ -8,10 +8,9 @@ use quorate_consensus::raft::{
     Flow, Leadership, MemberChange, MemberChanges, Membership, NO_WINDOW, Operation, Reads, Reply,
     Role, Snapshots,
 };
-use quorate_machine::protocol::Answer;
 use quorate_simulation::{
-    Attempt, Bug, Dice, Member, Promises, Retries, Simulation, Subject, Tolerance, encoded_bytes,
-    ms,
+    Attempt, Bug, Collection, Dice, Member, Promises, Retries, Simulation, Subject, Tolerance,
+    encoded_bytes, ms,
 };
 
 use super::CountsStaleAcknowledgements;
@@ -40,6 +39,7 @@ fn membership(member: &Member<Server>) -> Membership {
 impl Subject for SimulatedRaft {
     type Machine = Server;
     type Workload = KeyValues;
+    type Observer = ();
 
     const NAME: &'static str = "raft";
     const RARE_EVENTS: &'static [&'static str] = &[
@@ -51,7 +51,7 @@ impl Subject for SimulatedRaft {
         "operator's calls done",
     ];
 
-    fn workload(&self, dice: &mut Dice) -> KeyValues {
+    fn workload(&self, dice: &mut Dice, _: &Server) -> KeyValues {
         KeyValues::any_mix(dice)
     }
 
@@ -71,9 +71,9 @@ impl Subject for SimulatedRaft {
         raft.changes = dice.any_of(&[MemberChanges::OneByOne, MemberChanges::Joint]);
         raft.leadership = dice.any_of(&[Leadership::CheckQuorum, Leadership::UntilDeposed]);
         raft.snapshots = Snapshots::Every {
-            entries: dice.any_of(&[1, 2, 5]),
-            kept: dice.any_of(&[0, 0, 2, 10]),
-            kept_max: dice.any_of(&[0, 0, 20]),
+            entries: dice.any_of(&[1, 1, 2, 5]),
+            kept: dice.any_of(&[0, 0, 0, 0, 2, 10]),
+            kept_max: dice.any_of(&[0, 0, 0, 20]),
             pieces_max: 3,
         };
         raft.clients_max = dice.any_of(&[4, 12]);
@@ -95,9 +95,16 @@ impl Subject for SimulatedRaft {
             recovery: 16 * 2 * ms(timeouts.election_ms.into()),
             // A follower may learn of a commit only with the next heartbeat.
             latency: 2 * ms(timeouts.heartbeat_ms.into()),
-            deadline: None,
             idle_interval: Some(ms(timeouts.heartbeat_ms.into())),
             retries: Retries::AtAnyNode,
+            repair: None,
+            collection: Some(Collection {
+                // A period has more writes than any log keeps.
+                within: 4 * ms(timeouts.heartbeat_ms.into()),
+                frees_deleted_keys: true,
+                survives_a_broken_link: false,
+            }),
+            deadline: None,
         }
     }
 
@@ -110,7 +117,7 @@ impl Subject for SimulatedRaft {
         member.state.volatile.raft.commit.0
     }
 
-    fn call(&self, attempt: Attempt<Operation>) -> Call {
+    fn call(&self, attempt: Attempt<'_, Self>) -> Call {
         let request_id = workload::request_id(&attempt);
         let Attempt {
             call_id, operation, ..
@@ -126,21 +133,11 @@ impl Subject for SimulatedRaft {
         }
     }
 
-    fn answer(&self, event: Event) -> Option<(CallId, Answer<Reply>)> {
-        match event {
-            Event::Replied { call_id, reply } => Some((call_id, workload::answer(reply))),
-            Event::Refused { call_id, .. } => Some((call_id, Answer::Refused)),
-            Event::Abandoned { call_id } | Event::Transferred { call_id, .. } => {
-                Some((call_id, Answer::Unknown))
-            }
-            Event::Elected { .. }
-            | Event::Proposed { .. }
-            | Event::Decided { .. }
-            | Event::Committed { .. }
-            | Event::Installed { .. }
-            | Event::Leased { .. }
-            | Event::LeaseEnded { .. } => None,
-        }
+    fn reply(&self, event: Event) -> Option<Reply> {
+        let Event::Replied { reply, .. } = event else {
+            return None;
+        };
+        workload::known(reply)
     }
 
     fn operate(&self, dice: &mut Dice, member: &Member<Server>, call_id: CallId) -> Option<Call> {

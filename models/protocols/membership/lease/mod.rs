@@ -14,6 +14,9 @@ use quorate_membership::lease::{Call, Event, Lease, Timer};
 mod bugs;
 mod history;
 mod script;
+mod simulation;
+
+pub use simulation::{Holders, SimulatedLease};
 
 use bugs::Bug;
 use history::History;

@@ -28,7 +28,9 @@ use crate::singleton::{History as ServiceHistory, NEVER_FALL, ONE_WRITER, RUNS_A
 
 mod bugs;
 mod served;
+mod simulation;
 
+pub use simulation::SimulatedMembership;
 
 use bugs::Bug;
 

@@ -18,6 +18,9 @@ mod history;
 mod obsolete;
 mod properties;
 mod served;
+mod simulation;
+
+pub use simulation::SimulatedSwim;
 
 use bounds::{Bounds, Crash, Suspicion};
 use bugs::Bug;

@@ -18,6 +18,9 @@ mod obsolete;
 mod properties;
 mod script;
 mod served;
+mod simulation;
+
+pub use simulation::SimulatedCausal;
 
 use bugs::Bug;
 use history::History;

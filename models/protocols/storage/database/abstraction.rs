@@ -101,7 +101,7 @@ impl<M> Hash for KeyAbstraction<M> {
 }
 
 /// The value of a stamp, or 0 for none.
-fn stamp(stamp: impl Into<Option<Stamp>>) -> Value {
+pub(crate) fn stamp(stamp: impl Into<Option<Stamp>>) -> Value {
     let value = |it: Stamp| pair(it.moment(), it.writer.0 + 1);
     stamp.into().map_or(0, value)
 }
@@ -544,6 +544,14 @@ impl OneKey {
             {
                 ballots.insert((*ballot, None));
             }
+        }
+        // A commit ends a turn, and the next one may be the node's own, which it promises
+        // without a message.
+        if let Some((_, Message::Commit { .. })) = step.received
+            && let Some((_, own)) = active(&step.after, self.name.as_deref())
+            && let Phase::Propose { .. } = own.phase
+        {
+            ballots.insert((own.ballot, None));
         }
         let (Some(key), Some(&(latest, _))) = (&self.name, ballots.last()) else {
             return;

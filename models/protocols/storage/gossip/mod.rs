@@ -27,6 +27,9 @@ mod obsolete;
 mod properties;
 mod script;
 mod served;
+mod simulation;
+
+pub use simulation::SimulatedGossip;
 
 use bugs::Bug;
 use history::History;

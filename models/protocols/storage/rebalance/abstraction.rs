@@ -1,4 +1,5 @@
 //! Ties the served machine to `database.spec`, which applies as long as the ring has not changed.
+//! [`ring_change`](super::ring_change) takes over from there.
 
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_proofs::Refinement;

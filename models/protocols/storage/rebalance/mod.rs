@@ -43,6 +43,7 @@ mod bugs;
 mod history;
 mod log;
 mod obsolete;
+mod ring_change;
 mod script;
 mod served;
 mod simulation;
@@ -53,9 +54,10 @@ pub use abstraction::refinement;
 use bugs::Bug;
 use history::History;
 use obsolete::Droppable;
+pub use ring_change::RING_CHANGE;
 use script::Script;
 pub use served::Regression;
-pub use simulation::SimulatedDatabase;
+pub use simulation::{SimulatedDatabase, SimulatedLastWriteWins};
 
 /// Every node learns the steps in their order, even across crashes.
 const IN_ORDER: &str = "steps are learned in order";
@@ -64,9 +66,6 @@ const IN_ORDER: &str = "steps are learned in order";
 const ENDS: &str = "a change ends";
 /// Once faults end, every call at a live node returns.
 const CALLS_RETURN: &str = "calls return";
-
-/// The reason why `database.spec` does not apply to a world.
-const RING_CHANGES: &str = "the replicas of a key change";
 
 /// A world of ring changes. `G` is the history variable that records the calls to the database.
 type Model<G> = World<Variant<Rebalance>, History<G>>;
@@ -332,7 +331,7 @@ fn changing<G: Ghost<Variant<Database>>>(
     let new_call = new_call(scenario.conflicts);
     let mut world = World::new(name, scenario.machines(make), history)
         .picture(of_rebalance)
-        .outside_specification(RING_CHANGES)
+        .refines(ring_change::refinement(vec![KEY.into()]))
         .contacts(scenario.contacts)
         .crashes(scenario.can_crash, scenario.crashes)
         // A poll only asks for messages that may arrive anyway, so polls are left out until faults

@@ -20,7 +20,8 @@ use quorate_storage::rebalance::{Call, Durable, Event, Rebalance};
 use super::abstraction::refinement_after_first_boot;
 use super::history::History;
 use super::log::logged;
-use super::{IN_ORDER, RING_CHANGES, is_quiet, new_call, stage_on};
+use super::{IN_ORDER, is_quiet, new_call, ring_change, stage_on};
+use crate::database::KEY;
 use crate::database::is_served;
 use crate::database::picture::of_rebalance;
 use crate::database::properties::{CONVERGE, SERVED, SERVES_UNDER_CUTS, VISIBLE};
@@ -96,9 +97,10 @@ fn world(
     }
     world = match deployment.spares {
         0 => world.refines(refinement_after_first_boot()),
-        _ => logged(world.outside_specification(RING_CHANGES)).always(observed(IN_ORDER), |seen| {
-            !seen.ghost.violations.of(IN_ORDER)
-        }),
+        _ => logged(world.refines(ring_change::refinement(vec![KEY.into()])))
+            .always(observed(IN_ORDER), |seen| {
+                !seen.ghost.violations.of(IN_ORDER)
+            }),
     };
     let timers = deployment.timers.clone();
     let keeping = deployment.machine(NodeId(0));

@@ -1,23 +1,25 @@
-//! The served database with agreed writes in a [simulation](quorate_simulation), with changes of
-//! its ring. Steps are checked against the specification only until the ring changes.
+//! The served database in a [simulation](quorate_simulation), with changes of its ring. There is
+//! one subject for each way to write a key.
 
 use std::sync::Arc;
 
 use quorate_checker::refinement::Oracle;
-use quorate_machine::protocol::Answer;
 use quorate_simulation::{
-    Attempt, Bug, Dice, Member, Promises, Retries, Simulation, Subject, Tolerance, ms,
+    Attempt, Bug, Collection, Dice, Member, Observer, Promises, Retries, Simulation, Subject,
+    Tolerance, ms,
 };
 use quorate_storage::database::{
-    self, Accepted, Failure, Hints, Limits, Phase, Stamp, Task, Tombstones, moment,
+    self, Accepted, Hints, Limits, Phase, Stamp, Task, Token, Tombstones, Turns, moment,
 };
-use quorate_storage::rebalance::{Call, Event, Message, Proposal, Rebalance, View};
+use quorate_storage::rebalance::{Call, Event, Message, Proposal, Rebalance, Stage, View};
 use quorate_values::kv::{Operation, Reply};
 use quorate_values::merkle::keyed::Shape;
 
-use super::{Regression, refinement};
+use super::bugs::Bug as Seeded;
+use super::{Regression, refinement, ring_change};
 use crate::prelude::*;
-use crate::workload::{self, KeyValues};
+use crate::workload::ordered::{Access, Level, Observed, Order, Rule};
+use crate::workload::{self, KeyValues, WeakStore};
 
 const RETRIES_MAX: u32 = 12;
 
@@ -25,13 +27,14 @@ const RETRIES_MAX: u32 = 12;
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedDatabase;
 
-fn view(member: &Member<Rebalance>) -> View {
-    member.machine.view(&member.state.durable)
-}
+/// The served database in which the last write wins, as a subject of simulations.
+#[derive(Clone, Copy, Debug)]
+pub struct SimulatedLastWriteWins;
 
 impl Subject for SimulatedDatabase {
     type Machine = Rebalance;
     type Workload = KeyValues;
+    type Observer = Steps;
 
     const NAME: &'static str = "database";
     const RARE_EVENTS: &'static [&'static str] = &[
@@ -41,85 +44,32 @@ impl Subject for SimulatedDatabase {
         "message Database Swept",
     ];
 
-    fn workload(&self, dice: &mut Dice) -> KeyValues {
+    fn workload(&self, dice: &mut Dice, _: &Rebalance) -> KeyValues {
         KeyValues::any_mix(dice)
     }
 
     fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Rebalance> {
-        let drawn = dice.any_of(&[
-            (1, 1),
-            (2, 2),
-            (3, 2),
-            (3, 3),
-            (3, 3),
-            (3, 3),
-            (4, 3),
-            (5, 3),
-            (5, 5),
-        ]);
-        let (size, factor) = members.map_or(drawn, |size| (size, size.min(3)));
-        let factor = u32::try_from(factor).expect("a small factor");
-        let members = NodeSet::first(size);
-        let all = NodeSet::first(size + dice.any_of(&[0, 0, 0, 1]));
-        let limits = Limits {
-            pending_max: dice.any_of(&[4, 8, 8]),
-            commands_max: dice.any_of(&[1, 2, 8]),
-            delivered_max: dice.any_of(&[1, 8]),
-            handover_keys_max: dice.any_of(&[1, 2, 8]),
-            chunk_keys_max: dice.any_of(&[2, 8]),
-            collected_keys_max: dice.any_of(&[1, 2, 8]),
-        };
-        let hints_max = dice.any_of(&[0, 2, 100]);
-        let clients_max = dice.any_of(&[1, 2, 16]);
-        let collect_ms = dice.any_of(&[20, 60, 300]);
-        let member = |me| {
-            let served =
-                Rebalance::in_racks(me, members, all.difference(members), factor, vec![all]);
-            let mut machine = served.expect("there are enough members").with_agreement();
-            let database = &mut machine.database;
-            database.limits = limits;
-            database.hints = Hints::Kept { max: hints_max };
-            database.clients_max = clients_max;
-            database.anti_entropy = Some(Shape {
-                fan_bits: 1,
-                bucket_max: 1,
-            });
-            database.retries_max = Some(RETRIES_MAX);
-            database.timeouts.retry_ms = 25;
-            database.timeouts.collect_ms = collect_ms;
-            database.timeouts.finish_ms = 2 * 25 * (RETRIES_MAX + 1);
-            machine
-        };
-        all.iter().map(member).collect()
+        any_machines(dice, members, Rebalance::with_agreement)
     }
 
     fn promises(&self, machine: &Rebalance) -> Promises {
-        let timeouts = &machine.database.timeouts;
-        let retry = ms(timeouts.retry_ms.into());
-        // A timeout is up to twice its setting.
-        let all_retries = 2 * retry * (RETRIES_MAX + 1);
-        let poll = ms(machine.timeouts.poll_ms.into());
-        let compare = ms(timeouts.compare_ms.into());
         Promises {
-            // With tiny limits, replicas converge by a few keys in each comparison.
-            recovery: 20 * 2 * compare,
-            latency: retry,
-            // A transaction gets half of its retries back when it first proposes.
-            deadline: Some(2 * all_retries),
-            idle_interval: Some(poll.min(compare) / 4),
             retries: Retries::AtAnyNode,
+            ..promises(machine)
         }
     }
 
     fn oracle(&self) -> Option<Arc<dyn Oracle<Rebalance>>> {
-        Some(Arc::new(refinement()))
+        Some(Arc::new(
+            refinement().and(ring_change::refinement(workload::keys())),
+        ))
     }
 
     fn position(&self, member: &Member<Rebalance>, _: &Operation) -> u64 {
         moment(member.state.durable.database.time)
     }
 
-    fn call(&self, attempt: Attempt<Operation>) -> Call {
+    fn call(&self, attempt: Attempt<'_, Self>) -> Call {
         Call::Database(database::Call::Transact {
             call_id: attempt.call_id,
             now: attempt.now,
@@ -130,90 +80,37 @@ impl Subject for SimulatedDatabase {
         })
     }
 
-    fn answer(&self, event: Event) -> Option<(CallId, Answer<Reply>)> {
-        use database::Event::{Failed, Read, Refused, Replied, Wrote};
-        Some(match event {
-            Event::Database(Replied { call_id, reply }) => (call_id, workload::answer(reply)),
-            Event::Database(
-                Refused { call_id, .. }
-                | Failed {
-                    call_id,
-                    failure: Failure::NoEffect,
-                },
-            )
-            | Event::Refused { call_id, .. }
-            | Event::Decided {
-                call_id,
-                is_chosen: false,
-            } => (call_id, Answer::Refused),
-            Event::Database(
-                Failed { call_id, .. } | Wrote { call_id, .. } | Read { call_id, .. },
-            ) => (call_id, Answer::Unknown),
-            Event::Decided { call_id, .. } => (call_id, Answer::Reply(Reply::Done)),
-            Event::Proposed { .. } | Event::Learned { .. } | Event::Streamed { .. } => return None,
-        })
+    fn reply(&self, event: Event) -> Option<Reply> {
+        let Event::Database(database::Event::Replied { reply, .. }) = event else {
+            return None;
+        };
+        workload::known(reply)
     }
 
-    /// Adds a node to the ring, or removes one. If that node is just joining or leaving, this
-    /// aborts the change.
-    fn operate(
-        &self,
-        dice: &mut Dice,
-        member: &Member<Rebalance>,
-        call_id: CallId,
-    ) -> Option<Call> {
-        let node = dice.any_node(member.machine.nodes)?;
-        let proposal = if view(member).next().members().contains(node) {
-            Proposal::Leave { node }
-        } else {
-            member.machine.join(node)
-        };
-        Some(Call::Change { call_id, proposal })
+    fn operate(&self, dice: &mut Dice, member: &Member<Rebalance>, id: CallId) -> Option<Call> {
+        any_change(dice, member, id)
     }
 
     fn tolerance(&self, cluster: &Simulation<Rebalance>) -> Tolerance {
-        match cluster.members.values().next().map(view) {
-            Some(view) if view.next().factor() >= 3 => Tolerance::Cut(cluster.live()),
-            Some(_) | None => Tolerance::Nothing,
-        }
+        tolerance(cluster)
     }
 
     fn unfinished(&self, cluster: &Simulation<Rebalance>) -> Option<String> {
-        let first = cluster.members.values().next()?;
-        let ring = view(first);
-        let keeps_tombstones = first.machine.database.tombstones == Tombstones::Kept;
-        cluster.members.iter().find_map(|(node, member)| {
-            let disk = &member.state.durable.database;
-            let memory = &member.state.volatile.database;
-            let may_keep = |key: &String| {
-                ring.readers(key).contains(*node) && (keeps_tombstones || disk.table.has_value(key))
-            };
-            let is_everywhere = |key: &String| {
-                ring.readers(key).iter().all(|replica| {
-                    let theirs = &cluster.members[&replica].state.durable.database;
-                    theirs.table.cell(key) == disk.table.cell(key)
-                })
-            };
-            let is_at_rest = matches!(ring, View::Settled(_))
-                && view(member) == ring
-                && member.state.durable.vote.accepted.is_none()
-                && disk
-                    .table
-                    .cells
-                    .keys()
-                    .all(|key| may_keep(key) && is_everywhere(key))
-                && disk.promises.keys().all(may_keep)
-                && disk.promises.values().all(|it| it.open_version().is_none())
-                && disk.hints.is_empty()
-                && memory.pending.is_empty()
-                && memory.queues.is_empty()
-                && memory.collections.is_empty();
-            (!is_at_rest).then(|| format!("{node} has {:?}", member.state))
-        })
+        unfinished(cluster)
     }
 
     fn bugs(&self) -> Vec<Bug<Rebalance>> {
         vec![
+            Bug::new(
+                "promises-not-streamed",
+                "a pending replica gets the cell of each key, and no acceptor state",
+                Seeded::PromisesNotStreamed,
+            ),
+            Bug::new(
+                "old-majority-alone",
+                "during a change, a ballot needs only a majority of the ring that serves reads",
+                Seeded::OldMajorityAlone,
+            ),
             Bug::new(
                 "ranked-by-stamp",
                 "a coordinator ranks accepted proposals by their stamp, and not by their ballot",
@@ -231,6 +128,279 @@ impl Subject for SimulatedDatabase {
             ),
         ]
     }
+}
+
+impl Subject for SimulatedLastWriteWins {
+    type Machine = Rebalance;
+    type Workload = WeakStore;
+    type Observer = Steps;
+
+    const NAME: &'static str = "last-write-wins";
+    const RARE_EVENTS: &'static [&'static str] = &["event Streamed", "message Database Swept"];
+
+    fn workload(&self, dice: &mut Dice, machine: &Rebalance) -> WeakStore {
+        let rule = Rule {
+            order: Order::STAMPS,
+            replicas: Some(machine.first.factor()),
+            has_moving_replicas: !machine.nodes.is_empty(),
+        };
+        let mut workload = WeakStore::any_mix(dice, rule, true);
+        workload.levels = vec![Level::Quorum];
+        let others = [Level::One, Level::Two, Level::All].into_iter();
+        // Only anti-entropy makes a write at one replica reach every quorum in the end.
+        let converges = machine.database.anti_entropy.is_some();
+        workload
+            .levels
+            .extend(others.filter(|_| converges && dice.one_in(2)));
+        workload
+    }
+
+    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Rebalance> {
+        any_machines(dice, members, |machine| machine)
+    }
+
+    fn promises(&self, machine: &Rebalance) -> Promises {
+        promises(machine)
+    }
+
+    fn oracle(&self) -> Option<Arc<dyn Oracle<Rebalance>>> {
+        Some(Arc::new(ring_change::refinement(workload::keys())))
+    }
+
+    fn call(&self, attempt: Attempt<'_, Self>) -> Call {
+        let Attempt { call_id, now, .. } = attempt;
+        let mut token = Token::default();
+        for earlier in attempt.session.iter().filter_map(|(_, it)| token_in(it)) {
+            token.merge(earlier);
+        }
+        let Access { operation, level } = attempt.operation;
+        let key = operation.key().clone();
+        let level = match level {
+            Level::One => database::Level::One,
+            Level::Two => database::Level::Two,
+            Level::Quorum => database::Level::Quorum,
+            Level::All => database::Level::All,
+        };
+        Call::Database(if operation.is_read() {
+            database::Call::Read {
+                call_id,
+                key,
+                level,
+                token,
+            }
+        } else {
+            let writes = vec![(key, operation.values().next().cloned())];
+            database::Call::Write {
+                call_id,
+                now,
+                writes,
+                level,
+                token,
+            }
+        })
+    }
+
+    /// The token of a reply has only the key of its call.
+    fn reply(&self, event: Event) -> Option<Observed> {
+        let stamp = token_in(&event)?.seen.values().find_map(|it| it.stamp);
+        let rank = stamp.map(|it| [it.time.physical, it.time.counter.into(), it.writer.0]);
+        let values = if let Event::Database(database::Event::Read { values, .. }) = event {
+            values
+        } else {
+            Vec::new()
+        };
+        Some(Observed {
+            rank,
+            ..Observed::of(values)
+        })
+    }
+
+    fn operate(&self, dice: &mut Dice, member: &Member<Rebalance>, id: CallId) -> Option<Call> {
+        any_change(dice, member, id)
+    }
+
+    fn tolerance(&self, cluster: &Simulation<Rebalance>) -> Tolerance {
+        tolerance(cluster)
+    }
+
+    fn unfinished(&self, cluster: &Simulation<Rebalance>) -> Option<String> {
+        unfinished(cluster)
+    }
+}
+
+/// The rings of each stage, which must be the same at all nodes.
+#[derive(Debug, Default)]
+pub struct Steps(BTreeMap<Stage, View>);
+
+impl Observer<Rebalance> for Steps {
+    fn on_event(&mut self, cluster: &Simulation<Rebalance>, node: NodeId, event: &Event) {
+        if let Event::Learned { .. } = event {
+            let view = view(&cluster.members[&node]);
+            let first = self.0.entry(view.stage()).or_insert_with(|| view.clone());
+            assert!(
+                *first == view,
+                "all nodes learn the same steps: {node} differs at {view:?}"
+            );
+        }
+    }
+}
+
+fn token_in(event: &Event) -> Option<&Token> {
+    use database::Event::{Read, Wrote};
+    let Event::Database(Wrote { token, .. } | Read { token, .. }) = event else {
+        return None;
+    };
+    Some(token)
+}
+
+fn view(member: &Member<Rebalance>) -> View {
+    member.machine.view(&member.state.durable)
+}
+
+/// The machines of a cluster. `choose_writes` sets their way to write a key.
+fn any_machines(
+    dice: &mut Dice,
+    members: Option<usize>,
+    choose_writes: fn(Rebalance) -> Rebalance,
+) -> Vec<Rebalance> {
+    let drawn = dice.any_of(&[
+        (1, 1),
+        (2, 2),
+        (3, 2),
+        (3, 3),
+        (3, 3),
+        (3, 3),
+        (4, 3),
+        (5, 3),
+        (5, 5),
+    ]);
+    let (size, factor) = members.map_or(drawn, |size| (size, size.min(3)));
+    let factor = u32::try_from(factor).expect("a small factor");
+    let members = NodeSet::first(size);
+    let all = NodeSet::first(size + dice.any_of(&[0, 0, 0, 0, 0, 0, 1, 2]));
+    let limits = Limits {
+        pending_max: dice.any_of(&[4, 8, 8]),
+        commands_max: dice.any_of(&[1, 2, 8]),
+        delivered_max: dice.any_of(&[1, 8]),
+        handover_keys_max: dice.any_of(&[1, 2, 8]),
+        chunk_keys_max: dice.any_of(&[2, 8]),
+        collected_keys_max: dice.any_of(&[1, 2, 8]),
+    };
+    let hints_max = dice.any_of(&[0, 2, 100]);
+    let clients_max = dice.any_of(&[1, 2, 16]);
+    let collect_ms = dice.any_of(&[20, 60, 300]);
+    // Without hints and anti-entropy, only the streams of a change move data, so nothing covers up
+    // for them.
+    let has_repairs = all == members || dice.one_in(2);
+    // Turns keep ballots apart, and so hide most of what Paxos does when they are interrupted.
+    let turns = dice.any_of(&[Turns::Taken, Turns::Off]);
+    let member = |me| {
+        let served = Rebalance::in_racks(me, members, all.difference(members), factor, vec![all]);
+        let mut machine = choose_writes(served.expect("there are enough members"));
+        let database = &mut machine.database;
+        database.limits = limits;
+        database.turns = turns;
+        database.hints = if has_repairs {
+            Hints::Kept { max: hints_max }
+        } else {
+            Hints::Off
+        };
+        database.clients_max = clients_max;
+        database.anti_entropy = has_repairs.then_some(Shape {
+            fan_bits: 1,
+            bucket_max: 1,
+        });
+        database.retries_max = Some(RETRIES_MAX);
+        database.timeouts.retry_ms = 25;
+        database.timeouts.collect_ms = collect_ms;
+        database.timeouts.finish_ms = 2 * 25 * (RETRIES_MAX + 1);
+        machine
+    };
+    all.iter().map(member).collect()
+}
+
+fn promises(machine: &Rebalance) -> Promises {
+    let timeouts = &machine.database.timeouts;
+    let retry = ms(timeouts.retry_ms.into());
+    // A timeout is up to twice its setting.
+    let all_retries = 2 * retry * (RETRIES_MAX + 1);
+    let poll = ms(machine.timeouts.poll_ms.into());
+    let compare = ms(timeouts.compare_ms.into());
+    Promises {
+        // With tiny limits, replicas converge by a few keys in each comparison.
+        recovery: 20 * 2 * compare,
+        // Without turns, a coordinator whose clock is behind waits for its timer once.
+        latency: if machine.database.turns == Turns::Off {
+            3 * retry
+        } else {
+            retry
+        },
+        // A transaction gets half of its retries back when it first proposes.
+        deadline: Some(2 * all_retries),
+        idle_interval: Some(poll.min(compare) / 4),
+        retries: Retries::Never,
+        repair: None,
+        collection: Some(Collection {
+            // A tombstone waits for one or two of these timers, and for the collections before it.
+            within: 8 * ms(timeouts.collect_ms.into()).max(2 * retry),
+            frees_deleted_keys: machine.database.tombstones == Tombstones::Collected,
+            survives_a_broken_link: false,
+        }),
+    }
+}
+
+/// Adds a node to the ring, or removes one. If that node is just joining or leaving, this aborts
+/// the change.
+fn any_change(dice: &mut Dice, member: &Member<Rebalance>, call_id: CallId) -> Option<Call> {
+    let node = dice.any_node(member.machine.nodes)?;
+    let proposal = if view(member).next().members().contains(node) {
+        Proposal::Leave { node }
+    } else {
+        member.machine.join(node)
+    };
+    Some(Call::Change { call_id, proposal })
+}
+
+fn tolerance(cluster: &Simulation<Rebalance>) -> Tolerance {
+    match cluster.members.values().next().map(view) {
+        Some(view) if view.next().factor() >= 3 => Tolerance::Cut(cluster.live()),
+        Some(_) | None => Tolerance::Nothing,
+    }
+}
+
+fn unfinished(cluster: &Simulation<Rebalance>) -> Option<String> {
+    let first = cluster.members.values().next()?;
+    let ring = view(first);
+    let converges = first.machine.database.anti_entropy.is_some();
+    let keeps_tombstones = first.machine.database.tombstones == Tombstones::Kept;
+    cluster.members.iter().find_map(|(node, member)| {
+        let disk = &member.state.durable.database;
+        let memory = &member.state.volatile.database;
+        let may_keep = |key: &String| {
+            ring.readers(key).contains(*node) && (keeps_tombstones || disk.table.has_value(key))
+        };
+        let is_everywhere = |key: &String| {
+            ring.readers(key).iter().all(|replica| {
+                let theirs = &cluster.members[&replica].state.durable.database;
+                theirs.table.cell(key) == disk.table.cell(key)
+            })
+        };
+        let is_at_rest = matches!(ring, View::Settled(_))
+            && view(member) == ring
+            && member.state.durable.vote.accepted.is_none()
+            && disk
+                .table
+                .cells
+                .keys()
+                .all(|key| may_keep(key) && (!converges || is_everywhere(key)))
+            && disk.promises.keys().all(may_keep)
+            && disk.promises.values().all(|it| it.open_version().is_none())
+            && disk.hints.is_empty()
+            && memory.pending.is_empty()
+            && memory.queues.is_empty()
+            && memory.collections.is_empty();
+        (!is_at_rest).then(|| format!("{node} has {:?}", member.state))
+    })
 }
 
 /// The two orders differ only once a ballot has finished the proposal of an earlier one, while a

@@ -4,10 +4,9 @@ use std::sync::Arc;
 
 use quorate_checker::refinement::Oracle;
 use quorate_machine::Quorums;
-use quorate_machine::protocol::Answer;
-use quorate_simulation::{Attempt, Dice, Promises, Retries, Simulation, Subject, Tolerance, ms};
+use quorate_simulation::{Attempt, Collection, Dice, Promises, Simulation, Subject, Tolerance, ms};
 use quorate_storage::register::{Call, Event, Reads, Register, Timeouts};
-use quorate_values::kv::{Operation, Reply};
+use quorate_values::kv::Reply;
 
 use super::refinement;
 use crate::prelude::*;
@@ -20,10 +19,11 @@ pub struct SimulatedRegister;
 impl Subject for SimulatedRegister {
     type Machine = Register;
     type Workload = KeyValues;
+    type Observer = ();
 
     const NAME: &'static str = "register";
 
-    fn workload(&self, dice: &mut Dice) -> KeyValues {
+    fn workload(&self, dice: &mut Dice, _: &Register) -> KeyValues {
         KeyValues::gets_and_puts(dice)
     }
 
@@ -41,12 +41,13 @@ impl Subject for SimulatedRegister {
     fn promises(&self, register: &Register) -> Promises {
         let retry = ms(register.timeouts.retry_ms.into());
         Promises {
+            collection: Some(Collection {
+                within: retry,
+                frees_deleted_keys: false,
+                survives_a_broken_link: true,
+            }),
             // One retry, which may wait twice as long, and then no further timer.
-            recovery: 3 * retry,
-            latency: retry / 2,
-            deadline: None,
-            idle_interval: None,
-            retries: Retries::Never,
+            ..Promises::new(3 * retry, retry / 2)
         }
     }
 
@@ -58,7 +59,7 @@ impl Subject for SimulatedRegister {
         &self,
         Attempt {
             call_id, operation, ..
-        }: Attempt<Operation>,
+        }: Attempt<'_, Self>,
     ) -> Call {
         let key = operation.key().clone();
         match operation.values().next().cloned() {
@@ -71,12 +72,12 @@ impl Subject for SimulatedRegister {
         }
     }
 
-    fn answer(&self, event: Event) -> Option<(CallId, Answer<Reply>)> {
-        Some(match event {
-            Event::Done { call_id } => (call_id, Answer::Reply(Reply::Done)),
-            Event::Got { call_id, value } => (call_id, Answer::Reply(Reply::Value(value))),
-            Event::Refused { call_id, .. } => (call_id, Answer::Refused),
-        })
+    fn reply(&self, event: Event) -> Option<Reply> {
+        match event {
+            Event::Done { .. } => Some(Reply::Done),
+            Event::Got { value, .. } => Some(Reply::Value(value)),
+            Event::Refused { .. } => None,
+        }
     }
 
     fn tolerance(&self, cluster: &Simulation<Register>) -> Tolerance {

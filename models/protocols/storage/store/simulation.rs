@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use quorate_checker::refinement::Oracle;
-use quorate_machine::protocol::Answer;
 use quorate_simulation::{
-    Attempt, Dice, Member, Promises, Retries, Simulation, Subject, Tolerance, ms,
+    Attempt, Collection, Dice, Member, Promises, Retries, Simulation, Subject, Tolerance, ms,
 };
 use quorate_storage::store::server::Server;
 use quorate_storage::store::{Call, Event, Role, Status, Store, Timeouts};
@@ -22,11 +21,12 @@ pub struct SimulatedStore;
 impl Subject for SimulatedStore {
     type Machine = Server;
     type Workload = KeyValues;
+    type Observer = ();
 
     const NAME: &'static str = "store";
     const RARE_EVENTS: &'static [&'static str] = &["message Report", "unknown outcomes"];
 
-    fn workload(&self, dice: &mut Dice) -> KeyValues {
+    fn workload(&self, dice: &mut Dice, _: &Server) -> KeyValues {
         KeyValues::any_mix(dice)
     }
 
@@ -61,9 +61,15 @@ impl Subject for SimulatedStore {
             recovery: 2 * quorum_check + 4 * election,
             // No call waits for a timer.
             latency: ms(timeouts.heartbeat_ms.into()) / 2,
-            deadline: None,
             idle_interval: Some(ms(timeouts.heartbeat_ms.into())),
             retries: Retries::AtAnyNode,
+            repair: None,
+            collection: Some(Collection {
+                within: 4 * ms(timeouts.heartbeat_ms.into()),
+                frees_deleted_keys: false,
+                survives_a_broken_link: false,
+            }),
+            deadline: None,
         }
     }
 
@@ -78,7 +84,7 @@ impl Subject for SimulatedStore {
         })
     }
 
-    fn call(&self, attempt: Attempt<Operation>) -> Call {
+    fn call(&self, attempt: Attempt<'_, Self>) -> Call {
         let request_id = workload::request_id(&attempt);
         let Attempt {
             call_id, operation, ..
@@ -110,20 +116,18 @@ impl Subject for SimulatedStore {
         }
     }
 
-    fn answer(&self, event: Event) -> Option<(CallId, Answer<Reply>)> {
-        let call_id = event.call_id()?;
-        let answer = match event {
-            Event::Done { .. } => Answer::Reply(Reply::Done),
-            Event::Got { value, .. } => Answer::Reply(Reply::Value(value)),
-            Event::Mismatched { .. } => Answer::Reply(Reply::Mismatched),
-            Event::Replied { reply, .. } => workload::answer(reply),
-            Event::Refused { .. } => Answer::Refused,
-            Event::Unknown { .. }
+    fn reply(&self, event: Event) -> Option<Reply> {
+        match event {
+            Event::Done { .. } => Some(Reply::Done),
+            Event::Got { value, .. } => Some(Reply::Value(value)),
+            Event::Mismatched { .. } => Some(Reply::Mismatched),
+            Event::Replied { reply, .. } => workload::known(reply),
+            Event::Refused { .. }
+            | Event::Unknown { .. }
             | Event::Promised { .. }
             | Event::Elected { .. }
-            | Event::Decided { .. } => Answer::Unknown,
-        };
-        Some((call_id, answer))
+            | Event::Decided { .. } => None,
+        }
     }
 
     fn tolerance(&self, cluster: &Simulation<Server>) -> Tolerance {

@@ -57,6 +57,7 @@ impl Abstraction for Figure2 {
             return;
         };
         view.local("commit", volatile.commit_index as u64);
+        view.local("done", volatile.last_applied as u64);
         for (index, entry) in indexed(0, log).take(volatile.last_applied) {
             view.fact("applied", (index, hashed(&entry.command)));
         }

@@ -7,9 +7,12 @@
 
 use std::time::Duration;
 
-use quorate_checker::histories::{self, Effect, Limits, Operation, OperationId, Specification};
+use quorate_checker::histories::{Effect, Specification};
+use quorate_common_models::kv::OneStore;
+use quorate_common_models::workload::linearizable;
+use quorate_protocols::values::kv::{self, Operation, Presence};
 
-use super::{Terms, lines, position};
+use super::{Terms, lines, translated};
 use crate::cluster::Tally;
 use crate::cluster::calls::{Record, Reply};
 use crate::cluster::commands::Verb;
@@ -20,114 +23,122 @@ const MEMORY_BYTES_MAX: usize = 4 << 20;
 /// The most calls of a key that a violation lists in full.
 const LISTED_MAX: usize = 24;
 
-/// A key that holds a number, or nothing.
+/// One key of [`OneStore`], whose values can expire, and whose replies have the form of Redis's.
 struct Cell;
 
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+#[derive(Clone, PartialEq, Eq, Hash)]
 enum Call {
-    Get,
-    Put(Option<i64>),
-    Swap {
-        expected: Option<i64>,
-        new: i64,
-    },
-    /// Writes only if the key has a value.
-    Replace(i64),
-    /// Writes, and returns the previous value.
-    Exchange(i64),
-    Add(i64),
-    Expire(i64),
+    Command(Operation),
+    Expire(String),
+}
+
+/// The reply that a client gets for a reply of the store.
+fn at_the_port(operation: &Operation, reply: kv::Reply) -> Reply {
+    let kv::Reply::Value(value) = reply else {
+        return if reply == kv::Reply::Done {
+            Reply::Done
+        } else {
+            Reply::Mismatched
+        };
+    };
+    let number = value.and_then(|it| it.parse().ok());
+    if let Operation::Increment { .. } = operation {
+        return Reply::Number(number.unwrap_or(0));
+    }
+    // A conditional `SET` says only whether it has written.
+    if let Operation::Exchange { presence, .. } = operation
+        && *presence != Presence::Any
+    {
+        let has_written = number.is_some() == (*presence == Presence::Present);
+        return if has_written {
+            Reply::Done
+        } else {
+            Reply::Mismatched
+        };
+    }
+    Reply::Values(Vec::from_iter(number))
 }
 
 impl Specification for Cell {
     type Call = Call;
     type Reply = Reply;
     type Key = ();
-    type Part = Option<i64>;
+    type Part = Option<String>;
 
     fn key_of(_: &Call) -> &() {
         &()
     }
 
-    fn part(&self, (): &()) -> Option<i64> {
+    fn part(&self, (): &()) -> Option<String> {
         None
     }
 
-    fn apply(value: &Option<i64>, call: &Call) -> (Option<i64>, Reply) {
-        match *call {
-            Call::Get => (*value, Reply::Values(value.iter().copied().collect())),
-            Call::Put(new) => (new, Reply::Done),
-            Call::Swap { expected, new } if expected == *value => (Some(new), Reply::Done),
-            Call::Replace(new) if value.is_some() => (Some(new), Reply::Done),
-            Call::Swap { .. } | Call::Replace(_) => (*value, Reply::Mismatched),
-            Call::Exchange(new) => (Some(new), Reply::Values(value.iter().copied().collect())),
-            Call::Add(amount) => {
-                let sum = value.unwrap_or(0).wrapping_add(amount);
-                (Some(sum), Reply::Number(sum))
+    fn apply(value: &Option<String>, call: &Call) -> (Option<String>, Reply) {
+        match call {
+            Call::Command(operation) => {
+                let (next, reply) = OneStore::apply(value, operation);
+                (next, at_the_port(operation, reply))
             }
-            Call::Expire(old) => (value.filter(|it| *it != old), Reply::Done),
+            Call::Expire(old) => (value.clone().filter(|it| it != old), Reply::Done),
         }
     }
 
     fn only_reads(call: &Call) -> bool {
-        *call == Call::Get
+        matches!(call, Call::Command(operation) if OneStore::only_reads(operation))
     }
 
-    fn effect(call: &Call, reply: Option<&Reply>) -> Effect<Option<i64>> {
-        match (*call, reply) {
-            (Call::Get, _) | (Call::Swap { .. } | Call::Replace(_), Some(Reply::Mismatched)) => {
-                Effect::Reads
-            }
-            (Call::Put(new), None | Some(Reply::Done)) => Effect::Overwrites(new),
-            (Call::Swap { new, .. } | Call::Replace(new) | Call::Exchange(new), _) => {
-                Effect::Replaces(Some(new))
-            }
-            (Call::Add(_), Some(Reply::Number(sum))) => Effect::Replaces(Some(*sum)),
+    fn effect(call: &Call, reply: Option<&Reply>) -> Effect<Option<String>> {
+        match (call, reply) {
             (Call::Expire(_), None) => Effect::Replaces(None),
-            (Call::Put(_) | Call::Add(_) | Call::Expire(_), _) => Effect::ANY,
+            (Call::Expire(_), Some(_)) => Effect::ANY,
+            (Call::Command(_), Some(Reply::Mismatched)) => Effect::Reads,
+            (Call::Command(_), Some(Reply::Number(sum))) => Effect::Replaces(Some(sum.to_string())),
+            (Call::Command(operation), None) => OneStore::effect(operation, None),
+            // Each other reply says that a conditional write has written.
+            (Call::Command(operation), Some(_)) => match operation {
+                Operation::CompareAndSwap { new, .. } | Operation::Exchange { new, .. } => {
+                    Effect::Replaces(Some(new.clone()))
+                }
+                Operation::Get { .. }
+                | Operation::Put { .. }
+                | Operation::Delete { .. }
+                | Operation::Increment { .. }
+                | Operation::Batch(_) => OneStore::effect(operation, None),
+            },
         }
     }
 }
 
-/// A call for the search, and the record from which it stems.
-struct Entry<'a> {
-    record: &'a Record,
-    call: Call,
-    called: Duration,
-    reply: Option<(Duration, &'a Reply)>,
-}
+type Entry = quorate_simulation::Record<Call, Reply>;
 
 pub(super) fn check(calls: &[&Record], terms: Terms, tally: &mut Tally) -> Result<(), String> {
-    let expiries = calls.iter().filter_map(|record| expiry(record, terms));
-    let entries = calls.iter().map(|record| entry(record));
-    let entries: Vec<Entry<'_>> = entries.chain(expiries).collect();
-    let operations = (0..).zip(&entries).map(|(id, entry)| {
-        let reply = entry.reply.map(|(at, reply)| (position(at), reply));
-        let call = (position(entry.called), &entry.call);
-        Operation::new(OperationId(id), call, reply)
+    let commands = calls.iter().filter_map(|&record| {
+        let call = Call::Command(record.operation.on_store()?);
+        Some((record, translated(record, call, Reply::clone)))
     });
-    let limits = Limits {
-        time: None,
-        memory_bytes: MEMORY_BYTES_MAX,
-    };
-    let report = histories::check(&Cell, &operations.collect::<Vec<_>>(), limits);
-    let Some(violation) = report.violations.first() else {
-        tally.count(if report.undecided.is_empty() {
-            "keys found linearizable"
-        } else {
-            "keys left undecided"
-        });
-        if shows_expiry(calls) {
-            tally.count("keys seen to expire");
+    let expiries = calls
+        .iter()
+        .filter_map(|&record| Some((record, expiry(record, terms)?)));
+    let (records, entries): (Vec<&Record>, Vec<Entry>) = commands.chain(expiries).unzip();
+    let anomaly = match linearizable::check(&Cell, &entries, MEMORY_BYTES_MAX) {
+        Ok(is_decided) => {
+            tally.count(if is_decided {
+                "keys found linearizable"
+            } else {
+                "keys left undecided"
+            });
+            if shows_expiry(calls) {
+                tally.count("keys seen to expire");
+            }
+            return Ok(());
         }
-        return Ok(());
+        Err(anomaly) => anomaly,
     };
     let mut why = "is not linearizable: no order explains these calls".to_owned();
-    for id in &violation.conflict {
-        let entry = &entries[id.0 as usize];
-        why += &lines([entry.record]);
-        if let Call::Expire(_) = entry.call {
-            why += &format!(", which expires from {} on", Time(entry.called));
+    for at in anomaly.evidence {
+        why += &lines([records[at]]);
+        if let Call::Expire(_) = entries[at].operation {
+            why += &format!(", which expires from {} on", Time(entries[at].called));
         }
     }
     if calls.len() <= LISTED_MAX {
@@ -136,37 +147,16 @@ pub(super) fn check(calls: &[&Record], terms: Terms, tally: &mut Tally) -> Resul
     Err(why)
 }
 
-fn entry(record: &Record) -> Entry<'_> {
-    let operation = &record.operation;
-    let call = match (record.verb(), operation.written()) {
-        (Verb::Swap | Verb::Create, Some(new)) => Call::Swap {
-            expected: operation.expected,
-            new,
-        },
-        (Verb::Replace, Some(new)) => Call::Replace(new),
-        (Verb::Exchange, Some(new)) => Call::Exchange(new),
-        (verb, _) if verb.adds() => Call::Add(operation.amount()),
-        (verb, _) if verb.is_read() => Call::Get,
-        (_, written) => Call::Put(written),
-    };
-    Entry {
-        record,
-        call,
-        called: record.called,
-        reply: record.reply().map(|reply| (record.ended, reply)),
-    }
-}
-
 /// The expiry of the value that a call may have written.
-fn expiry(record: &Record, terms: Terms) -> Option<Entry<'_>> {
+fn expiry(record: &Record, terms: Terms) -> Option<Entry> {
     let lifetime = Duration::from_millis(record.operation.lifetime_ms?);
-    let latest = record.ended + lifetime + terms.skew;
-    (record.reply() != Some(&Reply::Mismatched)).then_some(Entry {
-        record,
-        call: Call::Expire(record.operation.written()?),
-        called: record.called + lifetime.saturating_sub(terms.early),
-        reply: record.reply().map(|_| (latest, &Reply::Done)),
-    })
+    let call = Call::Expire(record.operation.written()?.to_string());
+    let mut expiry = translated(record, call, |_| Reply::Done);
+    expiry.called += lifetime.saturating_sub(terms.early);
+    if let Some((latest, _)) = &mut expiry.reply {
+        *latest += lifetime + terms.skew;
+    }
+    (record.reply() != Some(&Reply::Mismatched)).then_some(expiry)
 }
 
 /// True if a key that nobody deleted was found empty after it was written.

@@ -39,9 +39,20 @@ pub(crate) fn of_step<M: HasDatabase>(step: &Step<'_, M>) -> Vec<KeyAbstraction<
 
 /// The database's part of a step, or `None` if the node has learned of a change of the ring.
 pub(super) fn of_database<'a, M: HasDatabase>(step: &Step<'a, M>) -> Option<Step<'a, Database>> {
+    Some(database_part(
+        step,
+        step.machine.database(step.after.durable)?,
+    ))
+}
+
+/// The database's part of a step, as one of a database with these settings.
+pub(crate) fn database_part<'a, M: HasDatabase>(
+    step: &Step<'a, M>,
+    machine: &'a Database,
+) -> Step<'a, Database> {
     let inner = |(node, message): (NodeId, &'a M::Message)| Some((node, M::message(message)?));
-    Some(Step {
-        machine: step.machine.database(step.after.durable)?,
+    Step {
+        machine,
         node: step.node,
         nodes: step.nodes,
         byzantine: step.byzantine,
@@ -52,7 +63,7 @@ pub(super) fn of_database<'a, M: HasDatabase>(step: &Step<'a, M>) -> Option<Step
         sent: step.sent.iter().copied().filter_map(inner).collect(),
         events: step.events.iter().copied().filter_map(M::event).collect(),
         may_crash: step.may_crash,
-    })
+    }
 }
 
 fn keys(step: &Step<'_, Database>) -> Vec<OneKey> {
@@ -128,7 +139,7 @@ fn differences<'a, K: Element + Ord, V: Element + PartialEq>(
 }
 
 /// The keys and the groups of replicas that a step mentions or changes.
-fn concerned<'a>(step: &Step<'a, Database>) -> (BTreeSet<&'a Key>, BTreeSet<NodeSet>) {
+pub(crate) fn concerned<'a>(step: &Step<'a, Database>) -> (BTreeSet<&'a Key>, BTreeSet<NodeSet>) {
     let (before, after) = (step.before.durable, step.after.durable);
     let mut keys: BTreeSet<_> = differences(&before.table.cells, &after.table.cells).collect();
     keys.extend(differences(&before.promises, &after.promises));
@@ -220,7 +231,7 @@ fn operation_id(state: &StateRef<'_, Database>, number: u64) -> OperationId {
 }
 
 /// The operations on a key whose answers the step can send or receive, with their coordinators.
-fn operations(step: &Step<'_, Database>, key: &Key) -> Vec<(NodeId, OperationId)> {
+pub(crate) fn operations(step: &Step<'_, Database>, key: &Key) -> Vec<(NodeId, OperationId)> {
     let mut operations = Vec::new();
     if let Some((from, message)) = step.received
         && let Some((operation, asked)) = request_in(message)

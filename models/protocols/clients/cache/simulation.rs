@@ -1,0 +1,227 @@
+//! The cache in a [simulation](quorate_simulation). Unlike the worlds, it has several keys, and
+//! ages are measured in real time.
+
+use quorate_clients::cache::{
+    Age, Cache, Call, Durable, Event, Fallback, Need, Reach, RequestId, Timer,
+};
+use quorate_simulation::{
+    Attempt, Bug, Collection, Dice, Observer, Promises, Simulation, Subject, Tolerance, ms,
+};
+
+use super::Bug as Seeded;
+use crate::prelude::*;
+use crate::workload::WeakStore;
+use crate::workload::ordered::{Access, Freshness, Level, Observed, Order, Rule};
+
+/// The cache, as a subject of simulations. The first node is the store.
+#[derive(Clone, Copy, Debug)]
+pub struct SimulatedCache;
+
+impl Subject for SimulatedCache {
+    type Machine = Cache;
+    type Workload = WeakStore;
+    type Observer = Ages;
+
+    const NAME: &'static str = "cache";
+    const RARE_EVENTS: &'static [&'static str] = &["event Unanswered", "event Unknown"];
+
+    fn workload(&self, dice: &mut Dice, _: &Cache) -> WeakStore {
+        let mut workload = WeakStore::any_mix(dice, Rule::of(Order::CACHED), false);
+        workload.levels = vec![Level::One, Level::Two, Level::Quorum, Level::All];
+        workload
+    }
+
+    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Cache> {
+        let members = NodeSet::first(members.unwrap_or_else(|| dice.any_of(&[2, 3, 3])).max(2));
+        let cache = Cache {
+            lifetime_ticks: dice.any_of(&[0, 1, 2]),
+            kept_ticks: dice.any_of(&[2, 4]),
+            tick_ms: 100,
+            waiting_max: dice.any_of(&[2, 4, 12]),
+            ..Cache::new(NodeId(0), members)
+        };
+        members
+            .iter()
+            .map(|me| Cache {
+                me,
+                ..cache.clone()
+            })
+            .collect()
+    }
+
+    fn promises(&self, cache: &Cache) -> Promises {
+        let call = cache.delay(&Timer::Timeout(0)).end;
+        let kept = cache.delay(&Timer::Tick).end * (cache.kept_ticks + 1);
+        Promises {
+            deadline: Some(call),
+            collection: Some(Collection {
+                within: kept,
+                frees_deleted_keys: false,
+                survives_a_broken_link: true,
+            }),
+            ..Promises::new(call + kept, ms(cache.timeouts.settle_ms.into()) / 2)
+        }
+    }
+
+    fn accepts(&self, cache: &Cache, _: &Access) -> bool {
+        cache.me != cache.store
+    }
+
+    /// The four levels stand for the four kinds of get, from the one that is served most readily.
+    fn call(&self, attempt: Attempt<'_, Self>) -> Call {
+        let call_id = attempt.call_id;
+        let operation = attempt.operation.operation;
+        let key = operation.key().clone();
+        let (need, fallback) = match attempt.operation.level {
+            Level::One => (Need::Cached, Fallback::Within(2)),
+            Level::Two => (Need::Cached, Fallback::Never),
+            Level::Quorum => (Need::Current, Fallback::Within(2)),
+            Level::All => (Need::Current, Fallback::Never),
+        };
+        match operation.values().next().cloned() {
+            Some(value) => Call::Put {
+                call_id,
+                key,
+                value,
+            },
+            None => Call::Get {
+                call_id,
+                key,
+                need,
+                fallback,
+            },
+        }
+    }
+
+    fn reply(&self, event: Event) -> Option<Observed> {
+        let mut reply = Observed::of([]);
+        if let Event::Got {
+            value,
+            version,
+            age,
+            ..
+        } = event
+        {
+            reply.values.extend(value);
+            reply.rank = Some([version.0, 0, 0]);
+            if age == Age::Current {
+                reply.freshness = Freshness::Current;
+            }
+        } else if let Event::Put {
+            reach: Reach::Store,
+            ..
+        } = event
+        {
+            reply.freshness = Freshness::OnlyStored;
+        }
+        Some(reply)
+    }
+
+    fn serving(&self, cluster: &Simulation<Cache>) -> NodeSet {
+        let any = cluster.members.values().next();
+        any.map_or(NodeSet::EMPTY, |it| it.machine.caches)
+    }
+
+    fn tolerance(&self, cluster: &Simulation<Cache>) -> Tolerance {
+        match self.serving(cluster) {
+            caches if caches.len() >= 2 => Tolerance::Crash(caches),
+            _ => Tolerance::Nothing,
+        }
+    }
+
+    fn unfinished(&self, cluster: &Simulation<Cache>) -> Option<String> {
+        cluster.members.iter().find_map(|(node, member)| {
+            let memory = &member.state.volatile;
+            let is_empty = memory.entries.is_empty()
+                && memory.fetches.is_empty()
+                && memory.waiting.is_empty()
+                && memory.invalidations.is_empty();
+            (!is_empty).then(|| format!("{node} has {memory:?}"))
+        })
+    }
+
+    fn broken_promise(cache: &Cache, _: &Durable, state: &State<Cache>) -> Option<&'static str> {
+        let is_bounded = state.durable.executed.len() <= cache.caches.len() * cache.waiting_max;
+        (!is_bounded).then_some("the store remembers few puts")
+    }
+
+    fn bugs(&self) -> Vec<Bug<Cache>> {
+        vec![
+            Bug::new(
+                "accepts-stale-reply",
+                "a cache takes the answer to an earlier request",
+                Seeded::AcceptsStaleReply,
+            ),
+            Bug::new(
+                "no-deduplication",
+                "the store executes a repeated put again",
+                Seeded::NoDeduplication,
+            ),
+            Bug::new(
+                "always-falls-back",
+                "a cache falls back to a value of any age",
+                Seeded::AlwaysFallsBack,
+            ),
+        ]
+    }
+}
+
+/// The promises that need the store's own past: a put is executed once, and no answer is staler
+/// than it says or than its get allows.
+#[derive(Debug, Default)]
+pub struct Ages {
+    calls: BTreeMap<CallId, Call>,
+    /// The time at which the store got each version of each key. The first version is 1.
+    stored_at: BTreeMap<String, Vec<Duration>>,
+    executed: BTreeSet<(NodeId, RequestId)>,
+}
+
+impl Observer<Cache> for Ages {
+    fn on_call(&mut self, _: &Simulation<Cache>, _: u64, call: &Call) {
+        self.calls
+            .extend(Cache::call_id(call).map(|id| (id, call.clone())));
+    }
+
+    fn on_event(&mut self, cluster: &Simulation<Cache>, node: NodeId, event: &Event) {
+        if let Event::Stored {
+            from, request, key, ..
+        } = event
+        {
+            assert!(
+                self.executed.insert((*from, *request)),
+                "a put is executed once: {event:?}"
+            );
+            self.stored_at
+                .entry(key.clone())
+                .or_default()
+                .push(cluster.now);
+        } else if let Event::Got {
+            call_id,
+            version,
+            age: Age::Ticks(ticks),
+            ..
+        } = event
+            && let Call::Get {
+                key,
+                need,
+                fallback,
+                ..
+            } = &self.calls[call_id]
+        {
+            let cache = &cluster.members[&node].machine;
+            let is_hit = *need == Need::Cached && *ticks <= cache.lifetime_ticks;
+            let is_fallback = matches!(fallback, Fallback::Within(most) if ticks <= most);
+            assert!(
+                is_hit || is_fallback,
+                "an answer is as fresh as its get asks: {event:?}"
+            );
+            let next = usize::try_from(version.0).unwrap_or(usize::MAX);
+            let replaced = self.stored_at.get(key).and_then(|it| it.get(next));
+            let stale_for = replaced.map_or(Duration::ZERO, |at| cluster.now.saturating_sub(*at));
+            assert!(
+                stale_for < cache.delay(&Timer::Tick).end * (ticks + 1),
+                "no answer is staler than it says: {event:?} is stale for {stale_for:?}"
+            );
+        }
+    }
+}
