@@ -34,7 +34,11 @@ const PROVED: [(&str, &str, &str); 11] = [
         "database",
         "transactions on a key form one chain",
     ),
-    ("rebalance", "database", "the same, on a fixed ring"),
+    (
+        "rebalance",
+        "ring-change",
+        "later quorums find what one has stored",
+    ),
     ("store", "store", "writes to a key form one chain"),
     ("cap", "register", "consistent mode: linearizability"),
 ];

@@ -93,6 +93,23 @@ fn a_search_in_which_nothing_happens_fails() {
     SimulatedStore.assert_holds(0..0);
 }
 
+/// A subject's promises of time must hold at sizes that no seed draws, too.
+#[test]
+#[ignore = "long: `cargo test-long` runs it"]
+fn each_subject_keeps_its_promises_with_few_and_with_many_members() {
+    for protocol in quorate_models::simulations() {
+        for (members, seeds) in [(1, 3), (2, 6), (9, 2)] {
+            let options = Options {
+                members: Some(members),
+                ..Options::default()
+            };
+            if let Err(failure) = protocol.plan(options).search(0..seeds) {
+                panic!("{} with {members} members: {failure}", protocol.name());
+            }
+        }
+    }
+}
+
 /// The axioms of a specification are tested when a member boots.
 #[test]
 #[ignore = "long: `cargo test-long` runs it"]

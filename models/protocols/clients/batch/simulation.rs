@@ -111,7 +111,7 @@ impl Subject for SimulatedLog {
     fn bugs(&self) -> Vec<Bug<Batch>> {
         vec![
             Bug::new(
-                "accepts-stale-reply",
+                "stale-batch-answer",
                 "a batcher takes the answer to an earlier batch",
                 Seeded::AcceptsStaleReply,
             ),

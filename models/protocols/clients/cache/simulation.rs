@@ -52,6 +52,8 @@ impl Subject for SimulatedCache {
     fn promises(&self, cache: &Cache) -> Promises {
         let call = cache.delay(&Timer::Timeout(0)).end;
         let kept = cache.delay(&Timer::Tick).end * (cache.kept_ticks + 1);
+        // While a cache is down, the put at each other one waits for it.
+        let caches = u32::try_from(cache.caches.len()).unwrap_or(u32::MAX);
         Promises {
             deadline: Some(call),
             collection: Some(Collection {
@@ -59,7 +61,10 @@ impl Subject for SimulatedCache {
                 frees_deleted_keys: false,
                 survives_a_broken_link: true,
             }),
-            ..Promises::new(call + kept, ms(cache.timeouts.settle_ms.into()) / 2)
+            ..Promises::new(
+                caches * call + kept,
+                ms(cache.timeouts.settle_ms.into()) / 2,
+            )
         }
     }
 

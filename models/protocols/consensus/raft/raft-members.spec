@@ -138,7 +138,7 @@ action install(n: node, i: index, u: term) {
     last(n) := i;  last_term(n) := u;  commit(n) := i;  done(n) := i
 }
 action forget(n: node, i: index, u: term) {
-    require i <= commit(n) & log(n, i, u) & i <= done(n)
+    require i <= done(n) & log(n, i, u)
     commit(n) := i;  done(n) := i
 }
 

@@ -152,7 +152,7 @@ action resign(n: node) {
     round(n) := 0;  pending(n, R, K, I) := false
 }
 action forget(n: node, i: index, u: term) {
-    require !leader(n) & i <= commit(n) & log(n, i, u) & i <= done(n)
+    require !leader(n) & i <= commit(n) & log(n, i, u)
     commit(n) := i;  done(n) := i
 }
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_checker::refinement::Oracle;
+use quorate_checker::refinement::{Oracle, StateRef, Step};
 use quorate_consensus::raft::server::{Call, Event, Message, Server};
 use quorate_consensus::raft::{
     Flow, Leadership, MemberChange, MemberChanges, Membership, NO_WINDOW, Operation, Reads, Reply,
@@ -110,7 +110,7 @@ impl Subject for SimulatedRaft {
 
     fn oracle(&self) -> Option<Arc<dyn Oracle<Server>>> {
         let log = refinement::<Server>(Voters::Changing);
-        Some(Arc::new(log.and(reads::refinement())))
+        Some(Arc::new(log.and(reads::refinement().and(AppliesInOrder))))
     }
 
     fn position(&self, member: &Member<Server>, _: &Operation) -> u64 {
@@ -258,7 +258,69 @@ impl Subject for SimulatedRaft {
                 "a node keeps using the members of an entry that a snapshot has overwritten",
                 KeepsOverwrittenMembers,
             ),
+            Bug::new(
+                "applied-in-reverse",
+                "a node reports the entries that it applies in one step from the last to the first",
+                AppliesInReverse,
+            ),
         ]
+    }
+}
+
+/// The abstraction takes a node's commit index for the last entry that it has applied. This oracle
+/// checks that it is: each step applies exactly the entries between the two commit indices, in
+/// their order, except those that a snapshot replaces.
+struct AppliesInOrder;
+
+impl Oracle<Server> for AppliesInOrder {
+    fn specification(&self) -> &'static str {
+        "the order of applied entries"
+    }
+
+    fn check(&self, step: &Step<'_, Server>) -> Result<(), String> {
+        let commit = |state: &StateRef<'_, Server>| {
+            let snapshot = state.durable.snapshot.position.index;
+            state.volatile.map_or(snapshot, |it| it.raft.commit)
+        };
+        let mut done = commit(&step.before);
+        for event in &step.events {
+            if let Event::Installed { position } = event {
+                done = position.index;
+            } else if let Event::Committed { index, .. } = event {
+                if *index != done.next() {
+                    return Err(format!("it applies entry {index:?} after entry {done:?}"));
+                }
+                done = *index;
+            }
+        }
+        match commit(&step.after) {
+            committed if committed == done => Ok(()),
+            committed => Err(format!(
+                "it commits entry {committed:?}, and has applied {done:?}"
+            )),
+        }
+    }
+}
+
+/// The store gets the entries in their order all the same, so no reply shows this bug. An
+/// application that follows the events would go wrong.
+#[derive(Clone, Copy, Debug)]
+struct AppliesInReverse;
+
+impl Modification<Server> for AppliesInReverse {
+    fn modify_output(
+        &self,
+        _: &Server,
+        _: &State<Server>,
+        _: &mut State<Server>,
+        outputs: Vec<Output<Server>>,
+    ) -> Vec<Output<Server>> {
+        let is_applied = |it: &Output<Server>| matches!(it, Output::Event(Event::Committed { .. }));
+        let (applied, others): (Vec<_>, Vec<_>) = outputs.into_iter().partition(is_applied);
+        others
+            .into_iter()
+            .chain(applied.into_iter().rev())
+            .collect()
     }
 }
 

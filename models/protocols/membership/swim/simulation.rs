@@ -72,8 +72,8 @@ impl Subject for SimulatedSwim {
         // In a tour, a member exchanges views with each other one. The delays grow with the group.
         let tour = others * period * (swim.announce_periods + others);
         Promises {
-            // A link carries at most a ping and an answer in a period, and now and then a view.
-            idle_interval: Some(period / 2),
+            // In a period, a link carries at most a ping, an answer and a view.
+            idle_interval: Some(period / 3),
             // With partial views, a member that does not ping the dead one may have to be told.
             repair: Some(detection + swim.neighbours_max.map_or(Duration::ZERO, |_| tour)),
             ..Promises::new(detection + 2 * tour, period)

@@ -90,21 +90,22 @@ impl Specification for Cell {
     fn effect(call: &Call, reply: Option<&Reply>) -> Effect<Option<String>> {
         match (call, reply) {
             (Call::Expire(_), None) => Effect::Replaces(None),
-            (Call::Expire(_), Some(_)) => Effect::ANY,
             (Call::Command(_), Some(Reply::Mismatched)) => Effect::Reads,
             (Call::Command(_), Some(Reply::Number(sum))) => Effect::Replaces(Some(sum.to_string())),
             (Call::Command(operation), None) => OneStore::effect(operation, None),
-            // Each other reply says that a conditional write has written.
-            (Call::Command(operation), Some(_)) => match operation {
-                Operation::CompareAndSwap { new, .. } | Operation::Exchange { new, .. } => {
-                    Effect::Replaces(Some(new.clone()))
-                }
-                Operation::Get { .. }
-                | Operation::Put { .. }
-                | Operation::Delete { .. }
-                | Operation::Increment { .. }
-                | Operation::Batch(_) => OneStore::effect(operation, None),
-            },
+            // Each other reply to a conditional write says that it has written.
+            (
+                Call::Command(
+                    Operation::CompareAndSwap { new, .. } | Operation::Exchange { new, .. },
+                ),
+                Some(_),
+            ) => Effect::Replaces(Some(new.clone())),
+            (Call::Command(operation), Some(reply))
+                if operation.is_read() || *reply == Reply::Done =>
+            {
+                OneStore::effect(operation, None)
+            }
+            (Call::Command(_) | Call::Expire(_), Some(_)) => Effect::ANY,
         }
     }
 }
