@@ -95,7 +95,8 @@ pub trait Plan: Sync {
     }
 
     /// Deletes steps of a failing run for as long as the same promise is broken, first in large
-    /// pieces and then in small ones. Returns the failure of the remaining steps.
+    /// pieces and then in small ones, until no single step can go. Returns the failure of the
+    /// remaining steps.
     fn shrink(&self, failure: &Failure) -> Failure {
         let follow = |kept: &[usize], is_explained| {
             let outcome = self.follow(failure.seed, &|at| kept.contains(&at), is_explained);
@@ -105,6 +106,7 @@ pub trait Plan: Sync {
         let mut kept: Vec<usize> = (0..count).collect();
         let mut piece = count.div_ceil(2).max(1);
         let mut end = count;
+        let mut count_before_pass = count;
         for _ in 0..SHRINKING_RUNS_MAX {
             let start = end.saturating_sub(piece);
             let fewer = [&kept[..start], &kept[end..]].concat();
@@ -112,9 +114,11 @@ pub trait Plan: Sync {
                 kept = fewer;
             }
             end = start;
-            if end == 0 && piece == 1 {
+            // A deletion changes all that follows it, so a step that was needed may no longer be.
+            if end == 0 && piece == 1 && kept.len() == count_before_pass {
                 break;
             } else if end == 0 {
+                count_before_pass = kept.len();
                 piece = piece.div_ceil(2);
                 end = kept.len();
             }

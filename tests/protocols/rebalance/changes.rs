@@ -58,7 +58,8 @@ fn assert_joins(cluster: &mut Cluster, joiner: u64) {
     cluster.simulation.heal();
     cluster.simulation.interceptor = None;
     cluster.within(cluster.promises.recovery, |it| {
-        matches!(view(it, joiner), View::Settled(ring) if ring.members().contains(NodeId(joiner)))
+        let view = view(it, joiner);
+        matches!(view, View::Settled(_)) && view.members().contains(NodeId(joiner))
     });
     cluster.assert_all_answered();
 }
