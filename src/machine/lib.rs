@@ -207,7 +207,7 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     /// The reply itself stays in the event.
     ///
     /// The clients of worlds, of simulations and of a deployed node all learn the end of a call
-    /// from this method. So a refusal means to a real client what it meant when it was checked.
+    /// from this method. The reply, or the reason for a refusal, is for each of them to translate.
     fn answered(event: &Self::Event) -> Option<(CallId, protocol::Answer<()>)> {
         let _ = event;
         None
