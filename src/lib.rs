@@ -28,7 +28,7 @@
 #[cfg(feature = "checker")]
 pub mod program;
 #[cfg(all(feature = "checker", feature = "protocols"))]
-pub mod replicated;
+pub mod state_machine;
 
 #[cfg(feature = "checker")]
 pub use quorate_checker as checker;
@@ -46,24 +46,26 @@ pub use quorate_server as server;
 #[cfg(feature = "deploy")]
 pub use quorate_simulator as simulator;
 
-/// The names that a protocol of your own needs, to be checked and served. The names for a state
-/// machine on Raft also need the feature `protocols`, and those for a specification need `proofs`.
-#[cfg(feature = "checker")]
+/// The names that a protocol of your own needs. Those for checking it need the feature `checker`,
+/// those for a state machine on Raft need `protocols`, and those for a specification need `proofs`.
 pub mod prelude {
+    #[cfg(feature = "checker")]
     pub use quorate_checker::prelude::*;
     #[cfg(feature = "proofs")]
     pub use quorate_checker::refinement::{StateRef, Step};
     #[cfg(feature = "proofs")]
     pub use quorate_machine::protocol::{Answer, Member, Numbered};
-    pub use quorate_machine::{Map, Seq};
+    pub use quorate_machine::{Map, Seq, state};
     #[cfg(feature = "proofs")]
     pub use quorate_proofs::{
         Abstraction, Quorum, Refinement, Specification, Value, View, specification,
     };
     #[cfg(feature = "protocols")]
-    pub use quorate_protocols::consensus::raft::{Replicated, StateMachine};
+    pub use quorate_protocols::consensus::raft::{Previous, StateMachine};
+    pub use serde;
 
+    #[cfg(feature = "checker")]
     pub use crate::program::Main;
-    #[cfg(feature = "protocols")]
-    pub use crate::replicated::replicated;
+    #[cfg(all(feature = "checker", feature = "protocols"))]
+    pub use crate::state_machine::replicated;
 }

@@ -12,5 +12,5 @@ fn main() -> ExitCode {
     // more memory. If the kernel refuses this call, the member works all the same.
     #[cfg(target_os = "linux")]
     let _ = rustix::thread::disable_transparent_huge_pages(true);
-    command::main(&Registry::built_in())
+    command::main("quorate", &Registry::built_in())
 }

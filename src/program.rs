@@ -7,8 +7,11 @@ use quorate_checker::check::Check;
 use quorate_machine::protocol::Protocol;
 #[cfg(feature = "proofs")]
 use quorate_proofs::Specification;
-#[cfg(feature = "deploy")]
-use quorate_simulator::program::main_of_world as run;
+#[cfg(feature = "protocols")]
+use {
+    crate::state_machine::Replica, quorate_checker::calls::AnsweringWorld,
+    quorate_protocols::consensus::raft::StateMachine,
+};
 
 /// The commands that a program has only with the feature `deploy`.
 pub const DEPLOY_COMMANDS: &[&str] = &[
@@ -21,6 +24,13 @@ pub const DEPLOY_COMMANDS: &[&str] = &[
     "rekey",
     "backup",
     "restore",
+    "extend",
+    "join",
+    "replace",
+    "export",
+    "import",
+    "salvage",
+    "timeouts",
     "simulate-cluster",
     "nemesis",
     "check-history",
@@ -61,14 +71,36 @@ pub trait Main: Sized {
 
 impl<P: Protocol> Main for WorldOf<P> {
     fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
-        #[cfg(feature = "proofs")]
-        if let Some(status) = prove_if_asked(&[]) {
-            return status;
-        }
-        #[cfg(feature = "distributed-search")]
-        quorate_distributed_search::install();
-        run(self, others)
+        #[cfg(feature = "deploy")]
+        return main(|| quorate_simulator::program::main_of_protocol(self, others));
+        #[cfg(not(feature = "deploy"))]
+        main(|| check(self.into(), others))
     }
+}
+
+/// The program serves the state machine as `quorate` serves `raft`, with the same operations.
+#[cfg(feature = "protocols")]
+impl<S: StateMachine> Main for AnsweringWorld<Replica<S>> {
+    fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
+        #[cfg(feature = "deploy")]
+        return main(|| {
+            let factory = quorate_server::served::state::factory::<S>;
+            quorate_simulator::program::main_of_world(self, others, factory)
+        });
+        #[cfg(not(feature = "deploy"))]
+        main(|| check(self.into(), others))
+    }
+}
+
+/// Runs the command `prove`, or leaves any other to `run`.
+fn main(run: impl FnOnce() -> ExitCode) -> ExitCode {
+    #[cfg(feature = "proofs")]
+    if let Some(status) = prove_if_asked(&[]) {
+        return status;
+    }
+    #[cfg(feature = "distributed-search")]
+    quorate_distributed_search::install();
+    run()
 }
 
 /// The command that is to be run, or whose help is asked for.
@@ -104,7 +136,10 @@ fn prove_if_asked(specifications: &[&'static Specification]) -> Option<ExitCode>
 
 /// Runs the checker's command line, and answers each of [`DEPLOY_COMMANDS`] with advice.
 #[cfg(not(feature = "deploy"))]
-fn run<P: Protocol>(world: WorldOf<P>, others: impl IntoIterator<Item = Check>) -> ExitCode {
+fn check(
+    world: quorate_checker::world::AnyWorld,
+    others: impl IntoIterator<Item = Check>,
+) -> ExitCode {
     use quorate_checker::check::Suite;
     use quorate_checker::cli;
 
@@ -120,7 +155,7 @@ fn run<P: Protocol>(world: WorldOf<P>, others: impl IntoIterator<Item = Check>) 
         );
         return ExitCode::from(INVALID);
     }
-    let suites = [Suite::new(world.into(), others)];
+    let suites = [Suite::new(world, others)];
     let parser = cli::parser(&suites);
     // Only for the list in `--help`: `prove_if_asked` has run this command already.
     #[cfg(feature = "proofs")]

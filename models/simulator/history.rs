@@ -37,6 +37,7 @@ pub(crate) fn effect(command: &Command, answer: Answer) -> Effect {
         Answer::Siblings(_)
         | Answer::Items(_)
         | Answer::Batch(_)
+        | Answer::Encoded(_)
         | Answer::Unknown
         | Answer::UnknownForGood
         | Answer::Forgotten => {
@@ -70,6 +71,7 @@ pub(crate) fn operation(command: &Command) -> Option<Operation> {
         | Command::TransferLeadership(_)
         | Command::Append { .. }
         | Command::Batch(_)
+        | Command::Encoded(_)
         | Command::Page { .. } => None,
     }
 }

@@ -7,7 +7,7 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{FromArgMatches as _, Subcommand};
-use quorate_checker::calls::{Specification, WorldOf};
+use quorate_checker::calls::{AnsweringWorld, Answers, HistoryCheck, WorldOf};
 use quorate_checker::check::{self, Check};
 use quorate_checker::cli::Extras;
 use quorate_checker::histories::{Limits, Operation};
@@ -24,9 +24,30 @@ use crate::workload::{HistoryError, Workload};
 
 /// Runs the command line on this world and on `others`, and serves the world's protocol. With the
 /// feature `deploy` of the crate `quorate`, this function is what `world.main()` calls.
-pub fn main_of_world<P: Protocol>(
+pub fn main_of_protocol<P: Protocol>(
     world: WorldOf<P>,
     others: impl IntoIterator<Item = Check>,
+) -> ExitCode {
+    let protocol = world
+        .machines()
+        .next()
+        .map(|it| it.machine().protocol.deployed());
+    let members = world.len()..=64;
+    main_of_world(world, others, |name| {
+        let protocol = protocol.expect("a valid world has nodes");
+        own::protocol(name, members, protocol, |member| {
+            let signer = HashSigner(member.id);
+            member.with_signer(signer)
+        })
+    })
+}
+
+/// As [`main_of_protocol`], but serves the machines of the factory that `factory` makes for the
+/// world's name. They must take the world's calls, in JSON.
+pub fn main_of_world<W: Answers, M: Served>(
+    world: AnsweringWorld<W>,
+    others: impl IntoIterator<Item = Check>,
+    factory: impl FnOnce(&'static str) -> Factory<M>,
 ) -> ExitCode {
     command::begin(quorate_checker::cli::program());
     let workload = match world
@@ -37,23 +58,16 @@ pub fn main_of_world<P: Protocol>(
         Ok(workload) => workload,
         Err(mistake) => return command::fail(command::INVALID, &mistake),
     };
-    let member = world.machines().next().expect("a valid world has nodes");
-    let protocol = member.machine().protocol.deployed();
-    let members = world.len()..=64;
     let suite = check::Suite::new(world.into(), others);
-    let factory = own::factory(suite.name, members, protocol).with_stand_ins(|member| {
-        let signer = HashSigner(member.id);
-        member.with_signer(signer)
-    });
     Program::default()
-        .register(factory, workload)
+        .register(factory(suite.name), workload)
         .main(&[suite])
 }
 
 /// A program with protocols of your own, which it serves and tests under faults.
 ///
-/// Use it for a machine that implements [`Served`] itself. The default has only the built-in
-/// protocols, if the server has them.
+/// Use it for a machine that is no [`Protocol`], with [`own::machine`]. The default has only the
+/// built-in protocols, if the server has them.
 pub struct Program {
     served: Registry,
     tested: Protocols,
@@ -86,7 +100,7 @@ impl Program {
 }
 
 /// Derives the clients of simulated and real clusters from the clients of a world.
-fn workload<P: Protocol>(world: &WorldOf<P>) -> Result<Workload, String> {
+fn workload<W: Answers>(world: &AnsweringWorld<W>) -> Result<Workload, String> {
     let mut scripts = Vec::new();
     for (contacts, calls) in world.clients().filter(|(_, calls)| !calls.is_empty()) {
         let calls: Result<_, _> = calls
@@ -109,17 +123,17 @@ fn workload<P: Protocol>(world: &WorldOf<P>) -> Result<Workload, String> {
         scripts,
         dispensable: failures.flatten().collect(),
         check: Box::new(move |history| match &specification {
-            Some(specification) => check_history::<P>(specification, history),
+            Some(specification) => check_history::<W>(specification, history),
             None => Ok("the replies are not checked: the world has no `linearizable`".into()),
         }),
     })
 }
 
-fn check_history<P: Protocol>(
-    specification: &Specification<P>,
+fn check_history<W: Answers>(
+    specification: &HistoryCheck<W::Request, W::Reply>,
     history: &[Operation<'_, String, String>],
 ) -> Result<String, HistoryError> {
-    let mut values: Vec<(P::Call, _)> = Vec::new();
+    let mut values: Vec<(W::Request, _)> = Vec::new();
     for one in history {
         values.push((own::parse(one.call)?, one.reply.cloned().map(AnyValue::new)));
     }
@@ -161,8 +175,6 @@ fn check_history<P: Protocol>(
 enum Command {
     #[command(flatten)]
     Member(MemberCommand),
-    /// Make a call at the first member that accepts it, and print the reply
-    Call(command::Call),
     #[command(flatten)]
     Simulator(cli::Command),
 }
@@ -228,7 +240,6 @@ fn main(checks: &[check::Suite], served: &Registry, tested: &Protocols) -> ExitC
     }
     match Command::from_arg_matches(&matches).unwrap_or_else(|error| error.exit()) {
         Command::Member(command) => command.run(served),
-        Command::Call(call) => call.run(served),
         Command::Simulator(command) => command.run(checks, tested),
     }
 }

@@ -598,6 +598,7 @@ fn check_quorum_reads(events: Vec<ClientEvent>) -> Result<Checked, String> {
             | Answer::Refused(_)
             | Answer::Items(_)
             | Answer::Batch(_)
+            | Answer::Encoded(_)
             | Answer::Unanswered => continue,
         }
         let newest = newest.entry(key.to_owned()).or_default();
@@ -625,6 +626,7 @@ fn quorum_key(command: &Command) -> Option<&str> {
         | Command::Exchange { .. }
         | Command::Members(_)
         | Command::Call(_)
+        | Command::Encoded(_)
         | Command::Batch(_)
         | Command::Append { .. }
         | Command::Page { .. }

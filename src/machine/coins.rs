@@ -4,7 +4,7 @@ use alloc::rc::Rc;
 use alloc::vec::Vec;
 use core::cell::RefCell;
 
-use crate::{Input, Machine, Outbox, State, Step, boot_into, handle, step_into};
+use crate::{Input, Machine, Outbox, Sealed, State, Step, boot_into, handle, step_into};
 
 /// One call of [`Outbox::choose`] that had several outcomes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,17 +102,18 @@ impl Coins {
     }
 
     /// As [`step`](crate::step), for a machine that may choose.
-    pub fn step<M: Machine>(&self, machine: &M, state: State<M>, input: Input<M>) -> Step<M> {
-        self.step_with(state, |state, out| handle(machine, state, input, out))
+    pub fn step<M: Machine>(&self, machine: &M, mut state: State<M>, input: Input<M>) -> Step<M> {
+        let sealed = self.step_with(&mut state, |state, out| handle(machine, state, input, out));
+        Step { state, sealed }
     }
 
-    /// As [`Coins::step`], with `handler` in place of the machine's own handler. A simulator seeds
-    /// bugs in this way. The outputs are withheld until the changes are durable, as in any step.
+    /// As [`Coins::step`], but in place and with any handler, such as [`handle`] or one with a
+    /// seeded bug. The outputs are withheld until the changes are durable, as in any step.
     pub fn step_with<M: Machine>(
         &self,
-        state: State<M>,
+        state: &mut State<M>,
         handler: impl FnOnce(&mut State<M>, &mut Outbox<M>),
-    ) -> Step<M> {
+    ) -> Sealed<M> {
         step_into(self.outbox(), state, handler)
     }
 }

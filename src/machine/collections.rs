@@ -19,7 +19,8 @@
 //!   not use it.
 //! - **Iterating an ordered map backwards skips entries**, whole nodes of them, from about two
 //!   thousand entries on. `get_next` and `get_prev` find nothing at the border of a node, and
-//!   ranges report a wrong length. [`MapIter`] uses none of these.
+//!   ranges report a wrong length. [`MapIter`] uses none of these, and [`MapOf::first_from`] asks
+//!   again if `get_next` finds nothing.
 //! - `sort` has undefined behaviour even under the more permissive of Miri's aliasing models. Hash
 //!   maps and hash sets iterate in random order, so equal ones differ in hash, order and encoding.
 //!   We use neither `sort` nor the hashed collections.
@@ -42,19 +43,22 @@
 //! equal without an inspection of their content, so it costs nothing to compare a large store that
 //! a step did not change.
 
+use alloc::vec::Vec;
 use core::fmt::{self, Debug, Display};
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::NodeId;
 
 mod erased;
 mod map;
 mod seq;
+mod tree;
 
 pub use erased::Element;
-pub use map::{Map, MapIter};
+pub use map::{FastMap, Map, MapIter, MapOf};
 pub use seq::{Seq, SeqIter};
+pub use tree::{Erased, Tree, Typed};
 /// A set of cluster members, such as the voters for a candidate or a quorum. It has one bit for
 /// each of the node ids 0 to 63.
 ///
@@ -73,8 +77,34 @@ pub use seq::{Seq, SeqIter};
 /// assert!(votes.is_subset(members) && votes.len() < members.majority());
 /// assert_eq!(votes.to_string(), "{n2}");
 /// ```
-#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct NodeSet(u64);
+
+/// The compact encoding of a [`NodeSet`].
+#[derive(Serialize, Deserialize)]
+#[serde(rename = "NodeSet")]
+struct Mask(u64);
+
+/// A format for people, such as JSON, gets the list of the ids.
+impl Serialize for NodeSet {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        if serializer.is_human_readable() {
+            serializer.collect_seq(self.iter())
+        } else {
+            Mask(self.0).serialize(serializer)
+        }
+    }
+}
+
+impl<'de> Deserialize<'de> for NodeSet {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        if deserializer.is_human_readable() {
+            Vec::<NodeId>::deserialize(deserializer).map(Self::from_iter)
+        } else {
+            Mask::deserialize(deserializer).map(|mask| Self(mask.0))
+        }
+    }
+}
 
 impl NodeSet {
     /// The empty set.

@@ -47,6 +47,7 @@ pub mod protocol;
 mod quorum;
 pub mod signatures;
 
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::fmt::{self, Debug, Display};
 use core::hash::Hash;
@@ -57,7 +58,9 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 pub use coins::{Choice, Coins};
-pub use collections::{Element, Map, MapIter, NodeSet, NodeSetIter, Seq, SeqIter};
+pub use collections::{
+    Element, Erased, FastMap, Map, MapIter, MapOf, NodeSet, NodeSetIter, Seq, SeqIter, Tree, Typed,
+};
 pub use data::Data;
 pub use mark::{Mark, MarkError};
 pub use quorum::{QuorumError, Quorums};
@@ -186,15 +189,24 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
         true
     }
 
-    /// Returns true if the invariant holds in `after`, assuming that it held in `before`, an
-    /// earlier state of the same node. The runtime calls this method even in release builds.
+    /// Returns true if the invariant holds in `after`, assuming that it held in an earlier state of
+    /// the same node, whose durable part was `before`. The runtime calls this method even in
+    /// release builds. It keeps no earlier volatile state, so that handlers change that part in
+    /// place.
     ///
     /// The default calls [`Machine::holds`]. A machine with a large state should check only what
     /// changed (see [`Map::changed_since`](crate::Map::changed_since)), so that the cost of a step
     /// does not grow with the size of the state.
-    fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
+    fn still_holds(&self, before: &Self::Durable, after: &State<Self>) -> bool {
         let _ = before;
         self.holds(after)
+    }
+
+    /// Tells an operator what to do about a state in which [`Machine::holds`] is false. The default
+    /// is `None`, which means that only a mistake in the protocol leads to such a state.
+    fn remedy(&self, state: &State<Self>) -> Option<String> {
+        let _ = state;
+        None
     }
 
     /// The id by which an event will answer `call`. By default no event does, so nobody waits.
@@ -425,29 +437,30 @@ fn boot_into<M: Machine>(mut out: Outbox<M>, machine: &M, durable: M::Durable) -
         durable: booted,
         volatile,
     };
-    seal(state, changes, out)
+    let sealed = seal(changes, out);
+    Step { state, sealed }
 }
 
 /// Handles one input: `(state, input) -> (state, outputs)`. Equal arguments give equal results, in
 /// the checker, in the simulator and on a cluster. For a machine that makes random choices, use
 /// [`Coins::step`].
-pub fn step<M: Machine>(machine: &M, state: State<M>, input: Input<M>) -> Step<M> {
-    step_into(Outbox::default(), state, |state, out| {
+pub fn step<M: Machine>(machine: &M, mut state: State<M>, input: Input<M>) -> Step<M> {
+    let sealed = step_into(Outbox::default(), &mut state, |state, out| {
         handle(machine, state, input, out);
-    })
+    });
+    Step { state, sealed }
 }
 
 fn step_into<M: Machine>(
     mut out: Outbox<M>,
-    mut state: State<M>,
+    state: &mut State<M>,
     handler: impl FnOnce(&mut State<M>, &mut Outbox<M>),
-) -> Step<M> {
+) -> Sealed<M> {
     // Handlers change the durable state in place. Comparing it with this copy afterwards yields the
     // changes to persist, so no handler can forget to record one.
     let before = state.durable.clone();
-    handler(&mut state, &mut out);
-    let changes = state.durable.changes_since(&before);
-    seal(state, changes, out)
+    handler(state, &mut out);
+    seal(state.durable.changes_since(&before), out)
 }
 
 /// Passes an input to its handler. This is for machines that wrap another one, and for the checker.
@@ -460,14 +473,7 @@ pub fn handle<M: Machine>(machine: &M, state: &mut State<M>, input: Input<M>, ou
     }
 }
 
-fn seal<M: Machine>(
-    state: State<M>,
-    changes: Vec<<M::Durable as Durable>::Change>,
-    out: Outbox<M>,
-) -> Step<M> {
+fn seal<M: Machine>(changes: Vec<<M::Durable as Durable>::Change>, out: Outbox<M>) -> Sealed<M> {
     let outputs = out.outputs;
-    Step {
-        state,
-        sealed: Sealed { changes, outputs },
-    }
+    Sealed { changes, outputs }
 }

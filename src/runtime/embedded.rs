@@ -217,7 +217,7 @@ impl From<JournalError> for StartError {
 /// knows which settings may differ between members, and a protocol with leases is unsafe if its
 /// timeouts differ. So after any change of a setting, a node refuses its own journal, and ignores
 /// the members that still have the old settings. An author exempts a setting from the label with
-/// `#[serde(skip)]`, as Raft does with its timeouts.
+/// `#[serde(skip)]`, as Viewstamped Replication does with its timeouts.
 ///
 /// To change a setting on which the members need not agree, keep the label of the node's first
 /// start by calling [`start`] directly. Pass the name `format!("{name}/{}", P::VERSION)`, the

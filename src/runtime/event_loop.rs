@@ -250,7 +250,7 @@ impl<M: Machine, F: Flush<M>, S: Socket, R: Observer<M>> EventLoop<M, F, S, R> {
     /// If the node must stop.
     pub fn restart(&mut self, now: Duration) -> Result<(), Stop> {
         let durable = self.runner.state().durable.clone();
-        let sealed = self.runner.restart(now);
+        let sealed = self.runner.restart(now)?;
         let outcomes = self.runner.outcomes();
         let observed = Observed::Boot { durable, outcomes };
         self.io

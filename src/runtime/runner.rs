@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use crate::statistics::Histogram;
-use quorate_machine::{Coins, Input, Machine, NodeId, Output, Sealed, State, Step};
+use quorate_machine::{Coins, Input, Machine, NodeId, Outbox, Output, Sealed, State, Step, handle};
 
 /// The maximum number of queued messages from a node to itself. Further ones are dropped, which is
 /// safe because any message may be lost.
@@ -25,6 +25,9 @@ pub struct Runner<M: Machine> {
     machine: M,
     me: NodeId,
     state: State<M>,
+    /// True from the start of a batch until it has passed the invariant. Steps change the state in
+    /// place, so a batch that panics or violates the invariant leaves a state that nothing may use.
+    is_spoilt: bool,
     timers: Timers<M::Timer>,
     self_messages: VecDeque<M::Message>,
     delays: Random,
@@ -40,9 +43,9 @@ pub struct Runner<M: Machine> {
 /// A layer between a runner and its machine, by which a simulator watches the machine's steps or
 /// seeds a bug into them. A deployed node has none.
 pub trait Interceptor<M: Machine>: fmt::Debug + Send + Sync {
-    /// Takes a step in place of [`Coins::step`]. `coins` must decide the machine's choices, or a
-    /// recording cannot be replayed.
-    fn step(&mut self, machine: &M, state: State<M>, input: Input<M>, coins: &Coins) -> Step<M>;
+    /// Takes a step in place of the machine's handler. `out` must decide the machine's choices, or
+    /// a recording cannot be replayed.
+    fn handle(&mut self, machine: &M, state: &mut State<M>, input: Input<M>, out: &mut Outbox<M>);
 
     /// The delay of a timer that is set at the time `now`, in place of [`Machine::delay`].
     fn delay(&mut self, machine: &M, timer: &M::Timer, now: Duration) -> Range<Duration>;
@@ -62,25 +65,26 @@ pub enum Effect<M: Machine> {
     Event(M::Event),
 }
 
-/// The error when a machine reaches a state in which [`Machine::holds`] is false, which is a bug in
-/// the protocol. Nothing of the batch was persisted or sent, and the node must stop.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// The error when a machine reaches a state in which [`Machine::holds`] is false. Nothing of the
+/// batch was persisted or sent, and the node must stop.
+#[derive(Clone, PartialEq, Eq, thiserror::Error)]
+#[error("{}", remedy.as_deref().unwrap_or(MISTAKE))]
 pub struct InvariantViolation {
     /// `Debug` output of the machine and the violating state.
     pub state: String,
+    /// The machine's [advice](Machine::remedy), unless the cause is a bug in the protocol.
+    pub remedy: Option<String>,
 }
 
-impl fmt::Display for InvariantViolation {
+/// Leaves out the state, which may hold clients' data: a `main` that fails prints this text.
+impl fmt::Debug for InvariantViolation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "a local invariant is violated, which is a mistake in the protocol: please report it \
-             with the state, which is logged at the level debug"
-        )
+        write!(f, "{self}")
     }
 }
 
-impl std::error::Error for InvariantViolation {}
+const MISTAKE: &str = "a local invariant is violated, which is a mistake in the protocol: please \
+    report it with the state, which is logged at the level debug";
 
 impl<M: Machine> Runner<M> {
     /// Boots the node from the durable state on its disk. Returns the runner and the batch that
@@ -115,6 +119,7 @@ impl<M: Machine> Runner<M> {
             machine,
             me,
             state,
+            is_spoilt: false,
             timers: Timers::default(),
             self_messages: VecDeque::new(),
             delays: Random(seed),
@@ -133,7 +138,7 @@ impl<M: Machine> Runner<M> {
         if self.machine.holds(&self.state) {
             Ok(())
         } else {
-            Err(self.violation(&self.state))
+            Err(self.violation())
         }
     }
 
@@ -143,7 +148,10 @@ impl<M: Machine> Runner<M> {
     }
 
     /// Boots again from the durable state, at the time `now`.
-    pub(crate) fn restart(&mut self, now: Duration) -> Sealed<M> {
+    pub(crate) fn restart(&mut self, now: Duration) -> Result<Sealed<M>, InvariantViolation> {
+        if self.is_spoilt {
+            return Err(self.violation());
+        }
         let coins = Coins::seeded(self.coin_seeds.next());
         let Step { state, sealed } = coins.boot(&self.machine, self.state.durable.clone());
         self.outcomes = coins.outcomes();
@@ -151,7 +159,7 @@ impl<M: Machine> Runner<M> {
         self.timers = Timers::default();
         self.self_messages.clear();
         self.set_timers(now, &sealed);
-        sealed
+        Ok(sealed)
     }
 
     /// The id of the node that the machine runs as. Messages to this id never leave the runner.
@@ -213,14 +221,17 @@ impl<M: Machine> Runner<M> {
     ///
     /// # Errors
     ///
-    /// If the machine violated its own invariant. The state then remains as it was before the
-    /// batch, and the node must stop.
+    /// If the machine violated its own invariant, or an earlier batch did so or panicked. The node
+    /// must then stop. No change and no output of such a batch ever leaves the runner.
     pub fn run_batch(
         &mut self,
         now: Duration,
         inputs: impl IntoIterator<Item = Input<M>>,
     ) -> Result<Option<Sealed<M>>, InvariantViolation> {
-        let mut state = self.state.clone();
+        if std::mem::replace(&mut self.is_spoilt, true) {
+            return Err(self.violation());
+        }
+        let before = self.state.durable.clone();
         let mut batch = None;
         let coins = Coins::seeded(self.coin_seeds.next());
         for _ in 0..TIMERS_PER_BATCH_MAX {
@@ -228,45 +239,42 @@ impl<M: Machine> Runner<M> {
                 break;
             };
             self.timer_lateness.time(now.saturating_sub(due));
-            state = self.step(now, state, Input::Timer(timer), &coins, &mut batch);
+            self.step(now, Input::Timer(timer), &coins, &mut batch);
         }
         let from = self.me;
         for message in std::mem::take(&mut self.self_messages) {
-            let input = Input::Message { from, message };
-            state = self.step(now, state, input, &coins, &mut batch);
+            self.step(now, Input::Message { from, message }, &coins, &mut batch);
         }
         for input in inputs {
-            state = self.step(now, state, input, &coins, &mut batch);
+            self.step(now, input, &coins, &mut batch);
         }
         self.outcomes = coins.outcomes();
-        if !self.machine.still_holds(&self.state, &state) {
-            return Err(self.violation(&state));
+        if !self.machine.still_holds(&before, &self.state) {
+            return Err(self.violation());
         }
-        self.state = state;
+        self.is_spoilt = false;
         Ok(batch)
     }
 
     fn step(
         &mut self,
         now: Duration,
-        state: State<M>,
         input: Input<M>,
         coins: &Coins,
         batch: &mut Option<Sealed<M>>,
-    ) -> State<M> {
+    ) {
         if let Some(recorded_inputs) = &mut self.recorded_inputs {
             recorded_inputs.push(input.clone());
         }
-        let Step { state, sealed } = match &mut self.interceptor {
-            None => coins.step(&self.machine, state, input),
-            Some(interceptor) => interceptor.step(&self.machine, state, input, coins),
-        };
+        let sealed = coins.step_with(&mut self.state, |state, out| match &mut self.interceptor {
+            None => handle(&self.machine, state, input, out),
+            Some(interceptor) => interceptor.handle(&self.machine, state, input, out),
+        });
         self.set_timers(now, &sealed);
         match batch {
             Some(batch) => batch.join(sealed),
             None => *batch = Some(sealed),
         }
-        state
     }
 
     fn set_timers(&mut self, now: Duration, sealed: &Sealed<M>) {
@@ -307,11 +315,12 @@ impl<M: Machine> Runner<M> {
         effects
     }
 
-    fn violation(&self, state: &State<M>) -> InvariantViolation {
-        let state = format!("{:?} {state:?}", self.machine);
+    fn violation(&self) -> InvariantViolation {
+        let remedy = self.machine.remedy(&self.state);
+        let state = format!("{:?} {:?}", self.machine, self.state);
         // The state holds the keys and values of clients, so it is logged only at the debug level.
         tracing::debug!(node = %self.me, event = "invariant_violated", "{state}");
-        InvariantViolation { state }
+        InvariantViolation { state, remedy }
     }
 }
 

@@ -12,6 +12,7 @@ use std::time::Duration;
 use crate::served::{Answer, Command, IssuedId, MemberChange, Members, Served, Stored};
 use changes::{ChangeLog, Readiness};
 use clock_guard::ClockGuard;
+use comparison::Comparison;
 use departure::Departure;
 use metrics::Scrape;
 use notes::Note;
@@ -27,11 +28,12 @@ use quorate_runtime::{EventLoop, Io, Stop};
 use recording::Recorder;
 use requests::{REQUESTS_MAX, Reply, Request, RequestKind, RequestTable};
 use standing::{Facts, Standing};
-use std::sync::mpsc::SyncSender;
+use std::sync::mpsc::{SyncSender, sync_channel};
 
 mod changes;
 mod chaos;
 mod clock_guard;
+mod comparison;
 mod departure;
 pub mod inline_disk;
 pub(crate) mod metrics;
@@ -56,14 +58,17 @@ const PAGE_BYTES: usize = 30_000;
 /// The connection in whose name a member gives itself commands. Those of clients are random.
 const OWN_CONNECTION: u64 = 0;
 
+/// The time between two attempts of a leader to upgrade the state.
+const UPGRADE_INTERVAL: Duration = Duration::from_millis(500);
+
 /// A member of a cluster.
 pub struct Member<M: Served, F, S> {
     event_loop: EventLoop<M, F, S, Watch>,
     requests: RequestTable<M>,
     batches: Histogram,
     changes: ChangeLog,
-    /// The copy of the state that each connection is exporting, by connection.
-    exports: BTreeMap<u64, State<M>>,
+    /// The copy of the state that each connection is exporting, with its keys if that is all data.
+    exports: BTreeMap<u64, (State<M>, Option<Keyspace>)>,
     /// For each connection with a `FETCH` in progress, the bytes that it has not been sent yet.
     fetches: BTreeMap<u64, std::vec::IntoIter<u8>>,
     /// A request that may run only when all earlier batches are durable: a step of `quorate
@@ -76,6 +81,11 @@ pub struct Member<M: Served, F, S> {
     /// The reason why clients cannot use this member's port, if there is one.
     port_fault: Option<String>,
     standing: Standing,
+    comparison: Comparison,
+    /// The time of the latest batch.
+    now: Duration,
+    /// The time before which a leader does not try another upgrade of the state.
+    next_upgrade: Duration,
     /// `Some` once the member was asked to stop.
     departure: Option<Departure>,
 }
@@ -109,7 +119,14 @@ pub(crate) enum Exclusion {
     Rejected(NodeId),
     /// Other members have committed a membership that does not include this member.
     Removed(NodeId),
+    /// This member has applied other data than these, and no quorum has applied the same.
+    Differs(NodeId, NodeSet),
+    /// A leader, the second node, has another entry at this position than this member has
+    /// committed.
+    Contradicted(NodeId, NodeId, u64),
 }
+
+const DIFFERING: &str = "see \"Members that differ\" in quorate's book";
 
 impl fmt::Display for Exclusion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -117,8 +134,22 @@ impl fmt::Display for Exclusion {
             Self::Rejected(node) => write!(
                 f,
                 "{node} has less on its disk than it had and takes no part: run `quorate replace \
-                 {}`",
+                 {}`. If most members say this, as they do after snapshots of their volumes were \
+                 put back, see \"A lost majority\" in quorate's book, and `quorate salvage`",
                 node.0
+            ),
+            Self::Differs(node, others) => write!(
+                f,
+                "{node} has applied other data than {others}, and takes no part. A disk has lost \
+                 data, or `apply` is not deterministic. Stop this member, save what only it has \
+                 with `quorate salvage`, and then `quorate replace` it: {DIFFERING}"
+            ),
+            Self::Contradicted(node, leader, position) => write!(
+                f,
+                "{node} has committed an entry at position {position} that the leader {leader} \
+                 lacks, and takes no part. A disk has lost data. Do not restart {node} while \
+                 {leader} runs, or the entry is lost. Stop all members, and save the data of each \
+                 with `quorate salvage`: {DIFFERING}"
             ),
             Self::Removed(node) => write!(
                 f,
@@ -184,6 +215,9 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             listed: NodeSet::EMPTY,
             port_fault: None,
             standing: Standing::new(node, has_progress),
+            comparison: Comparison::default(),
+            now: Duration::ZERO,
+            next_upgrade: Duration::ZERO,
             departure: None,
         })
     }
@@ -219,6 +253,10 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     /// Sets the reason why clients cannot use this member's port. With one, the member is not
     /// ready, which halts a rolling restart. The other members still count on it.
     pub(crate) fn set_port_fault(&mut self, fault: Option<String>) {
+        if let (None, Some(why)) = (&self.port_fault, &fault) {
+            let node = self.event_loop.node_id();
+            tracing::error!(%node, event = "certificate_invalid", "{why}");
+        }
         self.port_fault = fault;
     }
 
@@ -232,9 +270,14 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         });
     }
 
+    /// True if the member was asked to stop and has handed over, so that its port is to close.
+    pub(crate) fn is_draining(&self) -> bool {
+        self.departure.as_ref().is_some_and(Departure::is_draining)
+    }
+
     /// True if the member was asked to stop, and has nothing left to wait for except its disk.
-    pub(crate) fn has_left(&self, now: Duration) -> bool {
-        let is_idle = self.requests.waiting() == 0 && self.held.is_empty();
+    pub(crate) fn has_left(&self, now: Duration, has_clients: bool) -> bool {
+        let is_idle = !has_clients && self.requests.waiting() == 0 && self.held.is_empty();
         let departure = self.departure.as_ref();
         departure.is_some_and(|it| it.is_over(now, is_idle, self.requests.timeout))
     }
@@ -258,6 +301,40 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         self.call(now, OWN_CONNECTION, (None, transfer), reply_to)
     }
 
+    /// At a leader, returns the call that upgrades the state, once all members can.
+    fn upgrade(&mut self, now: Duration) -> Result<Option<M::Call>, Stop> {
+        if now < self.next_upgrade {
+            return Ok(None);
+        }
+        self.next_upgrade = now + UPGRADE_INTERVAL;
+        let me = self.event_loop.node_id();
+        let command = self
+            .membership()
+            .filter(|_| self.leader() == Some(me))
+            .and_then(|it| {
+                let transport = &self.event_loop.io().transport;
+                let revisions = it.nodes.iter().map(|node| transport.revision_with(node));
+                // The minimum is `None` if some member is not connected.
+                let members = self.event_loop.machine().as_members()?;
+                members.upgrade(self.state(), revisions.min()??)
+            });
+        command.map_or(Ok(None), |it| {
+            self.call(now, OWN_CONNECTION, (None, it), sync_channel(1).0)
+        })
+    }
+
+    /// The leader, if the protocol has leaders and this member knows one.
+    pub(crate) fn leader(&self) -> Option<NodeId> {
+        self.event_loop.machine().leadership(self.state())?.leader
+    }
+
+    /// The members that this one has found to have applied other data.
+    pub fn differing(&self) -> NodeSet {
+        let contradiction = self.event_loop.machine().contradiction(self.state());
+        let leader = contradiction.map(|(leader, _)| leader);
+        self.comparison.differing().iter().chain(leader).collect()
+    }
+
     /// Runs one batch of the event loop without blocking. Takes no requests while too many batches
     /// wait for the disk. Returns the fault that a client asks the caller to inject, if any.
     ///
@@ -273,6 +350,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         requests: impl Iterator<Item = Request>,
         clock: impl Fn() -> Duration,
     ) -> Result<Option<Chaos>, Stop> {
+        self.now = now;
         let exclusion = self.exclusion();
         let membership = self.membership();
         let transport = &mut self.event_loop.io_mut().transport;
@@ -289,13 +367,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             return Ok(None);
         }
         if is_stranded {
-            let node = self.event_loop.node_id();
-            tracing::warn!(
-                node = %node,
-                event = "clock_set_back",
-                "{node} drops its waiting requests, because the clocks were set back"
-            );
-            self.restart_machine(now)?;
+            self.drop_stranded_requests(now)?;
         }
         if let Some(request) = self.barrier.take() {
             self.handle(now, request)?;
@@ -304,6 +376,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         let mut chaos = None;
         if self.event_loop.has_room() {
             calls.extend(self.depart(now)?);
+            calls.extend(self.upgrade(now)?);
             for held in std::mem::take(&mut self.held) {
                 calls.extend(self.stamp_and_call(now, held)?);
             }
@@ -334,6 +407,10 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
                 .is_none_or(|(guard, it)| guard.admits(it))
         };
         let events = self.event_loop.run_batch_admitting(now, calls, admits)?;
+        if let Some(applied) = self.event_loop.machine().applied(self.state()) {
+            self.comparison
+                .record(now, self.event_loop.node_id(), applied);
+        }
         // Clock probes from other members are answered at once, because any delay makes the
         // comparison of clocks less precise. The probes for a new batch leave at once too.
         let is_urgent = self.event_loop.io().transport.has_notes() || !self.held.is_empty();
@@ -343,6 +420,16 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         self.answer(clock, events)?;
         self.log_changes(now);
         Ok(chaos)
+    }
+
+    fn drop_stranded_requests(&mut self, now: Duration) -> Result<(), Stop> {
+        let node = self.event_loop.node_id();
+        tracing::warn!(
+            node = %node,
+            event = "clock_set_back",
+            "{node} drops its waiting requests, because the clocks were set back"
+        );
+        self.restart_machine(now)
     }
 
     /// True if the machine waits for a request whose timestamp is now too far in the future to be
@@ -366,12 +453,14 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     fn exchange_notes(&mut self, uptime: impl Fn() -> Duration) -> bool {
         let witnesses = self.clock_witnesses();
         let awaited = self.awaited_round();
+        let me = self.event_loop.node_id();
         let transport = &mut self.event_loop.io_mut().transport;
         let mut on_clocks = Vec::new();
         for (from, note) in transport.take_notes() {
             match note {
                 Note::Clock(message) => on_clocks.push((from, message)),
                 Note::Standing(report) => self.standing.on_report(uptime(), from, report),
+                Note::Applied(theirs) => self.comparison.on_report(uptime(), (me, from), theirs),
             }
         }
         let (Some(guard), Some(witnesses)) = (&mut self.clock_guard, witnesses) else {
@@ -390,9 +479,13 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             return;
         };
         let others = self.listed.difference(self.event_loop.node_id().into());
+        let applied = self.event_loop.machine().applied(self.state());
         let transport = &mut self.event_loop.io_mut().transport;
         for other in others {
             transport.send_note(other, &Note::Standing(report));
+            if let Some(applied) = applied {
+                transport.send_note(other, &Note::Applied(applied));
+            }
         }
     }
 
@@ -595,14 +688,20 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     /// Returns `None` if it may take part.
     pub(crate) fn exclusion(&self) -> Option<Exclusion> {
         let me = self.event_loop.node_id();
+        let machine = self.event_loop.machine();
+        let is_quorum = |members| machine.is_quorum(self.state(), members);
+        if let Some((leader, position)) = machine.contradiction(self.state()) {
+            return Some(Exclusion::Contradicted(me, leader, position));
+        } else if self.comparison.must_stop(self.now, me, is_quorum) {
+            return Some(Exclusion::Differs(me, self.differing()));
+        }
         let roster = self.roster()?;
         let own = self.membership();
         let reported = roster
             .reported_membership()
             .filter(|it| own.is_some_and(|own| own.index <= it.index));
         let counts = |node: &NodeId| reported.or(own).is_none_or(|it| it.nodes.contains(*node));
-        let members = self.event_loop.machine().as_members();
-        let byzantine_max = members.map_or(0, Members::byzantine_max);
+        let byzantine_max = machine.as_members().map_or(0, Members::byzantine_max);
         if roster.rejecting().filter(counts).count() > byzantine_max {
             return Some(Exclusion::Rejected(me));
         }
@@ -718,7 +817,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             None => format!(
                 "ERR {} cannot take {node} back with an empty disk: see \"A lost disk\" in \
                  quorate's book",
-                M::NAME
+                self.event_loop.machine().name()
             ),
         })
     }
@@ -760,7 +859,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     }
 
     fn fetch_requests(&mut self, connection: u64) -> Value {
-        let Some(state) = self.exports.get(&connection) else {
+        let Some((state, _)) = self.exports.get(&connection) else {
             return done(Err("begin with EXPORT without a key"));
         };
         let ids = self.event_loop.machine().as_request_ids();
@@ -789,20 +888,21 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     /// so that all pages show the same moment. The copy is cheap, because it shares the memory of
     /// the state's persistent collections.
     fn export(&mut self, connection: u64, after: Option<Bytes>) -> Value {
-        if after.is_none() {
-            self.exports.insert(connection, self.state().clone());
-        }
-        let Some(state) = self.exports.get(&connection) else {
-            return done(Err("begin with EXPORT without a key"));
-        };
         let machine = self.event_loop.machine();
-        if let Some(transactions) = machine.as_transactions() {
-            return page(transactions.keyspace(state), after);
+        if after.is_none() {
+            let state = self.state().clone();
+            let all = machine.as_full_copy().map(|it| it.export(&state));
+            self.exports.insert(connection, (state, all));
         }
+        let state = match self.exports.get(&connection) {
+            None => return done(Err("begin with EXPORT without a key")),
+            Some((_, Some(keyspace))) => return page(keyspace, after),
+            Some((state, None)) => state,
+        };
         let Some(export) = machine.as_export() else {
             return done(Err(format!(
                 "{} is no replicated key-value store: use `quorate backup`",
-                M::NAME
+                self.event_loop.machine().name()
             )));
         };
         let after = after.map(|key| String::from_utf8_lossy(&key).into());
@@ -825,6 +925,13 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         let resident = memory_stats::memory_stats().map(|it| it.physical_mem.to_string());
         states.extend(resident.map(|bytes| ("used_memory_rss", bytes)));
         states.push(("ready", self.unreadiness().unwrap_or_else(|| "yes".into())));
+        if self.event_loop.machine().applied(self.state()).is_some() {
+            states.push((
+                "leader",
+                self.leader().map_or("none".into(), |it| it.to_string()),
+            ));
+            states.push(("differing", self.differing().to_string()));
+        }
         if let Some(guard) = &self.clock_guard {
             let clock = match guard.doubt() {
                 None => "agrees",
@@ -870,15 +977,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             let _ = reply_to.try_send(Reply::Value(refusal));
             return Ok(None);
         }
-        let is_draining = self.departure.as_ref().is_some_and(Departure::is_draining);
         let machine = self.event_loop.machine();
         let value = match kind {
-            RequestKind::Command(_) | RequestKind::Once(..) if is_draining => {
-                Value::Error(format!(
-                    "BUSY {} is stopping, and the command was not executed: use another member",
-                    self.event_loop.node_id()
-                ))
-            }
             RequestKind::Command(command) => {
                 return self.take_command(now, connection, (None, command), reply_to);
             }
@@ -962,7 +1062,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         } = self.event_loop.io();
         let stored = self.stored();
         let scrape = Scrape {
-            protocol: M::NAME,
+            protocol: self.event_loop.machine().name(),
             node: self.event_loop.node_id(),
             has_keys: transport.has_keys(),
             channels: transport.connected(),
@@ -1002,7 +1102,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             .iter()
             .map(|Stored { name, count, .. }| format!("stored_{name}:{count}\r\n"))
             .chain([format!("uncollected:{}\r\n", uncollected(&stored))]);
-        format!("# {}\r\n", M::NAME) + &lines.chain(stored_lines).collect::<String>()
+        let name = self.event_loop.machine().name();
+        format!("# {name}\r\n") + &lines.chain(stored_lines).collect::<String>()
     }
 
     /// The counts of the items that the machine keeps besides live data, such as tombstones.

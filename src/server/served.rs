@@ -12,8 +12,11 @@
 //! | [`Sessions`] | causal guarantees for a client that changes members | `causal`; `database` where the last write wins |
 //! | [`Members`] | changing members, and the return of one with an empty disk | `raft`, `pbft`, `database`, `membership`, `cache`, `log` |
 //! | [`Export`] | the list of keys | `register`, `store`, `gossip`, `causal`, `database` |
+//! | [`FullCopy`] | all data from one member, running or not | `raft`, `pbft` |
 //! | [`Transactions`] | a keyspace with transactions and expiring keys | `raft`, `pbft` |
 //! | [`Audit`] | the order of commands or writes, for checks of recordings | `raft`, `pbft`, `database` |
+//!
+//! [`own`] serves any machine without such glue, and [`state`] a state machine on `raft`.
 //!
 //! Generic code cannot ask whether a type implements a trait. So a machine announces each
 //! capability by one method of [`Served`], such as [`Served::as_export`], which returns
@@ -28,6 +31,7 @@ use quorate_protocols::timeouts::Timeout;
 use crate::settings::timeouts::{self, TimeoutError};
 use crate::settings::{Cluster, ConfigurationError};
 
+mod any;
 mod built_in;
 mod calls;
 mod commands;
@@ -38,15 +42,16 @@ pub(crate) mod imported;
 mod members;
 pub mod own;
 mod request_ids;
+pub mod state;
 
-#[cfg(feature = "built-in")]
-pub(crate) use built_in::maelstrom;
 pub use built_in::{BuiltIn, Visitor, pbft};
+#[cfg(feature = "built-in")]
+pub(crate) use built_in::{maelstrom, without_glue};
 pub use calls::{Audit, Calls, Sessions};
 pub use commands::{Answer, Command, MemberChange};
-pub use export::{Export, Salvaged, Transactions};
+pub use export::{Export, FullCopy, Salvaged, Transactions};
 pub use factory::{Factory, FromSettings};
-pub use health::{Health, Leadership, Limit, Progress, Stored};
+pub use health::{Applied, Health, Leadership, Limit, Progress, Stored};
 pub(crate) use members::Mark;
 pub use members::{Members, RebuildRefusal, Rebuilder};
 pub use request_ids::{IssuedId, RememberedRequest, RequestIds, Serials};
@@ -114,6 +119,11 @@ pub trait Served: Calls + Health {
 
     /// This machine, if it lists its keys.
     fn as_export(&self) -> Option<&dyn Export<Self>> {
+        None
+    }
+
+    /// This machine, if each member has all data.
+    fn as_full_copy(&self) -> Option<&dyn FullCopy<Self>> {
         None
     }
 

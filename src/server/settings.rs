@@ -270,6 +270,11 @@ pub struct LocalMember {
 }
 
 impl Cluster {
+    /// The number that tells this cluster's request ids and session tokens from those of others.
+    pub(crate) fn checksum(&self) -> u32 {
+        crc32fast::hash(format!("{} {}", self.protocol.name, self.id).as_bytes())
+    }
+
     /// The ids of all members, including spares.
     pub fn group(&self) -> Group {
         self.members.keys().copied().collect()
@@ -424,7 +429,10 @@ pub enum ConfigurationError {
     )]
     NoSpares(&'static str),
     /// The protocol (first field) cannot change this part of its settings (second field).
-    #[error("{0} cannot change its {1}: move to a new cluster with `quorate export` and `import`")]
+    #[error(
+        "{0} cannot change its {1}: move to a new cluster with `quorate export` and `import`, or \
+         by your own calls if the protocol has no export"
+    )]
     Unchangeable(&'static str, &'static str),
     /// A host name that this node is to listen on does not resolve.
     #[error("a host name of {0} has no address: correct it, or the name service")]

@@ -8,7 +8,7 @@ use std::ops::{Bound, RangeBounds};
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quorate_machine::{Map, NodeId, NodeSet, Seq, Value};
+use quorate_machine::{Erased, Map, MapOf, NodeId, NodeSet, Seq, Tree, Typed, Value};
 use serde::de::DeserializeOwned;
 use serde::de::value::{Error as ValueError, MapDeserializer, SeqDeserializer};
 use serde::{Deserialize, Serialize};
@@ -66,9 +66,17 @@ fn assert_coherent<T: Value>(left: &T, right: &T) {
 
 /// Checks that a value survives both encodings, and that both are those of its model.
 fn assert_encoded_as<T: Value, M: Serialize>(value: &T, model: &M) {
+    assert_bytes_as(value, model);
+    assert_json_as(value, model);
+}
+
+fn assert_bytes_as<T: Value, M: Serialize>(value: &T, model: &M) {
     let bytes = postcard::to_stdvec(value).unwrap();
     assert_eq!(bytes, postcard::to_stdvec(model).unwrap());
     assert_eq!(postcard::from_bytes::<T>(&bytes).as_ref(), Ok(value));
+}
+
+fn assert_json_as<T: Value, M: Serialize>(value: &T, model: &M) {
     let text = serde_json::to_string(value).unwrap();
     assert_eq!(text, serde_json::to_string(model).unwrap());
     assert_eq!(&serde_json::from_str::<T>(&text).unwrap(), value);
@@ -318,8 +326,8 @@ fn map_ops(keys: u16) -> impl Strategy<Value = Vec<Move<MapOp>>> {
 
 type Model = BTreeMap<u16, u8>;
 
-fn apply_to_map(op: &MapOp, map: &mut Map<u16, u8>, model: &mut Model) {
-    let collect = |entries: &[(u16, u8)]| -> (Map<u16, u8>, Model) {
+fn apply_to_map<T: Tree<u16, u8>>(op: &MapOp, map: &mut MapOf<u16, u8, T>, model: &mut Model) {
+    let collect = |entries: &[(u16, u8)]| -> (MapOf<u16, u8, T>, Model) {
         (
             entries.iter().copied().collect(),
             entries.iter().copied().collect(),
@@ -372,7 +380,7 @@ fn apply_to_map(op: &MapOp, map: &mut Map<u16, u8>, model: &mut Model) {
     }
 }
 
-fn assert_map_is(map: &Map<u16, u8>, model: &Model, keys: u16) {
+fn assert_map_is<T: Tree<u16, u8>>(map: &MapOf<u16, u8, T>, model: &Model, keys: u16) {
     assert_eq!(map.len(), model.len());
     assert_eq!(map.is_empty(), model.is_empty());
     assert!(map.iter().eq(model));
@@ -384,6 +392,7 @@ fn assert_map_is(map: &Map<u16, u8>, model: &Model, keys: u16) {
     for key in 0..=keys {
         assert_eq!(map.get(&key), model.get(&key));
         assert_eq!(map.contains_key(&key), model.contains_key(&key));
+        assert_eq!(map.first_from(&key), model.range(key..).next());
     }
     let mut ours = map.iter();
     let mut theirs = model.iter();
@@ -400,11 +409,15 @@ fn assert_map_is(map: &Map<u16, u8>, model: &Model, keys: u16) {
 
 /// Builds the same content in other orders and with removals, and checks that there is no
 /// difference.
-fn assert_independent_of_history(map: &Map<u16, u8>, model: &Model, keys: u16) {
+fn assert_independent_of_history<T: Tree<u16, u8>>(
+    map: &MapOf<u16, u8, T>,
+    model: &Model,
+    keys: u16,
+) {
     let entries = || model.iter().map(|(key, value)| (*key, *value));
-    let forwards: Map<u16, u8> = entries().collect();
-    let backwards: Map<u16, u8> = entries().rev().collect();
-    let mut detour: Map<u16, u8> = (0..keys + 20).map(|key| (key, 0)).collect();
+    let forwards: MapOf<u16, u8, T> = entries().collect();
+    let backwards: MapOf<u16, u8, T> = entries().rev().collect();
+    let mut detour: MapOf<u16, u8, T> = (0..keys + 20).map(|key| (key, 0)).collect();
     detour.extend(entries());
     for key in (0..keys + 20).filter(|key| !model.contains_key(key)) {
         detour.remove(&key);
@@ -416,7 +429,10 @@ fn assert_independent_of_history(map: &Map<u16, u8>, model: &Model, keys: u16) {
 }
 
 /// Checks the entries that differ between two versions of a map.
-fn assert_changes_are_those_of(newer: &(Map<u16, u8>, Model), older: &(Map<u16, u8>, Model)) {
+fn assert_changes_are_those_of<T: Tree<u16, u8>>(
+    newer: &(MapOf<u16, u8, T>, Model),
+    older: &(MapOf<u16, u8, T>, Model),
+) {
     let changed = newer
         .1
         .iter()
@@ -426,8 +442,8 @@ fn assert_changes_are_those_of(newer: &(Map<u16, u8>, Model), older: &(Map<u16, 
     assert!(newer.0.removed_since(&older.0).eq(removed));
 }
 
-fn run_map(moves: &[Move<MapOp>], keys: u16) {
-    let versions = versions(moves, apply_to_map);
+fn run_map_with<T: Tree<u16, u8>>(moves: &[Move<MapOp>], keys: u16) {
+    let versions = versions(moves, apply_to_map::<T>);
     for (map, model) in &versions {
         assert_map_is(map, model, keys);
     }
@@ -437,6 +453,11 @@ fn run_map(moves: &[Move<MapOp>], keys: u16) {
         assert_changes_are_those_of(&pair[0], &pair[1]);
         assert_changes_are_those_of(&pair[1], &pair[0]);
     }
+}
+
+fn run_map(moves: &[Move<MapOp>], keys: u16) {
+    run_map_with::<Erased>(moves, keys);
+    run_map_with::<Typed<u16, u8>>(moves, keys);
 }
 
 fn bound(keys: u16) -> impl Strategy<Value = Bound<u16>> {
@@ -833,7 +854,9 @@ proptest! {
         prop_assert_eq!(ours.is_disjoint(theirs), left.is_disjoint(&right));
         prop_assert_eq!(ours == theirs, left == right);
         let word = left.iter().fold(0, |word, node| word | 1_u64 << node.0);
-        assert_encoded_as(&ours, &word);
+        // A word on the wire, and a list where people read it.
+        assert_bytes_as(&ours, &word);
+        assert_json_as(&ours, &left);
         assert_coherent(&ours, &theirs);
         let text: Vec<String> = left.iter().map(NodeId::to_string).collect();
         prop_assert_eq!(format!("{ours:?} {ours}"), format!("{{{0}}} {{{0}}}", text.join(", ")));

@@ -623,7 +623,7 @@ impl Machine for Invariants {
         self.holds || state.volatile
     }
 
-    fn still_holds(&self, _: &State<Self>, _: &State<Self>) -> bool {
+    fn still_holds(&self, (): &Self::Durable, _: &State<Self>) -> bool {
         self.still_holds
     }
 }

@@ -114,6 +114,7 @@ fn locks_are_per_key() {
             | Event::Voted { .. }
             | Event::Decided { .. }
             | Event::TimedOut { .. }
+            | Event::Value { .. }
             | Event::Refused { .. } => None,
         })
         .collect();
@@ -132,5 +133,10 @@ pub(crate) fn some_writes() -> impl Strategy<Value = Writes> {
 
 pub(crate) fn call() -> impl Strategy<Value = Call> {
     let branches = vec((node(), some_writes()), 0..4).prop_map(Map::from_iter);
-    any_of! { Call::Begin { call_id, branches: branches } }
+    any_of! {
+        Call::Begin { call_id, branches: branches },
+        Call::Get { call_id, key: "[xy]" },
+        Call::Veto { call_id, key: "[xy]" },
+        Call::Allow { call_id, key: "[xy]" },
+    }
 }

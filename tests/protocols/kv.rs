@@ -2,6 +2,7 @@
 
 use proptest::collection::vec;
 use proptest::prelude::*;
+use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::kv::{Operation, Record, Records, Reply, RequestId, Seen};
 
 pub(crate) mod strategies;
@@ -159,4 +160,18 @@ fn an_id_of_the_future_is_refused() {
     let operation = Operation::Get { key: "x".into() };
     assert_eq!(records.look(&1, request_id, &operation, 5), Seen::Forgotten);
     assert_eq!(records.look(&1, request_id, &operation, 6), Seen::Fresh);
+}
+
+proptest! {
+    /// The lengths are those around the limit up to which a string is kept inline.
+    #[test]
+    fn byte_strings_compare_as_their_bytes(
+        common in vec(0_u8..2, 0..24),
+        ends in [vec(0_u8..2, 0..4), vec(0_u8..2, 0..4)],
+    ) {
+        let [ours, theirs] = ends.each_ref().map(|end| Bytes::concat(&[&common, end]));
+        prop_assert_eq!(&ours, &Bytes::from(&[&common[..], &ends[0]].concat()));
+        prop_assert_eq!(ours.cmp(&theirs), ends[0].cmp(&ends[1]));
+        prop_assert_eq!(ours == theirs, ends[0] == ends[1]);
+    }
 }

@@ -41,7 +41,7 @@ fn output_of(arguments: &str) -> String {
 fn each_demonstration_succeeds() {
     let results = [
         ("raft", "INCR n, 100 times -> 400"),
-        ("cap", "every node: GET colour -> blue"),
+        ("cap", "n2: Get colour -> blue"),
     ];
     thread::scope(|scope| {
         for (protocol, result) in results {

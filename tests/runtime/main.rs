@@ -16,6 +16,7 @@ mod counters;
 mod database;
 mod deadlines;
 mod demo;
+mod every_protocol;
 mod formats;
 mod fuzz;
 mod hot_keys;
@@ -34,6 +35,7 @@ mod nemesis;
 mod node;
 mod observed;
 mod operations;
+mod own_state;
 mod pbft;
 mod placement;
 #[path = "../udp-adapter/plain.rs"]

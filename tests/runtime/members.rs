@@ -10,6 +10,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_machine::NodeId;
+use quorate_server::command::Registry;
 use quorate_server::command::local_cluster::{Launch, LocalCluster, Process};
 use quorate_server::command::loopback::free_addresses;
 use quorate_server::member::Value;
@@ -34,7 +35,7 @@ pub(crate) fn profile(protocol: &str) -> Profile {
     if protocol == AGREED {
         return profile("database").with_writes(Writes::Agreed).unwrap();
     }
-    Profile::select(&BuiltIn::profiles(), Some(protocol)).unwrap()
+    Profile::select(&Registry::built_in().profiles(), Some(protocol)).unwrap()
 }
 
 /// The `quorate` command with these arguments, separated by spaces.

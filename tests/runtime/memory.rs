@@ -311,6 +311,7 @@ fn a_received_snapshot_shares_unchanged_values_with_the_old_store() {
         position: raft::Position { term, index },
         members: None,
         forgotten: 0,
+        digest: store.digest,
         offset: 0,
         pieces: pieces.collect(),
         rest: raft::Rest::Nothing,

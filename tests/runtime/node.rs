@@ -230,7 +230,7 @@ fn a_batch_writes_all_its_changes_at_once() {
 }
 
 #[test]
-fn a_violated_invariant_discards_the_batch() {
+fn a_violated_invariant_discards_the_batch_and_refuses_all_later_ones() {
     let mut node = boot(1);
     run_batch(&mut node, ms(0), vec![Call::Store(5)]);
     let inputs = [12, 13].map(|number| Input::Call(Call::Store(number)));
@@ -240,7 +240,9 @@ fn a_violated_invariant_discards_the_batch() {
         !violation.to_string().contains("13"),
         "the message shows no data"
     );
-    assert_eq!(node.state().durable, Largest(5));
+    // The state was changed in place, so even a batch that would mend it must release nothing.
+    let mending = [Input::Call(Call::Store(14))];
+    assert!(node.run_batch(ms(0), mending).is_err());
 }
 
 /// A disk that is full after `room` changes.

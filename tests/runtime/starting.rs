@@ -220,3 +220,25 @@ fn a_waiting_member_takes_the_journal_that_is_rebuilt_for_it() {
     eventually("its admission", || members.info(1, "ready") == "yes");
     assert_eq!(members.info(1, "keys"), "1");
 }
+
+#[test]
+fn bootstrap_says_if_it_could_ask_nobody() {
+    let mut members = Members::prepare("raft", 3, "");
+    let warning = "no other member answered";
+    assert!(bootstrap(&members, 1, "").1.contains(warning));
+    members.serve(0, "");
+    assert!(!bootstrap(&members, 1, "").1.contains(warning));
+}
+
+#[test]
+fn a_member_tells_systemd_when_it_has_started() {
+    let mut members = Members::prepare("raft", 3, "");
+    let path = members.directory.path().join("notify");
+    let systemd = std::os::unix::net::UnixDatagram::bind(&path).unwrap();
+    systemd.set_read_timeout(Some(TIMEOUT)).unwrap();
+    members.wrapper = vec!["env".into(), format!("NOTIFY_SOCKET={}", path.display())];
+    members.serve(0, "");
+    let mut notice = [0; 64];
+    systemd.recv(&mut notice).unwrap();
+    assert!(notice.starts_with(b"READY=1"));
+}

@@ -1,5 +1,6 @@
 //! A member that is asked to stop, and the guide's restart of one member after the other.
 
+use std::net::TcpStream;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::thread;
 use std::time::Duration;
@@ -36,18 +37,17 @@ fn a_leader_of_raft_hands_over_before_it_stops() {
 }
 
 /// Sends a write to a member that is cut off, and SIGTERM once that write is in progress. Calls
-/// `then` when the member refuses further commands. Returns the reply to the write, if any.
+/// `then` when the member has closed its port and an idle connection. Returns the reply to the
+/// write, if any.
 fn stop_during_a_write(
     members: &mut Members,
     id: usize,
     then: impl FnOnce(&mut Members),
 ) -> Option<String> {
-    let ids = 0..members.settings.len();
-    let others: Vec<_> = ids
-        .filter(|it| *it != id)
-        .map(|it| it.to_string())
-        .collect();
-    members.ask(id, &format!("CHAOS CUT {}", others.join(" ")));
+    // The others cut the links, because the member itself will take no command to heal them.
+    for other in members.running().into_iter().filter(|it| *it != id) {
+        members.ask(other, &format!("CHAOS CUT {id}"));
+    }
     let mut client = members.connect_patiently(id);
     let write = thread::spawn(move || client.ask(&["SET", "colour", "green"]));
     let pending = match members.cluster.protocol.name {
@@ -56,15 +56,12 @@ fn stop_during_a_write(
         _ => "stored_pending_operations",
     };
     eventually("the write", || members.info(id, pending) != "0");
+    let mut idle = members.connect(id);
     members.signal(id, "TERM");
-    eventually("its notice", || {
-        members.info(id, "ready").ends_with("is stopping")
+    eventually("the end of the connection", || idle.ask(&["PING"]).is_err());
+    eventually("the closing of the port", || {
+        TcpStream::connect(members.addresses()[id]).is_err()
     });
-    let refusal = members.ask(id, "SET colour red");
-    assert!(
-        refusal.starts_with(&format!("BUSY n{id} is stopping")),
-        "{refusal}"
-    );
     then(members);
     let reply = write.join().unwrap().ok();
     reply.map(|it| display(&it))
@@ -77,7 +74,11 @@ fn a_stopping_member_answers_the_commands_in_progress() {
         let mut members = acquainted(&options, count);
         put(&members, "shape round");
         let id = (members.leader() + 1) % count;
-        let heal = |members: &mut Members| drop(members.ask(id, "CHAOS HEAL"));
+        let heal = |members: &mut Members| {
+            for other in (0..count).filter(|it| *it != id) {
+                members.ask(other, "CHAOS HEAL");
+            }
+        };
         let reply = stop_during_a_write(&mut members, id, heal);
         assert_eq!(reply.as_deref(), Some("OK"), "{protocol}");
         members.await_stop(id);
@@ -132,5 +133,30 @@ fn a_rolling_restart_under_load_and_with_delays_fails_no_command() {
                 eventually("its return", || members.info(id, "ready") == "yes");
             }
         });
+    }
+}
+
+/// A client that finds its connection closed connects elsewhere. It must never be told `BUSY`.
+#[test]
+fn a_stopping_member_refuses_no_command() {
+    for protocol in ["raft", "store", "gossip", AGREED] {
+        let mut members = acquainted(&format!("{protocol} {LONG_DEADLINE}"), 3);
+        let id = members.leader();
+        let writes = AtomicI64::new(0);
+        let clients: Vec<_> = (0..8).map(|_| members.connect_patiently(id)).collect();
+        thread::scope(|scope| {
+            for (number, mut client) in clients.into_iter().enumerate() {
+                let writes = &writes;
+                scope.spawn(move || {
+                    while let Ok(reply) = client.ask(&["SET", &format!("key{number}"), "a"]) {
+                        assert_eq!(display(&reply), "OK", "{protocol}");
+                        writes.fetch_add(1, Ordering::Relaxed);
+                    }
+                });
+            }
+            eventually("some writes", || 50 < writes.load(Ordering::Relaxed));
+            members.signal(id, "TERM");
+        });
+        members.await_stop(id);
     }
 }

@@ -431,3 +431,25 @@ fn a_password_is_changed_without_refusing_a_client() {
     // The caller was started with the old password, and makes its first connection only now.
     eventually("a call", || client.call(&["GET", "a"], TIMEOUT).is_ok());
 }
+
+#[test]
+fn a_member_is_not_ready_once_its_certificate_has_expired() {
+    let mut members = prepare("register", 1, "", SERVER);
+    // Before version 3.4, only `openssl ca` can choose the end to the second.
+    let script = "set -e; : >index; echo 01 >serial
+        printf '[ca]\\ndefault_ca=it\\n[it]\\ndatabase=index\\nserial=serial\\nnew_certs_dir=.\\n\
+            default_md=sha256\\npolicy=any\\ncopy_extensions=copy\\n[any]\\nCN=optional\\n' >ca.cnf
+        openssl req -new -config /dev/null -key member.pem -subj /CN=member -out member.csr \
+            -addext subjectAltName=DNS:localhost
+        openssl ca -batch -notext -config ca.cnf -cert ca.crt -keyfile ca.pem -in member.csr \
+            -out member.crt -enddate $(date -u -d '+8 seconds' +%y%m%d%H%M%SZ)";
+    let mut shell = Command::new("sh");
+    let issued = run(shell.args(["-c", script]).current_dir(file(&members, ".")));
+    assert_eq!(issued.status, 0, "{}", issued.errors);
+    let admin = free_addresses(1).unwrap()[0].1;
+    members.serve(0, &format!("--admin={admin}"));
+    eventually("readiness", || http(admin, "GET /readyz").contains(" 200 "));
+    eventually("the expiry", || {
+        http(admin, "GET /readyz").contains("it has expired")
+    });
+}

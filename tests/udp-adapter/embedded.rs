@@ -11,7 +11,8 @@ use quorate_machine::protocol::{Answer, Member, Node, Numbered, Protocol};
 use quorate_machine::{CallId, NodeId, NodeSet, state};
 use quorate_papers::epidemics::{self, Epidemics};
 use quorate_papers::raft::{Command, Raft};
-use quorate_protocols::consensus::raft::{Message, Replicated, StateMachine, Timeouts};
+use quorate_protocols::consensus::vsr::Vsr;
+use quorate_protocols::values::kv::{Operation, Reply};
 use quorate_runtime::journal::BATCHES_IN_FLIGHT_MAX;
 use quorate_runtime::{
     CallError, EventsError, Handle, Options, Security, StartError, start, start_protocol,
@@ -27,8 +28,6 @@ state! {
     /// A protocol for one node, whose calls say how they end.
     struct Scripted;
     enum Script { Add(u64), Refuse, GiveUp, Ignore, Panic }
-    /// The concatenation of all commands. The reply is its length.
-    #[derive(Default)] struct Log(String);
 }
 
 impl Protocol for Scripted {
@@ -53,16 +52,6 @@ impl Protocol for Scripted {
     }
 
     fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
-}
-
-impl StateMachine for Log {
-    type Command = String;
-    type Reply = u64;
-
-    fn apply(&mut self, command: String) -> u64 {
-        self.0.push_str(&command);
-        self.0.len() as u64
-    }
 }
 
 /// The addresses and the directories of some members.
@@ -100,11 +89,6 @@ fn scripted(options: Options) -> Result<Handle<Member<Scripted>>, StartError> {
     start_protocol("scripted", Scripted, options)
 }
 
-fn replicated(options: Options) -> Handle<Member<Replicated<Log>>> {
-    let node = start_protocol("log", Replicated::for_slow_links(), options).unwrap();
-    node.with_heartbeats(Message::is_heartbeat)
-}
-
 #[track_caller]
 fn eventually<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
     let start = Instant::now();
@@ -115,16 +99,6 @@ fn eventually<T>(mut attempt: impl FnMut() -> Option<T>) -> T {
         assert!(start.elapsed() < PATIENCE, "it did not happen in time");
         thread::sleep(ms(10));
     }
-}
-
-/// Calls each node in turn until one does not refuse. Returns its position and its reply.
-fn append(nodes: &[Handle<Member<Replicated<Log>>>], command: &str) -> (usize, u64) {
-    eventually(|| {
-        let replies = nodes.iter().map(|node| node.call(command.into()));
-        let mut replies = replies.enumerate();
-        let (leader, reply) = replies.find(|(_, it)| *it != Err(CallError::Refused))?;
-        Some((leader, reply.unwrap()))
-    })
 }
 
 #[test]
@@ -149,28 +123,6 @@ fn the_raft_of_the_paper_keeps_a_write_when_its_leader_stops_and_when_all_restar
     drop(servers);
     let servers = [0, 1, 2].map(|id| server(cluster.options(id)));
     assert_eq!(call(&servers, Command::Get('x')).1, Some(2));
-}
-
-#[test]
-fn raft_takes_other_timeouts_at_a_restart() {
-    let cluster = Cluster::new(1);
-    let node = replicated(cluster.options(0).bootstrap());
-    assert_eq!(append(&[node], "a").1, 1);
-
-    let with_election_ms = |election_ms| {
-        Replicated::<Log>::for_slow_links().with_timeouts(Timeouts {
-            election_ms,
-            ..Timeouts::DEFAULT
-        })
-    };
-    let advice = with_election_ms(30).unwrap_err().to_string();
-    assert!(advice.contains("twice `heartbeat_ms`"), "{advice}");
-    assert!(with_election_ms(0).is_err());
-    let patient = with_election_ms(400).unwrap();
-    let raft = patient.raft(NodeId(0), [NodeId(0)].into_iter().collect());
-    assert_eq!(raft.timeouts.election_ms, 400);
-    let node = start_protocol("log", patient, cluster.options(0)).unwrap();
-    assert_eq!(append(&[node], "b").1, 2);
 }
 
 /// Partners and the loss of interest are random, so this also shows that embedded nodes have coins.
@@ -335,47 +287,47 @@ fn each_wrong_option_has_its_error() {
 }
 
 #[test]
-fn a_replicated_log_survives_its_leader_and_a_restart_of_all() {
+fn a_value_of_many_datagrams_survives_its_primary_with_keys_and_without() {
     for has_keys in [true, false] {
         let cluster = Cluster::new(3);
-        let options = |id| {
-            let mut options = cluster.options(id);
+        let start = |id| {
+            let mut options = cluster.options(id).bootstrap();
             if !has_keys {
                 options.security = Security::Trusted;
             }
-            options
+            start_protocol("vsr", Vsr::default(), options).unwrap()
         };
-        // Each of the two rounds has other settings of Raft.
-        let replicated = |options| {
-            if has_keys {
-                replicated(options)
-            } else {
-                start_protocol("log", Replicated::default(), options).unwrap()
-            }
+        // A call whose outcome is unknown is made again, which these operations allow.
+        let call = |nodes: &[Handle<Member<Vsr>>], operation: Operation| {
+            eventually(|| {
+                let mut nodes = nodes.iter().enumerate();
+                nodes.find_map(|(at, node)| Some((at, node.call(operation.clone()).ok()?)))
+            })
         };
-        let mut nodes: Vec<_> = (0..3)
-            .map(|id| replicated(options(id).bootstrap()))
-            .collect();
-        let (leader, length) = append(&nodes, &text(1, 20_000));
-        assert_eq!(length, 20_000);
-        nodes.remove(leader).shutdown().unwrap();
-        assert_eq!(append(&nodes, "a").1, 20_001);
-        nodes.clear();
-        nodes.extend((0..3).map(|id| replicated(options(id))));
-        assert_eq!(append(&nodes, "b").1, 20_002);
+        let mut nodes: Vec<_> = (0..3).map(start).collect();
+        let key = || "x".to_owned();
+        let value = text(1, 20_000);
+        let expected = Reply::Value(Some(value.clone()));
+        let (primary, _) = call(&nodes, Operation::Put { key: key(), value });
+        nodes.remove(primary).shutdown().unwrap();
+        assert_eq!(call(&nodes, Operation::Get { key: key() }).1, expected);
     }
 }
 
 #[test]
 fn a_node_that_lost_its_journal_takes_no_part() {
     let cluster = Cluster::new(2);
-    let start = |id| replicated(cluster.options(id).bootstrap());
+    let start = |id| start_protocol("raft_paper", Raft, cluster.options(id).bootstrap()).unwrap();
     let mut nodes = vec![start(0), start(1)];
-    append(&nodes, "a");
+    eventually(|| {
+        nodes
+            .iter()
+            .find_map(|node| node.call(Command::Set('x', 1)).ok())
+    });
     nodes.pop();
     std::fs::remove_dir_all(cluster.options(1).data).unwrap();
     let node = start(1);
-    eventually(|| (node.call("b".into()) == Err(CallError::Rejected)).then_some(()));
+    eventually(|| (node.call(Command::Get('x')) == Err(CallError::Rejected)).then_some(()));
 }
 
 /// One gate for each test that needs one. While the test holds it, [`Gated`] hangs there.

@@ -15,7 +15,7 @@ use quorate::machine::protocol::{Member, Node, Protocol};
 use quorate::machine::{CallId, NodeId, Signed, signatures, state};
 use quorate::prelude::serde;
 use quorate::program::DEPLOY_COMMANDS;
-use quorate::runtime::net::Ed25519;
+use quorate::runtime::net::{Ed25519, pack};
 use quorate::runtime::{Identity, Options, Security};
 use quorate::server::command::loopback::free_addresses;
 use quorate::server::settings::Settings;
@@ -361,20 +361,21 @@ state! {
 }
 
 impl Protocol for Attacker {
-    type Call = Vec<Message>;
+    type Call = Vec<Vec<u8>>;
     type Reply = ();
-    type Message = Message;
+    /// A served member sends each message as the bytes of its encoding.
+    type Message = Vec<u8>;
     type Timer = ();
     type Durable = ();
-    type Volatile = Vec<Message>;
+    type Volatile = Vec<Vec<u8>>;
 
-    fn on_call(&self, node: &mut Node<Self>, id: CallId, messages: Vec<Message>) {
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, messages: Vec<Vec<u8>>) {
         node.volatile = messages;
         node.set_timer(());
         node.reply(id, ());
     }
 
-    fn on_message(&self, _: &mut Node<Self>, _: NodeId, _: Message) {}
+    fn on_message(&self, _: &mut Node<Self>, _: NodeId, _: Vec<u8>) {}
 
     fn on_timer(&self, node: &mut Node<Self>, (): ()) {
         for message in node.volatile.clone() {
@@ -400,8 +401,8 @@ fn a_served_member_refuses_a_certificate_with_a_wrong_signature() {
     let local = |id: u64| settings(id).local_member(&cluster).unwrap();
     let secret = |id| local(id).secret(&cluster).unwrap();
     let (members, public) = (cluster.quorums.members(), &cluster.public_keys);
-    // The label of `own::factory`. The protocol's one setting is its second variant.
-    let (name, parameters) = ("custom/zyzzyva/1", ((members, 1_u8), public));
+    // The label of `own::protocol`. The protocol's one setting is its second variant.
+    let (name, parameters) = ("own/zyzzyva/1", (members, vec![1_u8], Some(public)));
     let identity = Identity::new(cluster.id, name, &parameters, NodeId(0));
     let votes = |value, keys: [u64; 4]| {
         let votes = members.iter().zip(keys).map(|(by, key)| {
@@ -413,7 +414,7 @@ fn a_served_member_refuses_a_certificate_with_a_wrong_signature() {
                 value,
             }
         });
-        Message::FastTrack(votes.collect())
+        pack(&Message::FastTrack(votes.collect())).unwrap().1
     };
     let security = Security::Keys {
         secret: secret(0),
@@ -458,7 +459,7 @@ fn the_raft_of_the_paper_is_exhausted() {
 
 #[test]
 fn the_bank_is_exhausted() {
-    Shell::new(BANK).expect("", 0, "233,291 maximal states");
+    Shell::new(BANK).expect("", 0, "370,521 maximal states");
 }
 
 #[test]

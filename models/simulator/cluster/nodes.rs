@@ -209,7 +209,13 @@ impl Simulation {
         let ran = with_clock_at(ms, error_ms, || {
             running.process.run_batch(now, &mut running.requests)
         });
+        let others = running.process.differing();
         match ran {
+            // Unless a bug is seeded, this is a false alarm, which would stop a member.
+            Ok(()) if !others.is_empty() => {
+                let alarm = format!("n{node} finds that it has applied other data than {others}");
+                self.violation = Some(Violation::Stopped(alarm));
+            }
             Ok(()) => self.perform_io(node),
             Err(stop) => self.stop(node, stop),
         }

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_checker::variant::{Modification, handle_modified};
-use quorate_machine::{Coins, Input, Machine, State, Step, handle};
+use quorate_machine::{Input, Machine, Outbox, State, handle};
 use quorate_runtime::Interceptor;
 use quorate_simulation::{Tally, kind_of};
 
@@ -31,7 +31,7 @@ impl<M: Machine> Observer<M> {
 }
 
 impl<M: Machine> Interceptor<M> for Observer<M> {
-    fn step(&mut self, machine: &M, state: State<M>, input: Input<M>, coins: &Coins) -> Step<M> {
+    fn handle(&mut self, machine: &M, state: &mut State<M>, input: Input<M>, out: &mut Outbox<M>) {
         let kind = match &input {
             Input::Call(call) => kind_of("call", call),
             Input::Message { message, .. } => kind_of("message", message),
@@ -40,10 +40,10 @@ impl<M: Machine> Interceptor<M> for Observer<M> {
         if let Ok(mut inputs) = self.inputs.lock() {
             inputs.count(&kind);
         }
-        coins.step_with(state, |state, out| match &self.bug {
+        match &self.bug {
             None => handle(machine, state, input, out),
             Some(bug) => handle_modified(machine, &**bug, state, input, out),
-        })
+        }
     }
 
     /// Draws the delay from the timer's kind and the time alone, so that it does not depend on the

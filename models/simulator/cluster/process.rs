@@ -9,7 +9,7 @@ use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate_machine::{Coins, NodeId};
+use quorate_machine::{Coins, NodeId, NodeSet};
 use quorate_protocols::consensus::raft::{Elections, server::Server};
 use quorate_runtime::journal::{Journal, JournalError, Recovered};
 use quorate_runtime::net::{SecretKey, Transport};
@@ -76,6 +76,9 @@ pub(super) trait Process {
 
     /// Runs one batch at this uptime. `requests` are those that bypass the port.
     fn run_batch(&mut self, now: Duration, requests: &mut VecDeque<Request>) -> Result<(), Stop>;
+
+    /// The members that this one believes to have applied other data.
+    fn differing(&self) -> NodeSet;
 
     /// Begins the I/O that the last batch, at this uptime, asked for.
     fn begin_io(&mut self, now: Duration) -> Activity;
@@ -160,7 +163,8 @@ impl<M: Served> Deployment for Factory<M> {
         let machine = self.machine(cluster, node).with_timeouts(cluster);
         let mut machine = machine.expect("the simulator configures only valid timeouts");
         if boot.is_alone
-            && let Some(Server { raft, .. }) = (&mut machine as &mut dyn Any).downcast_mut()
+            && let Some(Server { raft, .. }) =
+                (&mut machine as &mut dyn Any).downcast_mut::<Server>()
         {
             // With PreVote, an isolated member would never raise its term.
             raft.elections = Elections::Direct;
@@ -236,6 +240,10 @@ impl<M: Served> Process for SimulatedMember<M, SimulatedFlush<M>, SimulatedSocke
     fn run_batch(&mut self, now: Duration, requests: &mut VecDeque<Request>) -> Result<(), Stop> {
         let requests = iter::from_fn(|| requests.pop_front());
         SimulatedMember::run_batch(self, now, requests)
+    }
+
+    fn differing(&self) -> NodeSet {
+        self.member.differing()
     }
 
     fn begin_io(&mut self, now: Duration) -> Activity {

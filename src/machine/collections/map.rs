@@ -8,9 +8,10 @@ use core::hash::{Hash, Hasher};
 use core::marker::PhantomData;
 use core::mem;
 use core::ops::{Bound, Deref, RangeBounds};
-use core::{ptr, slice};
+use core::slice;
 
-use super::erased::{AnyElement, AnyKey, Element, Probe, Sought};
+use super::erased::Element;
+use super::tree::{Erased, Tree, TreeCursor, Typed};
 use im::ordmap::DiffItem;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::ser::SerializeMap;
@@ -26,8 +27,16 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 /// assert_eq!(acked.range(2..).next(), Some((&2, &"c")));
 /// assert_eq!(format!("{acked:?}"), r#"{1: "a", 2: "c"}"#);
 /// ```
+pub type Map<K, V> = MapOf<K, V, Erased>;
+
+/// A [`Map`] whose tree is compiled for its types. A large one is several times as fast, and each
+/// pair of types costs seconds of compiling. Use it for the one map that a store spends its time
+/// in.
+pub type FastMap<K, V> = MapOf<K, V, Typed<K, V>>;
+
+/// The type behind [`Map`] and [`FastMap`], with their methods.
 #[derive(Clone)]
-pub struct Map<K, V>(Entries<K, V>);
+pub struct MapOf<K, V, T>(Entries<K, V, T>);
 
 /// The representation of a map. The length alone determines the variant, so equal maps have equal
 /// representations, and a large map that is emptied becomes cheap again.
@@ -35,24 +44,14 @@ pub struct Map<K, V>(Entries<K, V>);
 /// A map whose length oscillates around [`FEW`] copies 17 entries at each change of variant. That
 /// is less than the tree node of 64 entries that an `im::OrdMap` copies at every change.
 #[derive(Clone)]
-enum Entries<K, V> {
+enum Entries<K, V, T> {
     /// At most [`FEW`] entries, by increasing key.
     Few(Few<K, V>),
-    /// More than [`FEW`] entries. A copied node clones keys, but only the reference counts of
-    /// values.
-    Many(im::OrdMap<AnyKey, AnyElement>),
+    /// More than [`FEW`] entries, with their number.
+    Many(T, usize),
 }
 
 const FEW: usize = 16;
-
-type Many = im::OrdMap<AnyKey, AnyElement>;
-
-/// The bounds of a range, as `im` takes them.
-type Bounds<'a> = (Bound<&'a dyn Probe>, Bound<&'a dyn Probe>);
-
-fn typed<'a, K: Element, V: Element>((key, value): (&'a AnyKey, &'a AnyElement)) -> (&'a K, &'a V) {
-    (key.get(), value.get())
-}
 
 /// A sorted vector that versions share until one of them changes. The empty one allocates nothing.
 #[derive(Clone)]
@@ -84,7 +83,7 @@ impl<K, V> Few<K, V> {
     }
 }
 
-impl<K, V> Map<K, V> {
+impl<K, V, T> MapOf<K, V, T> {
     /// The empty map. It allocates nothing.
     pub const fn new() -> Self {
         Self(Entries::Few(Few(None)))
@@ -94,7 +93,7 @@ impl<K, V> Map<K, V> {
     pub fn len(&self) -> usize {
         match &self.0 {
             Entries::Few(entries) => entries.len(),
-            Entries::Many(entries) => entries.len(),
+            Entries::Many(_, length) => *length,
         }
     }
 
@@ -104,7 +103,7 @@ impl<K, V> Map<K, V> {
     }
 }
 
-impl<K: Element + Ord, V: Element> Map<K, V> {
+impl<K: Element + Ord, V: Element, T: Tree<K, V>> MapOf<K, V, T> {
     /// The value at `key`.
     pub fn get<Q: Ord + ?Sized>(&self, key: &Q) -> Option<&V>
     where
@@ -112,10 +111,7 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
     {
         match &self.0 {
             Entries::Few(entries) => search(entries, key).ok().map(|found| &entries[found].1),
-            Entries::Many(entries) => {
-                let key: &dyn Probe = &Sought::<K, Q>::new(key);
-                entries.get(key).map(AnyElement::get)
-            }
+            Entries::Many(entries, _) => entries.get(key),
         }
     }
 
@@ -131,39 +127,46 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
     pub fn first(&self) -> Option<(&K, &V)> {
         let entry = match &self.0 {
             Entries::Few(entries) => entries.first(),
-            Entries::Many(entries) => {
-                return entries.get_min().map(|(key, value)| typed((key, value)));
+            Entries::Many(entries, _) => {
+                return entries
+                    .entries()
+                    .get_min()
+                    .map(|(key, value)| T::entry((key, value)));
             }
         };
         entry.map(|(key, value)| (key, value))
     }
 
-    /// The entry with the least key that is not below `start`. Cheaper than a [range](Map::range).
+    /// The entry with the least key that is not below `start`. Cheaper than a [range](Self::range).
     pub fn first_from(&self, start: &K) -> Option<(&K, &V)> {
-        let Entries::Many(entries) = &self.0 else {
-            return self.range(start..).next();
+        let found = match &self.0 {
+            Entries::Few(_) => None,
+            Entries::Many(entries, _) => entries.try_first_from(start),
         };
-        with_bounds(Bound::Included(start), Bound::Unbounded, |bounds| {
-            entries.range::<_, dyn Probe>(bounds).next().map(typed)
-        })
+        found.or_else(|| self.range(start..).next())
     }
 
     /// The entry with the greatest key.
     pub fn last(&self) -> Option<(&K, &V)> {
         let entry = match &self.0 {
             Entries::Few(entries) => entries.last(),
-            Entries::Many(entries) => {
-                return entries.get_max().map(|(key, value)| typed((key, value)));
+            Entries::Many(entries, _) => {
+                return entries
+                    .entries()
+                    .get_max()
+                    .map(|(key, value)| T::entry((key, value)));
             }
         };
         entry.map(|(key, value)| (key, value))
     }
 
     /// The entries by increasing key.
-    pub fn iter(&self) -> MapIter<'_, K, V> {
+    pub fn iter(&self) -> MapIter<'_, K, V, T> {
         MapIter(match &self.0 {
             Entries::Few(entries) => Cursor::Few(entries.iter()),
-            Entries::Many(entries) => Cursor::Many(TreeCursor::all(entries)),
+            Entries::Many(entries, _) => {
+                Cursor::Many(entries.range(Bound::Unbounded, Bound::Unbounded))
+            }
         })
     }
 
@@ -179,24 +182,25 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
 
     /// Returns the entries that were added or changed since `older`, an earlier version of this
     /// map, in order of increasing key. Memory that both versions share is not inspected. For
-    /// removed keys, see [`removed_since`](Map::removed_since).
+    /// removed keys, see [`removed_since`](Self::removed_since).
     pub fn changed_since<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = (&'a K, &'a V)>
     where
         V: PartialEq,
     {
         let (shared, plain) = match (&self.0, &older.0) {
-            (Entries::Many(new), Entries::Many(old)) => (Some(old.diff(new)), None),
+            (Entries::Many(new, _), Entries::Many(old, _)) => {
+                (Some(old.entries().diff(new.entries())), None)
+            }
             (Entries::Few(new), Entries::Few(old)) if new.is_shared(old) => (None, None),
             (Entries::Few(_), _) | (_, Entries::Few(_)) => (None, Some(self.iter())),
         };
         let shared = shared.into_iter().flatten().filter_map(|item| match item {
-            DiffItem::Add(key, value) => Some(typed((key, value))),
+            DiffItem::Add(key, value) => Some(T::entry((key, value))),
             // `im` compares the erased values by address, so it also reports a value that was
             // replaced by an equal one.
-            DiffItem::Update {
-                old: (_, old),
-                new: (key, value),
-            } => Some(typed((key, value))).filter(|(_, value): &(&K, &V)| *value != old.get()),
+            DiffItem::Update { old, new } => {
+                Some(T::entry(new)).filter(|it| it.1 != T::entry(old).1)
+            }
             DiffItem::Remove(..) => None,
         });
         let plain = plain.into_iter().flatten();
@@ -210,12 +214,14 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
         V: PartialEq,
     {
         let (shared, plain) = match (&self.0, &older.0) {
-            (Entries::Many(new), Entries::Many(old)) => (Some(old.diff(new)), None),
+            (Entries::Many(new, _), Entries::Many(old, _)) => {
+                (Some(old.entries().diff(new.entries())), None)
+            }
             (Entries::Few(new), Entries::Few(old)) if new.is_shared(old) => (None, None),
             (Entries::Few(_), _) | (_, Entries::Few(_)) => (None, Some(older.keys())),
         };
         let shared = shared.into_iter().flatten().filter_map(|item| match item {
-            DiffItem::Remove(key, _) => Some(key.get()),
+            DiffItem::Remove(key, value) => Some(T::entry((key, value)).0),
             DiffItem::Add(..) | DiffItem::Update { .. } => None,
         });
         let plain = plain.into_iter().flatten();
@@ -224,14 +230,13 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
 
     /// The entries whose keys are in `range`, by increasing key. Empty if the range ends before it
     /// starts.
-    pub fn range(&self, range: impl RangeBounds<K>) -> MapIter<'_, K, V> {
+    pub fn range(&self, range: impl RangeBounds<K>) -> MapIter<'_, K, V, T> {
         let start = range.start_bound();
         let end = range.end_bound();
         let entries = match &self.0 {
             Entries::Few(entries) => entries,
-            Entries::Many(entries) => {
-                let cursor = with_bounds(start, end, |bounds| TreeCursor::within(entries, bounds));
-                return MapIter(Cursor::Many(cursor));
+            Entries::Many(entries, _) => {
+                return MapIter(Cursor::Many(entries.range(start, end)));
             }
         };
         let below = |bound| entries.partition_point(|(key, _)| key < bound);
@@ -251,7 +256,7 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
     }
 }
 
-impl<K: Element + Ord, V: Element> Map<K, V> {
+impl<K: Element + Ord, V: Element, T: Tree<K, V>> MapOf<K, V, T> {
     /// A mutable reference to the value at `key`.
     pub fn get_mut(&mut self, key: &K) -> Option<&mut V> {
         match &mut self.0 {
@@ -259,11 +264,10 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
                 let found = search(entries, key).ok()?;
                 Some(&mut entries.edit()[found].1)
             }
-            Entries::Many(entries) => {
-                let key: &dyn Probe = &Sought::<K, K>::new(key);
+            Entries::Many(entries, _) => {
                 // Checked first, because `im` copies shared nodes even if the key is absent.
-                let is_there = entries.contains_key(key);
-                is_there.then(|| entries.get_mut(key).map(AnyElement::get_mut))?
+                entries.get(key)?;
+                entries.get_mut(key)
             }
         }
     }
@@ -282,10 +286,10 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
     pub fn insert(&mut self, key: K, value: V) -> Option<V> {
         let entries = match &mut self.0 {
             Entries::Few(entries) => entries,
-            Entries::Many(entries) => {
-                return entries
-                    .insert(AnyKey::new(key), AnyElement::new(value))
-                    .map(AnyElement::into_inner);
+            Entries::Many(entries, length) => {
+                let old = entries.insert(key, value);
+                *length = entries.entries().len();
+                return old;
             }
         };
         match search(entries, &key) {
@@ -294,11 +298,11 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
                 let entries = entries.edit();
                 entries.insert(vacant, (key, value));
                 if entries.len() > FEW {
-                    let mut many = Many::new();
+                    let mut many = T::default();
                     while let Some((key, value)) = entries.pop() {
-                        many.insert(AnyKey::new(key), AnyElement::new(value));
+                        many.insert(key, value);
                     }
-                    self.0 = Entries::Many(many);
+                    self.0 = Entries::Many(many, FEW + 1);
                 }
                 None
             }
@@ -307,27 +311,25 @@ impl<K: Element + Ord, V: Element> Map<K, V> {
 
     /// Removes the entry at `key`. Returns its value.
     pub fn remove(&mut self, key: &K) -> Option<V> {
-        let entries = match &mut self.0 {
+        let (entries, length) = match &mut self.0 {
             Entries::Few(entries) => {
                 let found = search(entries, key).ok()?;
                 return Some(entries.edit().remove(found).1);
             }
-            Entries::Many(entries) => entries,
+            Entries::Many(entries, length) => (entries, length),
         };
-        let key: &dyn Probe = &Sought::<K, K>::new(key);
         // Checked first, because `im` copies shared nodes even if the key is absent.
-        if !entries.contains_key(key) {
-            return None;
-        }
+        entries.get(key)?;
         let value = entries.remove(key);
-        if entries.len() <= FEW {
+        *length -= 1;
+        if *length <= FEW {
             let mut few = Vec::with_capacity(FEW);
             for (key, value) in &*self {
                 few.push((key.clone(), value.clone()));
             }
             self.0 = Entries::Few(Few(Some(Arc::new(few))));
         }
-        value.map(AnyElement::into_inner)
+        value
     }
 
     /// Keeps the entries that satisfy `keep`. Copies nothing if all do.
@@ -375,44 +377,46 @@ fn search<K: Borrow<Q>, V, Q: Ord + ?Sized>(entries: &[(K, V)], key: &Q) -> Resu
     entries.binary_search_by(|(present, _)| present.borrow().cmp(key))
 }
 
-impl<K, V> Default for Map<K, V> {
+impl<K, V, T> Default for MapOf<K, V, T> {
     fn default() -> Self {
         Self::new()
     }
 }
 
-impl<K: Element + Ord + Debug, V: Element + Debug> Debug for Map<K, V> {
+impl<K: Element + Ord + Debug, V: Element + Debug, T: Tree<K, V>> Debug for MapOf<K, V, T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self).finish()
     }
 }
 
-impl<K: Element + Ord, V: Element + Eq> PartialEq for Map<K, V> {
+impl<K: Element + Ord, V: Element + Eq, T: Tree<K, V>> PartialEq for MapOf<K, V, T> {
     fn eq(&self, other: &Self) -> bool {
         let shared = match (&self.0, &other.0) {
-            (Entries::Many(ours), Entries::Many(theirs)) => ours.ptr_eq(theirs),
+            (Entries::Many(ours, _), Entries::Many(theirs, _)) => {
+                ours.entries().ptr_eq(theirs.entries())
+            }
             (Entries::Few(ours), Entries::Few(theirs)) => ours.is_shared(theirs),
-            (Entries::Few(_), Entries::Many(_)) | (Entries::Many(_), Entries::Few(_)) => false,
+            (Entries::Few(_), Entries::Many(..)) | (Entries::Many(..), Entries::Few(_)) => false,
         };
         shared || (self.len() == other.len() && self.iter().eq(other))
     }
 }
 
-impl<K: Element + Ord, V: Element + Eq> Eq for Map<K, V> {}
+impl<K: Element + Ord, V: Element + Eq, T: Tree<K, V>> Eq for MapOf<K, V, T> {}
 
-impl<K: Element + Ord, V: Element + Ord> PartialOrd for Map<K, V> {
+impl<K: Element + Ord, V: Element + Ord, T: Tree<K, V>> PartialOrd for MapOf<K, V, T> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl<K: Element + Ord, V: Element + Ord> Ord for Map<K, V> {
+impl<K: Element + Ord, V: Element + Ord, T: Tree<K, V>> Ord for MapOf<K, V, T> {
     fn cmp(&self, other: &Self) -> Ordering {
         self.iter().cmp(other)
     }
 }
 
-impl<K: Element + Ord + Hash, V: Element + Hash> Hash for Map<K, V> {
+impl<K: Element + Ord + Hash, V: Element + Hash, T: Tree<K, V>> Hash for MapOf<K, V, T> {
     fn hash<H: Hasher>(&self, state: &mut H) {
         state.write_u64(self.len() as u64);
         for entry in self {
@@ -422,7 +426,7 @@ impl<K: Element + Ord + Hash, V: Element + Hash> Hash for Map<K, V> {
 }
 
 /// If a key occurs more than once, its last value is kept.
-impl<K: Element + Ord, V: Element> Extend<(K, V)> for Map<K, V> {
+impl<K: Element + Ord, V: Element, T: Tree<K, V>> Extend<(K, V)> for MapOf<K, V, T> {
     fn extend<I: IntoIterator<Item = (K, V)>>(&mut self, entries: I) {
         for (key, value) in entries {
             self.insert(key, value);
@@ -431,7 +435,7 @@ impl<K: Element + Ord, V: Element> Extend<(K, V)> for Map<K, V> {
 }
 
 /// If a key occurs more than once, its last value is kept.
-impl<K: Element + Ord, V: Element> FromIterator<(K, V)> for Map<K, V> {
+impl<K: Element + Ord, V: Element, T: Tree<K, V>> FromIterator<(K, V)> for MapOf<K, V, T> {
     fn from_iter<I: IntoIterator<Item = (K, V)>>(entries: I) -> Self {
         let mut map = Self::new();
         map.extend(entries);
@@ -439,7 +443,9 @@ impl<K: Element + Ord, V: Element> FromIterator<(K, V)> for Map<K, V> {
     }
 }
 
-impl<K: Element + Ord + Serialize, V: Element + Serialize> Serialize for Map<K, V> {
+impl<K: Element + Ord + Serialize, V: Element + Serialize, T: Tree<K, V>> Serialize
+    for MapOf<K, V, T>
+{
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         let mut entries = serializer.serialize_map(Some(self.len()))?;
         for (key, value) in self {
@@ -450,7 +456,7 @@ impl<K: Element + Ord + Serialize, V: Element + Serialize> Serialize for Map<K, 
 }
 
 /// Refuses keys that do not strictly increase, so that every map has one encoding.
-impl<'de, K, V> Deserialize<'de> for Map<K, V>
+impl<'de, K, V, T: Tree<K, V>> Deserialize<'de> for MapOf<K, V, T>
 where
     K: Element + Ord + Deserialize<'de>,
     V: Element + Deserialize<'de>,
@@ -460,21 +466,21 @@ where
     }
 }
 
-struct MapVisitor<K, V>(PhantomData<(K, V)>);
+struct MapVisitor<K, V, T>(PhantomData<(K, V, T)>);
 
-impl<'de, K, V> Visitor<'de> for MapVisitor<K, V>
+impl<'de, K, V, T: Tree<K, V>> Visitor<'de> for MapVisitor<K, V, T>
 where
     K: Element + Ord + Deserialize<'de>,
     V: Element + Deserialize<'de>,
 {
-    type Value = Map<K, V>;
+    type Value = MapOf<K, V, T>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("a map whose keys strictly increase")
     }
 
-    fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Map<K, V>, A::Error> {
-        let mut map = Map::new();
+    fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Self::Value, A::Error> {
+        let mut map = Self::Value::new();
         while let Some(key) = access.next_key()? {
             if map.last().is_some_and(|(last, _)| *last >= key) {
                 return Err(A::Error::custom(
@@ -487,108 +493,40 @@ where
     }
 }
 
-impl<'a, K: Element + Ord, V: Element> IntoIterator for &'a Map<K, V> {
+impl<'a, K: Element + Ord, V: Element, T: Tree<K, V>> IntoIterator for &'a MapOf<K, V, T> {
     type Item = (&'a K, &'a V);
-    type IntoIter = MapIter<'a, K, V>;
+    type IntoIter = MapIter<'a, K, V, T>;
 
-    fn into_iter(self) -> MapIter<'a, K, V> {
+    fn into_iter(self) -> MapIter<'a, K, V, T> {
         self.iter()
     }
 }
 
 /// Iterates over a [`Map`] by increasing key. The iterator has no exact length, because `im` does
 /// not report the length of a range correctly.
-pub struct MapIter<'a, K, V>(Cursor<'a, K, V>);
+pub struct MapIter<'a, K, V, T: Tree<K, V> = Erased>(Cursor<'a, K, V, T>);
 
-enum Cursor<'a, K, V> {
+enum Cursor<'a, K, V, T: Tree<K, V>> {
     Few(slice::Iter<'a, (K, V)>),
-    Many(Box<TreeCursor<'a>>),
+    Many(Box<TreeCursor<'a, T::Key, T::Value>>),
 }
 
-/// Calls `with` with the bounds in the form that `im` takes.
-fn with_bounds<K: Element + Ord, T>(
-    start: Bound<&K>,
-    end: Bound<&K>,
-    with: impl FnOnce(Bounds<'_>) -> T,
-) -> T {
-    let start = start.map(Sought::<K, K>::new);
-    let end = end.map(Sought::<K, K>::new);
-    with((
-        start.as_ref().map(|key| key as &dyn Probe),
-        end.as_ref().map(|key| key as &dyn Probe),
-    ))
-}
-
-impl<'a, K: Element + Ord, V: Element> Iterator for MapIter<'a, K, V> {
+impl<'a, K: Element + Ord, V: Element, T: Tree<K, V>> Iterator for MapIter<'a, K, V, T> {
     type Item = (&'a K, &'a V);
 
     fn next(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
             Cursor::Few(entries) => entries.next().map(|(key, value)| (key, value)),
-            Cursor::Many(cursor) => cursor.next().map(typed),
+            Cursor::Many(cursor) => cursor.next().map(T::entry),
         }
     }
 }
 
-impl<K: Element + Ord, V: Element> DoubleEndedIterator for MapIter<'_, K, V> {
+impl<K: Element + Ord, V: Element, T: Tree<K, V>> DoubleEndedIterator for MapIter<'_, K, V, T> {
     fn next_back(&mut self) -> Option<Self::Item> {
         match &mut self.0 {
             Cursor::Few(entries) => entries.next_back().map(|(key, value)| (key, value)),
-            Cursor::Many(cursor) => cursor.next_back().map(typed),
+            Cursor::Many(cursor) => cursor.next_back().map(T::entry),
         }
-    }
-}
-
-/// An iterator over a range of a tree. It is not generic, so that it is compiled only once, and it
-/// is boxed, so that the far more frequent iterator over a small map stays cheap to move.
-struct TreeCursor<'a> {
-    entries: &'a Many,
-    /// Used for iterating forwards only.
-    forwards: im::ordmap::Iter<'a, AnyKey, AnyElement>,
-    /// The lower bound of the keys that have not been returned yet.
-    start: Bound<&'a AnyKey>,
-    /// The greatest entry that has not been returned yet, or `None` at the end of the iteration.
-    last: Option<(&'a AnyKey, &'a AnyElement)>,
-}
-
-#[expect(
-    clippy::unnecessary_box_returns,
-    reason = "each generic caller would repeat the boxing"
-)]
-impl<'a> TreeCursor<'a> {
-    fn all(entries: &'a Many) -> Box<Self> {
-        Self::within(entries, (Bound::Unbounded, Bound::Unbounded))
-    }
-
-    fn within(entries: &'a Many, bounds: Bounds<'_>) -> Box<Self> {
-        let range = || entries.range::<_, dyn Probe>(bounds);
-        let first = range().next();
-        Box::new(Self {
-            entries,
-            forwards: range(),
-            // The caller's bounds may not live as long as the iterator; the map's keys do.
-            start: first.map_or(Bound::Unbounded, |(key, _)| Bound::Included(key)),
-            last: first.and_then(|_| range().next_back()),
-        })
-    }
-
-    fn next(&mut self) -> Option<(&'a AnyKey, &'a AnyElement)> {
-        let (last_key, _) = self.last?;
-        let (key, value) = self.forwards.next()?;
-        self.start = Bound::Excluded(key);
-        // `forwards` does not know which entries `next_back` has returned, so it is stopped here.
-        if ptr::eq(key, last_key) {
-            self.last = None;
-        }
-        Some((key, value))
-    }
-
-    fn next_back(&mut self) -> Option<(&'a AnyKey, &'a AnyElement)> {
-        let (key, value) = self.last?;
-        // A new iterator for each step: `im` finds the last entry of a range correctly, but skips
-        // entries when it steps back further in a tree of three levels.
-        let rest = (self.start, Bound::Excluded(key));
-        self.last = self.entries.range::<_, AnyKey>(rest).next_back();
-        Some((key, value))
     }
 }

@@ -273,6 +273,16 @@ impl Machine for Backoff {
 }
 
 impl Backoff {
+    /// A node with the settings of a deployment: n0 is the server, and a slot lasts 10 ms.
+    pub fn new(me: NodeId) -> Self {
+        Self {
+            me,
+            server: NodeId(0),
+            slot_ms: 10,
+            doublings_max: 6,
+        }
+    }
+
     fn attempt(
         server: NodeId,
         volatile: &mut Volatile,

@@ -712,3 +712,29 @@ impl<W: Work> Service<W> {
         self.attempt(call_id, pending, true, out);
     }
 }
+
+impl Service {
+    /// A node with the settings of a deployment: n0 is the server, and keeps a sum.
+    pub fn new(me: NodeId) -> Self {
+        Self {
+            work: Counting,
+            me,
+            server: NodeId(0),
+            retry: RetryLimits {
+                attempts_max: 4,
+                earned_percent: 10,
+                saved_percent_max: 1_000,
+                granted_percent: 100,
+                wait_ms: 100,
+                wait_ms_max: 400,
+            },
+            breaker: BreakerLimits {
+                failures_max: 5,
+                probes_max: 1,
+                cool_ms: 1_000,
+            },
+            share: 64,
+            timeouts: Timeouts::DEFAULT,
+        }
+    }
+}

@@ -300,7 +300,9 @@ impl Machine for PaxosCommit {
     }
 
     fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
-        let Call::Begin { call_id, branches } = call;
+        let Call::Begin { call_id, branches } = call else {
+            return out.emit(state.durable.branches.on_key(call));
+        };
         if let Some(refusal) = refusal(self.members, state.volatile.pending.len(), &branches) {
             out.emit(Event::Refused { call_id, refusal });
             return;

@@ -17,8 +17,9 @@
 //! - **Assumes.** A disk keeps what it acknowledged. Nodes crash and restart, and are not
 //!   Byzantine. Nothing is assumed of the network or of time.
 //! - **Leaves out.** Deciding without the coordinator: while it is down or cut off, keys may stay
-//!   locked. [Paxos Commit](crate::paxos_commit) avoids that. Reads, and waiting for locks: a
-//!   participant votes no if a key is locked. Forgetting outcomes: a participant keeps them all.
+//!   locked. [Paxos Commit](crate::paxos_commit) avoids that. Reads within a transaction, and
+//!   waiting for locks: a participant votes no if a key is locked, or if its application has put a
+//!   [veto](Call::Veto) on it. Forgetting outcomes: a participant keeps them all.
 //!
 //! The book's page `models/book/protocols/commit.md` has all properties, assumptions and limits,
 //! and says what frees each thing that a node stores.
@@ -64,6 +65,7 @@
 //! `models/book/proofs/two-phase-commit.md` explains the specification, which is proved for any
 //! size.
 
+use alloc::string::String;
 use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
@@ -127,6 +129,14 @@ pub enum Call {
         /// The writes of each participant.
         branches: Map<NodeId, Writes>,
     },
+    /// Reads the committed value of a key at this participant. The call is refused while the key is
+    /// locked, because the transaction in doubt may have committed already.
+    Get { call_id: CallId, key: String },
+    /// Makes this participant vote no on each transaction that writes a key, until the veto is
+    /// lifted. The call is refused while the key is locked, because a yes cannot be taken back.
+    Veto { call_id: CallId, key: String },
+    /// Lifts the veto on a key.
+    Allow { call_id: CallId, key: String },
 }
 
 /// Messages between nodes.
@@ -199,11 +209,16 @@ pub enum Event {
         transaction: Transaction,
         outcome: Outcome,
     },
-    /// The reply to a call that was not begun and has no effect.
+    /// The reply to `Get`, `Veto` and `Allow`: the committed value of the key, if it has one.
+    Value {
+        call_id: CallId,
+        value: Option<String>,
+    },
+    /// The reply to a call that has no effect.
     Refused { call_id: CallId, refusal: Refusal },
 }
 
-/// The reason why a call was not begun.
+/// The reason why a call was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Refusal {
     /// [`VOTING_MAX`] transactions are under way at this node.
@@ -214,6 +229,8 @@ pub enum Refusal {
     NotAMember,
     /// A branch has more than [`BRANCH_KEYS_MAX`] keys or [`BRANCH_BYTES_MAX`] bytes.
     TooLong,
+    /// A transaction in doubt has locked the key.
+    Locked,
 }
 
 /// State that survives a crash.
@@ -335,7 +352,9 @@ impl Machine for Commit {
     }
 
     fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
-        let Call::Begin { call_id, branches } = call;
+        let Call::Begin { call_id, branches } = call else {
+            return out.emit(state.durable.branches.on_key(call));
+        };
         if let Some(refusal) = refusal(self.members, state.volatile.voting.len(), &branches) {
             out.emit(Event::Refused { call_id, refusal });
             return;
@@ -465,13 +484,18 @@ impl Machine for Commit {
     }
 
     fn call_id(call: &Call) -> Option<CallId> {
-        let Call::Begin { call_id, .. } = call;
+        let (Call::Begin { call_id, .. }
+        | Call::Get { call_id, .. }
+        | Call::Veto { call_id, .. }
+        | Call::Allow { call_id, .. }) = call;
         Some(*call_id)
     }
 
     fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
         match event {
-            Event::Done { call_id, .. } => Some((*call_id, Answer::Reply(()))),
+            Event::Done { call_id, .. } | Event::Value { call_id, .. } => {
+                Some((*call_id, Answer::Reply(())))
+            }
             Event::Refused { call_id, .. } => Some((*call_id, Answer::Refused)),
             Event::Begun { .. }
             | Event::Voted { .. }

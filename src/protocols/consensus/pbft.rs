@@ -234,8 +234,7 @@ impl<K: Keys> Machine for Pbft<K> {
             && slots.all(|(sequence, slot)| self.is_sound(durable, *sequence, slot))
     }
 
-    fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
-        let old = &before.durable;
+    fn still_holds(&self, old: &Self::Durable, after: &State<Self>) -> bool {
         let new = &after.durable;
         let is_lost = (old.view, old.status, old.low()) != (new.view, new.status, new.low())
             || new

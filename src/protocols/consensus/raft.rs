@@ -6,7 +6,7 @@
 //! member applies the committed entries in order.
 //!
 //! The state machine is a key-value store by default. To replicate your own, implement
-//! [`StateMachine`] and wrap it in [`Replicated`], which you can check and deploy.
+//! [`StateMachine`], which the same [server] runs.
 //!
 //! - **Source.** Ongaro and Ousterhout, *In Search of an Understandable Consensus Algorithm
 //!   (Extended Version)*, 2014, cited as §; Ongaro, *Consensus: Bridging Theory and Practice*,
@@ -107,9 +107,10 @@
 //! | `reading.rs`, `lease.rs` | reads without a log entry (thesis §6.4) |
 //! | `transfer.rs` | leadership transfer (thesis §3.10) |
 //! | `server.rs` | Raft as `quorate serve` runs it: any member forwards calls to the leader |
-//! | `whole.rs`, `replicated.rs` | Raft with a state machine of your own |
+//! | `state_machine.rs`, `whole.rs` | a state machine of your own, and its upgrades |
 //! | `obsolete.rs` | the messages that the model checker may drop |
 
+use alloc::string::String;
 use core::ops::Range;
 use core::time::Duration;
 
@@ -133,11 +134,11 @@ pub mod obsolete;
 mod pre_vote;
 mod quorum_check;
 mod reading;
-mod replicated;
 mod replication;
 pub mod server;
 mod settings;
 mod snapshot;
+mod state_machine;
 mod store;
 mod transfer;
 mod volatile;
@@ -153,16 +154,16 @@ pub use membership::{CurrentMembership, MemberChange, Membership};
 pub use message::{Message, Rest};
 pub use quorate_values::kv::{Operation, Reply, RequestId};
 pub use reading::Read;
-pub use replicated::{COMMAND_BYTES_MAX, InvalidTimeouts, Replicated, ReplicatedVolatile};
 pub use settings::{
     ELECTION_MIN_MS, Elections, FirstEntry, Flow, Leadership, MemberChanges, PENDING_MAX, Raft,
     Reads, Snapshots, Timeouts,
 };
 pub use snapshot::{Ahead, Chunk, Cursor, Piece, Receiving, Sending, Snapshot};
+pub use state_machine::{Encoded, Previous, StateMachine};
 pub use store::{Application, KeyValues, Parts, Store};
 pub use transfer::{Outcome, Transfer};
 pub use volatile::{Leader, Progress, Role, Volatile};
-pub use whole::{Applied, StateMachine, Whole};
+pub use whole::{Applied, Image, Instruction, Whole};
 
 use election::Campaign;
 use replication::AppendBody;
@@ -335,7 +336,12 @@ impl<A: Application> Machine for Raft<A> {
         let compacted = log.base().index <= snapshot.position.index
             && snapshot.position.index <= commit
             && log.contains(snapshot.position);
-        sound && compacted && last.term <= *term && commit <= last.index
+        let is_understood = state.volatile.store.values.failure().is_none();
+        sound && compacted && is_understood && last.term <= *term && commit <= last.index
+    }
+
+    fn remedy(&self, state: &State<Self>) -> Option<String> {
+        state.volatile.store.values.failure()
     }
 
     fn call_id(call: &Call<A>) -> Option<CallId> {

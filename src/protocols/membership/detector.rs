@@ -333,6 +333,19 @@ impl Machine for Detector {
 }
 
 impl Detector {
+    /// A node with the settings of a deployment: it suspects a peer after half a second of silence,
+    /// and after up to ten times as long if it was mistaken before.
+    pub fn new(me: NodeId, members: NodeSet) -> Self {
+        Self {
+            me,
+            members,
+            heartbeat_ms: 100,
+            timeout_ms: 500,
+            step_ms: 250,
+            steps_max: 18,
+        }
+    }
+
     /// All other nodes.
     pub fn peers(&self) -> NodeSet {
         let mut peers = self.members;

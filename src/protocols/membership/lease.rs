@@ -487,6 +487,21 @@ impl Machine for Lease {
 }
 
 impl Lease {
+    /// A node with the settings of a deployment, in which a lease lasts ten seconds. The last
+    /// member is the resource, the one before it the authority, and all others may hold the lease.
+    pub fn new(me: NodeId, members: NodeSet) -> Self {
+        let mut holders: Vec<NodeId> = members.iter().collect();
+        Self {
+            me,
+            resource: holders.pop().unwrap_or(me),
+            authority: holders.pop().unwrap_or(me),
+            holders: holders.into_iter().collect(),
+            term_ms: 10_000,
+            drift_ms: 1_000,
+            attempts: 1,
+        }
+    }
+
     /// The role of this node, as its settings determine it.
     pub fn part(&self) -> Part {
         if self.me == self.authority {

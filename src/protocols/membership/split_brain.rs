@@ -396,6 +396,23 @@ impl Machine for SplitBrain {
 }
 
 impl SplitBrain {
+    /// A node with the settings of a deployment: the side with a majority stays active, and takes
+    /// over about five seconds after a partition. No heartbeat may be in flight for over 200 ms.
+    pub fn new(me: NodeId, members: NodeSet) -> Self {
+        Self {
+            me,
+            members,
+            strategy: Strategy::KeepMajority,
+            timing: Timing {
+                heartbeat_ms: 200,
+                missing_ms: 1_000,
+                settle_ms: 1_000,
+                limit_ms: 2_000,
+                margin_ms: 3_000,
+            },
+        }
+    }
+
     /// The nodes that this node receives heartbeats from, itself included.
     fn reachable(&self, state: &State<Self>) -> NodeSet {
         let mut reachable: NodeSet = state.volatile.reports.keys().copied().collect();

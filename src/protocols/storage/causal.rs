@@ -379,8 +379,7 @@ impl Machine for Causal {
         self.is_sound(state, state.durable.log.iter())
     }
 
-    fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
-        let old = &before.durable;
+    fn still_holds(&self, old: &Self::Durable, after: &State<Self>) -> bool {
         let new = &after.durable;
         let mut stored = new.store.changed_since(&old.store);
         new.clock.dominates(&old.clock)

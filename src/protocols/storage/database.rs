@@ -277,7 +277,7 @@ impl Machine for Database {
             && state.volatile.leftovers == self.leftovers(&state.durable)
     }
 
-    fn still_holds(&self, _: &State<Self>, after: &State<Self>) -> bool {
+    fn still_holds(&self, _: &Self::Durable, after: &State<Self>) -> bool {
         after.volatile.is_sound(self.limits)
     }
 

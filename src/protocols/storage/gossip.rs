@@ -285,8 +285,7 @@ impl Machine for Gossip {
             && self.is_sound(state, state.durable.cells.values())
     }
 
-    fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
-        let old = &before.durable;
+    fn still_holds(&self, old: &Self::Durable, after: &State<Self>) -> bool {
         let new = &after.durable;
         let changed = new.cells.changed_since(&old.cells);
 

@@ -656,10 +656,10 @@ impl Machine for Store {
         self.is_sound(state, state.durable.records.values())
     }
 
-    fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
-        let changed = after.durable.records.changed_since(&before.durable.records);
+    fn still_holds(&self, before: &Self::Durable, after: &State<Self>) -> bool {
+        let changed = after.durable.records.changed_since(&before.records);
         let records = changed.map(|(_, record)| record);
-        before.durable.term <= after.durable.term && self.is_sound(after, records)
+        before.term <= after.durable.term && self.is_sound(after, records)
     }
 
     fn call_id(call: &Call) -> Option<CallId> {

@@ -378,6 +378,20 @@ impl<H: KeyHasher> Machine for Sync<H> {
 }
 
 impl<H: KeyHasher> Sync<H> {
+    /// A replica with the settings of a deployment, which compares its tree with all other members.
+    pub fn new(me: NodeId, members: NodeSet, hasher: H) -> Self {
+        Self {
+            me,
+            peers: members.difference(me.into()),
+            shape: Shape {
+                fan_bits: 4,
+                bucket_max: BUCKET_MAX,
+            },
+            hasher,
+            timeouts: Timeouts::DEFAULT,
+        }
+    }
+
     /// Builds the tree over these entries.
     pub fn tree_of(&self, entries: &Map<String, Entry>) -> KeyedTree<H::Digest> {
         let leaves = entries

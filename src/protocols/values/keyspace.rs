@@ -68,7 +68,7 @@
 use core::fmt;
 use core::ops::Range;
 
-use quorate_machine::Map;
+use quorate_machine::FastMap;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use super::bytes::Bytes;
@@ -316,7 +316,7 @@ impl Keyspace {
 
     /// Returns the whole state as one map, to be stored or transferred. One entry of the map may
     /// hold many keys.
-    pub fn rows(&self) -> &Map<Bytes, Bytes> {
+    pub fn rows(&self) -> &FastMap<Bytes, Bytes> {
         self.rows.entries()
     }
 
@@ -398,8 +398,8 @@ impl Keyspace {
 }
 
 /// Restores the keyspace that had these [rows](Keyspace::rows).
-impl From<Map<Bytes, Bytes>> for Keyspace {
-    fn from(rows: Map<Bytes, Bytes>) -> Self {
+impl From<FastMap<Bytes, Bytes>> for Keyspace {
+    fn from(rows: FastMap<Bytes, Bytes>) -> Self {
         Self { rows: rows.into() }
     }
 }
@@ -412,7 +412,7 @@ impl Serialize for Keyspace {
 
 impl<'de> Deserialize<'de> for Keyspace {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        Map::deserialize(deserializer).map(Self::from)
+        FastMap::deserialize(deserializer).map(Self::from)
     }
 }
 

@@ -124,6 +124,13 @@ pub enum Reply {
 impl quorate_machine::Data for Operation {}
 impl quorate_machine::Data for Reply {}
 
+impl Digest {
+    /// Hashes the encoding of a value, which is the same on all platforms.
+    pub fn of(value: &impl Serialize) -> Self {
+        Self(murmur3(&postcard::to_allocvec(value).unwrap_or_default()).0)
+    }
+}
+
 impl RequestId {
     /// The id of a client's `serial`-th command on a store that has executed nothing yet.
     pub const fn new(client: u64, serial: u64) -> Self {
@@ -253,11 +260,8 @@ impl Operation {
     pub fn digest(&self) -> Digest {
         let (kind, parts) = match self {
             Self::Batch(batch) => {
-                let encoded =
-                    || postcard::to_allocvec(&(5_u8, &batch.transactions)).unwrap_or_default();
-                return self
-                    .single()
-                    .map_or_else(|| Digest(murmur3(&encoded()).0), |it| it.digest());
+                let of_batch = || Digest::of(&(5_u8, &batch.transactions));
+                return self.single().map_or_else(of_batch, |it| it.digest());
             }
             Self::Get { key } => (0, [Some(key.as_str()), None, None]),
             Self::Put { key, value } => (1, [Some(key.as_str()), Some(value), None]),

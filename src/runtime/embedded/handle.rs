@@ -52,9 +52,8 @@ impl<P: Protocol> Calls for Member<P> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum CallError {
-    /// The protocol refused the call, as a Raft node does if it is not the leader. The error does
-    /// not say which node to try instead, because [`Answer::Refused`] does not. Some refusals are
-    /// permanent: for example, Raft refuses every command of more than 32 KiB.
+    /// The protocol refused the call, as a node may do if it is not the leader. The error does not
+    /// say which node to try instead, because [`Answer::Refused`] does not.
     #[error("the node refused the call: try again, or at another node")]
     Refused,
     /// The call may have taken effect, may take effect later, or never: the protocol gave up, the

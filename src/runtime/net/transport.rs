@@ -404,6 +404,16 @@ impl<S: Socket> Transport<S> {
         }
     }
 
+    /// The latest [revision](crate::Identity::revisions) that this node shares with `node`, or
+    /// `None` if the two are not connected.
+    pub fn revision_with(&self, node: NodeId) -> Option<u32> {
+        if node == self.me {
+            return Some(*self.sessions.gate.identity.revisions.end());
+        }
+        let session = self.sessions.current(node)?;
+        self.sessions.is_live(node).then_some(session.revision)
+    }
+
     /// True if [`Transport::take_notes`] has something to return.
     pub fn has_notes(&self) -> bool {
         !self.sessions.outputs.notes.is_empty()

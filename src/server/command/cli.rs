@@ -14,6 +14,7 @@ use std::time::{Duration, Instant};
 
 use clap::builder::ValueParser;
 use clap::{Arg, ArgMatches, Args, FromArgMatches, Subcommand};
+use quorate_machine::NodeId;
 use quorate_runtime::Start;
 
 use super::log::{Log, LogOptions, unless_blocked};
@@ -25,13 +26,15 @@ use crate::ParseError;
 use crate::member::Value;
 use crate::operations::backup::Direction;
 use crate::operations::bootstrap::{Occasion, bootstrap};
+use crate::operations::export::{Needed, export, import};
 use crate::operations::init::{self, Plan, init};
+use crate::operations::operator::{Info, Operator, OperatorError};
 use crate::ports::redis::remote::{Remote, display};
 use crate::served::own::ELSEWHERE;
 use crate::settings::advice::ForOperators;
 use crate::settings::credentials::Credentials;
 use crate::settings::keys::create_key;
-use crate::settings::profile::{Profile, Writes};
+use crate::settings::profile::{Deduplication, Profile, Writes};
 use crate::settings::tls::TlsFiles;
 use crate::settings::{Cluster, ConfigurationError, Settings};
 
@@ -201,7 +204,6 @@ enum Command {
     #[command(after_help = STATUS_EXAMPLE)]
     Status(StatusArguments),
     /// List the timeouts of a protocol, with their values and purposes
-    #[cfg(feature = "built-in")]
     #[command(after_help = TIMEOUTS_EXAMPLE)]
     Timeouts(ClusterArguments),
     /// Copy the journal of a stopped member
@@ -225,6 +227,72 @@ enum Command {
         /// A directory made by `backup`
         directory: PathBuf,
     },
+    /// Add a member of raft to the settings files that `init` created
+    #[command(after_help = "Example:\n  quorate extend prod --host 10.0.0.4")]
+    Extend {
+        /// The directory that `init` created; comments in its settings files are lost
+        directory: PathBuf,
+        /// Name or IP address of the member's host [default: this machine]
+        #[arg(long)]
+        host: Option<String>,
+    },
+    /// Make a running node a voter of raft, after it has received the log
+    #[command(after_help = "Example:\n  quorate join 3 --config n0.toml")]
+    Join {
+        /// The node's id
+        id: u64,
+        #[command(flatten)]
+        operator: OperatorArguments,
+    },
+    /// Readmit a member that lost its disk; all other members must be running
+    #[command(after_help = "Example, for raft and pbft, on the member's host:\n  \
+            quorate bootstrap --replacing --config n1.toml\n  quorate serve --config n1.toml\n  \
+            quorate replace 1 --config n1.toml\nFor the other stores, also on its host:\n  \
+            quorate replace 1 --config n1.toml\n  quorate serve --config n1.toml")]
+    Replace {
+        /// The member's id
+        id: u64,
+        /// For database: a node that is not in the hash ring and will never run again; repeat for
+        /// each
+        #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(..64))]
+        gone: Vec<u64>,
+        #[command(flatten)]
+        operator: OperatorArguments,
+    },
+    /// Back up the keys and values of a running cluster
+    #[command(after_help = "Example:\n  quorate export monday.jsonl --config n0.toml")]
+    Export {
+        /// The file to create, which must not exist
+        file: PathBuf,
+        /// Export from the members that answer, however few; for gossip and causal
+        #[arg(long)]
+        minority: bool,
+        #[command(flatten)]
+        operator: OperatorArguments,
+    },
+    /// Export the data of a stopped member whose cluster has lost its majority
+    ///
+    /// For raft and pbft. The disk is only read. Import the file into a new cluster.
+    #[command(after_help = "Example:\n  quorate salvage rescued.jsonl --config n0.toml")]
+    Salvage {
+        /// The file to create, which must not exist
+        file: PathBuf,
+        #[command(flatten)]
+        member: MemberArguments,
+    },
+    /// Load an exported file into a new cluster, of any size and protocol
+    #[command(after_help = "Example:\n  quorate import monday.jsonl --config n0.toml")]
+    Import {
+        /// A file made by `export` or `salvage`
+        file: PathBuf,
+        #[command(flatten)]
+        operator: OperatorArguments,
+    },
+    /// Make a call at the first member that accepts it, and print the reply
+    ///
+    /// For the protocols without Redis commands, and for your own.
+    #[command(after_help = "Example:\n  quorate call Get colour --config n0.toml")]
+    Call(Call),
     /// Create a member's secret key, and print its public key
     #[command(after_help = KEYGEN_EXAMPLE)]
     Keygen {
@@ -239,7 +307,6 @@ impl Command {
         match self {
             Self::Serve(arguments) => run_serve(*arguments, registry),
             Self::Status(arguments) => run_status(arguments, protocols),
-            #[cfg(feature = "built-in")]
             Self::Timeouts(cluster) => {
                 report(cluster.settings().and_then(|it| registry.list_timeouts(it)))
             }
@@ -276,6 +343,34 @@ impl Command {
             Self::Restore { member, directory } => {
                 run_copy(member, Direction::Restore(&directory), registry)
             }
+            Self::Extend { directory, host } => {
+                report(init::extend(&directory, host.as_deref(), protocols))
+            }
+            Self::Join { id, operator } => operator.run(protocols, |it| it.join(NodeId(id))),
+            Self::Replace { id, gone, operator } => match operator.cluster.clone().settings() {
+                Ok(own) => operator.run(protocols, |it| {
+                    registry.replace(it, NodeId(id), &own, gone.into_iter().map(NodeId).collect())
+                }),
+                Err(error) => fail_with(INVALID, &error),
+            },
+            Self::Export {
+                file,
+                minority,
+                operator,
+            } => {
+                let needed = if minority {
+                    Needed::AnyMember
+                } else {
+                    Needed::Quorum
+                };
+                operator.run(protocols, |it| export(it, &file, needed))
+            }
+            Self::Salvage { file, member } => match member.settings() {
+                Ok(settings) => report(registry.salvage(&settings, &file)),
+                Err(error) => fail_with(INVALID, &error),
+            },
+            Self::Import { file, operator } => operator.run(protocols, |it| import(it, &file)),
+            Self::Call(call) => call.run(protocols),
             Self::Keygen { file } => report(create_key(&file).map(|it| it.to_string())),
         }
     }
@@ -456,6 +551,38 @@ impl MemberArguments {
     }
 }
 
+#[derive(Debug, Args)]
+struct OperatorArguments {
+    #[command(flatten)]
+    cluster: ClusterArguments,
+    /// Time after which to give up a step, in seconds
+    #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds)]
+    timeout: Duration,
+}
+
+impl OperatorArguments {
+    fn run(
+        self,
+        protocols: &[Profile],
+        procedure: impl FnOnce(&mut Operator<'_>) -> Result<String, OperatorError>,
+    ) -> ExitCode {
+        let cluster = self.cluster.cluster(protocols).and_then(|cluster| {
+            Credentials::read(&cluster.for_operators())?
+                .password
+                .ok_or(ConfigurationError::Missing {
+                    setting: "operator_password",
+                    give: "the file of the operators' password",
+                })?;
+            Ok(cluster)
+        });
+        match cluster.map(|cluster| procedure(&mut Operator::new(&cluster, self.timeout))) {
+            Ok(Err(OperatorError::Unavailable(why))) => fail(UNAVAILABLE, &why),
+            Ok(outcome) => report(outcome),
+            Err(error) => fail_with(INVALID, &error),
+        }
+    }
+}
+
 /// The arguments of `serve`.
 #[derive(Debug, Args)]
 struct Serve {
@@ -502,9 +629,8 @@ struct StatusArguments {
     timeout: Duration,
 }
 
-/// Make a call at the first member that accepts it, and print the reply
 #[derive(Debug, Args)]
-pub struct Call {
+struct Call {
     /// The name of a call and its fields, or JSON
     #[arg(value_name = "CALL", allow_negative_numbers = true)]
     words: Vec<String>,
@@ -519,9 +645,9 @@ pub struct Call {
 }
 
 impl Call {
-    /// Makes the call, and retries it only if it is known to have had no effect.
-    pub fn run(self, registry: &Registry) -> ExitCode {
-        let cluster = self.cluster.cluster(&registry.profiles());
+    /// Makes the call, and retries it if it had no effect, or under its request id.
+    fn run(self, protocols: &[Profile]) -> ExitCode {
+        let cluster = self.cluster.cluster(protocols);
         let (credentials, cluster) = match cluster.and_then(|it| Ok((Credentials::read(&it)?, it)))
         {
             Ok(both) => both,
@@ -530,27 +656,46 @@ impl Call {
         let members = cluster.clients.keys();
         let members = members.filter(|node| self.at.is_none_or(|at| at == node.0));
         let started = Instant::now();
+        let call = self.words.join(" ");
+        let has_ids = cluster.protocol.deduplication == Deduplication::AtAnyMember;
+        let mut id: Option<String> = None;
         for node in members.cycle() {
             let remote = Remote::open(&cluster, &credentials, *node, self.timeout);
-            let why = match remote.map(|mut remote| remote.ask(&["CALL", &self.words.join(" ")])) {
+            let reply = remote.map(|mut remote| {
+                if has_ids && id.is_none() {
+                    // A member that has not caught up would issue an id that is forgotten already.
+                    let info = Info(display(&remote.ask(&["INFO"])?));
+                    if let Some(why) = info.get("ready").filter(|it| *it != "yes") {
+                        return Ok(Value::Error(format!("BUSY {why}")));
+                    } else if let Value::Bulk(issued) = remote.ask(&["REQUESTID"])? {
+                        id = Some(issued);
+                    }
+                }
+                match &id {
+                    Some(id) => remote.ask(&["ONCE", id, "CALL", &call]),
+                    None => remote.ask(&["CALL", &call]),
+                }
+            });
+            let why = match reply {
                 Ok(Ok(Value::Error(why)))
                     if why.ends_with(ELSEWHERE) || why.starts_with("BUSY") =>
                 {
                     why
                 }
-                Ok(Ok(Value::Error(why))) if why.starts_with("UNKNOWN") => {
-                    return fail(UNAVAILABLE, &why);
+                Ok(Ok(Value::Error(why))) if !why.starts_with("UNKNOWN") => {
+                    return fail(INVALID, &why);
                 }
-                Ok(Ok(Value::Error(why))) => return fail(INVALID, &why),
+                Ok(Ok(Value::Error(why))) if id.is_some() && !why.contains("forgotten") => why,
+                Ok(Ok(Value::Error(why))) => return fail(UNAVAILABLE, &why),
                 Ok(Ok(reply)) => return print(&display(&reply)),
-                Ok(Err(error)) => return fail(UNAVAILABLE, &format!("UNKNOWN outcome: {error}")),
-                Err(error) => error.to_string(),
+                Ok(Err(error)) if id.is_none() => {
+                    return fail(UNAVAILABLE, &format!("UNKNOWN outcome: {error}"));
+                }
+                Ok(Err(error)) | Err(error) => error.to_string(),
             };
             if self.timeout < started.elapsed() {
-                return fail(
-                    UNAVAILABLE,
-                    &format!("no member took the call; {node}: {why}"),
-                );
+                let outcome = id.map_or("no member took the call", |_| "UNKNOWN outcome");
+                return fail(UNAVAILABLE, &format!("{outcome}; {node}: {why}"));
             }
             std::thread::sleep(Duration::from_millis(10));
         }
@@ -684,6 +829,10 @@ fn serve_as_process(
     serve_patiently(&control.stop, explain, || {
         registry.serve(settings.clone(), options, control, |ready: Ready| {
             is_starting.store(false, Ordering::Relaxed);
+            // This does not wait for a quorum, whose other members may be started after this one.
+            // Without systemd it does nothing.
+            #[cfg(unix)]
+            let _ = sd_notify::notify(&[sd_notify::NotifyState::Ready]);
             let summary = ready.summary;
             unless_blocked(move || {
                 print(&summary);

@@ -1,6 +1,5 @@
 //! Demonstrations of Raft and of CAP: `quorate demo` starts members on this machine, injects
-//! faults, and checks the protocol's guarantees. The members of Raft are processes, and those of
-//! the CAP store are embedded in this process. Both kinds talk over UDP.
+//! faults, and checks the protocol's guarantees. The members are processes that talk over UDP.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -8,8 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{env, fmt, fs, io, process, thread};
 
-use crate::ParseError;
-use crate::command::local_cluster::{LocalCluster, LocalClusterError};
+use crate::command::local_cluster::LocalCluster;
 use crate::command::loopback::free_addresses;
 use crate::command::signals::stop_on_signals;
 use crate::member::Value;
@@ -32,7 +30,6 @@ macro_rules! report {
 
 mod cap;
 mod raft;
-mod relay;
 
 /// The number of members of each cluster.
 const MEMBERS: usize = 3;
@@ -64,67 +61,37 @@ pub(super) enum Demonstration {
     Cap,
 }
 
-/// The reason why a demonstration did not finish.
-#[derive(Debug, thiserror::Error)]
-pub(super) enum DemoError {
-    /// The operating system refused a resource that the demonstration needs.
-    #[error("cannot {action}: {error}")]
-    System {
-        /// The action that failed, such as `find free addresses`.
-        action: &'static str,
-        /// The error of the operating system.
-        error: io::Error,
-    },
-    /// The program does not serve the protocol to demonstrate.
-    #[error(transparent)]
-    Protocol(#[from] ParseError),
-    /// The settings and keys of a cluster could not be created.
-    #[error("cannot create a cluster: {0}")]
-    Cluster(#[from] LocalClusterError),
-    /// A signal asked the process to stop.
-    #[error("the demo was interrupted; its processes and files are removed")]
-    Interrupted,
-    /// A step of the demonstration failed, or had another result than the expected one.
-    #[error("the demo failed: {reason}")]
-    Failed {
-        /// A sentence that names the step and its result.
-        reason: String,
-    },
-}
-
-/// Runs a demonstration, with `executable` as the program of the members that are processes.
+/// Runs a demonstration, with `executable` as the program of the members.
 ///
 /// # Errors
 ///
 /// At the first result that differs from the expected one. The processes are then stopped and their
 /// files removed.
-pub(super) fn demo(
-    show: Demonstration,
-    executable: &Path,
-    protocols: &[Profile],
-) -> Result<(), DemoError> {
-    let refused = |action| move |error| DemoError::System { action, error };
+pub(super) fn demo(show: Demonstration, executable: &Path, protocols: &[Profile]) -> Result {
     let stop = Arc::new(AtomicBool::new(false));
-    stop_on_signals(&stop).map_err(refused("handle signals"))?;
-    let directory = Directory::make().map_err(refused("create a temporary directory"))?;
+    stop_on_signals(&stop).map_err(cannot("handle signals"))?;
+    let run = |name, show: fn(&mut DemoCluster) -> Result| {
+        let directory = Directory::make().map_err(cannot("create a temporary directory"))?;
+        let protocol = Profile::select(protocols, Some(name)).map_err(cannot("serve it"))?;
+        let id = random().map_err(cannot("generate a random number"))?;
+        let addresses = free_addresses(MEMBERS).map_err(cannot("find free addresses"))?;
+        let members = LocalCluster::create(executable, &directory.0, id, protocol, &addresses);
+        show(&mut DemoCluster {
+            members: members.map_err(cannot("create a cluster"))?,
+            directory: directory.0.clone(),
+            stop: Arc::clone(&stop),
+        })
+    };
     let outcome = match show {
-        Demonstration::Raft => {
-            let protocol = Profile::select(protocols, Some("raft"))?;
-            let id = random().map_err(refused("generate a random number"))?;
-            let addresses = free_addresses(MEMBERS).map_err(refused("find free addresses"))?;
-            raft::show(&mut DemoCluster {
-                members: LocalCluster::create(executable, &directory.0, id, protocol, &addresses)?,
-                directory: directory.0.clone(),
-                stop: Arc::clone(&stop),
-            })
-        }
-        Demonstration::Cap => cap::show(&directory.0, &stop),
+        Demonstration::Raft => run("raft", raft::show),
+        Demonstration::Cap => run("cap", cap::show_consistent)
+            .and_then(|()| run("cap_available", cap::show_available)),
     };
     // An interrupt at the terminal also reaches the members, which then causes other errors.
     if outcome.is_err() && stop.load(Ordering::Relaxed) {
-        return Err(DemoError::Interrupted);
+        return Err("the demo was interrupted; its processes and files are removed".into());
     }
-    outcome.map_err(|reason| DemoError::Failed { reason })?;
+    outcome.map_err(|reason| format!("the demo failed: {reason}"))?;
     say!("\nAll guarantees held. See `quorate serve --help` to run your own cluster.");
     Ok(())
 }
@@ -247,17 +214,13 @@ impl DemoCluster {
         Ok(())
     }
 
+    /// Fails if a signal has asked the demonstration to stop.
     fn check(&self) -> Result {
-        check_not_stopped(&self.stop)
+        if self.stop.load(Ordering::Relaxed) {
+            return Err("interrupted".into());
+        }
+        Ok(())
     }
-}
-
-/// Fails if a signal has asked the demonstration to stop.
-fn check_not_stopped(stop: &AtomicBool) -> Result {
-    if stop.load(Ordering::Relaxed) {
-        return Err("interrupted".into());
-    }
-    Ok(())
 }
 
 /// A new temporary directory, removed when this value is dropped.

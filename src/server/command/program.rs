@@ -1,31 +1,21 @@
-//! The command line of the `quorate` program: the subcommands of every server, and those that only
-//! the built-in protocols have.
+//! The command line of a server: the subcommands of every protocol, and with the feature `built-in`
+//! those that only the `quorate` program has.
 
-use std::path::PathBuf;
 use std::process::ExitCode;
-use std::time::Duration;
 use std::{env, io};
 
 use clap::error::ErrorKind;
-use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
-use clap_complete::Shell;
-use quorate_machine::NodeId;
+use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
-use super::cli::{
-    self, ClusterArguments, FAILURE, INVALID, MemberArguments, MemberCommand, UNAVAILABLE, fail,
-    fail_with, print, report, seconds,
-};
+use super::cli::{self, FAILURE, INVALID, MemberCommand, fail, fail_with, print};
+#[cfg(feature = "built-in")]
 use super::client::{ClientArguments, run_client};
+#[cfg(feature = "built-in")]
 use super::demo::{Demonstration, demo};
 use super::log::LogOptions;
 use super::registry::Registry;
-use crate::operations::export::{Needed, export, import};
-use crate::operations::init;
-use crate::operations::operator::{Operator, OperatorError};
+#[cfg(feature = "built-in")]
 use crate::ports::maelstrom;
-use crate::settings::ConfigurationError;
-use crate::settings::credentials::Credentials;
-use crate::settings::profile::Profile;
 
 const CLIENT_EXAMPLE: &str = "\
 Example, with the settings of any member:
@@ -60,67 +50,16 @@ struct Cli {
 enum Commands {
     #[command(flatten)]
     Member(MemberCommand),
-    /// Add a member of raft to the settings files that `init` created
-    #[command(after_help = "Example:\n  quorate extend prod --host 10.0.0.4")]
-    Extend {
-        /// The directory that `init` created; comments in its settings files are lost
-        directory: PathBuf,
-        /// Name or IP address of the member's host [default: this machine]
-        #[arg(long)]
-        host: Option<String>,
-    },
-    /// Make a running node a voter of raft, after it has received the log
-    #[command(after_help = "Example:\n  quorate join 3 --config n0.toml")]
-    Join {
-        /// The node's id
-        id: u64,
-        #[command(flatten)]
-        operator: OperatorArguments,
-    },
-    /// Readmit a member that lost its disk; all other members must be running
-    #[command(after_help = "Example, for raft and pbft, on the member's host:\n  \
-            quorate bootstrap --replacing --config n1.toml\n  quorate serve --config n1.toml\n  \
-            quorate replace 1 --config n1.toml\nFor the other stores, also on its host:\n  \
-            quorate replace 1 --config n1.toml\n  quorate serve --config n1.toml")]
-    Replace {
-        /// The member's id
-        id: u64,
-        /// For database: a node that is not in the hash ring and will never run again; repeat for
-        /// each
-        #[arg(long, value_name = "ID", value_parser = clap::value_parser!(u64).range(..64))]
-        gone: Vec<u64>,
-        #[command(flatten)]
-        operator: OperatorArguments,
-    },
-    /// Back up the keys and values of a running cluster
-    #[command(after_help = "Example:\n  quorate export monday.jsonl --config n0.toml")]
-    Export {
-        /// The file to create, which must not exist
-        file: PathBuf,
-        /// Export from the members that answer, however few; for gossip and causal
-        #[arg(long)]
-        minority: bool,
-        #[command(flatten)]
-        operator: OperatorArguments,
-    },
-    /// Export the data of a stopped member whose cluster has lost its majority
-    ///
-    /// For raft and pbft. The disk is only read. Import the file into a new cluster.
-    #[command(after_help = "Example:\n  quorate salvage rescued.jsonl --config n0.toml")]
-    Salvage {
-        /// The file to create, which must not exist
-        file: PathBuf,
-        #[command(flatten)]
-        member: MemberArguments,
-    },
-    /// Load an exported file into a new cluster, of any size and protocol
-    #[command(after_help = "Example:\n  quorate import monday.jsonl --config n0.toml")]
-    Import {
-        /// A file made by `export` or `salvage`
-        file: PathBuf,
-        #[command(flatten)]
-        operator: OperatorArguments,
-    },
+    #[cfg(feature = "built-in")]
+    #[command(flatten)]
+    BuiltIn(BuiltInCommand),
+}
+
+// A doc comment here would become the help text of the program.
+#[cfg(feature = "built-in")]
+#[derive(Debug, Subcommand)]
+#[expect(clippy::large_enum_variant, reason = "there is one for each process")]
+enum BuiltInCommand {
     /// Send a command to a cluster
     #[command(after_help = CLIENT_EXAMPLE)]
     Client(ClientArguments),
@@ -145,44 +84,12 @@ enum Commands {
     #[command(after_help = "Example:\n  source <(quorate completions bash)")]
     Completions {
         /// The shell that will read the script
-        shell: Shell,
+        shell: clap_complete::Shell,
     },
 }
 
-#[derive(Debug, Args)]
-struct OperatorArguments {
-    #[command(flatten)]
-    cluster: ClusterArguments,
-    /// Time after which to give up a step, in seconds
-    #[arg(long, value_name = "SECONDS", default_value = "60", value_parser = seconds)]
-    timeout: Duration,
-}
-
-impl OperatorArguments {
-    fn run(
-        self,
-        protocols: &[Profile],
-        procedure: impl FnOnce(&mut Operator<'_>) -> Result<String, OperatorError>,
-    ) -> ExitCode {
-        let cluster = self.cluster.cluster(protocols).and_then(|cluster| {
-            Credentials::read(&cluster.for_operators())?
-                .password
-                .ok_or(ConfigurationError::Missing {
-                    setting: "operator_password",
-                    give: "the file of the operators' password",
-                })?;
-            Ok(cluster)
-        });
-        match cluster.map(|cluster| procedure(&mut Operator::new(&cluster, self.timeout))) {
-            Ok(Err(OperatorError::Unavailable(why))) => fail(UNAVAILABLE, &why),
-            Ok(outcome) => report(outcome),
-            Err(error) => fail_with(INVALID, &error),
-        }
-    }
-}
-
-/// Parses the arguments of this process as those of the `quorate` program, runs the command, and
-/// returns its exit status.
+/// Parses the arguments of this process as those of a program `name` that serves these protocols,
+/// runs the command, and returns its exit status.
 ///
 /// | status | meaning |
 /// |---|---|
@@ -190,51 +97,32 @@ impl OperatorArguments {
 /// | 1 | a key without a value, a member that has failed, or a failed demonstration |
 /// | 2 | invalid arguments or settings, and nothing was started |
 /// | 3 | no quorum or member answered in time |
-pub fn main(registry: &Registry) -> ExitCode {
-    cli::begin("quorate");
-    let matches = parser(registry).try_get_matches();
+pub fn main(name: &'static str, registry: &Registry) -> ExitCode {
+    cli::begin(name);
+    let matches = parser(registry).name(name).try_get_matches();
     let command = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli.command,
         Err(error) => return usage_error(&error),
     };
-    let protocols = &registry.profiles();
     match command {
         Commands::Member(command) => command.run(registry),
-        Commands::Client(arguments) => run_client(arguments, protocols),
-        Commands::Maelstrom { options, log } => run_maelstrom(options, log),
-        Commands::Extend { directory, host } => {
-            report(init::extend(&directory, host.as_deref(), protocols))
-        }
-        Commands::Join { id, operator } => operator.run(protocols, |it| it.join(NodeId(id))),
-        Commands::Replace { id, gone, operator } => match operator.cluster.clone().settings() {
-            Ok(own) => operator.run(protocols, |it| {
-                registry.replace(it, NodeId(id), &own, gone.into_iter().map(NodeId).collect())
-            }),
-            Err(error) => fail_with(INVALID, &error),
-        },
-        Commands::Export {
-            file,
-            minority,
-            operator,
-        } => {
-            let needed = if minority {
-                Needed::AnyMember
-            } else {
-                Needed::Quorum
-            };
-            operator.run(protocols, |it| export(it, &file, needed))
-        }
-        Commands::Salvage { file, member } => match member.settings() {
-            Ok(settings) => report(registry.salvage(&settings, &file)),
-            Err(error) => fail_with(INVALID, &error),
-        },
-        Commands::Import { file, operator } => operator.run(protocols, |it| import(it, &file)),
-        Commands::Completions { shell } => print_completions(shell, registry),
-        Commands::Demo { show } => match env::current_exe() {
+        #[cfg(feature = "built-in")]
+        Commands::BuiltIn(command) => run_built_in(command, registry),
+    }
+}
+
+#[cfg(feature = "built-in")]
+fn run_built_in(command: BuiltInCommand, registry: &Registry) -> ExitCode {
+    let protocols = &registry.profiles();
+    match command {
+        BuiltInCommand::Client(arguments) => run_client(arguments, protocols),
+        BuiltInCommand::Maelstrom { options, log } => run_maelstrom(options, log),
+        BuiltInCommand::Completions { shell } => print_completions(shell, registry),
+        BuiltInCommand::Demo { show } => match env::current_exe() {
             Err(error) => fail_with(INVALID, &error),
             Ok(executable) => match demo(show, &executable, protocols) {
                 Ok(()) => ExitCode::SUCCESS,
-                Err(error) => fail_with(FAILURE, &error),
+                Err(why) => fail(FAILURE, &why),
             },
         },
     }
@@ -244,13 +132,15 @@ fn parser(registry: &Registry) -> clap::Command {
     MemberCommand::offer(Cli::command(), registry)
 }
 
-fn print_completions(shell: Shell, registry: &Registry) -> ExitCode {
+#[cfg(feature = "built-in")]
+fn print_completions(shell: clap_complete::Shell, registry: &Registry) -> ExitCode {
     // The generator panics if a write fails, as it does on a closed pipe, so it writes to memory.
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut parser(registry), "quorate", &mut script);
     print(String::from_utf8_lossy(&script).trim_end())
 }
 
+#[cfg(feature = "built-in")]
 fn run_maelstrom(options: maelstrom::Options, log: LogOptions) -> ExitCode {
     let installed = log.install();
     match maelstrom::run(options, io::stdin(), io::stdout().lock()) {

@@ -10,7 +10,6 @@ use super::serve::{self, Control, Ready, ServeError, ServeOptions, Serving};
 use crate::operations::backup::{self, BackupError, Direction};
 use crate::operations::operator::{Operator, OperatorError};
 use crate::operations::replace;
-#[cfg(feature = "built-in")]
 use crate::operations::{list_timeouts, salvage};
 use crate::served::{BuiltIn, Factory, FromSettings, Served, Visitor};
 use crate::settings::profile::Profile;
@@ -28,10 +27,20 @@ pub struct Registry {
 impl Registry {
     /// The built-in protocols. Without the feature `built-in`, the registry is empty.
     pub fn built_in() -> Self {
-        let protocols = BuiltIn::visit_each(Erase).into_iter();
+        let with_glue = BuiltIn::visit_each(Erase).into_iter();
+        let protocols = with_glue.map(|(_, procedures)| procedures);
+        #[cfg(feature = "built-in")]
+        let protocols =
+            protocols.chain(crate::served::without_glue::factories().map(|it| Arc::new(it) as _));
         Self {
-            protocols: protocols.map(|(_, procedures)| procedures).collect(),
+            protocols: protocols.collect(),
         }
+    }
+
+    /// A registry with one protocol.
+    pub fn of<M: Served>(factory: Factory<M>) -> Self {
+        let protocols = Vec::new();
+        Self { protocols }.with(factory)
     }
 
     /// Adds a protocol in front of the others. So it becomes the default, and hides any other
@@ -129,7 +138,6 @@ impl Registry {
     }
 
     /// Runs [`salvage::salvage`].
-    #[cfg(feature = "built-in")]
     pub(super) fn salvage(
         &self,
         settings: &Settings,
@@ -140,7 +148,6 @@ impl Registry {
     }
 
     /// Runs [`list_timeouts::list_timeouts`].
-    #[cfg(feature = "built-in")]
     pub(super) fn list_timeouts(&self, settings: Settings) -> Result<String, ConfigurationError> {
         self.select(settings.protocol.as_deref())?
             .list_timeouts(settings)
@@ -190,14 +197,12 @@ trait Procedures: Send + Sync {
         settings: &Settings,
         gone: NodeSet,
     ) -> Result<String, OperatorError>;
-    #[cfg(feature = "built-in")]
     fn salvage(
         &self,
         settings: &Settings,
         cluster: &Cluster,
         path: &Path,
     ) -> Result<String, OperatorError>;
-    #[cfg(feature = "built-in")]
     fn list_timeouts(&self, settings: Settings) -> Result<String, ConfigurationError>;
 }
 
@@ -237,7 +242,6 @@ impl<M: Served> Procedures for Factory<M> {
         replace::replace(self, operator, node, settings, gone)
     }
 
-    #[cfg(feature = "built-in")]
     fn salvage(
         &self,
         settings: &Settings,
@@ -247,7 +251,6 @@ impl<M: Served> Procedures for Factory<M> {
         salvage::salvage(self, settings, cluster, path)
     }
 
-    #[cfg(feature = "built-in")]
     fn list_timeouts(&self, settings: Settings) -> Result<String, ConfigurationError> {
         list_timeouts::list_timeouts(self, settings)
     }

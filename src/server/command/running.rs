@@ -13,7 +13,7 @@ use super::registry::Registry;
 use super::serve::{Control, Ready, ServeError, ServeOptions};
 use crate::locked;
 use crate::member::Value;
-use crate::member::requests::Reply;
+use crate::member::requests::{Reply, RequestKind};
 use crate::ports::redis::listener::{LocalCall, LocalClients};
 use crate::served::{Answer, Command};
 use crate::settings::Settings;
@@ -86,21 +86,23 @@ pub fn start(
         control,
         client: Client::new(&ready.clients),
         clients: ready.clients,
-        threads: Some(Threads {
+        checksum: ready.checksum,
+        threads: Mutex::new(Some(Threads {
             member: thread,
             reloader: ready.reloader,
-        }),
+        })),
     })
 }
 
 /// A member that [`start`] has started. Dropping it shuts the member down, and discards any error.
 #[derive(Debug)]
 pub struct RunningMember {
-    settings: Arc<Mutex<Settings>>,
+    pub(super) settings: Arc<Mutex<Settings>>,
+    pub(super) checksum: u32,
     control: Control,
     client: Client,
     clients: LocalClients,
-    threads: Option<Threads>,
+    threads: Mutex<Option<Threads>>,
 }
 
 #[derive(Debug)]
@@ -148,12 +150,13 @@ impl RunningMember {
     /// # Errors
     ///
     /// If the member had to stop because of an error, now or earlier.
-    pub fn shutdown(mut self) -> Result<(), ServeError> {
+    pub fn shutdown(&self) -> Result<(), ServeError> {
         self.join().unwrap_or_else(|panic| resume_unwind(panic))
     }
 
-    fn join(&mut self) -> thread::Result<Result<(), ServeError>> {
-        let Some(threads) = self.threads.take() else {
+    fn join(&self) -> thread::Result<Result<(), ServeError>> {
+        let mut running = locked(&self.threads);
+        let Some(threads) = running.take() else {
             return Ok(Ok(()));
         };
         self.control.stop.store(true, Ordering::Relaxed);
@@ -207,15 +210,8 @@ impl Client {
     /// # Errors
     ///
     /// If the member has stopped, or is excluded from the cluster.
-    ///
-    /// # Panics
-    ///
-    /// If called in a task of a tokio runtime. Use [`Client::call_async`] there.
     pub fn call(&self, command: Command) -> Result<Answer, CallError> {
-        let (reply_to, reply) = oneshot::channel();
-        let sent = self.calls.blocking_send(LocalCall { command, reply_to });
-        self.check_sent(sent.is_ok())?;
-        answer(reply.blocking_recv().ok())
+        pollster::block_on(self.call_async(command))
     }
 
     /// Like [`Client::call`], but for any async executor. Dropping the future does not withdraw the
@@ -225,29 +221,23 @@ impl Client {
     ///
     /// If the member has stopped, or is excluded from the cluster.
     pub async fn call_async(&self, command: Command) -> Result<Answer, CallError> {
-        let (reply_to, reply) = oneshot::channel();
-        let sent = self.calls.send(LocalCall { command, reply_to }).await;
-        self.check_sent(sent.is_ok())?;
-        answer(reply.await.ok())
-    }
-
-    /// Fails unless the member will answer or drop the call that was just sent. A channel that
-    /// closes during a send may keep the call, whose caller would then wait forever.
-    fn check_sent(&self, is_sent: bool) -> Result<(), CallError> {
-        if is_sent && !self.calls.is_closed() {
-            Ok(())
-        } else {
-            Err(CallError::Stopped)
+        match self.ask(RequestKind::Command(command)).await? {
+            Reply::Answer(answer) => Ok(answer),
+            // The member doubts its clock. Unlike an exclusion, that passes, so the caller may
+            // retry.
+            Reply::Value(Value::Error(why)) if why.starts_with("BUSY") => Ok(Answer::Busy),
+            Reply::Value(Value::Error(why)) => Err(CallError::Excluded(why)),
+            Reply::Value(other) => unreachable!("a command was answered by {other:?}"),
         }
     }
-}
 
-fn answer(reply: Option<Reply>) -> Result<Answer, CallError> {
-    match reply.ok_or(CallError::Stopped)? {
-        Reply::Answer(answer) => Ok(answer),
-        // The member doubts its clock. Unlike an exclusion, that passes, so the caller may retry.
-        Reply::Value(Value::Error(why)) if why.starts_with("BUSY") => Ok(Answer::Busy),
-        Reply::Value(Value::Error(why)) => Err(CallError::Excluded(why)),
-        Reply::Value(other) => unreachable!("a command was answered by {other:?}"),
+    pub(super) async fn ask(&self, kind: RequestKind) -> Result<Reply, CallError> {
+        let (reply_to, reply) = oneshot::channel();
+        let sent = self.calls.send(LocalCall { kind, reply_to }).await;
+        // A channel that closes during a send may keep the call, which would then wait forever.
+        if sent.is_err() || self.calls.is_closed() {
+            return Err(CallError::Stopped);
+        }
+        reply.await.or(Err(CallError::Stopped))
     }
 }

@@ -217,6 +217,8 @@ pub(crate) struct Ready {
     /// One line for the operator, with the member's addresses, journal and status.
     pub summary: String,
     pub clients: LocalClients,
+    /// The [checksum](Cluster::checksum) of the cluster.
+    pub checksum: u32,
     /// The thread that reloads settings. It is the only thread that a member does not wait for,
     /// because a slow DNS lookup may hold it up.
     pub reloader: JoinHandle<()>,
@@ -304,7 +306,7 @@ impl Serving<'_> {
             .start(Arc::clone(&control.reload))
             .map_err(ServeError::System)?;
         member.set_call_timeout(ports.settings.command_timeout);
-        let connections = ports.connections(node, cluster)?;
+        let connections = Ports::connections(node, cluster)?;
         let (requests, admin_requests) = sync_channel(REQUESTS_MAX);
         let admin = Admin {
             requests,
@@ -321,6 +323,7 @@ impl Serving<'_> {
             member,
             started,
             listener,
+            connections,
             admin_requests,
             reloads,
             stop: Arc::clone(&control.stop),
@@ -331,7 +334,7 @@ impl Serving<'_> {
         let _admin_thread = admin_thread.transpose().map_err(ServeError::System)?;
         // Dropping the set ends all tasks, which closes the client port and its connections.
         let tasks = LocalSet::new();
-        let serving = self.drive(driver, ports.clients, connections, reloader);
+        let serving = self.drive(driver, ports.clients, reloader);
         tasks.block_on(&runtime, serving)
     }
 
@@ -340,7 +343,6 @@ impl Serving<'_> {
         &self,
         mut driver: Driver<M>,
         port: Option<TcpListener>,
-        connections: Arc<Connections>,
         reloader: JoinHandle<()>,
     ) -> Result<(), ServeError> {
         let stopped = |reason| ServeError::Stopped(self.local.node, reason);
@@ -351,12 +353,13 @@ impl Serving<'_> {
         let listener = &driver.listener;
         if let Some(port) = port {
             listener
-                .accept(port, connections)
+                .accept(port, Arc::clone(&driver.connections))
                 .map_err(ServeError::System)?;
         }
         let ready = Ready {
             summary: ready_line(self.cluster, self.local, &driver.member),
             clients: listener.accept_local(),
+            checksum: self.cluster.checksum(),
             reloader,
         };
         (self.on_ready)(ready).map_err(ServeError::System)?;
@@ -404,10 +407,7 @@ impl Ports {
 
     /// The table of the clients' connections. This logs what will keep clients out, so it is called
     /// only after all that a member may wait for.
-    fn connections(&self, node: NodeId, cluster: &Cluster) -> Result<Arc<Connections>, ServeError> {
-        if let Some(why) = &crate::locked(&self.settings.admission).rejection {
-            tracing::error!(node = %node, event = "certificate_invalid", "{why}");
-        }
+    fn connections(node: NodeId, cluster: &Cluster) -> Result<Arc<Connections>, ServeError> {
         let most = clients_max(node, cluster.connection_limits).map_err(ServeError::System)?;
         Ok(Connections::new(node, "client", most))
     }

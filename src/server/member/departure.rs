@@ -2,7 +2,8 @@
 //!
 //! 1. A leader *hands over*, if its protocol can. It still takes commands, which its successor
 //!    executes, and it stays until it knows that successor, whose election may need its vote.
-//! 2. The member *drains*: it refuses new commands, and waits for the answers to the others.
+//! 2. The member *drains*: it closes its port, and closes each connection once it has answered the
+//!    commands that it has read there. So no command is refused, and clients reconnect elsewhere.
 //!
 //! Each step has a limit, so that a member without a quorum stops too.
 

@@ -12,6 +12,8 @@ pub enum Note {
     Clock(wall_clock::Message),
     /// The sender's standing.
     Standing(Report),
+    /// The sender's digest, for the receiver to compare with its own.
+    Applied(crate::served::Applied),
 }
 
 /// A member's account of its own standing.

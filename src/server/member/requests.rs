@@ -198,7 +198,7 @@ impl<M: Served> RequestTable<M> {
                 Some(call)
             }
             Err(answer) => {
-                send(&reply_to, answer.to(&command));
+                send(&reply_to, M::fit(answer, &command));
                 None
             }
         }
@@ -214,7 +214,7 @@ impl<M: Served> RequestTable<M> {
         let answer = if outcome == protocol::Answer::Unknown {
             Answer::Unknown
         } else {
-            M::answer(event, session, state).to(&waiting.command)
+            M::fit(M::answer(event, session, state), &waiting.command)
         };
         Some(PendingReply {
             call_id,

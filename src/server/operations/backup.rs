@@ -11,7 +11,7 @@ use crate::operations::operator::{OperatorError, survey};
 use crate::served::{Factory, Served};
 use crate::settings::advice::ForOperators;
 use crate::settings::{Cluster, ConfigurationError, Settings};
-use quorate_machine::NodeId;
+use quorate_machine::{Coins, NodeId};
 use quorate_runtime::journal::{Journal, JournalError, Problem, Recovered};
 use quorate_runtime::net::Roster;
 use std::path::{Path, PathBuf};
@@ -32,6 +32,9 @@ pub(crate) enum BackupError {
         path = .0.display()
     )]
     Exists(PathBuf),
+    /// This program cannot read the state, so its copy would be incomplete.
+    #[error("{0}")]
+    Unreadable(String),
     /// A running member cannot be asked. Nothing was restored.
     #[error("{0}")]
     Survey(OperatorError),
@@ -93,6 +96,10 @@ pub(crate) fn copy<M: Served>(
     let Recovered {
         journal, durable, ..
     } = Journal::open::<M::Durable>(from, &identity).map_err(BackupError::Journal)?;
+    let machine = factory.machine(cluster, node);
+    if let Some(advice) = machine.remedy(&Coins::seeded(0).boot(&machine, durable.clone()).state) {
+        return Err(BackupError::Unreadable(advice));
+    }
     // The old roster goes first, because the member may be waiting to open the copy.
     if !has_journal(to).map_err(BackupError::Journal)? {
         Roster::discard(to).map_err(BackupError::Journal)?;

@@ -54,8 +54,16 @@ pub(crate) fn bootstrap(
             "{node} has a journal in {place}, and nothing was changed: `quorate serve` uses it"
         )));
     }
+    let mut warning = String::new();
     if occasion == Occasion::New {
         let mut running = survey(&cluster, node)?.into_iter();
+        if running.len() == 0 && 1 < cluster.members.len() {
+            warning = format!(
+                "\nWarning: no other member answered, so none has confirmed that {node} is new. If \
+                 it has run before, delete {PERMIT} from there, and see \"A lost disk\" in \
+                 quorate's book"
+            );
+        }
         if let Some((other, _)) = running.find(|(_, info)| info.group("known").contains(node)) {
             return Err(Invalid(format!(
                 "{node} is not new, because {other} has met it, and nothing was changed: see \"A \
@@ -66,7 +74,7 @@ pub(crate) fn bootstrap(
     permit(&data).map_err(|error| Invalid(format!("cannot write to {place}: {error}")))?;
     Ok(format!(
         "{node} may create its journal in {place}: `quorate serve` does so now if it is waiting, \
-         and otherwise when it starts"
+         and otherwise when it starts{warning}"
     ))
 }
 

@@ -43,7 +43,7 @@ pub enum OperatorError {
 use OperatorError::{Invalid, Unavailable};
 
 /// The reply to `INFO`.
-pub(crate) struct Info(String);
+pub(crate) struct Info(pub(crate) String);
 
 impl Info {
     pub(crate) fn get(&self, name: &str) -> Option<&str> {

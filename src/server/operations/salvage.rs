@@ -25,8 +25,9 @@ use crate::settings::{Cluster, Settings};
 ///
 /// # Errors
 ///
-/// If the cluster still has a quorum, a running member cannot be asked, the member runs, its
-/// journal is damaged, or the file exists or cannot be written. No file is then created.
+/// If a quorum that agrees with this member still serves, a running member cannot be asked, the
+/// member runs, its journal is damaged, or the file exists or cannot be written. No file is then
+/// created.
 pub(crate) fn salvage<M: Served>(
     factory: &Factory<M>,
     settings: &Settings,
@@ -35,7 +36,7 @@ pub(crate) fn salvage<M: Served>(
 ) -> Result<String, OperatorError> {
     let local = settings.local_member(cluster).map_err(invalid)?;
     let machine = factory.machine(cluster, local.node);
-    let Some(transactions) = machine.as_transactions() else {
+    let Some(copy) = machine.as_full_copy() else {
         return Err(Invalid(format!(
             "only raft and pbft are salvaged from one disk: for {}, see \"A lost majority\" in \
              quorate's book",
@@ -44,9 +45,11 @@ pub(crate) fn salvage<M: Served>(
     };
     export::check_is_new(path)?;
     // If the old cluster still has a quorum, two clusters would serve the same keys, and the new
-    // one would lack acknowledged writes.
+    // one would lack acknowledged writes. But a member that differs from that quorum may hold
+    // writes that exist nowhere else.
     for (other, info) in survey(cluster, local.node)? {
-        if info.get("ready") == Some("yes") || reaches_quorum(cluster, &info, local.node) {
+        let serves = info.get("ready") == Some("yes") || reaches_quorum(cluster, &info, local.node);
+        if serves && !info.nodes("differing").contains(local.node) {
             return Err(Invalid(format!(
                 "{other} reaches a quorum, so the cluster is not lost: once it is ready, use \
                  `quorate export` or `quorate replace`, which lose nothing"
@@ -54,7 +57,9 @@ pub(crate) fn salvage<M: Served>(
         }
     }
     let durable = read_only::read(&local.data, &factory.identity(cluster, local.node));
-    let salvaged = transactions.salvage(durable.map_err(|error| invalid(ForOperators(&error)))?);
+    let salvaged = copy
+        .salvage(durable.map_err(|error| invalid(ForOperators(&error)))?)
+        .map_err(Invalid)?;
     let entries = entries(&salvaged);
     export::write(path, &entries)?;
     Ok(format!(

@@ -1,5 +1,5 @@
-//! The protocols that quorate serves. Each has one file of glue, with its profile and its
-//! implementations of the traits. `register.rs` is the shortest.
+//! The protocols that quorate serves with Redis's commands. Each has one file of glue, with its
+//! profile and its implementations of the traits. `register.rs` is the shortest.
 
 use quorate_protocols::clients::batch::Batch;
 use quorate_protocols::clients::cache::Cache;
@@ -24,9 +24,11 @@ mod log;
 pub(crate) mod maelstrom;
 mod membership;
 pub mod pbft;
-mod raft;
+pub(super) mod raft;
 mod register;
 mod store;
+#[cfg(feature = "built-in")]
+pub(crate) mod without_glue;
 
 /// A protocol that quorate serves. Serving one needs the feature `built-in`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

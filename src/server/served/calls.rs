@@ -10,7 +10,7 @@ use crate::ParseError;
 
 /// A machine that takes the commands of clients. Every served machine does.
 pub trait Calls: Machine {
-    /// The machine's name in messages, `INFO` and the metrics.
+    /// The name of this type of machine.
     const NAME: &'static str;
     /// True if call ids must differ from those of other members and of earlier boots.
     const UNIQUE_CALL_IDS: bool = false;
@@ -23,6 +23,11 @@ pub trait Calls: Machine {
     /// A new session, for a client with this unique number.
     fn session(unique: u64) -> Self::Session;
 
+    /// The protocol's name in messages, `INFO` and the metrics.
+    fn name(&self) -> &'static str {
+        Self::NAME
+    }
+
     /// Sets the consistency of the client's later commands that do not name one.
     ///
     /// # Errors
@@ -30,7 +35,7 @@ pub trait Calls: Machine {
     /// If there is no such level, or the protocol has only one. Nothing was changed.
     fn set_consistency(&self, _: &mut Self::Session, _consistency: &str) -> Result<(), ParseError> {
         Err(ParseError::FixedConsistency {
-            protocol: Self::NAME,
+            protocol: self.name(),
         })
     }
 
@@ -51,6 +56,11 @@ pub trait Calls: Machine {
     /// Translates an event that [answers](Machine::answered) a call into the client's answer, and
     /// updates the client's session. An unknown outcome needs no translation.
     fn answer(event: Self::Event, session: &mut Self::Session, state: &State<Self>) -> Answer;
+
+    /// Gives an answer the form that `command` calls for.
+    fn fit(answer: Answer, command: &Command) -> Answer {
+        answer.to(command)
+    }
 }
 
 /// The capability to keep the guarantees of a session (Terry et al., PDIS 1994) for a client that
@@ -109,7 +119,7 @@ pub(super) fn unsupported<M: Calls>(command: &Command, why: &str) -> Answer {
     let what = command.name();
     let why = match what {
         "log" => "use log",
-        "CALL" => "that is for protocols of your own",
+        "CALL" => "that is for protocols without Redis commands",
         _ => why,
     };
     Answer::Refused(std::format!("{name} has no {what}: {why}"))

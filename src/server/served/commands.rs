@@ -2,6 +2,7 @@
 
 use quorate_machine::NodeId;
 pub use quorate_protocols::consensus::raft::MemberChange;
+use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::kv::Presence;
 use quorate_protocols::values::transaction::{self, Verdict};
 use serde::{Deserialize, Serialize};
@@ -62,7 +63,7 @@ pub enum Command {
         /// The maximum number of items.
         count: u32,
     },
-    /// A call of a protocol of your own, as text: see [`own::parse`](super::own::parse).
+    /// A call of a machine without Redis commands, as text: see [`own::parse`](super::own::parse).
     Call(String),
     /// Transactions on a keyspace.
     Batch(transaction::Batch),
@@ -75,6 +76,8 @@ pub enum Command {
         /// The state in which the key is written. In any other it keeps its value.
         presence: Presence,
     },
+    /// An instruction for [a state of your own](super::state) from this process, in its encoding.
+    Encoded(Bytes),
 }
 
 impl Command {
@@ -91,6 +94,7 @@ impl Command {
             | Self::Append { .. }
             | Self::Members(_)
             | Self::Call(_)
+            | Self::Encoded(_)
             | Self::TransferLeadership(_) => false,
         }
     }
@@ -106,7 +110,11 @@ impl Command {
             | Self::Exchange { key, .. }
             | Self::Append { key, .. }
             | Self::Page { key, .. } => Some(key),
-            Self::Members(_) | Self::TransferLeadership(_) | Self::Call(_) | Self::Batch(_) => None,
+            Self::Members(_)
+            | Self::TransferLeadership(_)
+            | Self::Call(_)
+            | Self::Encoded(_)
+            | Self::Batch(_) => None,
         }
     }
 
@@ -122,7 +130,7 @@ impl Command {
             Self::Members(_) => "change of members",
             Self::TransferLeadership(_) => "transfer of leadership",
             Self::Append { .. } | Self::Page { .. } => "log",
-            Self::Call(_) => "CALL",
+            Self::Call(_) | Self::Encoded(_) => "CALL",
             Self::Batch(_) => "transaction",
         }
     }
@@ -173,6 +181,8 @@ pub enum Answer {
     /// The store no longer remembers the request id, and even this attempt may have taken effect.
     /// No later attempt will.
     UnknownForGood,
+    /// The reply of a state of your own, in its encoding.
+    Encoded(Bytes),
 }
 
 impl Answer {

@@ -12,23 +12,33 @@ use super::request_ids::RememberedRequest;
 const PAGE_KEYS: usize = 48;
 
 /// The capability of a replicated key-value store to list its keys, so that `quorate export` can
-/// read each as a client would. A protocol with [`Transactions`] does not need it.
+/// read each as a client would. A protocol with [`FullCopy`] does not need it.
 pub trait Export<M: Machine> {
     /// Returns one page of the stored keys from `start` on, in sorted order. It may include deleted
     /// keys.
     fn keys(&self, state: &State<M>, start: Bound<String>) -> Vec<String>;
 }
 
+/// The capability of a protocol in which each member has all data.
+pub trait FullCopy<M: Machine> {
+    /// The data that this member has, as the keys of an export.
+    fn export(&self, state: &State<M>) -> Keyspace;
+
+    /// Recovers the data on one disk, for a cluster that has lost its quorum permanently.
+    ///
+    /// # Errors
+    ///
+    /// Advice, if this program cannot read the data.
+    fn salvage(&self, durable: M::Durable) -> Result<Salvaged, String>;
+}
+
 /// The capability of a protocol that executes transactions on a replicated [`Keyspace`].
 ///
-/// The server exports and measures the keyspace itself. Keys expire by the timestamps of the
+/// The server measures the keyspace itself. Keys expire by the timestamps of the
 /// transactions, so the members of such a protocol also compare their clocks.
 pub trait Transactions<M: Machine> {
     /// The keyspace, with the transactions that this member has executed.
     fn keyspace<'a>(&self, state: &'a State<M>) -> &'a Keyspace;
-
-    /// Recovers the data on one disk, for a cluster that has lost its quorum permanently.
-    fn salvage(&self, durable: M::Durable) -> Salvaged;
 
     /// The members with which this one compares its clock.
     fn clock_witnesses(&self, state: &State<M>) -> Witnesses;

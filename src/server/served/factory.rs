@@ -56,7 +56,7 @@ pub trait FromSettings: Served {
 /// A protocol as a program serves it: its profile, and the functions that make its machines.
 ///
 /// Unlike [`FromSettings`], a factory is a value. So it can carry parameters that the program
-/// chooses and no setting gives: see [`own::factory`](super::own::factory).
+/// chooses and no setting gives: see [`own::protocol`](super::own::protocol).
 #[derive(Clone)]
 pub struct Factory<M> {
     pub(super) profile: Profile,
@@ -98,15 +98,6 @@ impl<M: Served> Factory<M> {
     /// The machine that `node` runs in the cluster, without secrets and with default timeouts.
     pub fn machine(&self, cluster: &Cluster, node: NodeId) -> M {
         (self.machine)(cluster, node)
-    }
-
-    /// Passes the machines of [`Factory::machine`] through `change`, by which a simulator gives
-    /// them stand-ins for their secrets. [`Factory::configured`] is not affected.
-    #[must_use]
-    pub fn with_stand_ins(mut self, change: fn(M) -> M) -> Self {
-        let machine = self.machine;
-        self.machine = Arc::new(move |cluster, node| change(machine(cluster, node)));
-        self
     }
 
     /// The machine as this member runs it: with its secrets and the configured timeouts.

@@ -40,6 +40,17 @@ pub trait Health: Machine {
         None
     }
 
+    /// The digest of what this node has applied, if all members apply the same in the same order.
+    /// They then compare it. This is called after every batch, so it must take constant time.
+    fn applied(&self, _: &State<Self>) -> Option<Applied> {
+        None
+    }
+
+    /// A member that has asked this one to give up a committed entry, with that entry's position.
+    fn contradiction(&self, _: &State<Self>) -> Option<(NodeId, u64)> {
+        None
+    }
+
     /// If this node leads and can transfer its leadership, the best of `candidates` to take over.
     /// A member that is asked to stop then gives itself the command `TransferLeadership`.
     fn successor(&self, _: &State<Self>, _candidates: NodeSet) -> Option<NodeId> {
@@ -86,6 +97,15 @@ impl Progress {
         let counts = vector.iter().map(|(_, count)| count);
         Self::at(counts.fold(0, u64::saturating_add))
     }
+}
+
+/// The digest of all that a node has applied up to a position.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct Applied {
+    /// The position, which all members count alike.
+    pub position: u64,
+    /// A hash that is equal at all members, unless their data differs.
+    pub digest: u64,
 }
 
 /// A node's view of who leads.

@@ -32,6 +32,12 @@ pub trait Members<M: Machine> {
             .is_some_and(|it| it.is_committed && !it.nodes.contains(node))
     }
 
+    /// The command by which a leader upgrades the state, if one is due now that all members speak
+    /// this [revision](quorate_runtime::Identity::revisions).
+    fn upgrade(&self, _: &State<M>, _revision: u32) -> Option<super::Command> {
+        None
+    }
+
     /// Returns the boot count in the durable state, if the protocol's members ignore requests with
     /// a lower boot count than they have seen before. On a new disk, the server sets the count to
     /// the current time in milliseconds, so that it exceeds the count of a lost disk.

@@ -75,6 +75,17 @@ pub struct IssuedId {
 }
 
 impl IssuedId {
+    /// A new id with these checksums, which a member has yet to complete.
+    pub(crate) fn draft(client: u64, cluster: u32, key: u32) -> Self {
+        Self {
+            client,
+            since: 0,
+            issuer: NodeId(0),
+            key,
+            cluster,
+        }
+    }
+
     /// The id as the store knows it.
     pub fn request_id(self) -> RequestId {
         RequestId {
@@ -242,6 +253,7 @@ pub(crate) fn operation(command: Command) -> Result<Operation, Command> {
         | Command::Append { .. }
         | Command::Page { .. }
         | Command::Call(_)
+        | Command::Encoded(_)
         | Command::Batch(_) => return Err(command),
     })
 }

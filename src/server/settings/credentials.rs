@@ -7,7 +7,7 @@ use quorate_machine::NodeId;
 use rustls::{ClientConfig, ServerConfig};
 
 use super::keys::Password;
-use super::tls::{Tls, TlsError};
+use super::tls::{OwnCertificate, Tls, TlsError};
 use super::{Cluster, ConfigurationError};
 
 /// The number of passwords in a file: the old one and the new one, while a password is changed. A
@@ -44,29 +44,33 @@ pub(crate) struct Admission {
     pub(crate) operator_passwords: Vec<Password>,
     pub(crate) tls: Option<Arc<ServerConfig>>,
     verifies_clients: bool,
-    /// The reason why clients would reject the member's certificate, such as its expiry. A member
-    /// starts in spite of that, because the other members need it for their quorum.
-    pub(crate) rejection: Option<TlsError>,
+    certificate: Option<OwnCertificate>,
 }
 
 impl Admission {
     /// Reads the files of `node`.
     pub(crate) fn read(cluster: &Cluster, node: NodeId) -> Result<Self, ConfigurationError> {
         let tls = cluster.tls.as_ref();
-        let (config, rejection) = tls.map(|it| it.server(node)).transpose()?.unzip();
+        let (config, certificate) = tls.map(|it| it.server(node)).transpose()?.unzip();
         Ok(Self {
             passwords: passwords(cluster.password.as_deref())?,
             operator_passwords: passwords(cluster.operator_password.as_deref())?,
             tls: config,
             verifies_clients: tls.is_some_and(Tls::verifies_clients),
-            rejection: rejection.flatten(),
+            certificate,
         })
+    }
+
+    /// The reason why clients would reject the member's certificate now, such as its expiry. A
+    /// member starts in spite of that, because the other members need it for their quorum.
+    pub(crate) fn rejection(&self) -> Option<TlsError> {
+        self.certificate.as_ref()?.rejection()
     }
 
     /// Like [`Admission::read`], but also fails if clients would reject the certificate.
     pub(crate) fn checked(cluster: &Cluster, node: NodeId) -> Result<Self, ConfigurationError> {
-        let mut admission = Self::read(cluster, node)?;
-        match admission.rejection.take() {
+        let admission = Self::read(cluster, node)?;
+        match admission.rejection() {
             Some(error) => Err(error.into()),
             None => Ok(admission),
         }

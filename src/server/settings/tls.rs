@@ -19,6 +19,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_machine::NodeId;
+use rustls::CertificateError::ExpiredContext;
 use rustls::client::WebPkiServerVerifier;
 use rustls::client::danger::ServerCertVerifier as _;
 use rustls::crypto::CryptoProvider;
@@ -154,18 +155,22 @@ impl Tls {
         Ok(Arc::new(builder.with_client_cert_resolver(own)))
     }
 
-    /// Reads the files with which `node` serves. Also returns the reason why a client with these
-    /// settings would reject the certificate now, if there is one.
+    /// Reads the files with which `node` serves.
     pub(crate) fn server(
         &self,
         node: NodeId,
-    ) -> Result<(Arc<ServerConfig>, Option<TlsError>), ConfigurationError> {
+    ) -> Result<(Arc<ServerConfig>, OwnCertificate), ConfigurationError> {
         let files = &self.files;
         let certificate = required(files.certificate.as_ref(), "certificate")?;
         let own = certified_key(certificate, required(files.key.as_ref(), "key")?)?;
-        let rejection = self.rejection(node, &own.cert)?;
-        let rejection =
-            rejection.map(|why| unusable(certificate, format!("clients would reject it ({why})")));
+        let ca = required(files.ca.as_ref(), "ca")?;
+        let verifier = WebPkiServerVerifier::builder_with_provider(authorities(ca)?, provider());
+        let shown = OwnCertificate {
+            file: certificate.into(),
+            chain: own.cert.clone(),
+            host: self.host(node).cloned(),
+            verifier: verifier.build().map_err(|error| unusable(ca, error))?,
+        };
         let clients = match &files.client_ca {
             None => WebPkiClientVerifier::no_client_auth(),
             Some(ca) => WebPkiClientVerifier::builder_with_provider(authorities(ca)?, provider())
@@ -181,23 +186,37 @@ impl Tls {
         // every connection is checked against the current certificates.
         config.send_tls13_tickets = 0;
         config.session_storage = Arc::new(NoServerSessionStorage {});
-        Ok((Arc::new(config), rejection))
+        Ok((Arc::new(config), shown))
     }
+}
 
-    fn rejection(
-        &self,
-        node: NodeId,
-        chain: &[CertificateDer<'_>],
-    ) -> Result<Option<rustls::Error>, TlsError> {
-        let ca = required(self.files.ca.as_ref(), "ca")?;
-        let verifier = WebPkiServerVerifier::builder_with_provider(authorities(ca)?, provider())
-            .build()
-            .map_err(|error| unusable(ca, error))?;
-        let (Some(host), [own, intermediates @ ..]) = (self.host(node), chain) else {
-            return Ok(None);
+/// The certificate that a member shows, with the means by which clients verify it.
+#[derive(Debug)]
+pub(crate) struct OwnCertificate {
+    file: PathBuf,
+    chain: Vec<CertificateDer<'static>>,
+    host: Option<ServerName<'static>>,
+    verifier: Arc<WebPkiServerVerifier>,
+}
+
+impl OwnCertificate {
+    /// The reason why a client with the member's settings would reject it now, if there is one.
+    pub(crate) fn rejection(&self) -> Option<TlsError> {
+        let (own, rest) = self.chain.split_first()?;
+        let host = self.host.as_ref()?;
+        let now = UnixTime::now();
+        let verdict = self.verifier.verify_server_cert(own, rest, host, &[], now);
+        let why = verdict.err()?;
+        // The text of an expiry has the present time, so it would be logged as news each second.
+        let why = if let rustls::Error::InvalidCertificate(ExpiredContext { .. }) = why {
+            "it has expired".into()
+        } else {
+            why.to_string()
         };
-        let verdict = verifier.verify_server_cert(own, intermediates, host, &[], UnixTime::now());
-        Ok(verdict.err())
+        Some(unusable(
+            &self.file,
+            format!("clients would reject it ({why})"),
+        ))
     }
 }
 

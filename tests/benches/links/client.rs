@@ -3,7 +3,7 @@
 use std::io::{self, BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 
-use crate::grpc::{Grpc, field};
+use crate::grpc::{Grpc, field, with_field};
 
 pub(crate) struct Status {
     pub(crate) is_leader: bool,
@@ -43,6 +43,12 @@ pub(crate) fn is_http_ok(mut socket: TcpStream, path: &str) -> io::Result<bool> 
     Ok(line.split(' ').nth(1) == Some("200"))
 }
 
+/// A key and the value to write to it.
+pub(crate) struct Pair {
+    pub(crate) key: String,
+    pub(crate) value: Vec<u8>,
+}
+
 /// A connection for writes.
 pub(crate) enum Writer {
     Etcd(Grpc),
@@ -53,20 +59,61 @@ impl Writer {
     /// Writes a value, and waits for the acknowledgement.
     pub(crate) fn set(&mut self, key: &str, value: &[u8]) -> io::Result<()> {
         match self {
-            Self::Etcd(grpc) => {
-                // Postcard, like protocol buffers, puts the length as a varint before the bytes.
-                let mut request = Vec::new();
-                for (tag, bytes) in [(0x0a, key.as_bytes()), (0x12, value)] {
-                    request.push(tag);
-                    request =
-                        postcard::to_extend(&bytes.len(), request).map_err(io::Error::other)?;
-                    request.extend(bytes);
-                }
-                grpc.call(&request).map(drop)
-            }
+            Self::Etcd(grpc) => grpc.call(&put_request(key, value)?).map(drop),
             Self::Quorate(redis) => redis.ask(&[b"SET", key.as_bytes(), value]).map(drop),
         }
     }
+
+    /// Sends several writes together, and waits for all acknowledgements. They are a pipeline for
+    /// quorate, and concurrent streams for etcd.
+    pub(crate) fn set_all(&mut self, pairs: &[Pair]) -> io::Result<()> {
+        match self {
+            Self::Etcd(grpc) => {
+                for Pair { key, value } in pairs {
+                    grpc.begin(&put_request(key, value)?)?;
+                }
+                grpc.finish().map(drop)
+            }
+            Self::Quorate(redis) => {
+                let mut commands = Vec::new();
+                for Pair { key, value } in pairs {
+                    append_command(&mut commands, &[b"SET", key.as_bytes(), value])?;
+                }
+                redis.send(&commands)?;
+                pairs.iter().try_for_each(|_| redis.receive().map(drop))
+            }
+        }
+    }
+}
+
+/// Writes to etcd over a connection for `KV/Txn`. By default, etcd takes up to 128 pairs at once.
+pub(crate) fn put_in_one_transaction(grpc: &mut Grpc, pairs: &[Pair]) -> io::Result<()> {
+    // The numbers of these fields in `TxnRequest` and `RequestOp` of etcd's rpc.proto.
+    const SUCCESS: u8 = 2;
+    const REQUEST_PUT: u8 = 2;
+    let mut request = Vec::new();
+    for Pair { key, value } in pairs {
+        let operation = with_field(Vec::new(), REQUEST_PUT, &put_request(key, value)?)?;
+        request = with_field(request, SUCCESS, &operation)?;
+    }
+    grpc.call(&request).map(drop)
+}
+
+/// Encodes a `PutRequest` of etcd's rpc.proto.
+fn put_request(key: &str, value: &[u8]) -> io::Result<Vec<u8>> {
+    let request = with_field(Vec::new(), 1, key.as_bytes())?;
+    with_field(request, 2, value)
+}
+
+/// Encodes a command of the Redis protocol at the end of `output`.
+fn append_command(output: &mut Vec<u8>, words: &[&[u8]]) -> io::Result<()> {
+    write!(output, "*{}\r\n", words.len())?;
+    for word in words {
+        write!(output, "${}\r\n", word.len())?;
+        output.extend(*word);
+        output.extend(b"\r\n");
+    }
+    Ok(())
 }
 
 /// A TCP connection, with or without TLS.
@@ -95,14 +142,17 @@ impl Redis {
     }
 
     fn ask(&mut self, words: &[&[u8]]) -> io::Result<String> {
-        let mut request = Vec::new();
-        write!(request, "*{}\r\n", words.len())?;
-        for word in words {
-            write!(request, "${}\r\n", word.len())?;
-            request.extend(*word);
-            request.extend(b"\r\n");
-        }
-        self.0.get_mut().write_all(&request)?;
+        let mut command = Vec::new();
+        append_command(&mut command, words)?;
+        self.send(&command)?;
+        self.receive()
+    }
+
+    fn send(&mut self, commands: &[u8]) -> io::Result<()> {
+        self.0.get_mut().write_all(commands)
+    }
+
+    fn receive(&mut self) -> io::Result<String> {
         let mut line = String::new();
         self.0.read_line(&mut line)?;
         match line.trim_end().split_at_checked(1) {

@@ -18,7 +18,9 @@ use crate::network::MEMBERS;
 use crate::ports::{Hosts, Kind, Ports, admin_address, own_port};
 use crate::tls::Tls;
 
+/// A column of the table.
 pub(crate) struct System {
+    pub(crate) name: String,
     pub(crate) kind: Kind,
     pub(crate) program: String,
 }
@@ -236,9 +238,28 @@ impl<'a> Cluster<'a> {
         Err(self.error(&format!("n{id} ended with {status}:\n{end}")))
     }
 
+    /// The CPU time that the running members have used, with all their threads, in user and in
+    /// system mode. The unit is seconds.
+    pub(crate) fn cpu_seconds(&self) -> io::Result<f64> {
+        // This is `USER_HZ`, which does not depend on the kernel's own rate of ticks.
+        const TICKS_PER_SECOND: f64 = 100.0;
+        let mut ticks = 0.0;
+        // `setpriv` executes the member in its own process, so the child's id is the member's.
+        for process in self.processes.iter().flatten() {
+            let stat = fs::read_to_string(format!("/proc/{}/stat", process.0.id()))?;
+            // The program's name stands in parentheses, and may hold spaces. `utime` and `stime`
+            // are the twelfth and thirteenth fields after it.
+            let after_name = stat.rsplit(')').next().unwrap_or_default();
+            for field in after_name.split_whitespace().skip(11).take(2) {
+                ticks += field.parse::<f64>().map_err(io::Error::other)?;
+            }
+        }
+        Ok(ticks / TICKS_PER_SECOND)
+    }
+
     /// Makes an error that names the system.
     pub(crate) fn error(&self, text: &str) -> io::Error {
-        io::Error::other(format!("{}: {text}", self.system.kind.name()))
+        io::Error::other(format!("{}: {text}", self.system.name))
     }
 
     pub(crate) fn writer(&self, id: usize) -> io::Result<Writer> {

@@ -1,6 +1,7 @@
-//! A client of etcd: as much of HTTP/2 (RFC 9113), HPACK (RFC 7541) and protocol buffers as one
-//! call of gRPC at a time needs. It takes less of the shared processors than a library would.
+//! A client of etcd: as much of HTTP/2 (RFC 9113), HPACK (RFC 7541) and protocol buffers as calls
+//! of gRPC with small responses need. It takes less of the shared processors than a library would.
 
+use std::collections::BTreeMap;
 use std::io::{self, BufReader, Read, Write};
 use std::net::TcpStream;
 
@@ -22,19 +23,18 @@ const FRAME_MAX: usize = 16_384;
 /// A connection that calls one method.
 pub(crate) struct Grpc {
     socket: BufReader<TcpStream>,
+    /// The stream whose request is being sent, or else the next stream.
     stream: u32,
+    /// The streams of the calls that have not ended, each with its response if that has arrived.
+    open: BTreeMap<usize, Option<Vec<u8>>>,
+    /// The responses of the calls that have ended, until the caller takes them.
+    responses: Vec<Vec<u8>>,
     headers: Vec<u8>,
     output: Vec<u8>,
     connection_window: usize,
     stream_window: usize,
     /// The window with which a stream begins. Servers of gRPC only ever raise it.
     first_stream_window: usize,
-}
-
-struct Frame {
-    kind: u8,
-    is_end: bool,
-    content: Vec<u8>,
 }
 
 impl Grpc {
@@ -53,6 +53,8 @@ impl Grpc {
         let mut grpc = Self {
             socket: BufReader::new(socket),
             stream: 1,
+            open: BTreeMap::new(),
+            responses: Vec::new(),
             headers,
             output: b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".into(),
             connection_window: WINDOW,
@@ -66,26 +68,35 @@ impl Grpc {
 
     /// Sends a request and returns the response, which must fit into one frame.
     pub(crate) fn call(&mut self, request: &[u8]) -> io::Result<Vec<u8>> {
+        self.begin(request)?;
+        Ok(self.finish()?.remove(0))
+    }
+
+    /// Begins a call on a stream of its own. The end of the request stays in the buffer until
+    /// [`Self::finish`], so that several small requests leave together.
+    pub(crate) fn begin(&mut self, request: &[u8]) -> io::Result<()> {
         let headers = std::mem::replace(&mut self.headers, vec![0x83, 0x86, 0xc0, 0xbf, 0xbe]);
         self.queue([HEADERS, END_HEADERS], self.stream, &headers);
+        self.open.insert(self.stream as usize, None);
         self.stream_window = self.first_stream_window;
         let body = [&(request.len() as u64).to_be_bytes()[3..], request].concat();
         let mut unsent = &body[..];
-        let mut response = None;
-        loop {
+        self.queue_within_windows(&mut unsent);
+        while !unsent.is_empty() {
+            // Only a frame from the server can open the window again.
+            self.exchange()?;
             self.queue_within_windows(&mut unsent);
-            self.socket.get_mut().write_all(&self.output)?;
-            self.output.clear();
-            let mut frame = self.receive()?;
-            match (frame.kind, frame.is_end) {
-                (DATA, _) => response = Some(frame.content.split_off(5)),
-                (HEADERS, true) => {
-                    self.stream += 2;
-                    return response.ok_or_else(|| io::Error::other("the call failed"));
-                }
-                _ => {}
-            }
         }
+        self.stream += 2;
+        Ok(())
+    }
+
+    /// Waits for all calls that have begun. Returns their responses in the order in which they end.
+    pub(crate) fn finish(&mut self) -> io::Result<Vec<Vec<u8>>> {
+        while !self.open.is_empty() {
+            self.exchange()?;
+        }
+        Ok(std::mem::take(&mut self.responses))
     }
 
     fn queue_within_windows(&mut self, unsent: &mut &[u8]) {
@@ -123,8 +134,10 @@ impl Grpc {
         self.queue([SETTINGS, END], 0, &[]);
     }
 
-    /// Reads a frame, and does what HTTP/2 itself demands in return.
-    fn receive(&mut self) -> io::Result<Frame> {
+    /// Sends the queued frames, and then reads one frame and acts on it.
+    fn exchange(&mut self) -> io::Result<()> {
+        self.socket.get_mut().write_all(&self.output)?;
+        self.output.clear();
         let mut head = [0; 9];
         self.socket.read_exact(&mut head)?;
         let mut content = vec![0; big_endian(&head[..3])];
@@ -133,19 +146,26 @@ impl Grpc {
         let is_end = head[4] & END != 0;
         let stream = big_endian(&head[5..]);
         let is_current = stream == self.stream as usize;
+        let is_open = self.open.contains_key(&stream);
         match kind {
             SETTINGS if !is_end => self.accept_settings(&content),
             PING if !is_end => self.queue([PING, END], 0, &content),
             WINDOW_UPDATE if stream == 0 => self.connection_window += big_endian(&content),
             WINDOW_UPDATE if is_current => self.stream_window += big_endian(&content),
-            RESET if is_current => return Err(io::ErrorKind::ConnectionReset.into()),
+            RESET if is_open => return Err(io::ErrorKind::ConnectionReset.into()),
+            DATA if is_open => {
+                // Five bytes of gRPC's own come before the message.
+                self.open.insert(stream, Some(content.split_off(5)));
+            }
+            HEADERS if is_open && is_end => {
+                // A call that fails ends without a response.
+                let response = self.open.remove(&stream).flatten();
+                let response = response.ok_or_else(|| io::Error::other("the call failed"))?;
+                self.responses.push(response);
+            }
             _ => {}
         }
-        Ok(Frame {
-            kind,
-            is_end,
-            content,
-        })
+        Ok(())
     }
 }
 
@@ -153,6 +173,15 @@ fn big_endian(bytes: &[u8]) -> usize {
     bytes
         .iter()
         .fold(0, |sum, byte| sum << 8 | usize::from(*byte))
+}
+
+/// Appends a field that holds a string or a message to a protocol buffer.
+pub(crate) fn with_field(mut message: Vec<u8>, number: u8, content: &[u8]) -> io::Result<Vec<u8>> {
+    message.push(number << 3 | 2);
+    // Postcard, like protocol buffers, writes a length as a varint.
+    let mut message = postcard::to_extend(&content.len(), message).map_err(io::Error::other)?;
+    message.extend(content);
+    Ok(message)
 }
 
 /// The bytes of a field of a protocol buffer that has only numbers and strings. The result is empty

@@ -1,8 +1,10 @@
 //! Three members of `raft` beside three of etcd, on links like those between real sites.
 //!
 //! ```sh
-//! cargo bench --bench links                          # all rows; about ten minutes
+//! cargo bench --bench links                          # all rows; about twelve minutes
 //! cargo bench --bench links -- deploying             # restarts, host names and TLS
+//! cargo bench --bench links -- writes                # the CPU time of a write
+//! cargo bench --bench links -- writes --quorate OLD --quorate NEW
 //! cargo bench --bench links -- catch-up quorate      # one row of one system
 //! cargo bench --bench links -- --help
 //! ```
@@ -24,6 +26,7 @@
 mod client;
 mod cluster;
 mod grpc;
+mod loopback;
 mod names;
 #[path = "../common/namespace.rs"]
 mod namespace;
@@ -58,12 +61,7 @@ fn main() -> ExitCode {
         eprintln!("This benchmark needs {}.", missing.join(", and "));
         return ExitCode::from(2);
     }
-    let systems: io::Result<Vec<_>> = options
-        .kinds
-        .iter()
-        .map(|kind| system(*kind, &options))
-        .collect();
-    let systems = match systems {
+    let systems = match systems(&options) {
         Ok(systems) => systems,
         Err(error) => {
             eprintln!("{error}");
@@ -77,13 +75,28 @@ fn main() -> ExitCode {
     }
 }
 
-fn system(kind: Kind, options: &Options) -> io::Result<System> {
-    let program = match (kind, &options.quorate) {
-        (Kind::Etcd, _) => options.etcd.clone(),
-        (Kind::Quorate, Some(path)) => path.clone(),
-        (Kind::Quorate, None) => program::measured(env!("CARGO_BIN_EXE_quorate"))?,
-    };
-    Ok(System { kind, program })
+/// Returns the columns of the table. Several programs of quorate are named by their paths.
+fn systems(options: &Options) -> io::Result<Vec<System>> {
+    let mut systems = Vec::new();
+    for &kind in &options.kinds {
+        let programs = match kind {
+            Kind::Etcd => vec![options.etcd.clone()],
+            Kind::Quorate if options.quorate.is_empty() => {
+                vec![program::measured(env!("CARGO_BIN_EXE_quorate"))?]
+            }
+            Kind::Quorate => options.quorate.clone(),
+        };
+        let is_alone = programs.len() == 1;
+        for program in programs {
+            let name = if is_alone { kind.name() } else { &program };
+            systems.push(System {
+                name: name.to_owned(),
+                kind,
+                program,
+            });
+        }
+    }
+    Ok(systems)
 }
 
 /// Lists what the chosen rows and systems need and this machine lacks.
@@ -106,7 +119,7 @@ fn missing(options: &Options) -> Vec<String> {
     need("setpriv", "Debian's util-linux");
     need("unshare", "Debian's util-linux");
     need("mount", "Debian's mount");
-    if let Some(path) = &options.quorate {
+    for path in &options.quorate {
         need(path, "named by --quorate");
     }
     if options.rows.iter().any(|row| row.name == table::SLOW_FLUSH) {

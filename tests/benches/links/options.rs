@@ -5,18 +5,20 @@ use std::time::Duration;
 
 use crate::ports::Kind;
 use crate::scenarios::Settings;
-use crate::table::{DEPLOYING, Row, TRANSPORT, all_rows};
+use crate::table::{DEPLOYING, Row, TRANSPORT, WRITES, all_rows};
 
 const USAGE: &str = "\
 Usage: cargo bench --bench links -- [ROW...] [SYSTEM...] [OPTION...]
 
 Rows, all by default. The word before a colon selects the rows after it:
   transport:  lag  catch-up  slow-flush  long-trip  fairness  loopback-64  loopback-1
+  writes:     cpu-64  cpu-pipelined
   deploying:  behind  no-name  old-name  moved  moved-stale  sigterm  rolling  tls-64
 Systems, both by default:
   etcd  quorate
 Options:
   --quorate PATH    the program to measure [default: the one that cargo has built]
+                    Repeat it to measure several. The targets apply to the last.
   --etcd PATH       the program to compare it with [default: etcd]
   --limit SECONDS   the longest wait for a leader, a write or a member [default: 25]
   --queue MS        the queue before the link of 10 Mbit/s [default: 40, two round trips]
@@ -25,8 +27,8 @@ Options:
 pub(crate) struct Options {
     pub(crate) rows: Vec<&'static Row>,
     pub(crate) kinds: Vec<Kind>,
-    /// The program of quorate, if it is not the one that cargo has built.
-    pub(crate) quorate: Option<String>,
+    /// The programs of quorate. If there is none, the one that cargo has built is measured.
+    pub(crate) quorate: Vec<String>,
     pub(crate) etcd: String,
     pub(crate) settings: Settings,
 }
@@ -53,7 +55,7 @@ impl Options {
     pub(crate) fn parse(mut arguments: impl Iterator<Item = String>) -> Result<Self, UsageError> {
         let mut rows = Vec::new();
         let mut kinds = Vec::new();
-        let mut quorate = None;
+        let mut quorate = Vec::new();
         let mut etcd = "etcd".to_owned();
         let mut settings = Settings {
             limit: Duration::from_secs(25),
@@ -72,8 +74,9 @@ impl Options {
                 "--bench" => {}
                 "--help" => return Err(UsageError::Help),
                 "transport" => rows.extend(&TRANSPORT),
+                "writes" => rows.extend(&WRITES),
                 "deploying" => rows.extend(&DEPLOYING),
-                "--quorate" => quorate = Some(value()?),
+                "--quorate" => quorate.push(value()?),
                 "--etcd" => etcd = value()?,
                 "--tcp" => settings.congestion_control = value()?,
                 "--queue" => {

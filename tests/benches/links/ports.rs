@@ -13,7 +13,7 @@ use crate::tls::Tls;
 /// The longest wait for a member's answer about its own state.
 const INQUIRY: Duration = Duration::from_secs(2);
 
-/// A column of the table.
+/// The software that a cluster runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Etcd,

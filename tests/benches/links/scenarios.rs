@@ -1,5 +1,5 @@
 //! The measurements, one function for each row of the table. The rows about restarts are in
-//! [`crate::restarts`].
+//! [`crate::restarts`], and those on loopback in [`crate::loopback`].
 
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, TcpListener, TcpStream};
@@ -8,7 +8,6 @@ use std::time::{Duration, Instant};
 
 use crate::client::Writer;
 use crate::cluster::{Cluster, Setup, System};
-use crate::namespace::Namespace;
 use crate::network::{ADDRESSES, Bottleneck, Bytes, COMPETITOR_PORT, Links, MEMBERS, Network};
 use crate::ports::Hosts;
 
@@ -29,6 +28,8 @@ pub(crate) struct Outcome {
     pub(crate) text: String,
     /// The number that is compared with the target. A time is infinite if the limit passed first.
     pub(crate) figure: f64,
+    /// The words that follow the figure in the list below the table.
+    pub(crate) remark: Option<String>,
     /// The share of the members' bytes that the link dropped, in the row that has a queue.
     pub(crate) dropped_percent: Option<f64>,
     /// The longest gap in service in seconds, in the row whose figure is the median gap.
@@ -42,6 +43,7 @@ impl Outcome {
         Self {
             text,
             figure,
+            remark: None,
             dropped_percent: None,
             longest_gap: None,
             failed: None,
@@ -50,7 +52,7 @@ impl Outcome {
 }
 
 #[expect(clippy::cast_precision_loss, reason = "counts stay far below 2^52")]
-fn float(count: u64) -> f64 {
+pub(crate) fn float(count: u64) -> f64 {
     count as f64
 }
 
@@ -364,102 +366,13 @@ fn receive(mut socket: &TcpStream, time: Duration) -> io::Result<u64> {
     Ok(total)
 }
 
-pub(crate) fn loopback_throughput(
-    systems: &[System],
-    settings: &Settings,
-) -> io::Result<Vec<Outcome>> {
-    throughput(systems, Setup::new(settings.limit))
-}
-
-pub(crate) fn tls_throughput(systems: &[System], settings: &Settings) -> io::Result<Vec<Outcome>> {
-    let setup = Setup {
-        has_tls: true,
-        ..Setup::new(settings.limit)
-    };
-    throughput(systems, setup)
-}
-
-/// The figure is the number of writes a second that 64 clients make on loopback.
-fn throughput(systems: &[System], setup: Setup) -> io::Result<Vec<Outcome>> {
-    let per_second = |latencies: Vec<f64>| float(latencies.len() as u64) / ROUND.as_secs_f64();
-    let rates = loopback(systems, 64, per_second, setup)?;
-    let outcome = |rate| Outcome::new(rate, format!("{rate:.0} a second"));
-    Ok(rates.into_iter().map(outcome).collect())
-}
-
-/// The figure is the median latency, in milliseconds.
-pub(crate) fn loopback_latency(
-    systems: &[System],
-    settings: &Settings,
-) -> io::Result<Vec<Outcome>> {
-    let latencies = loopback(systems, 1, median, Setup::new(settings.limit))?;
-    let outcome = |seconds: f64| {
-        let milliseconds = seconds * 1e3;
-        Outcome::new(milliseconds, format!("{milliseconds:.3} ms"))
-    };
-    Ok(latencies.into_iter().map(outcome).collect())
-}
-
-/// The length of one system's turn on loopback.
-const ROUND: Duration = Duration::from_secs(2);
-
-/// Lets the systems take five turns each, without the relay. `figure` sums up the latencies of a
-/// turn. Returns the median figure of each system.
-fn loopback(
-    systems: &[System],
-    clients: usize,
-    figure: fn(Vec<f64>) -> f64,
-    setup: Setup,
-) -> io::Result<Vec<f64>> {
-    let namespaces: io::Result<Vec<_>> = systems.iter().map(|_| Namespace::new()).collect();
-    let namespaces = namespaces?;
-    let mut clusters = Vec::new();
-    for (system, namespace) in systems.iter().zip(&namespaces) {
-        let hosts = Hosts::Loopback(namespace);
-        clusters.push(Cluster::start(system, hosts, setup)?);
-    }
-    let mut figures = vec![Vec::new(); systems.len()];
-    for _ in 0..5 {
-        for (cluster, figures) in clusters.iter_mut().zip(&mut figures) {
-            figures.push(figure(turn(cluster, clients)?));
-        }
-    }
-    Ok(figures.into_iter().map(median).collect())
-}
-
-/// Lets each client write 16 bytes to a key of its own at the leader, again and again. Returns
-/// the latencies, in seconds.
-fn turn(cluster: &mut Cluster<'_>, clients: usize) -> io::Result<Vec<f64>> {
-    let leader = cluster.settled_leader()?;
-    let results = in_parallel(clients, |client| {
-        let mut writer = cluster.writer(leader)?;
-        let key = format!("key{client:03}");
-        let mut latencies = Vec::new();
-        let started = Instant::now();
-        while started.elapsed() < ROUND {
-            let sent = Instant::now();
-            writer.set(&key, b"0123456789abcdef")?;
-            latencies.push(sent.elapsed().as_secs_f64());
-        }
-        Ok(latencies)
-    });
-    let latencies: io::Result<Vec<_>> = results.into_iter().collect();
-    // A follower forwards writes, which is slower.
-    if !cluster.status(leader)?.is_leader {
-        return Err(cluster.error("the leader changed during a turn"));
-    }
-    Ok(latencies
-        .map_err(|error| cluster.error(&error.to_string()))?
-        .concat())
-}
-
 pub(crate) fn median(mut values: Vec<f64>) -> f64 {
     values.sort_by(f64::total_cmp);
     values[values.len() / 2]
 }
 
 /// Runs each client on a thread of its own, and returns their results.
-fn in_parallel<T: Send>(clients: usize, client: impl Fn(usize) -> T + Sync) -> Vec<T> {
+pub(crate) fn in_parallel<T: Send>(clients: usize, client: impl Fn(usize) -> T + Sync) -> Vec<T> {
     let client = &client;
     thread::scope(|scope| {
         let threads: Vec<_> = (0..clients)

@@ -3,10 +3,10 @@
 //! A write begins every 5 ms, whether or not the earlier ones have been answered. A single write
 //! that hangs therefore counts as a failed command, but not as a gap in service.
 //!
-//! If a member ends or refuses a connection, or answers that it is stopping, the client repeats its
-//! write at another member, if it has one, and stays there. It repeats nothing else. A command
-//! *fails* if it gets any other error, if it gets no reply within five seconds, or if none of the
-//! client's members takes it.
+//! A member of quorate that stops answers the commands that it has read, and closes the connection.
+//! If a member ends or refuses a connection, the client repeats its write at another member, if it
+//! has one, and stays there. It repeats nothing else. A command *fails* if it gets any other error,
+//! if it gets no reply within five seconds, or if none of the client's members takes it.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -214,6 +214,9 @@ impl Client<'_> {
 fn is_farewell(error: &io::Error) -> bool {
     use ErrorKind::{BrokenPipe, ConnectionRefused, ConnectionReset, UnexpectedEof};
     let text = error.to_string();
+    // No present member sends this reply. It counts as a closed connection only so that older
+    // commits, such as 4c384cc1, can be measured.
+    let is_old_refusal = text.starts_with("-BUSY") && text.contains("is stopping");
     [
         BrokenPipe,
         ConnectionRefused,
@@ -221,7 +224,7 @@ fn is_farewell(error: &io::Error) -> bool {
         UnexpectedEof,
     ]
     .contains(&error.kind())
-        || (text.starts_with("-BUSY") && text.contains("is stopping"))
+        || is_old_refusal
 }
 
 /// Runs `scenario` on this thread while the clients write. The returned history also has the

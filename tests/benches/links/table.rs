@@ -3,6 +3,7 @@
 use std::io;
 
 use crate::cluster::System;
+use crate::loopback;
 use crate::ports::Kind;
 use crate::restarts;
 use crate::scenarios::{self, Outcome, Settings};
@@ -89,7 +90,7 @@ pub(crate) static TRANSPORT: [Row; 7] = [
         description: "loopback, 64 clients that SET",
         unit: "SETs a second",
         wanted: "at least 2.5 times etcd",
-        method: Method::SideBySide(scenarios::loopback_throughput),
+        method: Method::SideBySide(loopback::throughput),
         goal: Goal::Relative(|ratio| ratio >= 2.5),
     },
     Row {
@@ -97,7 +98,28 @@ pub(crate) static TRANSPORT: [Row; 7] = [
         description: "loopback, the median latency of one client that SETs",
         unit: "ms",
         wanted: "no longer than etcd",
-        method: Method::SideBySide(scenarios::loopback_latency),
+        method: Method::SideBySide(loopback::latency),
+        goal: Goal::Relative(|ratio| ratio <= 1.0),
+    },
+];
+
+/// The rows about the CPU time that a write costs.
+pub(crate) static WRITES: [Row; 2] = [
+    Row {
+        name: "cpu-64",
+        description: "loopback, the CPU time of all members for a SET; 64 clients",
+        unit: "µs",
+        wanted: "no more than etcd",
+        method: Method::SideBySide(loopback::cpu),
+        goal: Goal::Relative(|ratio| ratio <= 1.0),
+    },
+    Row {
+        name: "cpu-pipelined",
+        description: "loopback, the CPU time of all members for a SET; \
+                      8 clients that send 64 at a time",
+        unit: "µs",
+        wanted: "no more than etcd",
+        method: Method::SideBySide(loopback::pipelined_cpu),
         goal: Goal::Relative(|ratio| ratio <= 1.0),
     },
 ];
@@ -170,13 +192,13 @@ pub(crate) static DEPLOYING: [Row; 8] = [
         description: "loopback, 64 clients that SET; quorate's use TLS, and etcd's do not",
         unit: "SETs a second",
         wanted: "at least twice etcd",
-        method: Method::SideBySide(scenarios::tls_throughput),
+        method: Method::SideBySide(loopback::tls_throughput),
         goal: Goal::Relative(|ratio| ratio >= 2.0),
     },
 ];
 
 pub(crate) fn all_rows() -> impl Iterator<Item = &'static Row> {
-    TRANSPORT.iter().chain(&DEPLOYING)
+    TRANSPORT.iter().chain(&WRITES).chain(&DEPLOYING)
 }
 
 struct Verdict {
@@ -201,7 +223,8 @@ impl Row {
     }
 
     fn verdict(&self, systems: &[System], outcomes: &[Option<Outcome>]) -> Verdict {
-        let outcome = |kind| outcomes[systems.iter().position(|it| it.kind == kind)?].as_ref();
+        // Of several programs of quorate, the last has to reach the goal.
+        let outcome = |kind| outcomes[systems.iter().rposition(|it| it.kind == kind)?].as_ref();
         let lacking = |kind: Kind| Verdict {
             text: format!("not checked without {}", kind.name()),
             is_missed: false,
@@ -230,7 +253,7 @@ impl Row {
 /// Measures and prints the rows, and then their figures in the form that `compare.sh` reads.
 /// Returns false if a goal is missed or a run broke.
 pub(crate) fn print(rows: &[&Row], systems: &[System], settings: &Settings) -> bool {
-    let names: Vec<&str> = systems.iter().map(|it| it.kind.name()).collect();
+    let names: Vec<&str> = systems.iter().map(|it| it.name.as_str()).collect();
     println!("| | {} | wanted | |", names.join(" | "));
     println!("|{}", "---|".repeat(systems.len() + 3));
     let mut is_good = true;
@@ -246,8 +269,12 @@ pub(crate) fn print(rows: &[&Row], systems: &[System], settings: &Settings) -> b
         cells.extend([row.wanted, &verdict.text]);
         println!("| {} |", cells.join(" | "));
         for (system, outcome) in names.iter().zip(&outcomes) {
-            if let Some(Outcome { figure, .. }) = outcome {
-                figures += &format!("{}, {system}: {figure:.3} {}\n", row.name, row.unit);
+            if let Some(Outcome { figure, remark, .. }) = outcome {
+                figures += &format!("{}, {system}: {figure:.3} {}", row.name, row.unit);
+                if let Some(remark) = remark {
+                    figures += &format!(" ({remark})");
+                }
+                figures += "\n";
             }
         }
     }

@@ -3,6 +3,7 @@
 //! ```sh
 //! cargo bench --bench memory
 //! cargo bench --bench memory -- keys    # one workload
+//! cargo bench --bench memory -- keys --quorate PATH
 //! ```
 //!
 //! The benchmark needs Linux, `redis-server` and 5 GB of disk. It prints each figure with its
@@ -19,13 +20,15 @@ use scenarios::{DATA_BYTES, KEYS};
 use servers::{Cluster, Outcome, Server};
 
 const USAGE: &str = "\
-Usage: cargo bench --bench memory -- [WORKLOAD...]
+Usage: cargo bench --bench memory -- [WORKLOAD...] [--quorate PATH]
 
 Workloads, all by default:
   values     200 values of 1 MiB, overwritten five times
   keys       a million keys of 16 + 16 bytes
   expiring   the same keys with a time to live
-  log        2.5 million increments of one key";
+  log        2.5 million increments of one key
+Options:
+  --quorate PATH   the program to measure [default: the one that cargo has built]";
 
 const WORKLOADS: [&str; 4] = ["values", "keys", "expiring", "log"];
 
@@ -110,10 +113,36 @@ fn small_keys(program: &str, name: &str, words: &[&[u8]]) -> Outcome<bool> {
     Ok(is_met)
 }
 
-/// Runs these workloads, or all if none is named. Returns false if a limit is exceeded.
-fn run(workloads: &[String]) -> Outcome<bool> {
+/// The command line.
+#[derive(Default)]
+struct Options {
+    workloads: Vec<String>,
+    /// The program to measure, if it is not the one that cargo has built.
+    quorate: Option<String>,
+}
+
+impl Options {
+    /// Returns `None` if an argument is unknown or lacks its value.
+    fn parse(mut arguments: impl Iterator<Item = String>) -> Option<Self> {
+        let mut options = Self::default();
+        while let Some(argument) = arguments.next() {
+            match argument.as_str() {
+                "--quorate" => options.quorate = Some(arguments.next()?),
+                name if WORKLOADS.contains(&name) => options.workloads.push(argument),
+                _ => return None,
+            }
+        }
+        Some(options)
+    }
+}
+
+/// Runs the chosen workloads, or all if none is named. Returns false if a limit is exceeded.
+fn run(Options { workloads, quorate }: Options) -> Outcome<bool> {
     let has = |workload: &str| workloads.is_empty() || workloads.iter().any(|it| it == workload);
-    let program = &program::measured(env!("CARGO_BIN_EXE_quorate"))?;
+    let program = &match quorate {
+        Some(path) => path,
+        None => program::measured(env!("CARGO_BIN_EXE_quorate"))?,
+    };
     let mut is_met = true;
     if has("values") {
         is_met &= large_values(program)?;
@@ -133,12 +162,11 @@ fn run(workloads: &[String]) -> Outcome<bool> {
 fn main() -> ExitCode {
     // Cargo adds `--bench`.
     let arguments = std::env::args().skip(1).filter(|it| it != "--bench");
-    let workloads: Vec<String> = arguments.collect();
-    if !workloads.iter().all(|it| WORKLOADS.contains(&it.as_str())) {
+    let Some(options) = Options::parse(arguments) else {
         eprintln!("{USAGE}");
         return ExitCode::from(2);
-    }
-    match run(&workloads) {
+    };
+    match run(options) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::FAILURE,
         Err(error) => {

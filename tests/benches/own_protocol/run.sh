@@ -56,9 +56,9 @@ build() {
 
 run_tests() {
     cd "$folder/ours"
-    cargo test
+    cargo test --features teller
     TUTORIAL=$root/models/book/tutorial/own-protocol.md WITHOUT_DEPLOY=$folder/without-deploy \
-        cargo test --test commands -- --ignored
+        cargo test --features teller --test commands -- --ignored
 }
 
 compare() {
@@ -78,8 +78,8 @@ case ${1-} in
 --build)
     folder=$(realpath "${2:?--build needs a folder}")
     build
-    "$root/.ci/clippy-after-build"
-    cargo test -q --no-run
+    "$root/.ci/clippy-after-build" --features teller
+    cargo test -q --no-run --features teller
     ;;
 --test)
     folder=$(realpath "${2:?--test needs the folder of --build}")

@@ -2,7 +2,9 @@
 
 use quorate_machine::{Data, NodeId, NodeSet};
 use quorate_protocols::consensus::raft::server::Server;
-use quorate_protocols::consensus::raft::{Call, Message, Raft, RequestId, StateMachine, Whole};
+use quorate_protocols::consensus::raft::{
+    Call, Encoded, Instruction, Message, Raft, RequestId, StateMachine, Whole,
+};
 use quorate_simulation::{FAST, Simulation, encoded_bytes, ms};
 use serde::{Deserialize, Serialize};
 
@@ -38,7 +40,7 @@ fn a_batch_of_short_commands_fits_into_a_datagram() {
         simulation.call(node, |call_id| Call::Command {
             call_id,
             request_id: RequestId::new(u64::MAX - call_id, 1),
-            operation: 1,
+            operation: Instruction::Command(Encoded::command::<Register>(&1)),
         });
     }
     simulation.run_for(ms(100));

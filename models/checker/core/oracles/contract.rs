@@ -54,7 +54,7 @@ pub fn check<M: Machine>(machine: &M, moves: Vec<Move<M>>) {
                 let twice = step(machine, state.clone(), input.clone());
                 let once = step(machine, state, input);
                 assert_eq!(once, twice, "equal arguments give equal results");
-                let still = machine.still_holds(&before, &once.state);
+                let still = machine.still_holds(&before.durable, &once.state);
                 assert!(
                     still,
                     "the local invariant of {:?}, after {before:?}",

@@ -44,6 +44,36 @@ pub const SERVES_WHILE_CUT: &str = "serves while a cut lasts";
 /// The default time within which calls must return once faults end.
 const PATIENCE: Duration = Duration::from_secs(60);
 
+/// A machine whose calls and answers carry their ids, as those of a [`Protocol`]'s member do.
+pub trait Answers:
+    Machine<
+        Call = Numbered<<Self as Answers>::Request>,
+        Event = Numbered<Answer<<Self as Answers>::Reply>>,
+    >
+{
+    /// A call without its id.
+    type Request: Value;
+    /// The reply to a call.
+    type Reply: Value;
+
+    /// The machine with the same settings for the node `id` among `members`.
+    #[must_use]
+    fn peer(&self, id: NodeId, members: NodeSet) -> Self;
+}
+
+impl<P: Protocol> Answers for Member<P> {
+    type Request = P::Call;
+    type Reply = P::Reply;
+
+    fn peer(&self, id: NodeId, members: NodeSet) -> Self {
+        Self::new(self.protocol.clone(), id, members).with_signer(Symbolic(id))
+    }
+}
+
+/// The type of world that [`World::of_peers`] returns.
+pub type AnsweringWorld<M> =
+    World<Variant<M>, CallHistory<<M as Answers>::Request, <M as Answers>::Reply>>;
+
 /// The type of world that [`World::of`] returns.
 pub type WorldOf<P> = World<MachineOf<P>, Calls<P>>;
 
@@ -59,9 +89,6 @@ pub type OperationOf<'a, P> = Operation<'a, <P as Protocol>::Call, <P as Protoco
 /// into an `AnyValue`, so that it can be compared with the replies in the history.
 pub type HistoryCheck<C, R> =
     Arc<dyn Fn(&[Operation<'_, C, AnyValue>], fn(R) -> AnyValue, Limits) -> Report + Send + Sync>;
-
-/// The [`HistoryCheck`] for the calls and replies of a protocol.
-pub type Specification<P> = HistoryCheck<<P as Protocol>::Call, <P as Protocol>::Reply>;
 
 /// The ghost (history variable) of [`World::of`].
 pub type Calls<P> = CallHistory<<P as Protocol>::Call, <P as Protocol>::Reply>;
@@ -199,22 +226,22 @@ fn operation_id(id: CallId) -> OperationId {
     OperationId(u32::try_from(id.saturating_sub(1)).unwrap_or(u32::MAX))
 }
 
-impl<P: Protocol> Ghost<Variant<Member<P>>> for Calls<P> {
+impl<M: Answers> Ghost<Variant<M>> for CallHistory<M::Request, M::Reply> {
     const HAS_REPLY: Option<fn(&Self, CallId) -> bool> = Some(Self::has_reply);
 
-    fn is_refusal(answer: &Numbered<Answer<P::Reply>>) -> bool {
+    fn is_refusal(answer: &Numbered<Answer<M::Reply>>) -> bool {
         answer.1 == Answer::Refused
     }
 
-    fn assign_id(call: &mut Numbered<P::Call>, id: CallId) {
+    fn assign_id(call: &mut Numbered<M::Request>, id: CallId) {
         call.0 = id;
     }
 
-    fn on_call(&mut self, _: usize, node: NodeId, Numbered(id, call): &Numbered<P::Call>) {
+    fn on_call(&mut self, _: usize, node: NodeId, Numbered(id, call): &Numbered<M::Request>) {
         self.record_call(node, *id, call.clone());
     }
 
-    fn on_event(&mut self, node: NodeId, Numbered(id, answer): &Numbered<Answer<P::Reply>>) {
+    fn on_event(&mut self, node: NodeId, Numbered(id, answer): &Numbered<Answer<M::Reply>>) {
         self.record_answer(node, *id, answer.clone());
     }
 
@@ -231,46 +258,44 @@ impl<P: Protocol> Ghost<Variant<Member<P>>> for Calls<P> {
     }
 }
 
-impl<P: Protocol> RecordsCalls<Variant<Member<P>>> for Calls<P> {
-    type Call = P::Call;
-    type Reply = P::Reply;
-    type StoredCall = P::Call;
-    type StoredReply = P::Reply;
+impl<M: Answers> RecordsCalls<Variant<M>> for CallHistory<M::Request, M::Reply> {
+    type Call = M::Request;
+    type Reply = M::Reply;
+    type StoredCall = M::Request;
+    type StoredReply = M::Reply;
 
     fn calls(&self) -> &Self {
         self
     }
 
-    fn load(call: &P::Call) -> P::Call {
+    fn load(call: &M::Request) -> M::Request {
         call.clone()
     }
 
-    fn store(reply: P::Reply) -> P::Reply {
+    fn store(reply: M::Reply) -> M::Reply {
         reply
     }
 
-    fn input(id: CallId, call: P::Call) -> Numbered<P::Call> {
+    fn input(id: CallId, call: M::Request) -> Numbered<M::Request> {
         Numbered(id, call)
     }
 
-    fn is_reply(answer: &Numbered<Answer<P::Reply>>) -> bool {
+    fn is_reply(answer: &Numbered<Answer<M::Reply>>) -> bool {
         matches!(answer.1, Answer::Reply(_))
     }
 }
 
-/// The members of a cluster with `count` nodes.
-fn members<P: Protocol>(protocol: &P, count: usize) -> impl Iterator<Item = Member<P>> {
-    let all = NodeSet::first(count);
-    let member = move |id| Member::new(protocol.clone(), id, all).with_signer(Symbolic(id));
-    (0..).map(NodeId).take(count).map(member)
+/// The members of a cluster with `count` nodes, with the settings of `first`.
+fn peers<M: Answers>(first: &M, count: usize) -> impl Iterator<Item = M> {
+    let peer = move |id| first.peer(NodeId(id), NodeSet::first(count));
+    (0..).take(count).map(peer)
 }
 
 /// The machines of `count` nodes, with the settings and the seeded bugs of the first of `machines`.
-fn resize<P: Protocol>(machines: &[Arc<dyn AnyMachine>], count: usize) -> Vec<Arc<dyn AnyMachine>> {
-    let first = downcast_machines::<MachineOf<P>>(machines).take(1);
-    let resized = first.flat_map(|first| {
-        members(&first.machine().protocol, count).map(|member| first.seeded_in(member))
-    });
+fn resize<M: Answers>(machines: &[Arc<dyn AnyMachine>], count: usize) -> Vec<Arc<dyn AnyMachine>> {
+    let first = downcast_machines::<Variant<M>>(machines).take(1);
+    let resized =
+        first.flat_map(|first| peers(first.machine(), count).map(|peer| first.seeded_in(peer)));
     erase_machines(resized.collect())
 }
 
@@ -279,21 +304,28 @@ impl<P: Protocol> WorldOf<P> {
     /// [`RETURNS_ONCE`]. Its network loses, repeats and reorders messages; add clients and other
     /// faults.
     pub fn of(name: &str, count: usize, protocol: P) -> Self {
+        let description = format!("{count} nodes of {protocol:?}");
+        let first = Member::new(protocol, NodeId(0), NodeSet::EMPTY);
+        Self::of_peers(name, count, &first)
+            .with(|world| world.faults.has_signatures = P::SIGNS)
+            .describe(&description)
+    }
+}
+
+impl<M: Answers> AnsweringWorld<M> {
+    /// As [`World::of`], for `count` machines with the settings of `first`.
+    pub fn of_peers(name: &str, count: usize, first: &M) -> Self {
         // A world has at most 64 nodes. Building at most 65 is enough for validation to report a
         // larger `count`, however large it is.
-        let machines = members(&protocol, count).take(65).map(Variant::correct);
+        let machines = peers(first, count).take(65).map(Variant::correct);
         Self::new(name, machines.collect(), CallHistory::default())
-            .with(|world| {
-                world.faults.has_signatures = P::SIGNS;
-                world.resize = Some(resize::<P>);
-            })
-            .describe(&format!("{count} nodes of {protocol:?}"))
+            .with(|world| world.resize = Some(resize::<M>))
             .expects_answers()
     }
 
     /// The linearizability check that [`World::linearizable`] installed, if any, so that it can
     /// also be applied to the history of a deployed cluster.
-    pub fn specification(&self) -> Option<Specification<P>> {
+    pub fn specification(&self) -> Option<HistoryCheck<M::Request, M::Reply>> {
         self.specification.as_ref()?.downcast_ref().cloned()
     }
 }

@@ -105,7 +105,7 @@ pub struct AnyWorld {
     pub(crate) audited: OnceLock<Vec<Permutation>>,
     /// True if this world is the copy in which quiet suffixes run.
     pub(crate) is_quiet_suffix: bool,
-    /// The [`Specification`](crate::world::calls::Specification), if there is one.
+    /// The [`HistoryCheck`](crate::world::calls::HistoryCheck), if there is one.
     pub(crate) specification: Option<Arc<dyn Any + Send + Sync>>,
     /// The oracle of [`World::refines`], or the reason of [`World::outside_specification`].
     pub(super) tie: Option<Tie>,

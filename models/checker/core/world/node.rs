@@ -523,7 +523,7 @@ impl<M: Machine> AnyMachine for M {
 
     fn still_holds(&self, before: &AnyNode, after: &AnyNode) -> bool {
         let states = before.typed::<M>().up().zip(after.typed::<M>().up());
-        states.is_none_or(|(before, after)| Machine::still_holds(self, before, after))
+        states.is_none_or(|(before, after)| Machine::still_holds(self, &before.durable, after))
     }
 
     fn delay(&self, timer: &AnyValue) -> Range<Duration> {

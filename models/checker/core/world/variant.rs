@@ -313,10 +313,10 @@ impl<M: Machine> Machine for Variant<M> {
             .unwrap_or_else(|| self.correct.holds(&state))
     }
 
-    fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
+    fn still_holds(&self, before: &Self::Durable, after: &State<Self>) -> bool {
         let after = unwrapped(after);
         self.own_invariant(&after)
-            .unwrap_or_else(|| self.correct.still_holds(&unwrapped(before), &after))
+            .unwrap_or_else(|| self.correct.still_holds(before, &after))
     }
 
     fn call_id(call: &M::Call) -> Option<CallId> {

@@ -309,7 +309,7 @@ impl Abstraction for OneTransaction {
                 Outcome::Abort => view.fact("aborted", self.node),
             },
             Event::Done { outcome, .. } => outcome_is(view, outcome),
-            Event::TimedOut { .. } | Event::Refused { .. } => {}
+            Event::TimedOut { .. } | Event::Value { .. } | Event::Refused { .. } => {}
         }
     }
 

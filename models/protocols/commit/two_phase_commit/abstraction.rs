@@ -191,7 +191,7 @@ impl Abstraction for OneTransaction {
                 Outcome::Commit => view.fact("outcome_commit", ()),
                 Outcome::Abort => view.fact("outcome_abort", ()),
             },
-            Event::TimedOut { .. } | Event::Refused { .. } => {}
+            Event::TimedOut { .. } | Event::Value { .. } | Event::Refused { .. } => {}
         }
     }
 

@@ -7,7 +7,7 @@
 
 use quorate_checker::variant::Modification;
 use quorate_commit::two_phase_commit::{
-    Branch, Commit, Durable, Event, Message, Outcome, Timer, Transaction, Volatile, Vote,
+    Branch, Call, Commit, Durable, Event, Message, Outcome, Timer, Transaction, Volatile, Vote,
 };
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, State};
 
@@ -46,6 +46,10 @@ pub(super) enum Bug {
     RecordNeverEnded,
     /// A participant in doubt asks the coordinator, and no other participant.
     AsksOnlyTheCoordinator,
+    /// A participant forgets its application's veto in a crash.
+    VetoForgotten,
+    /// A participant answers a read of a locked key.
+    ReadIgnoresLock,
 }
 
 impl Modification<Commit> for Bug {
@@ -61,6 +65,7 @@ impl Modification<Commit> for Bug {
                 known.retain(|_, branch| !matches!(branch, Branch::Prepared { .. }));
             }
             Self::RecordNotForced => durable.commits = Durable::default().commits,
+            Self::VetoForgotten => durable.branches.vetoed = Durable::default().branches.vetoed,
             _ => {}
         }
         let volatile = correct(durable, out);
@@ -82,6 +87,12 @@ impl Modification<Commit> for Bug {
                 self.modify_message(correct, state, *from, message, out)
             }
             Input::Timer(timer) => self.modify_timer(correct, state, timer, out),
+            Input::Call(Call::Get { call_id, key }) if *self == Self::ReadIgnoresLock => {
+                let call_id = *call_id;
+                let value = state.durable.branches.values.get(key).cloned();
+                out.emit(Event::Value { call_id, value });
+                true
+            }
             Input::Call(_) => false,
         };
         (!is_handled).then_some(input)

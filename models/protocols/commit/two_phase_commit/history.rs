@@ -53,6 +53,14 @@ pub struct History {
     order: Map<(Transaction, Transaction), NodeSet>,
     /// True once a node has changed its decision, or has voted after deciding.
     is_unstable: bool,
+    /// The calls that put or lift a veto, until they are answered. All worlds have one key.
+    veto_calls: Map<u64, bool>,
+    /// The nodes whose application has been told that its veto holds.
+    vetoing: NodeSet,
+    /// True once a node has voted yes in spite of a veto.
+    pub(super) has_ignored_veto: bool,
+    /// True once a read has missed a committed write, or has seen one that was not committed.
+    pub(super) has_wrong_read: bool,
 }
 
 impl fmt::Debug for History {
@@ -79,6 +87,9 @@ impl fmt::Debug for History {
         for ((first, second), nodes) in &self.order {
             write!(f, "; {first:?} before {second:?} at {nodes}")?;
         }
+        if !self.vetoing.is_empty() {
+            write!(f, "; a veto at {}", self.vetoing)?;
+        }
         if self.is_unstable {
             write!(f, "; a decision changed")?;
         }
@@ -88,8 +99,14 @@ impl fmt::Debug for History {
 
 impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
-        let Call::Begin { call_id, branches } = call;
-        self.calls.insert(*call_id, branches.clone());
+        match call {
+            Call::Begin { call_id, branches } => {
+                self.calls.insert(*call_id, branches.clone());
+            }
+            Call::Veto { call_id, .. } => drop(self.veto_calls.insert(*call_id, true)),
+            Call::Allow { call_id, .. } => drop(self.veto_calls.insert(*call_id, false)),
+            Call::Get { .. } => {}
+        }
     }
 
     fn on_event(&mut self, node: NodeId, event: &Event) {
@@ -103,8 +120,19 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
             }
             Event::Refused { call_id, .. } => {
                 self.calls.remove(call_id);
+                self.veto_calls.remove(call_id);
             }
+            Event::Value { call_id, value } => match self.veto_calls.remove(call_id) {
+                Some(true) => drop(self.vetoing.insert(node)),
+                Some(false) => drop(self.vetoing.remove(node)),
+                // Every transaction writes at every participant.
+                None => {
+                    self.has_wrong_read |=
+                        value.is_none() != self.all(|it| it.committed.is_empty());
+                }
+            },
             Event::Voted { transaction, vote } => {
+                self.has_ignored_veto |= *vote == Vote::Yes && self.vetoing.contains(node);
                 let Some(record) = self.records.get_mut(transaction) else {
                     return;
                 };

@@ -40,6 +40,10 @@ pub(crate) const AC5: &str = "AC5 non-blocking";
 pub(crate) const ONE_LOCK: &str = "one lock per key";
 /// If two transactions conflict at two nodes, they take effect in the same order at both nodes.
 pub(crate) const ONE_ORDER: &str = "one order";
+/// No participant votes yes on a key while its application's veto holds.
+const VETO: &str = "a veto makes a participant vote no";
+/// A read at a participant finds a value if and only if some node has decided to commit one.
+const READS: &str = "a read sees what has committed";
 /// Once faults end, every participant decides, and no key stays locked.
 pub(crate) const RECOVERY: &str = "recovery";
 /// On every fair run every participant decides, and no key stays locked.
@@ -259,6 +263,29 @@ fn with_lasting_cuts(world: Model) -> Model {
     )
 }
 
+/// Adds an application at n0 that puts a veto on *x*, lifts it, and reads the key.
+fn with_application(world: Model) -> Model {
+    let key = || "x".to_owned();
+    let calls = [
+        Call::Veto {
+            call_id: 10,
+            key: key(),
+        },
+        Call::Allow {
+            call_id: 11,
+            key: key(),
+        },
+        Call::Get {
+            call_id: 12,
+            key: key(),
+        },
+    ];
+    world
+        .client_at(NodeId(0), calls)
+        .always(observed(VETO), |seen| !seen.ghost.has_ignored_veto)
+        .always(observed(READS), |seen| !seen.ghost.has_wrong_read)
+}
+
 fn correct(name: &str, cluster: Cluster, clients: &[Script], crashes: u32) -> Model {
     world(name, cluster, clients, crashes, &Variant::correct)
         .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
@@ -367,6 +394,11 @@ fn conflicts_and_lasting_cuts() -> Vec<Check> {
             )
         }),
         Check::holds(|| {
+            with_application(correct("veto", TWO, &[&[Transact("A")]], 1)).describe(
+                "two participants and a coordinator; one transaction, a veto and a read; one crash",
+            )
+        }),
+        Check::holds(|| {
             correct("two-in-a-row", TWO, &[&[Transact("A"), Transact("B")]], 1).describe(
                 "two participants and a coordinator; two transactions in a row; one crash",
             )
@@ -457,6 +489,14 @@ fn decision_bugs() -> Vec<Check> {
 
 fn lock_bugs() -> Vec<Check> {
     vec![
+        Check::violates(VETO, || {
+            with_application(buggy(Bug::VetoForgotten, TWO, &[&[Transact("A")]], 1))
+                .describe("a participant forgets its application's veto in a crash")
+        }),
+        Check::violates(READS, || {
+            with_application(buggy(Bug::ReadIgnoresLock, TWO, &[&[Transact("A")]], 0))
+                .describe("a participant in doubt answers a read with the old value")
+        }),
         Check::violates(AC3, || {
             buggy(
                 Bug::AbortByKey,

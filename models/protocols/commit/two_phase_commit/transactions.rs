@@ -66,7 +66,7 @@ pub(crate) fn changed<V: Element + PartialEq>(
     written.chain(removed).copied().collect()
 }
 
-/// The transaction that an event is about. A refused call has none.
+/// The transaction that an event is about. A refusal and a read have none.
 pub(crate) fn subject(event: &Event) -> Option<Transaction> {
     match *event {
         Event::Begun { transaction, .. }
@@ -74,6 +74,6 @@ pub(crate) fn subject(event: &Event) -> Option<Transaction> {
         | Event::Decided { transaction, .. }
         | Event::TimedOut { transaction }
         | Event::Done { transaction, .. } => Some(transaction),
-        Event::Refused { .. } => None,
+        Event::Value { .. } | Event::Refused { .. } => None,
     }
 }

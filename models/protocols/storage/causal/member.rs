@@ -116,9 +116,8 @@ impl Machine for Member {
         self.store.holds(&Self::store_state(state))
     }
 
-    fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
-        self.store
-            .still_holds(&Self::store_state(before), &Self::store_state(after))
+    fn still_holds(&self, before: &Self::Durable, after: &State<Self>) -> bool {
+        self.store.still_holds(before, &Self::store_state(after))
     }
 
     fn call_id(call: &Call) -> Option<CallId> {

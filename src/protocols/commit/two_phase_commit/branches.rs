@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use quorate_machine::{Map, NodeId, NodeSet};
 
+use super::{Call, Event, Refusal};
+
 /// The maximum total size of the keys and values in one branch, in bytes. The limit lets the
 /// prepare request fit in one datagram.
 pub const BRANCH_BYTES_MAX: usize = 896;
@@ -87,6 +89,8 @@ pub struct Branches {
     pub known: Map<Transaction, Branch>,
     /// The values that committed transactions wrote, by key.
     pub values: Map<String, String>,
+    /// The keys on which the application has put a [veto](Call::Veto).
+    pub vetoed: Map<String, ()>,
 }
 
 /// An update of one entry of [`Branches`], which [`Branches::apply`] carries out.
@@ -96,6 +100,8 @@ pub enum BranchChange {
     Known(Transaction, Branch),
     /// A key has this value.
     Value(String, String),
+    /// A key has a veto, or has none.
+    Veto(String, bool),
 }
 
 impl Branches {
@@ -127,9 +133,10 @@ impl Branches {
 
     /// Votes on a transaction. Returns the vote, and true if it was cast now and not earlier.
     ///
-    /// The vote is no if another transaction in doubt has locked one of the keys. No transaction
-    /// waits for a lock, so there can be no deadlock. A repeated request changes nothing: it gets a
-    /// no if the branch has aborted, and otherwise a yes.
+    /// The vote is no if another transaction in doubt has locked one of the keys, or the
+    /// application has vetoed one. No transaction waits for a lock, so there can be no deadlock. A
+    /// repeated request changes nothing: it gets a no if the branch has aborted, and otherwise a
+    /// yes.
     pub fn vote(
         &mut self,
         transaction: Transaction,
@@ -139,7 +146,10 @@ impl Branches {
         match self.known.get(&transaction) {
             Some(Branch::Prepared { .. } | Branch::Committed) => (Vote::Yes, false),
             Some(Branch::Aborted) => (Vote::No, false),
-            None if writes.keys().any(|key| self.is_locked(key)) => {
+            None if writes
+                .keys()
+                .any(|key| self.is_locked(key) || self.vetoed.contains_key(key)) =>
+            {
                 self.known.insert(transaction, Branch::Aborted);
                 (Vote::No, true)
             }
@@ -179,6 +189,28 @@ impl Branches {
         true
     }
 
+    /// Answers a call that concerns one key of this participant. `Begin` is no such call.
+    pub(crate) fn on_key(&mut self, call: Call) -> Event {
+        let refused = |call_id, refusal| Event::Refused { call_id, refusal };
+        let (call_id, key) = match call {
+            Call::Begin { call_id, .. } => return refused(call_id, Refusal::Empty),
+            Call::Get { call_id, key } | Call::Veto { call_id, key } if self.is_locked(&key) => {
+                return refused(call_id, Refusal::Locked);
+            }
+            Call::Get { call_id, key } => (call_id, key),
+            Call::Veto { call_id, key } => {
+                self.vetoed.insert(key.clone(), ());
+                (call_id, key)
+            }
+            Call::Allow { call_id, key } => {
+                self.vetoed.remove(&key);
+                (call_id, key)
+            }
+        };
+        let value = self.values.get(&key).cloned();
+        Event::Value { call_id, value }
+    }
+
     /// True if a transaction in doubt has locked the key.
     pub(crate) fn is_locked(&self, key: &str) -> bool {
         self.locks().any(|lock| lock == key)
@@ -208,7 +240,19 @@ impl Branches {
         let known = self.known.changed_since(&older.known);
         let known = known.map(|(name, branch)| BranchChange::Known(*name, branch.clone()));
         let values = self.values.changed_since(&older.values);
-        known.chain(values.map(|(key, value)| BranchChange::Value(key.clone(), value.clone())))
+        let values = values.map(|(key, value)| BranchChange::Value(key.clone(), value.clone()));
+        let put = self
+            .vetoed
+            .changed_since(&older.vetoed)
+            .map(|(key, ())| (key, true));
+        let lifted = self
+            .vetoed
+            .removed_since(&older.vetoed)
+            .map(|key| (key, false));
+        let vetoes = put
+            .chain(lifted)
+            .map(|(key, is_put)| BranchChange::Veto(key.clone(), is_put));
+        known.chain(values).chain(vetoes)
     }
 
     /// Applies one change.
@@ -219,6 +263,12 @@ impl Branches {
             }
             BranchChange::Value(key, value) => {
                 self.values.insert(key, value);
+            }
+            BranchChange::Veto(key, true) => {
+                self.vetoed.insert(key, ());
+            }
+            BranchChange::Veto(key, false) => {
+                self.vetoed.remove(&key);
             }
         }
     }

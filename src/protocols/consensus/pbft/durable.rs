@@ -11,7 +11,7 @@ use super::service::Service;
 use super::statements::{
     Batch, Certificate, Client, NewView, Sequence, Stable, Start, View, ViewStatus,
 };
-use quorate_machine::{Element, Map};
+use quorate_machine::{Element, Map, MapOf, Tree};
 use quorate_values::bytes::Bytes;
 use quorate_values::kv::Record;
 
@@ -122,9 +122,9 @@ pub enum Change {
 
 /// Returns the changes between two versions of a map: first the changed entries, then the removed
 /// ones.
-fn differences<K: Element + Ord, V: Element + PartialEq>(
-    new: &Map<K, V>,
-    old: &Map<K, V>,
+fn differences<K: Element + Ord, V: Element + PartialEq, T: Tree<K, V>>(
+    new: &MapOf<K, V, T>,
+    old: &MapOf<K, V, T>,
     change: impl Fn(K, Option<V>) -> Change,
 ) -> Vec<Change> {
     let changed = new.changed_since(old);

@@ -1,5 +1,5 @@
-//! Raft with a [`Keyspace`], as it is deployed. Any member accepts commands and reads, and forwards
-//! them to the leader (thesis §6.2).
+//! Raft as it is deployed, with a [`Keyspace`] or with [a state of your own](super::StateMachine).
+//! Any member accepts commands and reads, and forwards them to the leader (thesis §6.2).
 //!
 //! A member keeps each call until it has the reply, and forwards it to every leader that it learns
 //! of, itself included. The request id makes a command take effect once, however many leaders get
@@ -16,6 +16,7 @@
 
 mod poll;
 
+use alloc::string::String;
 use core::mem::{replace, take};
 use core::ops::Range;
 use core::time::Duration;
@@ -25,27 +26,27 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Output, Sta
 use serde::{Deserialize, Serialize};
 
 use super::{
-    Application as _, Chunk, Command, Index, Log, Piece, Reads, Refusal, Reply, Role, Snapshots,
+    Application, Chunk, Command, Entry, Index, Log, Piece, Position, Raft, Reads, Refusal, Role,
+    Snapshots,
 };
 pub use poll::Poll;
 use quorate_values::keyspace::Keyspace;
-use quorate_values::kv::{Operation, Seen};
+use quorate_values::kv::Seen;
 use quorate_values::timeouts::spread;
 
-type Raft = super::Raft<Keyspace>;
 /// A call of a [`Server`]. Membership changes and transfers are not forwarded.
-pub type Call = super::Call<Keyspace>;
+pub type Call<A = Keyspace> = super::Call<A>;
 /// A message of a [`Server`].
-pub type Message = super::Message<Keyspace>;
+pub type Message<A = Keyspace> = super::Message<A>;
 /// An event of a [`Server`].
-pub type Event = super::Event<Keyspace>;
+pub type Event<A = Keyspace> = super::Event<A>;
 
 /// One member of a deployed cluster. A follower knows its leader, and so can forward calls, only if
 /// [pre-votes](super::Elections::PreVote) are enabled.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct Server {
+pub struct Server<A: Application = Keyspace> {
     /// The settings of Raft.
-    pub raft: Raft,
+    pub raft: Raft<A>,
     /// A snapshot is taken once the entries applied since the last one reach this size in bytes,
     /// however few entries they are.
     pub snapshot_bytes: usize,
@@ -101,32 +102,36 @@ pub enum Timer {
 
 /// The state that a crash destroys.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Volatile {
+#[serde(bound = "")]
+pub struct Volatile<A: Application = Keyspace> {
     /// The state of Raft.
-    pub raft: super::Volatile<Keyspace>,
+    pub raft: super::Volatile<A>,
     /// The unanswered calls that this member accepted. The flag is true once the call has been
     /// forwarded to a leader.
-    pub pending: Map<CallId, (Call, bool)>,
+    pub pending: Map<CallId, (Call<A>, bool)>,
     /// The calls that this member executes as the leader, each with the member that accepted it
     /// from the client.
     pub origins: Map<CallId, NodeId>,
     /// The size of the entries that were applied since the last snapshot, in bytes.
     pub applied_bytes: usize,
     /// The leader's log, while it has entries that are sent and not yet durable.
-    pub unwritten: Option<Log<Keyspace>>,
+    pub unwritten: Option<Log<A>>,
     /// The change of the voters that this member, as the leader, has accepted but not yet appended.
     pub poll: Option<Poll>,
+    /// A leader that has sent another entry for an index that this member knows as committed, with
+    /// that index. Raft rules this out, so some disk has lost what it had acknowledged.
+    pub contradiction: Option<(NodeId, Index)>,
 }
 
-impl Machine for Server {
-    type Call = Call;
-    type Message = Message;
+impl<A: Application> Machine for Server<A> {
+    type Call = Call<A>;
+    type Message = Message<A>;
     type Timer = Timer;
-    type Event = Event;
-    type Durable = super::Durable<Keyspace>;
-    type Volatile = Volatile;
+    type Event = Event<A>;
+    type Durable = super::Durable<A>;
+    type Volatile = Volatile<A>;
 
-    fn boot(&self, durable: &mut Self::Durable, out: &mut Outbox<Self>) -> Volatile {
+    fn boot(&self, durable: &mut Self::Durable, out: &mut Outbox<Self>) -> Volatile<A> {
         let mut inner = Outbox::default();
         let mut volatile = Volatile {
             raft: self.raft.boot(durable, &mut inner),
@@ -135,12 +140,13 @@ impl Machine for Server {
             applied_bytes: 0,
             unwritten: None,
             poll: None,
+            contradiction: None,
         };
         self.pass_on(&mut volatile, inner, out);
         volatile
     }
 
-    fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
+    fn on_call(&self, state: &mut State<Self>, call: Call<A>, out: &mut Outbox<Self>) {
         let call_id = match call {
             Call::Command { call_id, .. } | Call::Read { call_id, .. } => call_id,
             Call::Members { call_id, .. } | Call::Transfer { call_id, .. }
@@ -169,16 +175,18 @@ impl Machine for Server {
         &self,
         state: &mut State<Self>,
         from: NodeId,
-        mut message: Message,
+        mut message: Message<A>,
         out: &mut Outbox<Self>,
     ) {
         if !self.raft.members.union(self.raft.spares).contains(from) {
             return;
         }
         if let Message::InstallSnapshot { chunk, .. } = &mut message {
-            share_unchanged_values(chunk, &state.volatile.raft.store);
+            share_unchanged_values(chunk, &state.volatile.raft.store.values);
         }
-        if let Message::Forward(call) = message {
+        if let Some(index) = Self::contradicted(state, &message) {
+            state.volatile.contradiction = Some((from, index));
+        } else if let Message::Forward(call) = message {
             self.execute(state, from, call, out);
         } else if let Message::Answer(call_id, reply) = message {
             self.answer(&mut state.volatile, self.raft.me, call_id, reply, out);
@@ -232,37 +240,33 @@ impl Machine for Server {
         self.raft.holds(&State { durable, volatile })
     }
 
-    fn call_id(call: &Call) -> Option<CallId> {
+    fn remedy(&self, state: &State<Self>) -> Option<String> {
+        state.volatile.raft.store.values.failure()
+    }
+
+    fn call_id(call: &Call<A>) -> Option<CallId> {
         Raft::call_id(call)
     }
 
-    fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
+    fn answered(event: &Event<A>) -> Option<(CallId, Answer<()>)> {
         Raft::answered(event)
     }
 }
 
-/// An estimate of the memory of an entry, in bytes. A short step of a transaction takes several
-/// times its encoded size, and a batch can have thousands of such steps.
-fn memory_of(entry: &super::Entry<Keyspace>) -> usize {
-    const STEP_BYTES: usize = 128;
-    let Command::Apply {
-        operation: Operation::Batch(batch),
-        ..
-    } = &entry.command
-    else {
-        return entry.bytes();
-    };
-    let steps: usize = batch.transactions.iter().map(|steps| steps.len()).sum();
-    entry.bytes() + steps * STEP_BYTES
+/// An estimate of the memory of an entry, in bytes.
+fn memory_of<A: Application>(entry: &Entry<A>) -> usize {
+    match &entry.command {
+        Command::Apply { operation, .. } => entry.bytes() + A::overhead_bytes(operation),
+        Command::NoOp | Command::Members(_) => entry.bytes(),
+    }
 }
 
 /// Replaces each value in a chunk by the store's own copy, if that is equal. A follower keeps its
 /// store until the snapshot is complete, and so needs more memory only for the values that differ.
-fn share_unchanged_values(chunk: &mut Chunk<Keyspace>, store: &super::Store<Keyspace>) {
-    let own = Keyspace::split(store).values;
+fn share_unchanged_values<A: Application>(chunk: &mut Chunk<A>, own: &A) {
     for piece in &mut chunk.pieces {
         if let Piece::Value(key, value) = piece
-            && let Some(equal) = own.get(key).filter(|own| *own == value)
+            && let Some(equal) = own.part(key).filter(|own| *own == value)
         {
             *value = equal.clone();
         }
@@ -270,12 +274,24 @@ fn share_unchanged_values(chunk: &mut Chunk<Keyspace>, store: &super::Store<Keys
 }
 
 impl Server {
+    /// Returns [a deployed member](Server::deployed) with a keyspace.
+    pub fn new(
+        me: NodeId,
+        members: NodeSet,
+        snapshot_entries: u32,
+        lease_drift_ms: Option<u32>,
+    ) -> Self {
+        Self::deployed(me, members, snapshot_entries, lease_drift_ms)
+    }
+}
+
+impl<A: Application> Server<A> {
     /// Returns a member as `quorate serve` runs it, which takes a snapshot every `snapshot_entries`
     /// entries. If `lease_drift_ms` is given, leaders serve reads under a [lease](Reads::Lease).
     ///
     /// Any other node with an id below 64 may be added later. Raft relies on the transport to admit
     /// only the nodes that the operator has configured.
-    pub fn new(
+    pub fn deployed(
         me: NodeId,
         members: NodeSet,
         snapshot_entries: u32,
@@ -302,6 +318,43 @@ impl Server {
         }
     }
 
+    /// Returns the index of a committed entry for which a current leader's message names another.
+    fn contradicted(state: &State<Self>, message: &Message<A>) -> Option<Index> {
+        let log = &state.durable.log;
+        // Of a compacted entry it is only known that its term is at most that of the log's base.
+        let differs = |theirs: &Position| {
+            theirs.index <= state.volatile.raft.commit
+                && log
+                    .position(theirs.index)
+                    .map_or(log.base().term < theirs.term, |own| own != *theirs)
+        };
+        let (term, first, entries) = if let Message::InstallSnapshot { term, chunk } = message {
+            (term, chunk.position, &[][..])
+        } else if let Message::AppendEntries {
+            term,
+            previous,
+            entries,
+            ..
+        } = message
+        {
+            (term, *previous, &entries[..])
+        } else {
+            return None;
+        };
+        // A leader of an earlier term may rightly lack what was committed since. A later one has it
+        // all (Leader Completeness, §5.4).
+        if *term < state.durable.term {
+            return None;
+        }
+        let mut index = first.index;
+        let following = entries.iter().map(|&Entry { term, .. }| {
+            index = index.next();
+            Position { term, index }
+        });
+        let mut named = [first].into_iter().chain(following);
+        Some(named.find(differs)?.index)
+    }
+
     /// Hands a pending call to the leader, if one is known.
     fn forward(&self, state: &mut State<Self>, call_id: CallId, out: &mut Outbox<Self>) {
         if let Some(leader) = self.leader(state)
@@ -320,7 +373,13 @@ impl Server {
 
     /// Executes a call as the leader, on behalf of the member `origin`. A command that is forwarded
     /// again does not get a second log entry.
-    fn execute(&self, state: &mut State<Self>, origin: NodeId, call: Call, out: &mut Outbox<Self>) {
+    fn execute(
+        &self,
+        state: &mut State<Self>,
+        origin: NodeId,
+        call: Call<A>,
+        out: &mut Outbox<Self>,
+    ) {
         let (Call::Command { call_id, .. } | Call::Read { call_id, .. }) = call else {
             return;
         };
@@ -335,11 +394,12 @@ impl Server {
         } = &call
         {
             let sessions = &state.volatile.raft.store.sessions;
-            let known = match sessions.look(&request_id.client, *request_id, operation, u64::MAX) {
+            let digest = || A::digest(operation);
+            let known = match sessions.look_up(&request_id.client, *request_id, digest, u64::MAX) {
                 Seen::Fresh => None,
                 Seen::Done(reply) => Some(reply.clone()),
-                Seen::Conflict => Some(Reply::Conflict),
-                Seen::Forgotten => Some(Reply::Forgotten),
+                Seen::Conflict => Some(A::CONFLICT),
+                Seen::Forgotten => Some(A::FORGOTTEN),
             };
             if let Some(reply) = known {
                 return self.answer(&mut state.volatile, origin, call_id, reply, out);
@@ -370,7 +430,7 @@ impl Server {
     }
 
     /// Returns the index of an uncommitted entry that an earlier leader appended for this call.
-    fn inherited(state: &State<Self>, call: &Call) -> Option<Index> {
+    fn inherited(state: &State<Self>, call: &Call<A>) -> Option<Index> {
         let Call::Command {
             request_id,
             operation,
@@ -385,7 +445,7 @@ impl Server {
         };
         let mut index = state.volatile.raft.commit.next();
         let log = &state.durable.log;
-        let is_inherited = |entry: &&super::Entry<Keyspace>| entry.term < state.durable.term;
+        let is_inherited = |entry: &&Entry<A>| entry.term < state.durable.term;
         while log.get(index).filter(is_inherited)?.command != command {
             index = index.next();
         }
@@ -394,10 +454,10 @@ impl Server {
 
     fn answer(
         &self,
-        volatile: &mut Volatile,
+        volatile: &mut Volatile<A>,
         origin: NodeId,
         call_id: CallId,
-        reply: Reply,
+        reply: A::Reply,
         out: &mut Outbox<Self>,
     ) {
         if origin != self.raft.me {
@@ -415,7 +475,7 @@ impl Server {
         &self,
         state: &mut State<Self>,
         out: &mut Outbox<Self>,
-        handler: impl FnOnce(&mut State<Raft>, &mut Outbox<Raft>),
+        handler: impl FnOnce(&mut State<Raft<A>>, &mut Outbox<Raft<A>>),
     ) {
         // Raft counts the leader's whole log as stored, so the log must be written in this step.
         if let Some(log) = state.volatile.unwritten.take() {
@@ -435,9 +495,14 @@ impl Server {
         let mut raft = State { durable, volatile };
         let mut inner = Outbox::default();
         handler(&mut raft, &mut inner);
-        self.pass_on(&mut state.volatile, inner, out);
-        if state.volatile.applied_bytes >= self.snapshot_bytes {
+        let is_upgraded = self.pass_on(&mut state.volatile, inner, out);
+        if is_upgraded || state.volatile.applied_bytes >= self.snapshot_bytes {
             self.compact(&mut raft);
+        }
+        if is_upgraded {
+            // Without the log, the journal has to store the new snapshot itself, and a member that
+            // lags or joins is sent the snapshot. So nobody needs the older version's code again.
+            raft.durable.log.compact(raft.durable.snapshot.position);
         }
         state.durable = raft.durable;
         state.volatile.raft = raft.volatile;
@@ -455,7 +520,7 @@ impl Server {
 
     /// Takes a snapshot now. The log is compacted as if the number of entries since the last
     /// snapshot were the configured interval.
-    fn compact(&self, state: &mut State<Raft>) {
+    fn compact(&self, state: &mut State<Raft<A>>) {
         let mut raft = self.raft.clone();
         if let Snapshots::Every {
             entries,
@@ -485,7 +550,7 @@ impl Server {
             && let Role::Leader(leader) = &state.volatile.raft.role
             && leader.progress.values().any(|it| it.is_catching_up)
         {
-            let half = Keyspace::split(&snapshot.store).piece_bytes() / 2;
+            let half = A::split(&snapshot.store).piece_bytes() / 2;
             base = base.min(log.base_within(snapshot.position.index, half, memory_of));
         }
         if let Some(base) = log.position(base.min(previous)) {
@@ -494,8 +559,15 @@ impl Server {
     }
 
     /// Translates the outputs of the inner Raft machine. If Raft refuses or abandons a forwarded
-    /// call, the event is dropped: the call stays pending at its origin, which retries it.
-    fn pass_on(&self, volatile: &mut Volatile, mut inner: Outbox<Raft>, out: &mut Outbox<Self>) {
+    /// call, the event is dropped: the call stays pending at its origin, which retries it. Returns
+    /// true if Raft has applied an [upgrade](Application::is_upgrade).
+    fn pass_on(
+        &self,
+        volatile: &mut Volatile<A>,
+        mut inner: Outbox<Raft<A>>,
+        out: &mut Outbox<Self>,
+    ) -> bool {
+        let mut is_upgraded = false;
         for output in inner.drain() {
             match output {
                 Output::Send { to, message } => out.send(to, message),
@@ -513,10 +585,13 @@ impl Server {
                     if let Event::Committed { entry, .. } = &event {
                         volatile.applied_bytes =
                             volatile.applied_bytes.saturating_add(memory_of(entry));
+                        is_upgraded |= matches!(&entry.command,
+                            Command::Apply { operation, .. } if A::is_upgrade(operation));
                     }
                     out.emit(event);
                 }
             }
         }
+        is_upgraded
     }
 }

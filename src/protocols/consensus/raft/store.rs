@@ -1,11 +1,12 @@
 //! The replicated state: an application with client sessions.
 
 use alloc::string::String;
+use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
 use super::{Command, Index, Piece};
-use quorate_machine::{Map, Value};
+use quorate_machine::{Erased, Map, MapOf, Tree, Typed, Value};
 use quorate_values::kv::{Digest, Operation, Record, Records, Reply, RequestId, Seen};
 use quorate_values::{bytes::Bytes, keyspace::Keyspace};
 
@@ -26,6 +27,8 @@ pub trait Application: Value + Default {
     type Key: Value;
     /// A part of a snapshot, which fits in a message.
     type Part: Value;
+    /// The kind of map that holds the parts, so that an application can hand over its own.
+    type Tree: Tree<Self::Key, Self::Part>;
 
     /// The reply to a membership change.
     const DONE: Self::Reply;
@@ -62,10 +65,40 @@ pub trait Application: Value + Default {
     ) {
         store.sessions.record(client, record, clients_max);
     }
+
+    /// An estimate of the memory that an operation takes beyond its encoded size, in bytes.
+    fn overhead_bytes(_: &Self::Operation) -> usize {
+        0
+    }
+
+    /// Returns the part that [`Application::split`] would give this key, if that is quick to find.
+    /// A follower that receives an equal part then keeps one copy of it.
+    fn part(&self, _: &Self::Key) -> Option<&Self::Part> {
+        None
+    }
+
+    /// A hash of the state for [`Store::digest`], or 0 if none is due. It is called after each
+    /// operation. Without it, the digest covers the operations and their replies.
+    fn checksum(&mut self) -> u64 {
+        0
+    }
+
+    /// True if the operation changes the format of the state. A [server](super::server) then drops
+    /// its log, so that it never executes the older operations again.
+    fn is_upgrade(_: &Self::Operation) -> bool {
+        false
+    }
+
+    /// If this program has met an operation or a snapshot that it cannot interpret, says what to
+    /// do. The member then stops before it persists or sends anything that depends on this state.
+    fn failure(&self) -> Option<String> {
+        None
+    }
 }
 
 /// The state of an application, split into parts for a snapshot transfer.
-pub type Parts<A> = Map<<A as Application>::Key, <A as Application>::Part>;
+pub type Parts<A> =
+    MapOf<<A as Application>::Key, <A as Application>::Part, <A as Application>::Tree>;
 
 /// The default application: a map of strings. Each entry is one part of a snapshot.
 pub type KeyValues = Map<String, String>;
@@ -76,6 +109,7 @@ impl Application for KeyValues {
     type Reply = Reply;
     type Key = String;
     type Part = String;
+    type Tree = Erased;
 
     const DONE: Reply = Reply::Done;
     const CONFLICT: Reply = Reply::Conflict;
@@ -120,6 +154,7 @@ impl Application for Keyspace {
     type Reply = Reply;
     type Key = Bytes;
     type Part = Bytes;
+    type Tree = Typed<Bytes, Bytes>;
 
     const DONE: Reply = Reply::Done;
     const CONFLICT: Reply = Reply::Conflict;
@@ -134,17 +169,11 @@ impl Application for Keyspace {
     }
 
     fn split(store: &Store<Self>) -> Store<Self, Parts<Self>> {
-        Store {
-            values: store.values.rows().clone(),
-            sessions: store.sessions.clone(),
-        }
+        store.with(store.values.rows().clone())
     }
 
     fn join(parts: &Store<Self, Parts<Self>>) -> Option<Store<Self>> {
-        Some(Store {
-            values: parts.values.clone().into(),
-            sessions: parts.sessions.clone(),
-        })
+        Some(parts.with(parts.values.clone().into()))
     }
 
     fn digest(operation: &Operation) -> Digest {
@@ -163,19 +192,62 @@ impl Application for Keyspace {
     }
 
     fn remember(store: &mut Store<Self>, client: u64, record: Record, clients_max: usize) {
-        let Store { values, sessions } = store;
-        values.remember(sessions, client, record, clients_max);
+        let sessions = &mut store.sessions;
+        store.values.remember(sessions, client, record, clients_max);
+    }
+
+    /// A short step of a transaction takes several times its encoded size, and a batch can have
+    /// thousands of such steps.
+    fn overhead_bytes(operation: &Operation) -> usize {
+        const STEP_BYTES: usize = 128;
+        let Operation::Batch(batch) = operation else {
+            return 0;
+        };
+        let steps: usize = batch.transactions.iter().map(|steps| steps.len()).sum();
+        steps * STEP_BYTES
+    }
+
+    fn part(&self, key: &Bytes) -> Option<&Bytes> {
+        self.rows().get(key)
     }
 }
 
 /// The replicated state, which results from applying the committed entries.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(bound = "")]
 pub struct Store<A: Application = KeyValues, V: Value = A> {
     /// The application, or its [`Parts`].
     pub values: V,
     /// The last command of each client (§8; thesis §6.3), with its index.
     pub sessions: Records<u64, A::Reply>,
+    /// A running hash of all executed commands, with their indices, their replies and the
+    /// [checksums](Application::checksum) of the state. Raft does not use it. Deployed members
+    /// compare it, to notice that a broken assumption has made them differ.
+    pub digest: Digest,
+}
+
+impl<A: Application, V: Value> Store<A, V> {
+    /// The same store with its values in another form.
+    fn with<W: Value>(&self, values: W) -> Store<A, W> {
+        Store {
+            values,
+            sessions: self.sessions.clone(),
+            digest: self.digest,
+        }
+    }
+}
+
+#[expect(
+    clippy::missing_fields_in_debug,
+    reason = "the digest would clutter every trace, and explains none"
+)]
+impl<A: Application, V: Value> fmt::Debug for Store<A, V> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Store")
+            .field("values", &self.values)
+            .field("sessions", &self.sessions)
+            .finish()
+    }
 }
 
 impl<A: Application, V: Value + Default> Default for Store<A, V> {
@@ -183,6 +255,7 @@ impl<A: Application, V: Value + Default> Default for Store<A, V> {
         Self {
             values: V::default(),
             sessions: Records::default(),
+            digest: Digest(0),
         }
     }
 }
@@ -230,6 +303,7 @@ impl<A: Application> Store<A> {
                     reply: reply.clone(),
                     moment: index.0,
                 };
+                self.digest = Digest::of(&(self.digest, client, &record, self.values.checksum()));
                 A::remember(self, client, record, clients_max as usize);
                 reply
             }

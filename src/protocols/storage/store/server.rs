@@ -203,8 +203,8 @@ impl Machine for Server {
         self.0.holds(&inner(state))
     }
 
-    fn still_holds(&self, before: &State<Self>, after: &State<Self>) -> bool {
-        self.0.still_holds(&inner(before), &inner(after))
+    fn still_holds(&self, before: &Self::Durable, after: &State<Self>) -> bool {
+        self.0.still_holds(before, &inner(after))
     }
 
     fn call_id(call: &Call) -> Option<CallId> {

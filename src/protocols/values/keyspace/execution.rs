@@ -229,7 +229,15 @@ impl<'a> Execution<'a> {
 
     fn step(&mut self, (key, action): &Step) -> Result<Outcome, Abort> {
         let keyspace = &*self.keyspace;
-        let old = keyspace.stored_value(key);
+        // The commonest write does not depend on the old value, and saves the lookup.
+        let is_blind = matches!(
+            action,
+            Action::Set {
+                condition: Condition::Always,
+                ..
+            }
+        );
+        let old = (!is_blind).then(|| keyspace.stored_value(key)).flatten();
         let until = |start| match (&old, keyspace.stored_deadline(key)) {
             (None, _) => number(-2),
             (_, None) => number(-1),

@@ -1,9 +1,9 @@
 //! The rows of a keyspace, and the compact form in which they are kept.
 //!
-//! An entry of a [`Map`] takes over 200 bytes besides its content, which is far more than a typical
-//! key and value. So once the map has grown, short rows are *packed*: adjacent rows share a *page*,
-//! which is one entry of the map. Any other row is *loose*: it is an entry of its own, so a long
-//! value is shared with the log and with replies, and never copied.
+//! An entry of a [`FastMap`] takes about 100 bytes besides its content, which is more than a
+//! typical key and value. So once the map has grown, short rows are *packed*: adjacent rows share a
+//! *page*, which is one entry of the map. Any other row is *loose*: it is an entry of its own, so a
+//! long value is shared with the log and with replies, and never copied.
 //!
 //! Journals, snapshots and state transfers carry the entries of the map unchanged. The division
 //! into pages depends on the order of the writes, which is the same at all replicas.
@@ -13,7 +13,7 @@ use core::hash::{Hash, Hasher};
 use core::iter;
 use core::ops::{Deref, Range};
 
-use quorate_machine::Map;
+use quorate_machine::FastMap;
 
 use crate::bytes::Bytes;
 
@@ -53,7 +53,7 @@ pub(super) enum Table {
 
 impl Table {
     pub(super) fn row(self, key: &[u8]) -> Bytes {
-        Bytes::from(&[&[ESCAPE, self as u8], key].concat())
+        Bytes::concat(&[&[ESCAPE, self as u8], key])
     }
 
     /// The rows of this table from `first` on.
@@ -79,7 +79,8 @@ pub struct Packing {
     /// Short rows are packed only once the map has this many entries. A smaller keyspace gains
     /// nothing from packing, and is easier to read in a trace without it.
     pub entries_min: usize,
-    /// The size above which a page is split, in bytes. Each write copies a page.
+    /// The size above which a page is split, in bytes. A write that changes the length of a
+    /// page copies it.
     pub page_bytes_max: usize,
 }
 
@@ -187,13 +188,13 @@ fn seek<'a>(page: &'a [u8], row: &[u8]) -> (usize, Option<&'a [u8]>) {
 }
 
 fn page_name(bound: &[u8]) -> Bytes {
-    Bytes::from(&[&PAGE, bound].concat())
+    Bytes::concat(&[&PAGE, bound])
 }
 
 /// An ordered map from rows to values. Each row is either loose or in one page.
 #[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Rows {
-    entries: Map<Bytes, Bytes>,
+    entries: FastMap<Bytes, Bytes>,
     /// A cache, which is derived from `entries`.
     totals: Totals,
 }
@@ -204,8 +205,8 @@ impl Hash for Rows {
     }
 }
 
-impl From<Map<Bytes, Bytes>> for Rows {
-    fn from(entries: Map<Bytes, Bytes>) -> Self {
+impl From<FastMap<Bytes, Bytes>> for Rows {
+    fn from(entries: FastMap<Bytes, Bytes>) -> Self {
         let mut totals = Totals::default();
         for (name, content) in &entries {
             totals.change_entry(name, content, u64::wrapping_add);
@@ -220,7 +221,7 @@ impl Rows {
         rows: impl Iterator<Item = (&'a [u8], Value<'a>)>,
         packing: Packing,
     ) -> Self {
-        let mut entries = Map::new();
+        let mut entries = FastMap::new();
         let mut page = Vec::new();
         for (row, value) in rows {
             match pack(row, &value).filter(|_| packing.entries_min <= entries.len()) {
@@ -238,7 +239,7 @@ impl Rows {
         entries.into()
     }
 
-    pub(super) fn entries(&self) -> &Map<Bytes, Bytes> {
+    pub(super) fn entries(&self) -> &FastMap<Bytes, Bytes> {
         &self.entries
     }
 
@@ -261,11 +262,12 @@ impl Rows {
     }
 
     pub(super) fn get(&self, row: &Bytes) -> Option<Value<'_>> {
-        if let Some(value) = self.entries.get(row) {
-            return Some(Value::Loose(value));
+        // In a large keyspace most rows are packed, so the page is searched first.
+        let page = self.entries.first_from(&page_name(row));
+        match page.and_then(|(_, page)| seek(page, row).1) {
+            Some(value) => Some(Value::Packed(value)),
+            None => self.entries.get(row).map(Value::Loose),
         }
-        let (_, page) = self.entries.first_from(&page_name(row))?;
-        seek(page, row).1.map(Value::Packed)
     }
 
     /// The number with which the value of a row begins.
@@ -302,18 +304,23 @@ impl Rows {
         let packs = packing.entries_min <= self.entries.len();
         let packed = value.as_ref().filter(|_| packs);
         let packed = packed.and_then(|value| pack(row, value));
-        // The row may move between a page and an entry of its own, so both are set.
-        self.set_packed(row, packed.as_deref().unwrap_or_default(), packing);
-        self.set_entry(row, value.filter(|_| packed.is_none()));
+        let was_packed = self.set_packed(row, packed.as_deref().unwrap_or_default(), packing);
+        // The row may move between a page and an entry of its own.
+        let loose = value.filter(|_| packed.is_none());
+        if loose.is_some() || !was_packed {
+            self.set_entry(row, loose);
+        }
     }
 
-    /// Replaces a row in its page by `packed`, which is empty to remove the row.
-    fn set_packed(&mut self, row: &[u8], packed: &[u8], packing: Packing) {
+    /// Replaces a row in its page by `packed`, which is empty to remove the row. Returns true if
+    /// the page had the row.
+    fn set_packed(&mut self, row: &[u8], packed: &[u8], packing: Packing) -> bool {
         let found = self.entries.first_from(&page_name(row));
         let page = found.map_or(&[][..], |(_, page)| page);
         let (start, old) = seek(page, row);
-        if old.is_none() && packed.is_empty() {
-            return;
+        let was_packed = old.is_some();
+        if !was_packed && packed.is_empty() {
+            return false;
         }
         let mut end = start;
         if let Some(old) = old {
@@ -323,29 +330,33 @@ impl Rows {
         for (row, value) in unpack(packed) {
             self.totals.change(row, value, u64::wrapping_add);
         }
-        let page = [&page[..start], packed, &page[end..]].concat();
         // Every row sorts below the bound `PAGE`, so a page with that bound takes all rows after
         // the last page.
         let name = found.map_or_else(|| page_name(&PAGE), |(name, _)| name.clone());
-        self.store_page(name, page, packing);
+        if end - start != packed.len() {
+            let page = Bytes::concat(&[&page[..start], packed, &page[end..]]);
+            self.store_page(name, page, packing);
+        } else if let Some(page) = self.entries.get_mut(&name) {
+            page.make_mut()[start..end].copy_from_slice(packed);
+        }
+        was_packed
     }
 
     /// Stores a changed page. A page that is too long is split, and a short page is merged with the
     /// next one.
-    fn store_page(&mut self, mut name: Bytes, mut page: Vec<u8>, packing: Packing) {
+    fn store_page(&mut self, mut name: Bytes, mut page: Bytes, packing: Packing) {
         if page.is_empty() {
             self.entries.remove(&name);
             return;
         }
         if page.len() < packing.page_bytes_max / 4
-            && let after = Bytes::from(&[&name[..], &[0]].concat())
+            && let after = Bytes::concat(&[&name, &[0]])
             && let Some((next_name, next)) = self.entries.first_from(&after)
         {
-            page.extend_from_slice(next);
+            page = Bytes::concat(&[&page, next]);
             let joined = core::mem::replace(&mut name, next_name.clone());
             self.entries.remove(&joined);
         }
-        let mut rest = &page[..];
         if page.len() > packing.page_bytes_max {
             let ends = unpack(&page).scan(0, |end, (row, value)| {
                 *end += packed_len((row, value));
@@ -354,9 +365,9 @@ impl Rows {
             let cuts = ends.filter(|(_, end)| *end < page.len());
             if let Some((row, end)) = cuts.min_by_key(|(_, end)| end.abs_diff(page.len() / 2)) {
                 self.entries.insert(page_name(row), page[..end].into());
-                rest = &page[end..];
+                page = page[end..].into();
             }
         }
-        self.entries.insert(name, rest.into());
+        self.entries.insert(name, page);
     }
 }

@@ -25,6 +25,7 @@ use super::socket::MemberSocket;
 use crate::member::Member;
 use crate::member::requests::Request;
 use crate::member::summary;
+use crate::ports::connections::Connections;
 use crate::ports::redis::listener::{Listener, WAIT_MAX};
 use crate::served::Served;
 
@@ -33,6 +34,9 @@ const SESSION_WAIT_MAX: Duration = Duration::from_millis(50);
 
 /// The interval at which the connections are told why the member is not ready.
 const OBSTACLE_INTERVAL: Duration = Duration::from_millis(100);
+
+/// The interval at which the member verifies its own certificate, which may expire while it runs.
+const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A member with a real socket and a real disk.
 pub(super) type Deployed<M> = Member<M, Writer<M>, MemberSocket>;
@@ -43,6 +47,7 @@ pub(super) struct Driver<M: Served> {
     pub(super) member: Deployed<M>,
     pub(super) started: Instant,
     pub(super) listener: Listener,
+    pub(super) connections: Arc<Connections>,
     pub(super) admin_requests: Receiver<Request>,
     pub(super) reloads: Reloads,
     pub(super) stop: Arc<AtomicBool>,
@@ -77,19 +82,27 @@ impl<M: Served> Driver<M> {
         let node = self.node;
         let mut exclusion = None;
         let mut obstacle_due = Duration::ZERO;
+        let mut certificate_due = Duration::ZERO;
         loop {
             let now = self.started.elapsed();
             if self.stop.load(Ordering::Relaxed) {
                 self.member.leave(now);
             }
-            if obstacle_due <= now {
-                obstacle_due = now + OBSTACLE_INTERVAL;
+            if certificate_due <= now {
+                certificate_due = now + CERTIFICATE_INTERVAL;
                 self.member
                     .set_port_fault(self.listener.certificate_fault());
+            }
+            if obstacle_due <= now {
+                obstacle_due = now + OBSTACLE_INTERVAL;
                 self.listener.set_obstacle(self.member.unreadiness());
             }
             self.run_batch()?;
-            if self.member.has_left(now) {
+            if self.member.is_draining() {
+                self.listener.close();
+            }
+            let has_clients = 0 < self.connections.count() || self.listener.has_requests();
+            if self.member.has_left(now, has_clients) {
                 break;
             }
             if std::mem::replace(&mut exclusion, self.member.exclusion()) != exclusion {

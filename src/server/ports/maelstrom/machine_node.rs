@@ -337,6 +337,7 @@ pub(super) fn failure(answer: Answer) -> Failure {
         | Answer::Number(_)
         | Answer::Items(_)
         | Answer::Batch(_)
+        | Answer::Encoded(_)
         | Answer::Swapped(_) => return unexpected(),
     };
     Failure::new(code, text)
@@ -354,23 +355,9 @@ pub(super) fn unexpected() -> Failure {
 /// Converts the answer to a write into a reply of type `kind`, or into an error if the write did
 /// not succeed.
 pub(super) fn done(answer: Answer, kind: &'static str) -> Result<Reply, Failure> {
-    match answer {
-        Answer::Done => Ok(Reply::of(kind)),
-        Answer::Stored
-        | Answer::Value(_)
-        | Answer::Aged { .. }
-        | Answer::Siblings(_)
-        | Answer::Number(_)
-        | Answer::Swapped(_)
-        | Answer::NotLeader(_)
-        | Answer::Busy
-        | Answer::Refused(_)
-        | Answer::Unanswered
-        | Answer::Items(_)
-        | Answer::Batch(_)
-        | Answer::Forgotten
-        | Answer::UnknownForGood
-        | Answer::Declined(_)
-        | Answer::Unknown => Err(failure(answer)),
+    if answer == Answer::Done {
+        Ok(Reply::of(kind))
+    } else {
+        Err(failure(answer))
     }
 }

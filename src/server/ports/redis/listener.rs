@@ -21,7 +21,7 @@
 //! | `ONCE id command ...` | executes the command, unless it was executed under this id before: then returns the first reply |
 //! | `SESSION [token]` | returns the versions that the connection has seen; with a token, continues from those. For `causal` and `database` |
 //! | `RPUSH log item`, `LRANGE log first last` | appends to and reads the log of `log` |
-//! | `CALL Put a`, `CALL {"Put":"a"}` | makes a call of a registered protocol, and returns the reply as JSON |
+//! | `CALL Put a`, `CALL {"Put":"a"}` | makes a call of a protocol without Redis commands, and returns the reply as JSON |
 //! | `INFO` | the node's status; `INFO replication` says `role:master` at every member, for libraries |
 //! | `AUTH password` | required first, if clients have a password. `MEMBERS`, `TRANSFER`, `EXPORT` and `CHAOS` require the operators' password |
 //! | `MULTI` | refused, and so is everything until `EXEC` or `DISCARD` |
@@ -142,10 +142,10 @@ pub(crate) struct ConnectionSettings {
     pub command_timeout: Duration,
 }
 
-/// A command of a client in this process.
+/// A request of a client in this process.
 #[derive(Debug)]
 pub(crate) struct LocalCall {
-    pub(crate) command: Command,
+    pub(crate) kind: RequestKind,
     pub(crate) reply_to: oneshot::Sender<Reply>,
 }
 
@@ -171,6 +171,8 @@ struct Shared {
     buffers: Rc<Buffers>,
     /// The turns of the handshakes of TLS.
     handshakes: Semaphore,
+    /// A semaphore without permits, which is closed when the member stops taking commands.
+    open: Semaphore,
 }
 
 /// The event loop's side of the clients' tasks.
@@ -200,6 +202,7 @@ impl Listener {
             metrics,
             buffers: Rc::new(Buffers::new(limits.shared_bytes)),
             handshakes: Semaphore::new(channel::HANDSHAKES_MAX),
+            open: Semaphore::new(0),
         });
         Self {
             shared,
@@ -211,12 +214,21 @@ impl Listener {
     pub(crate) fn accept(&self, port: TcpListener, slots: Arc<Connections>) -> io::Result<()> {
         let shared = Rc::clone(&self.shared);
         SockRef::from(&port).listen(BACKLOG)?;
-        spawn_local(slots.accept(connections::register(port)?, move |slot| {
-            if let Ok(connection) = Connection::new(&shared, slot) {
-                spawn_local(connection.serve());
+        let port = connections::register(port)?;
+        spawn_local(async move {
+            let take =
+                |slot| drop(Connection::new(&shared, slot).map(|it| spawn_local(it.serve())));
+            tokio::select! {
+                () = slots.accept(port, take) => {}
+                _ = shared.open.acquire() => {}
             }
-        }));
+        });
         Ok(())
+    }
+
+    /// Closes the port. Each connection ends once the commands that it has read are answered.
+    pub(crate) fn close(&self) {
+        self.shared.open.close();
     }
 
     /// Returns the task that serves one connection. Fails if there are no random numbers.
@@ -246,9 +258,7 @@ impl Listener {
         self.shared.has_keyspace.set(member.keyspace().is_some());
         self.deliver_replies();
         self.chores.advance();
-        let event_loop = member.event_loop();
-        let leadership = event_loop.machine().leadership(event_loop.state());
-        if leadership.is_some_and(|it| it.leader == Some(event_loop.node_id()))
+        if member.leader() == Some(member.event_loop().node_id())
             && let Some(keyspace) = member.keyspace()
         {
             let is_clock_trusted = member.clock_doubt().is_none();
@@ -259,7 +269,7 @@ impl Listener {
     /// The reason why clients would reject the member's certificate, if there is one.
     pub(crate) fn certificate_fault(&self) -> Option<String> {
         let admission = locked(&self.shared.settings.admission);
-        admission.rejection.as_ref().map(ToString::to_string)
+        admission.rejection().map(|why| why.to_string())
     }
 
     /// Sets the reason why the member is not ready. The errors of commands then name it.
@@ -292,12 +302,18 @@ async fn serve_local(shared: Rc<Shared>, mut calls: mpsc::Receiver<LocalCall>) {
     let Ok(session) = (shared.random)() else {
         return;
     };
-    while let Some(LocalCall { command, reply_to }) = calls.recv().await {
-        let kind = RequestKind::Command(command);
-        let patience = Patience::from_now();
-        let reply = shared.queue.borrow_mut().ask(session, kind, patience);
+    while let Some(LocalCall { kind, reply_to }) = calls.recv().await {
+        let reply = if shared.open.is_closed() {
+            Reply::Answer(Answer::Declined("the member is stopping".into()))
+        } else {
+            let reply = shared
+                .queue
+                .borrow_mut()
+                .ask(session, kind, Patience::from_now());
+            reply.await
+        };
         // The caller may be gone.
-        let _ = reply_to.send(reply.await);
+        let _ = reply_to.send(reply);
     }
     shared.queue.borrow_mut().end_session(session);
 }
@@ -426,14 +442,21 @@ impl Connection {
             self.settled = self.link.received;
         }
         // A client without the password must not fill the shared buffers.
-        if self.is_closing || deadline.is_some() && OWN_BYTES < self.link.received {
+        if self.is_closing
+            || self.shared.open.is_closed()
+            || deadline.is_some() && OWN_BYTES < self.link.received
+        {
             self.is_closing = true;
         } else if !self.link.hold_requests(self.pipeline.bytes())
             && OWN_BYTES < self.link.incomplete_bytes()
         {
             self.refuse_incomplete_request().await;
         } else {
-            self.is_closing = !self.link.read(deadline).await;
+            self.is_closing = tokio::select! {
+                biased;
+                has_more = self.link.read(deadline) => !has_more,
+                _ = self.shared.open.acquire() => true,
+            };
             self.pipeline.lacks_room = !self.link.hold_requests(self.pipeline.bytes());
         }
     }
@@ -670,11 +693,8 @@ impl Connection {
             .await)
     }
 
-    /// The number that tells this cluster's request ids and session tokens from those of others.
     fn cluster_checksum(&self) -> u32 {
-        let settings = &self.shared.settings;
-        let name = format!("{} {}", settings.protocol, locked(&settings.cluster).id);
-        crc32fast::hash(name.as_bytes())
+        locked(&self.shared.settings.cluster).checksum()
     }
 
     /// The end of each session token of this cluster.
@@ -947,6 +967,7 @@ impl Connection {
                 "UNKNOWN forgotten: the command may have taken effect, but no later attempt will",
             ),
             Answer::Declined(why) => error(&format!("BUSY {why}")),
+            Answer::Encoded(bytes) => Value::Bytes(bytes),
         }
     }
 }

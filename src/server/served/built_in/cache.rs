@@ -208,6 +208,7 @@ impl Calls for Cache {
             | Command::Append { .. }
             | Command::Page { .. }
             | Command::Call(_)
+            | Command::Encoded(_)
             | Command::Batch(_) => return Err(unsupported::<Self>(&command, "use raft")),
         };
         // Only caches accept clients' commands, so the store redirects the client to a cache.

@@ -103,6 +103,7 @@ impl Calls for Causal {
             | Command::Append { .. }
             | Command::Page { .. }
             | Command::Call(_)
+            | Command::Encoded(_)
             | Command::Batch(_) => Err(unsupported::<Self>(&command, "use raft")),
         }
     }

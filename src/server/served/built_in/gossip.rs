@@ -108,6 +108,7 @@ impl Calls for Gossip {
             | Command::Append { .. }
             | Command::Page { .. }
             | Command::Call(_)
+            | Command::Encoded(_)
             | Command::Batch(_) => Err(unsupported::<Self>(&command, "use raft")),
         }
     }

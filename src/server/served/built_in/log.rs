@@ -100,6 +100,7 @@ impl Calls for Batch {
                 "use RPUSH log and LRANGE log",
             )),
             Command::Call(_)
+            | Command::Encoded(_)
             | Command::Members(_)
             | Command::Batch(_)
             | Command::TransferLeadership(_) => Err(unsupported::<Self>(&command, "use raft")),

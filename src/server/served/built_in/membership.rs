@@ -88,6 +88,7 @@ impl Calls for Membership {
             | Command::Append { .. }
             | Command::Page { .. }
             | Command::Call(_)
+            | Command::Encoded(_)
             | Command::Batch(_) => Err(unsupported::<Self>(&command, "use raft")),
         }
     }

@@ -17,8 +17,8 @@ use crate::served::calls::unsupported;
 use crate::served::health::stored_watches;
 use crate::served::request_ids::{self, Serials};
 use crate::served::{
-    Answer, Audit, Calls, Command, FromSettings, Health, IssuedId, Leadership, Members, Progress,
-    RememberedRequest, RequestIds, Salvaged, Served, Stored, Transactions,
+    Answer, Audit, Calls, Command, FromSettings, FullCopy, Health, IssuedId, Leadership, Members,
+    Progress, RememberedRequest, RequestIds, Salvaged, Served, Stored, Transactions,
 };
 use crate::settings::keys::PublicKey;
 use crate::settings::profile::{Data, Deduplication, Profile, Replication};
@@ -185,6 +185,10 @@ impl<K: MemberKeys> Served for Pbft<K> {
     }
 
     fn as_members(&self) -> Option<&dyn Members<Self>> {
+        Some(self)
+    }
+
+    fn as_full_copy(&self) -> Option<&dyn FullCopy<Self>> {
         Some(self)
     }
 
@@ -425,20 +429,26 @@ impl<K: MemberKeys> Members<Self> for Pbft<K> {
     }
 }
 
-impl<K: MemberKeys> Transactions<Self> for Pbft<K> {
-    fn keyspace<'a>(&self, state: &'a State<Self>) -> &'a Keyspace {
-        &state.durable.service.values
+impl<K: MemberKeys> FullCopy<Self> for Pbft<K> {
+    fn export(&self, state: &State<Self>) -> Keyspace {
+        self.keyspace(state).clone()
     }
 
     /// Takes only the state that the replica has executed. A request that was only prepared here is
     /// left out, because it may conflict with one that was committed elsewhere.
-    fn salvage(&self, durable: <Self as Machine>::Durable) -> Salvaged {
+    fn salvage(&self, durable: <Self as Machine>::Durable) -> Result<Salvaged, String> {
         let service = durable.service;
-        Salvaged {
+        Ok(Salvaged {
             requests: remembered(&service.sessions),
             keyspace: service.values,
             position: format!("sequence number {}", service.executed.0),
-        }
+        })
+    }
+}
+
+impl<K: MemberKeys> Transactions<Self> for Pbft<K> {
+    fn keyspace<'a>(&self, state: &'a State<Self>) -> &'a Keyspace {
+        &state.durable.service.values
     }
 
     fn clock_witnesses(&self, _: &State<Self>) -> Witnesses {

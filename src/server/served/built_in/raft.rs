@@ -1,4 +1,4 @@
-//! Clients' access to Raft.
+//! Clients' access to Raft, with the keyspace or with [another application](Front).
 
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
@@ -9,17 +9,21 @@ use crate::served::calls::unsupported;
 use crate::served::health::{has_majority, stored_watches};
 use crate::served::request_ids::{self, Serials, remembered};
 use crate::served::{
-    Answer, Audit, Calls, Command, FromSettings, Health, IssuedId, Leadership, Members, Progress,
-    RememberedRequest, RequestIds, Salvaged, Served, Stored, Transactions,
+    Answer, Applied, Audit, Calls, Command, FromSettings, FullCopy, Health, IssuedId, Leadership,
+    Members, Progress, RememberedRequest, RequestIds, Salvaged, Served, Stored, Transactions,
 };
 use crate::settings::Cluster;
 use crate::settings::profile::{Data, Deduplication, MemberChanges, Profile, Replication};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server};
-use quorate_protocols::consensus::raft::{self, Outcome, Refusal, Role, Snapshots};
+use quorate_protocols::consensus::raft::{
+    self, Application, Outcome, Refusal, Role, Snapshots, Store,
+};
 use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::wall_clock::Witnesses;
-use quorate_protocols::values::{keyspace::Keyspace, kv::Operation, transaction::BYTES_MAX};
+use quorate_protocols::values::{
+    keyspace::Keyspace, kv::Operation, kv::Reply, transaction::BYTES_MAX,
+};
 use quorate_runtime::net::Membership;
 
 /// The settings on which a lease depends. All members must agree on them, because a leader relies
@@ -40,7 +44,7 @@ pub struct ClusterParameters {
     lease: Option<LeaseParameters>,
 }
 
-pub(super) const PROFILE: Profile = Profile {
+pub(in crate::served) const PROFILE: Profile = Profile {
     data: Data::Keyspace,
     replication: Replication::LeaderLog,
     deduplication: Deduplication::AtAnyMember,
@@ -49,8 +53,83 @@ pub(super) const PROFILE: Profile = Profile {
     ..Profile::new("raft", 1..=64)
 };
 
-impl FromSettings for Server {
-    const VERSION: &'static str = "raft/6";
+/// An application of Raft that clients can reach. It differs from another only in its commands.
+pub trait Front: Application<Query = <Self as Application>::Operation> {
+    /// Converts a command into an operation, with true if that only reads.
+    ///
+    /// # Errors
+    ///
+    /// The answer, if no operation is needed to give it.
+    fn operation(&self, command: Command) -> Result<(Self::Operation, bool), Answer>;
+    /// Converts a reply into the client's answer.
+    fn answer(reply: Self::Reply) -> Answer;
+    /// See [`Calls::fit`].
+    fn fit(answer: Answer, command: &Command) -> Answer;
+    /// One line for `INFO`.
+    fn status(&self) -> (&'static str, String);
+    /// See [`FullCopy::export`].
+    fn export(store: &Store<Self>) -> Keyspace;
+
+    /// The operation in the form in which it goes through the log even if it only reads.
+    fn logged(operation: Self::Operation) -> Self::Operation {
+        operation
+    }
+
+    /// The request ids that an export keeps.
+    fn remembered(_: &Store<Self>) -> Vec<RememberedRequest> {
+        Vec::new()
+    }
+
+    /// See [`Served::as_transactions`].
+    fn transactions(_: &Server<Self>) -> Option<&dyn Transactions<Server<Self>>> {
+        None
+    }
+
+    /// See [`Members::upgrade`].
+    fn upgrade(&self, _revision: u32) -> Option<Command> {
+        None
+    }
+}
+
+impl Front for Keyspace {
+    fn operation(&self, command: Command) -> Result<(Operation, bool), Answer> {
+        let operation = request_ids::operation_or_batch(command);
+        let operation = operation.map_err(|other| unsupported::<Server>(&other, ""))?;
+        let is_read = operation.is_read();
+        Ok((operation, is_read))
+    }
+
+    fn answer(reply: Reply) -> Answer {
+        request_ids::answer(reply)
+    }
+
+    fn fit(answer: Answer, command: &Command) -> Answer {
+        answer.to(command)
+    }
+
+    fn status(&self) -> (&'static str, String) {
+        ("keys", self.count().to_string())
+    }
+
+    fn export(store: &Store<Self>) -> Self {
+        store.values.clone()
+    }
+
+    fn logged(operation: Operation) -> Operation {
+        request_ids::logged(operation)
+    }
+
+    fn remembered(store: &Store<Self>) -> Vec<RememberedRequest> {
+        remembered(&store.sessions, 0)
+    }
+
+    fn transactions(server: &Server) -> Option<&dyn Transactions<Server>> {
+        Some(server)
+    }
+}
+
+impl<A: Front> FromSettings for Server<A> {
+    const VERSION: &'static str = "raft/7";
     type ClusterParameters = ClusterParameters;
 
     fn cluster_parameters(cluster: &Cluster) -> Self::ClusterParameters {
@@ -69,7 +148,7 @@ impl FromSettings for Server {
 
     fn machine(cluster: &Cluster, node: NodeId) -> Self {
         let members = cluster.quorums.members();
-        Self::new(
+        Self::deployed(
             node,
             members,
             cluster.snapshot_entries,
@@ -78,7 +157,7 @@ impl FromSettings for Server {
     }
 }
 
-impl Served for Server {
+impl<A: Front> Served for Server<A> {
     fn timeouts(&mut self) -> Vec<Timeout<'_>> {
         let mut timeouts = self.raft.timeouts.by_name();
         timeouts.extend(self.timeouts.by_name());
@@ -91,7 +170,7 @@ impl Served for Server {
             .or_else(|| self.timeouts.conflict())
     }
 
-    fn is_heartbeat(message: &Message) -> bool {
+    fn is_heartbeat(message: &Message<A>) -> bool {
         message.is_heartbeat()
     }
 
@@ -103,8 +182,12 @@ impl Served for Server {
         Some(self)
     }
 
-    fn as_transactions(&self) -> Option<&dyn Transactions<Self>> {
+    fn as_full_copy(&self) -> Option<&dyn FullCopy<Self>> {
         Some(self)
+    }
+
+    fn as_transactions(&self) -> Option<&dyn Transactions<Self>> {
+        A::transactions(self)
     }
 
     fn as_audit(&self) -> Option<&dyn Audit<Self>> {
@@ -112,7 +195,7 @@ impl Served for Server {
     }
 }
 
-impl Calls for Server {
+impl<A: Front> Calls for Server<A> {
     const NAME: &'static str = "raft";
     const UNIQUE_CALL_IDS: bool = true;
     type Session = Serials;
@@ -127,14 +210,14 @@ impl Calls for Server {
         serials: &mut Serials,
         state: &State<Self>,
         command: Command,
-    ) -> Result<Call, Answer> {
+    ) -> Result<Call<A>, Answer> {
         if let Command::Members(change) = command {
             return Ok(Call::Members { call_id, change });
         } else if let Command::TransferLeadership(to) = command {
             return Ok(Call::Transfer { call_id, to });
         }
-        let operation = operation(command)?;
-        if operation.is_read() {
+        let (operation, is_read) = operation(state, command)?;
+        if is_read {
             let key = operation;
             return Ok(Call::Read { call_id, key });
         }
@@ -146,9 +229,9 @@ impl Calls for Server {
         })
     }
 
-    fn answer(event: Event, _: &mut Serials, state: &State<Self>) -> Answer {
+    fn answer(event: Event<A>, _: &mut Serials, state: &State<Self>) -> Answer {
         match event {
-            Event::Replied { reply, .. } => request_ids::answer(reply),
+            Event::Replied { reply, .. } => A::answer(reply),
             Event::Refused { refusal, .. } => answer_refusal(refusal, state),
             Event::Transferred { outcome, .. } => match outcome {
                 Outcome::Yielded => Answer::Done,
@@ -168,9 +251,13 @@ impl Calls for Server {
             | Event::Committed { .. } => Answer::Unknown,
         }
     }
+
+    fn fit(answer: Answer, command: &Command) -> Answer {
+        A::fit(answer, command)
+    }
 }
 
-impl Health for Server {
+impl<A: Front> Health for Server<A> {
     /// A leader is always ready, because a leader without a quorum steps down, and its followers
     /// then time out. A follower is ready only if its link to the leader works in both directions:
     /// it remains a follower for as long as it hears the leader, even if its forwarded commands do
@@ -216,6 +303,18 @@ impl Health for Server {
         })
     }
 
+    fn applied(&self, state: &State<Self>) -> Option<Applied> {
+        Some(Applied {
+            position: state.volatile.raft.commit.0,
+            digest: state.volatile.raft.store.digest.0,
+        })
+    }
+
+    fn contradiction(&self, state: &State<Self>) -> Option<(NodeId, u64)> {
+        let (leader, index) = state.volatile.contradiction?;
+        Some((leader, index.0))
+    }
+
     /// The voter with the longest log, because commands wait until the successor has all of it.
     fn successor(&self, state: &State<Self>, candidates: NodeSet) -> Option<NodeId> {
         let Role::Leader(leader) = &state.volatile.raft.role else {
@@ -238,7 +337,7 @@ impl Health for Server {
             ("last", durable.log.last().index.0.to_string()),
             ("commit", volatile.commit.0.to_string()),
             ("snapshot", durable.snapshot.position.index.0.to_string()),
-            ("keys", volatile.store.values.count().to_string()),
+            volatile.store.values.status(),
             ("voters", volatile.members.membership.voters.to_string()),
             ("learners", volatile.members.membership.learners.to_string()),
             ("lease", lease(&volatile.role).into()),
@@ -261,19 +360,21 @@ impl Health for Server {
             snapshot_transfers += followers.filter(|it| it.sending.is_some()).count();
         }
         let sessions = memory.raft.store.sessions.len();
-        std::vec![
+        let watches = A::transactions(self).map(|it| stored_watches(it.keyspace(state)));
+        let mut stored = std::vec![
             Stored::at_most("log_entries", entries, log_entries_max(self)),
             Stored::at_most("sessions", sessions, self.raft.clients_max as usize),
-            stored_watches(&memory.raft.store.values),
             Stored::freed("pending_calls", memory.pending.len()),
             Stored::freed("leader_calls", leader_calls),
             Stored::freed("call_origins", memory.origins.len()),
             Stored::freed("snapshot_transfers", snapshot_transfers),
-        ]
+        ];
+        stored.extend(watches);
+        stored
     }
 }
 
-impl RequestIds<Self> for Server {
+impl<A: Front> RequestIds<Self> for Server<A> {
     fn position(&self, state: &State<Self>, _: &str) -> u64 {
         state.volatile.raft.commit.0
     }
@@ -282,22 +383,22 @@ impl RequestIds<Self> for Server {
         &self,
         call_id: CallId,
         id: IssuedId,
-        _: &State<Self>,
+        state: &State<Self>,
         command: Command,
-    ) -> Result<Call, Answer> {
+    ) -> Result<Call<A>, Answer> {
         Ok(Call::Command {
             call_id,
             request_id: id.request_id(),
-            operation: request_ids::logged(operation(command)?),
+            operation: A::logged(operation(state, command)?.0),
         })
     }
 
     fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {
-        remembered(&state.volatile.raft.store.sessions, 0)
+        A::remembered(&state.volatile.raft.store)
     }
 }
 
-impl Members<Self> for Server {
+impl<A: Front> Members<Self> for Server<A> {
     fn describe(&self, state: &State<Self>) -> Option<String> {
         let members = state.volatile.raft.members.membership;
         let mut parts = vec![format!("voters {}", members.voters)];
@@ -318,17 +419,21 @@ impl Members<Self> for Server {
             is_committed: members.index <= state.volatile.raft.commit,
         })
     }
+
+    fn upgrade(&self, state: &State<Self>, revision: u32) -> Option<Command> {
+        state.volatile.raft.store.values.upgrade(revision)
+    }
 }
 
-impl Transactions<Self> for Server {
-    fn keyspace<'a>(&self, state: &'a State<Self>) -> &'a Keyspace {
-        &state.volatile.raft.store.values
+impl<A: Front> FullCopy<Self> for Server<A> {
+    fn export(&self, state: &State<Self>) -> Keyspace {
+        A::export(&state.volatile.raft.store)
     }
 
     /// Applies the whole log, as the member would if it were elected. Entries that are not known to
     /// be committed are included: the commit index is not on the disk, and a leader acknowledges a
     /// write before its followers learn that it is committed.
-    fn salvage(&self, durable: <Self as Machine>::Durable) -> Salvaged {
+    fn salvage(&self, durable: <Self as Machine>::Durable) -> Result<Salvaged, String> {
         let mut store = durable.snapshot.store;
         let mut last = durable.snapshot.position;
         while let Some(entry) = durable.log.get(last.index.next()) {
@@ -336,11 +441,18 @@ impl Transactions<Self> for Server {
             last.term = entry.term;
             store.apply(last.index, &entry.command, self.raft.clients_max);
         }
-        Salvaged {
-            requests: remembered(&store.sessions, 0),
-            keyspace: store.values,
+        store.values.failure().map_or(Ok(()), Err)?;
+        Ok(Salvaged {
+            requests: A::remembered(&store),
+            keyspace: A::export(&store),
             position: format!("term {} and index {}", last.term.0, last.index.0),
-        }
+        })
+    }
+}
+
+impl Transactions<Self> for Server {
+    fn keyspace<'a>(&self, state: &'a State<Self>) -> &'a Keyspace {
+        &state.volatile.raft.store.values
     }
 
     /// A majority of the voters' clocks has to agree. So a follower that reaches only the leader of
@@ -351,8 +463,8 @@ impl Transactions<Self> for Server {
     }
 }
 
-impl Audit<Self> for Server {
-    fn executed(&self, event: &Event) -> Option<(u64, String)> {
+impl<A: Front> Audit<Self> for Server<A> {
+    fn executed(&self, event: &Event<A>) -> Option<(u64, String)> {
         match event {
             Event::Committed { index, entry, .. } => Some((index.0, std::format!("{entry:?}"))),
             Event::Elected { .. }
@@ -369,19 +481,24 @@ impl Audit<Self> for Server {
     }
 }
 
-/// Converts a command into an operation on the keyspace, or refuses it.
-fn operation(command: Command) -> Result<Operation, Answer> {
-    match request_ids::operation_or_batch(command) {
-        Ok(operation) if BYTES_MAX < operation.bytes() => Err(Answer::Refused(format!(
+/// Like [`Front::operation`], but also refuses a command that would not fit into a message.
+fn operation<A: Front>(
+    state: &State<Server<A>>,
+    command: Command,
+) -> Result<(A::Operation, bool), Answer> {
+    /// The allowance for the framing that [`Application::operation_bytes`] includes.
+    const FRAMING_BYTES: usize = 17;
+    let (operation, is_read) = state.volatile.raft.store.values.operation(command)?;
+    if BYTES_MAX + FRAMING_BYTES < A::operation_bytes(&operation) {
+        return Err(Answer::Refused(format!(
             "a command has at most {BYTES_MAX} bytes"
-        ))),
-        Ok(operation) => Ok(operation),
-        Err(other) => Err(unsupported::<Server>(&other, "")),
+        )));
     }
+    Ok((operation, is_read))
 }
 
 /// The maximum length of a log whose entries are all applied.
-fn log_entries_max(server: &Server) -> usize {
+fn log_entries_max<A: Application>(server: &Server<A>) -> usize {
     let Snapshots::Every {
         entries, kept_max, ..
     } = server.raft.snapshots
@@ -394,7 +511,7 @@ fn log_entries_max(server: &Server) -> usize {
 }
 
 /// At a leader, the number of entries that each follower is not known to have: `lag_n1`, and so on.
-fn lags(state: &State<Server>) -> Vec<(&'static str, String)> {
+fn lags<A: Application>(state: &State<Server<A>>) -> Vec<(&'static str, String)> {
     static NAMES: LazyLock<BTreeMap<NodeId, String>> = LazyLock::new(|| {
         NodeSet::first(64)
             .iter()
@@ -415,7 +532,7 @@ fn lags(state: &State<Server>) -> Vec<(&'static str, String)> {
 }
 
 /// Translates the reason why Raft refused a call into the client's answer.
-fn answer_refusal(refusal: Refusal, state: &State<Server>) -> Answer {
+fn answer_refusal<A: Application>(refusal: Refusal, state: &State<Server<A>>) -> Answer {
     match refusal {
         Refusal::NotLeader => Answer::NotLeader(leader(state)),
         Refusal::NoReads => Answer::Refused("this cluster reads through the log".into()),
@@ -445,7 +562,7 @@ fn answer_refusal(refusal: Refusal, state: &State<Server>) -> Answer {
 }
 
 /// Explains why the leader finds a change of the members invalid.
-fn misfit(state: &State<Server>) -> String {
+fn misfit<A: Application>(state: &State<Server<A>>) -> String {
     let members = state.volatile.raft.members.membership;
     format!(
         "that change does not fit the voters {} and the learners {}: a node is added, then \
@@ -456,7 +573,7 @@ fn misfit(state: &State<Server>) -> String {
 
 /// Whether this node holds the leader's lease, which lets it answer reads without contacting a
 /// quorum: `held` or `none`.
-fn lease(role: &Role<Keyspace>) -> &'static str {
+fn lease<A: Application>(role: &Role<A>) -> &'static str {
     match role {
         Role::Leader(leader) if leader.lease.held.is_some() => "held",
         Role::Leader(_)
@@ -467,7 +584,7 @@ fn lease(role: &Role<Keyspace>) -> &'static str {
 }
 
 /// The leader that this node follows, if it knows one.
-fn leader(state: &State<Server>) -> Option<NodeId> {
+fn leader<A: Application>(state: &State<Server<A>>) -> Option<NodeId> {
     match state.volatile.raft.role {
         Role::Follower { leader } => leader,
         Role::PreCandidate { .. } | Role::Candidate { .. } | Role::Leader(..) => None,
@@ -475,7 +592,7 @@ fn leader(state: &State<Server>) -> Option<NodeId> {
 }
 
 /// The name of a role, for operators.
-fn role_name(role: &Role<Keyspace>) -> &'static str {
+fn role_name<A: Application>(role: &Role<A>) -> &'static str {
     match role {
         Role::Follower { .. } => "follower",
         Role::PreCandidate { .. } => "pre-candidate",

@@ -82,6 +82,7 @@ impl Calls for Register {
             | Command::Append { .. }
             | Command::Page { .. }
             | Command::Call(_)
+            | Command::Encoded(_)
             | Command::Batch(_) => Err(unsupported::<Self>(&command, "use raft")),
         }
     }

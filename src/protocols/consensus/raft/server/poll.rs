@@ -16,7 +16,7 @@
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
 use serde::{Deserialize, Serialize};
 
-use super::super::{Command, MemberChange, Membership, Refusal};
+use super::super::{Application, Command, MemberChange, Membership, Refusal};
 use super::{Event, Message, Server, Timer};
 
 /// A change of the voters that waits for a majority of the new voters to answer.
@@ -32,7 +32,7 @@ pub struct Poll {
     pub answered: NodeSet,
 }
 
-impl Server {
+impl<A: Application> Server<A> {
     /// Handles a call to change the membership: refuses the change, appends it, or begins a poll.
     pub(super) fn on_change(
         &self,
@@ -80,7 +80,7 @@ impl Server {
 
     /// Records `from` as having answered the poll, if `message` replies to a round that began after
     /// the call.
-    pub(super) fn count_answer(state: &mut State<Self>, from: NodeId, message: &Message) {
+    pub(super) fn count_answer(state: &mut State<Self>, from: NodeId, message: &Message<A>) {
         if let Some(poll) = &mut state.volatile.poll
             && let Message::Appended { term, round, .. }
             | Message::Conflict { term, round, .. }
@@ -124,7 +124,11 @@ impl Server {
 
 /// Returns the event that refuses a change to `membership`, because the nodes that `answered` are
 /// not a quorum of it.
-fn no_quorum(call_id: CallId, membership: Membership, answered: NodeSet) -> Event {
+fn no_quorum<A: Application>(
+    call_id: CallId,
+    membership: Membership,
+    answered: NodeSet,
+) -> Event<A> {
     let voters = membership.voters.union(membership.outgoing);
     let silent = voters.difference(answered);
     let refusal = Refusal::NoQuorumAfterChange { voters, silent };

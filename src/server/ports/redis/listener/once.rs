@@ -5,16 +5,16 @@
 //! only of this attempt, such as `BUSY`, is reported as `UNKNOWN`. Every other reply is then the
 //! one that all attempts get, and a client needs one rule: repeat until the reply is not `UNKNOWN`.
 
-use quorate_machine::NodeId;
 use quorate_protocols::values::bytes::Bytes;
 
 use super::commands::{self, NAMES, Plan, error, wrong_arity};
 use super::single_keys::{TEXT_NAMES, texts};
 use super::{Connection, not_this_attempt};
-use crate::ParseError;
 use crate::member::Value;
 use crate::member::requests::{Reply, RequestKind};
 use crate::served::{Command, IssuedId, imported};
+use crate::settings::profile::Data;
+use crate::{ParseError, locked};
 
 /// The codes of the errors by which a member declines one attempt, and another may not.
 const PASSING: [&str; 3] = ["BUSY", "NOTLEADER", "UNANSWERED"];
@@ -22,7 +22,8 @@ const PASSING: [&str; 3] = ["BUSY", "NOTLEADER", "UNANSWERED"];
 impl Connection {
     /// Executes `REQUESTID`.
     pub(super) async fn issue_request_id(&mut self, words: &[Bytes]) -> Value {
-        let key = match (words, self.shared.has_keyspace.get()) {
+        let is_one_log = locked(&self.shared.settings.cluster).protocol.data != Data::Text;
+        let key = match (words, is_one_log) {
             // One log orders the commands on all keys.
             ([] | [_], true) => None,
             ([key], false) => Some(String::from_utf8_lossy(key).into_owned()),
@@ -32,13 +33,8 @@ impl Connection {
             Ok(client) => client,
             Err(why) => return error(&format!("ERR no random numbers: {why}")),
         };
-        let draft = IssuedId {
-            client,
-            since: 0,
-            issuer: NodeId(0),
-            key: key.as_deref().map_or(0, checksum),
-            cluster: self.cluster_checksum(),
-        };
+        let key_checksum = key.as_deref().map_or(0, checksum);
+        let draft = IssuedId::draft(client, self.cluster_checksum(), key_checksum);
         let request = RequestKind::RequestId(draft, key.unwrap_or_default());
         self.request(request).await
     }

@@ -1,0 +1,94 @@
+//! The world of a user's own state machine finds the mistakes in that state machine.
+
+use quorate::checker::{check::Settings, engine::ignore_progress, obsolete};
+use quorate::prelude::*;
+use quorate::state_machine::{RESTORES, TRANSFERS};
+
+use Command::{Append, Clear, Get, Mark};
+
+state! {
+    /// `Clear` and `Mark` are deliberate mistakes. `Clear` writes although it is answered as a
+    /// read, and `Mark` sets a field that snapshots lose.
+    #[derive(Default)] struct Text { text: String, #[serde(skip)] is_marked: bool }
+    enum Command { Append(String), Get, Clear, Mark }
+}
+
+impl StateMachine for Text {
+    type Command = Command;
+    type Reply = String;
+
+    fn apply(&mut self, command: Command) -> String {
+        match command {
+            Append(more) => self.text += &more,
+            Get => {}
+            Clear => self.text.clear(),
+            Mark => self.is_marked = true,
+        }
+        self.text.clone()
+    }
+
+    fn read(&self, command: &Command) -> Option<String> {
+        match command {
+            Get => Some(self.text.clone()),
+            Clear => Some(String::new()),
+            Append(_) | Mark => None,
+        }
+    }
+}
+
+#[test]
+fn each_property_is_violated_by_some_mistake() {
+    let world = |terms, calls: &[Command]| replicated::<Text>("text", terms).client(calls.to_vec());
+    let a = || Append("a".into());
+    let run = |check: Check| check.run("text", &Settings::default(), &mut ignore_progress);
+    for (world, property) in [
+        (world(2, &[a(), Get]), None),
+        (world(1, &[a(), Clear, Get]), Some(LINEARIZABLE)),
+        (world(1, &[Get]), Some(TRANSFERS)),
+    ] {
+        let world = quorate::checker::world::AnyWorld::from(world);
+        let report = run(Check::holds(move || world.clone()));
+        assert_eq!(report.unwrap().refuted, property);
+    }
+    // A field that a snapshot loses breaks one of the checker's rules for machines, which ends the
+    // check before the property is evaluated. Those rules are not tested in the world of a seeded
+    // bug, so in such a world the property finds the mistake.
+    let error = run(Check::holds(move || world(1, &[Mark]))).unwrap_err();
+    assert!(error.to_string().contains("is_marked"), "{error}");
+    let seeded = run(Check::violates(RESTORES, move || world(1, &[Mark])));
+    assert_eq!(seeded.unwrap().refuted, Some(RESTORES));
+    obsolete::check_soundness(|| world(1, &[a()]).crashes(0..3, 1)).unwrap();
+}
+
+state! {
+    #[derive(Default)] struct Stack(Vec<u8>);
+    enum Move { Push, Pop }
+}
+
+impl StateMachine for Stack {
+    type Command = Move;
+    type Reply = Option<u8>;
+
+    fn apply(&mut self, command: Move) -> Option<u8> {
+        match command {
+            Move::Push => self.0.push(1),
+            Move::Pop => return self.0.pop(),
+        }
+        None
+    }
+
+    fn read(&self, command: &Move) -> Option<Option<u8>> {
+        (*command == Move::Pop && self.0.is_empty()).then_some(None)
+    }
+}
+
+/// The stack may be empty when a `Pop` is taken as a read, and full when that read is answered.
+#[test]
+fn a_command_may_be_a_read_in_some_states_only() {
+    let world = || {
+        let world = replicated::<Stack>("stack", 1).client([Move::Push]);
+        world.client([Move::Pop, Move::Pop])
+    };
+    let report = Check::holds(world).run("stack", &Settings::default(), &mut ignore_progress);
+    assert_eq!(report.unwrap().refuted, None);
+}

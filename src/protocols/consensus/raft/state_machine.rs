@@ -1,0 +1,312 @@
+//! The trait for a state machine of your own, and the versions of such a state machine.
+//!
+//! # Why an upgrade needs the old code
+//!
+//! Members take their snapshots at different entries. Suppose that a new version counts deposits,
+//! and that each member converts its snapshot at its restart, with a count of 0:
+//!
+//! ```text
+//! log       deposit  deposit  deposit
+//! n0                 snapshot           converts, applies one deposit, and counts 1
+//! n1        snapshot                    converts, applies two deposits, and counts 2
+//! ```
+//!
+//! So an upgrade is an entry of the log instead. Every member applies the entries before it with
+//! the [previous](StateMachine::PREVIOUS) version's `apply`, and converts the same state. The
+//! leader appends that entry once all members run a program that has the new version. Until then,
+//! old and new programs serve side by side.
+
+use alloc::sync::Arc;
+use alloc::vec::Vec;
+use core::any::Any;
+use core::cmp::Ordering;
+use core::fmt::{self, Debug};
+use core::hash::{Hash, Hasher};
+use core::marker::PhantomData;
+
+use quorate_machine::Data;
+use quorate_values::bytes::Bytes;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// A deterministic state machine that Raft can replicate. Its initial state is its `Default`.
+///
+/// Commands change the state in place, so it may be made of ordinary collections. It is cloned once
+/// for each snapshot, and encoded as a whole for the journal and for a member that lags.
+pub trait StateMachine: Data + Default {
+    /// A command of a client.
+    type Command: Data;
+    /// The reply to a command.
+    type Reply: Data;
+
+    /// The version of the three types and of the two methods, from 1 on. Raise it when any
+    /// of them changes, and keep the old state machine as [`StateMachine::PREVIOUS`].
+    const VERSION: u32 = 1;
+    /// The version from which a running cluster can be upgraded to this one. It can be removed once
+    /// every member reports this `state_version`, and no backup of the older one is needed.
+    const PREVIOUS: Option<Previous<Self>> = None;
+
+    /// Executes a command. The result must depend only on the state and the command. This method
+    /// must not panic, because every member executes each committed command, and may execute it
+    /// again after a restart.
+    fn apply(&mut self, command: Self::Command) -> Self::Reply;
+
+    /// Answers a command that changes nothing, as [`StateMachine::apply`] would. Such a command
+    /// needs neither a log entry nor a disk write, unless it has a request id. Returns `None` for
+    /// any other command. If that depends on the state, a member that lags may have to decline a
+    /// call.
+    fn read(&self, command: &Self::Command) -> Option<Self::Reply> {
+        let _ = command;
+        None
+    }
+}
+
+/// The version before the state machine `S`, with the conversions between the two.
+pub struct Previous<S: StateMachine> {
+    oldest: fn() -> u32,
+    load: fn(u32, Option<&[u8]>) -> Option<Arc<dyn AnyState>>,
+    convert: fn(&dyn AnyState) -> Option<S>,
+    upgrade: fn(&dyn AnyState, u32) -> Option<Arc<dyn AnyState>>,
+    add_forms: fn(&S::Command, &mut Vec<(u32, Bytes)>),
+    reply: fn(u32, &[u8]) -> Option<S::Reply>,
+}
+
+impl<S: StateMachine> Previous<S> {
+    /// Names `Old` as the previous version. `impl From<Old> for S` converts the state.
+    ///
+    /// If the commands or the replies have new types too, they need conversions as well. Those
+    /// serve the clients of a new program while the cluster still runs the old version. A command
+    /// that `TryFrom` rejects is declined until the upgrade.
+    ///
+    /// ```
+    /// use quorate_consensus::raft::{Previous, StateMachine};
+    ///
+    /// quorate_machine::state! {
+    ///     #[derive(Default)] struct Sum(u64);
+    ///     #[derive(Default)] struct CountedSum { sum: u64, terms: u64 }
+    /// }
+    ///
+    /// impl StateMachine for Sum {
+    ///     type Command = u64;
+    ///     type Reply = u64;
+    ///
+    ///     fn apply(&mut self, term: u64) -> u64 {
+    ///         self.0 = self.0.wrapping_add(term);
+    ///         self.0
+    ///     }
+    /// }
+    ///
+    /// impl From<Sum> for CountedSum {
+    ///     fn from(Sum(sum): Sum) -> Self {
+    ///         Self { sum, terms: 0 }
+    ///     }
+    /// }
+    ///
+    /// impl StateMachine for CountedSum {
+    ///     type Command = u64;
+    ///     type Reply = u64;
+    ///     const VERSION: u32 = 2;
+    ///     const PREVIOUS: Option<Previous<Self>> = Some(Previous::of::<Sum>());
+    ///
+    ///     fn apply(&mut self, term: u64) -> u64 {
+    ///         self.terms += 1;
+    ///         self.sum = self.sum.wrapping_add(term);
+    ///         self.sum
+    ///     }
+    /// }
+    /// ```
+    pub const fn of<Old>() -> Self
+    where
+        Old: StateMachine<Reply: Into<S::Reply>> + Into<S>,
+        S::Command: TryInto<Old::Command>,
+    {
+        assert!(
+            Old::VERSION < S::VERSION,
+            "raise `VERSION` above that of the previous state machine"
+        );
+        Self {
+            oldest: oldest::<Old>,
+            load: load::<Old>,
+            convert: |state| convert::<Old>(state).map(Into::into),
+            upgrade: upgrade::<Old>,
+            add_forms: |command, forms| {
+                if let Ok(old) = command.clone().try_into() {
+                    add_forms::<Old>(&old, forms);
+                }
+            },
+            reply: |version, bytes| reply::<Old>(version, bytes).map(Into::into),
+        }
+    }
+}
+
+impl<S: StateMachine> Debug for Previous<S> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Previous(from version {})", (self.oldest)())
+    }
+}
+
+// Each of the following functions handles the version of `S`, and leaves any other to the previous
+// state machine. They return `None` for a version that none of these has.
+
+/// The earliest version that this program can execute.
+pub(super) fn oldest<S: StateMachine>() -> u32 {
+    const { assert!(S::VERSION > 0, "count `VERSION` from 1") };
+    S::PREVIOUS.map_or(S::VERSION, |previous| (previous.oldest)())
+}
+
+/// Decodes a state of this version. Without bytes, returns the initial one.
+pub(super) fn load<S: StateMachine>(
+    version: u32,
+    bytes: Option<&[u8]>,
+) -> Option<Arc<dyn AnyState>> {
+    if version != S::VERSION {
+        return (S::PREVIOUS?.load)(version, bytes);
+    }
+    let state = bytes.map_or_else(|| Some(S::default()), decode)?;
+    Some(Arc::new(state))
+}
+
+/// Converts a state to a later version.
+pub(super) fn upgrade<S: StateMachine>(
+    state: &dyn AnyState,
+    version: u32,
+) -> Option<Arc<dyn AnyState>> {
+    if version != S::VERSION {
+        return (S::PREVIOUS?.upgrade)(state, version);
+    }
+    Some(Arc::new(convert::<S>(state)?))
+}
+
+fn convert<S: StateMachine>(state: &dyn AnyState) -> Option<S> {
+    let same = (state as &dyn Any).downcast_ref().cloned();
+    same.or_else(|| (S::PREVIOUS?.convert)(state))
+}
+
+fn add_forms<S: StateMachine>(command: &S::Command, forms: &mut Vec<(u32, Bytes)>) {
+    forms.push((S::VERSION, Bytes::from(&encode(command))));
+    if let Some(previous) = S::PREVIOUS {
+        (previous.add_forms)(command, forms);
+    }
+}
+
+fn reply<S: StateMachine>(version: u32, bytes: &[u8]) -> Option<S::Reply> {
+    if version == S::VERSION {
+        decode(bytes)
+    } else {
+        (S::PREVIOUS?.reply)(version, bytes)
+    }
+}
+
+pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_allocvec(value).expect("plain data has an encoding")
+}
+
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
+    let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
+    rest.is_empty().then_some(value)
+}
+
+/// A command or a reply of type `T`, in the encodings of one or more versions. A member can store
+/// and forward it without knowing any of them.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Encoded<T> {
+    /// Each version with its encoding, the latest first.
+    pub(super) forms: Vec<(u32, Bytes)>,
+    #[serde(skip)]
+    value: PhantomData<T>,
+}
+
+impl<T> Encoded<T> {
+    pub(super) fn new(forms: Vec<(u32, Bytes)>) -> Self {
+        let value = PhantomData;
+        Self { forms, value }
+    }
+
+    /// Encodes a command for each version of `S` that can express it.
+    pub fn command<S: StateMachine<Command = T>>(command: &T) -> Self {
+        let mut forms = Vec::new();
+        add_forms::<S>(command, &mut forms);
+        Self::new(forms)
+    }
+
+    /// Decodes a reply, and converts it if an earlier version of `S` has given it. Returns `None`
+    /// if this program lacks that version.
+    pub fn reply<S: StateMachine<Reply = T>>(&self) -> Option<T> {
+        let (version, bytes) = self.forms.first()?;
+        reply::<S>(*version, bytes)
+    }
+
+    /// The encoding of one version.
+    pub(super) fn form(&self, version: u32) -> Option<&[u8]> {
+        let (_, bytes) = self.forms.iter().find(|(of, _)| *of == version)?;
+        Some(bytes)
+    }
+}
+
+impl<T: Data> Encoded<T> {
+    /// Encodes a value for one version only, which must be the one that `T` belongs to.
+    pub fn new_in(version: u32, value: &T) -> Self {
+        Self::new([(version, Bytes::from(&encode(value)))].into())
+    }
+
+    /// Decodes the latest form, which must be of the version that `T` belongs to.
+    fn latest(&self) -> Option<T> {
+        decode(&self.forms.first()?.1)
+    }
+}
+
+/// Traces show the value, and not its bytes.
+impl<T: Data> Debug for Encoded<T> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.latest() {
+            Some(value) => value.fmt(f),
+            None => self.forms.fmt(f),
+        }
+    }
+}
+
+/// A state of any version, whose commands and replies are bytes. Its methods return `None` for a
+/// command that cannot be decoded.
+pub(super) trait AnyState: Any + Debug + Send + Sync {
+    fn version(&self) -> u32;
+    fn apply(&mut self, command: &[u8]) -> Option<Vec<u8>>;
+    /// Also returns `None` for a command that is no read.
+    fn read(&self, command: &[u8]) -> Option<Vec<u8>>;
+    fn encode(&self) -> Vec<u8>;
+    fn copy(&self) -> Arc<dyn AnyState>;
+    fn compare(&self, other: &dyn AnyState) -> Ordering;
+    fn hash_into(&self, hasher: &mut dyn Hasher);
+}
+
+impl<S: StateMachine> AnyState for S {
+    fn version(&self) -> u32 {
+        S::VERSION
+    }
+
+    fn apply(&mut self, command: &[u8]) -> Option<Vec<u8>> {
+        Some(encode(&StateMachine::apply(self, decode(command)?)))
+    }
+
+    fn read(&self, command: &[u8]) -> Option<Vec<u8>> {
+        Some(encode(&StateMachine::read(self, &decode(command)?)?))
+    }
+
+    fn encode(&self) -> Vec<u8> {
+        encode(self)
+    }
+
+    fn copy(&self) -> Arc<dyn AnyState> {
+        Arc::new(self.clone())
+    }
+
+    fn compare(&self, other: &dyn AnyState) -> Ordering {
+        match (other as &dyn Any).downcast_ref::<S>() {
+            Some(other) => self.cmp(other),
+            None => S::VERSION.cmp(&other.version()),
+        }
+    }
+
+    fn hash_into(&self, mut hasher: &mut dyn Hasher) {
+        self.hash(&mut hasher);
+    }
+}

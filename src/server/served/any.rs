@@ -1,0 +1,375 @@
+//! A machine whose types are erased, so that a program compiles the server once for all machines
+//! that clients call in JSON. Only the handlers and the encodings are compiled for each.
+
+use std::any::Any;
+use std::cmp::Ordering;
+use std::fmt::{self, Debug};
+use std::hash::{Hash, Hasher};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_machine::protocol::{Answer, Numbered};
+use quorate_machine::{
+    CallId, Durable, Input, Machine, NodeId, NodeSet, Outbox, Output, State, Value,
+};
+use quorate_protocols::values::bytes::Bytes;
+use quorate_runtime::net::decode;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
+
+use crate::ParseError;
+
+/// A machine of any type. [`own`](super::own) makes one.
+#[derive(Clone, Debug)]
+pub struct AnyMachine {
+    pub(super) name: &'static str,
+    pub(super) handlers: Arc<dyn Handlers>,
+    pub(super) members: NodeSet,
+}
+
+/// A machine, with the translation of its calls from JSON and of its answers into JSON.
+#[derive(Debug)]
+pub(super) struct Translated<M: Machine> {
+    pub(super) machine: M,
+    pub(super) call: fn(CallId, &str) -> Result<M::Call, ParseError>,
+    pub(super) answer: fn(&M::Event) -> String,
+}
+
+/// The methods of a [`Translated`] machine, on encoded values.
+pub(super) trait Handlers: Debug + Send + Sync {
+    fn parse(&self, id: CallId, text: &str) -> Result<Packed, ParseError>;
+    fn boot(&self, durable: &mut AnyState, out: &mut Outbox<AnyMachine>) -> Memory;
+    /// Returns `None`, and does nothing, if the input cannot be decoded.
+    fn handle(
+        &self,
+        state: &mut State<AnyMachine>,
+        input: Input<AnyMachine>,
+        out: &mut Outbox<AnyMachine>,
+    ) -> Option<()>;
+    fn delay(&self, timer: &Packed) -> Option<Range<Duration>>;
+}
+
+/// An encoded value. One that this process has made also keeps the original, for logs and metrics.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct Packed(Bytes, #[serde(skip)] Option<Arc<dyn Debug + Send + Sync>>);
+
+/// An event. If it answers a call, it comes with that call's id, the outcome, and its JSON.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct AnyEvent(Packed, pub(super) Option<(CallId, Answer<()>, String)>);
+
+/// The durable or the volatile state of a machine.
+#[derive(Clone, Debug)]
+pub enum AnyState {
+    /// The changes that a journal holds. Only the machine can decode them, when it boots.
+    Encoded(Vec<Packed>),
+    /// The state of a running machine.
+    Typed(Arc<dyn Typed>),
+}
+
+/// The volatile state, or the reason why the node must stop.
+type Memory = Result<AnyState, Fault>;
+
+/// The reason why an [`AnyMachine`] must stop.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Fault {
+    /// The journal holds changes of another type.
+    Undecodable,
+    /// The invariant is violated, with this volatile state.
+    Violation(String),
+}
+
+/// A state of a known type.
+pub trait Typed: Any + Debug + Send + Sync {
+    /// The encoded changes since an earlier state.
+    fn changes_since(&self, older: &AnyState) -> Vec<Packed>;
+}
+
+#[derive(Debug)]
+struct OnDisk<D>(D);
+
+#[derive(Clone, Debug)]
+struct InMemory<V>(V);
+
+impl<D: Durable> Typed for OnDisk<D> {
+    fn changes_since(&self, older: &AnyState) -> Vec<Packed> {
+        let changes = match older.get::<Self>() {
+            Some(Self(older)) => self.0.changes_since(older),
+            None => self.0.changes_since(&older.durable().unwrap_or_default()),
+        };
+        changes.into_iter().map(Packed::new).collect()
+    }
+}
+
+/// No volatile state is written to a journal, so its text is enough to compare it.
+impl<V: Value> Typed for InMemory<V> {
+    fn changes_since(&self, _: &AnyState) -> Vec<Packed> {
+        vec![Packed::new(format!("{self:?}"))]
+    }
+}
+
+impl Packed {
+    fn new<T: Value>(value: T) -> Self {
+        let bytes = postcard::to_stdvec(&value).expect("plain data has an encoding");
+        Self(Bytes::from(&bytes), Some(Arc::new(value)))
+    }
+
+    fn decode<T: Value>(&self) -> Option<T> {
+        decode(&self.0).ok()
+    }
+}
+
+impl AnyState {
+    fn get<T: Typed>(&self) -> Option<&T> {
+        match self {
+            Self::Encoded(_) => None,
+            Self::Typed(state) => (&**state as &dyn Any).downcast_ref(),
+        }
+    }
+
+    /// A copy of the durable state, or `None` if it is of another type.
+    fn durable<D: Durable>(&self) -> Option<D> {
+        let Self::Encoded(changes) = self else {
+            return self.get().map(|OnDisk::<D>(durable)| durable.clone());
+        };
+        let mut durable = D::default();
+        for change in changes {
+            durable.apply(change.decode()?);
+        }
+        Some(durable)
+    }
+
+    fn encoded(&self) -> Vec<Packed> {
+        self.changes_since(&Self::default())
+    }
+}
+
+impl Durable for AnyState {
+    type Change = Packed;
+
+    fn changes_since(&self, older: &Self) -> Vec<Packed> {
+        match (self, older) {
+            (Self::Typed(new), _) => new.changes_since(older),
+            (Self::Encoded(new), Self::Encoded(old)) => new[old.len().min(new.len())..].to_vec(),
+            (Self::Encoded(new), Self::Typed(_)) => new.clone(),
+        }
+    }
+
+    fn apply(&mut self, change: Packed) {
+        match self {
+            Self::Encoded(changes) => changes.push(change),
+            Self::Typed(_) => *self = Self::Encoded([self.encoded(), vec![change]].concat()),
+        }
+    }
+}
+
+impl<M: Machine> Translated<M> {
+    /// Erases the types of a state and of the outputs that have led to it.
+    fn erase(
+        &self,
+        (state, holds): (State<M>, bool),
+        mut inner: Outbox<M>,
+        durable: &mut AnyState,
+        out: &mut Outbox<AnyMachine>,
+    ) -> Memory {
+        for output in inner.drain() {
+            match output {
+                Output::Send { to, message } => out.send(to, Packed::new(message)),
+                Output::SetTimer(timer) => out.set_timer(Packed::new(timer)),
+                Output::CancelTimer(timer) => out.cancel_timer(Packed::new(timer)),
+                Output::Event(event) => {
+                    let answer =
+                        M::answered(&event).map(|(id, it)| (id, it, (self.answer)(&event)));
+                    out.emit(AnyEvent(Packed::new(event), answer));
+                }
+            }
+        }
+        *durable = AnyState::Typed(Arc::new(OnDisk(state.durable)));
+        if !holds {
+            return Err(Fault::Violation(format!("{:?}", state.volatile)));
+        }
+        Ok(AnyState::Typed(Arc::new(InMemory(state.volatile))))
+    }
+}
+
+impl<M: Machine> Handlers for Translated<M> {
+    fn parse(&self, id: CallId, text: &str) -> Result<Packed, ParseError> {
+        (self.call)(id, text).map(Packed::new)
+    }
+
+    fn boot(&self, erased: &mut AnyState, out: &mut Outbox<AnyMachine>) -> Memory {
+        let mut durable = erased.durable().ok_or(Fault::Undecodable)?;
+        let mut inner = out.nested();
+        let volatile = self.machine.boot(&mut durable, &mut inner);
+        let state = State { durable, volatile };
+        let holds = self.machine.holds(&state);
+        self.erase((state, holds), inner, erased, out)
+    }
+
+    fn handle(
+        &self,
+        erased: &mut State<AnyMachine>,
+        input: Input<AnyMachine>,
+        out: &mut Outbox<AnyMachine>,
+    ) -> Option<()> {
+        let mut unanswered = None;
+        let input = match input {
+            Input::Call(Numbered(id, packed)) => {
+                let call = packed.decode()?;
+                unanswered = M::call_id(&call).is_none().then_some((id, packed));
+                Input::Call(call)
+            }
+            Input::Message { from, message } => {
+                let message = message.decode()?;
+                Input::Message { from, message }
+            }
+            Input::Timer(timer) => Input::Timer(timer.decode()?),
+        };
+        let OnDisk(before) = erased.durable.get::<OnDisk<M::Durable>>()?;
+        // The volatile state is moved, and not copied.
+        let AnyState::Typed(volatile) = std::mem::take(erased.volatile.as_mut().ok()?) else {
+            return None;
+        };
+        let volatile = (volatile as Arc<dyn Any + Send + Sync>).downcast().ok()?;
+        let InMemory(volatile) = Arc::unwrap_or_clone(volatile);
+        let durable = before.clone();
+        let mut state = State { durable, volatile };
+        let mut inner = out.nested();
+        quorate_machine::handle(&self.machine, &mut state, input, &mut inner);
+        let holds = self.machine.still_holds(before, &state);
+        erased.volatile = self.erase((state, holds), inner, &mut erased.durable, out);
+        // The client of a call that no event answers learns that the call was handled.
+        if let Some((id, call)) = unanswered {
+            out.emit(AnyEvent(call, Some((id, Answer::Reply(()), "null".into()))));
+        }
+        Some(())
+    }
+
+    fn delay(&self, timer: &Packed) -> Option<Range<Duration>> {
+        Some(self.machine.delay(&timer.decode()?))
+    }
+}
+
+impl Machine for AnyMachine {
+    type Call = Numbered<Packed>;
+    type Message = Packed;
+    type Timer = Packed;
+    type Event = AnyEvent;
+    type Durable = AnyState;
+    type Volatile = Memory;
+
+    fn boot(&self, durable: &mut AnyState, out: &mut Outbox<Self>) -> Memory {
+        self.handlers.boot(durable, out)
+    }
+
+    fn on_call(&self, state: &mut State<Self>, call: Self::Call, out: &mut Outbox<Self>) {
+        self.handlers.handle(state, Input::Call(call), out);
+    }
+
+    fn on_message(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        message: Packed,
+        out: &mut Outbox<Self>,
+    ) {
+        self.handlers
+            .handle(state, Input::Message { from, message }, out);
+    }
+
+    fn on_timer(&self, state: &mut State<Self>, timer: Packed, out: &mut Outbox<Self>) {
+        self.handlers.handle(state, Input::Timer(timer), out);
+    }
+
+    fn delay(&self, timer: &Packed) -> Range<Duration> {
+        self.handlers.delay(timer).unwrap_or_default()
+    }
+
+    fn holds(&self, state: &State<Self>) -> bool {
+        state.volatile.is_ok()
+    }
+
+    fn remedy(&self, state: &State<Self>) -> Option<String> {
+        let advice = "this program cannot decode its journal, which was not changed: put back the \
+            type of the durable state, or raise the version and begin a new cluster";
+        (state.volatile == Err(Fault::Undecodable)).then(|| advice.into())
+    }
+
+    fn call_id(call: &Self::Call) -> Option<CallId> {
+        Some(call.0)
+    }
+
+    fn answered(event: &AnyEvent) -> Option<(CallId, Answer<()>)> {
+        event
+            .1
+            .as_ref()
+            .map(|(id, answer, _)| (*id, answer.clone()))
+    }
+}
+
+/// Compares and hashes the values of a type by a key.
+macro_rules! ordered_by {
+    ($name:ident, $key:expr) => {
+        impl Ord for $name {
+            fn cmp(&self, other: &Self) -> Ordering {
+                $key(self).cmp(&$key(other))
+            }
+        }
+
+        impl PartialOrd for $name {
+            fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+                Some(self.cmp(other))
+            }
+        }
+
+        impl PartialEq for $name {
+            fn eq(&self, other: &Self) -> bool {
+                self.cmp(other) == Ordering::Equal
+            }
+        }
+
+        impl Eq for $name {}
+
+        impl Hash for $name {
+            fn hash<H: Hasher>(&self, hasher: &mut H) {
+                $key(self).hash(hasher);
+            }
+        }
+    };
+}
+
+ordered_by!(AnyMachine, |it: &Self| format!("{it:?}"));
+ordered_by!(AnyState, Self::encoded);
+ordered_by!(Packed, |it: &Self| it.0.clone());
+
+impl Default for AnyState {
+    fn default() -> Self {
+        Self::Encoded(Vec::new())
+    }
+}
+
+impl Serialize for AnyState {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        self.encoded().serialize(serializer)
+    }
+}
+
+impl<'de> Deserialize<'de> for AnyState {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Vec::deserialize(deserializer).map(Self::Encoded)
+    }
+}
+
+impl Debug for Packed {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.1 {
+            Some(value) => value.fmt(f),
+            None => write!(f, "Encoded({})", hex::encode(&self.0)),
+        }
+    }
+}
+
+impl Debug for AnyEvent {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}

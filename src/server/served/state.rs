@@ -1,0 +1,144 @@
+//! Serves a [`StateMachine`] of your own, on the Raft that serves the keyspace.
+
+use std::sync::Arc;
+
+pub use quorate_protocols::consensus::raft::StateMachine;
+use quorate_protocols::consensus::raft::server::Server;
+use quorate_protocols::consensus::raft::{Applied, Encoded, Image, Instruction, Store, Whole};
+use quorate_protocols::values::bytes::Bytes;
+use quorate_protocols::values::keyspace::Keyspace;
+use quorate_protocols::values::kv::{Operation, Reply};
+use quorate_runtime::Identity;
+
+use super::built_in::raft::{Front, PROFILE};
+use super::own::{NO_KEYS, parse, to_json};
+use super::{Answer, Command, Factory, FromSettings, imported, request_ids};
+use crate::settings::profile::{Data, Profile};
+
+/// The factory that serves the state machine `S` under `name`, with all operations of `raft`.
+pub fn factory<S: StateMachine>(name: &'static str) -> Factory<Server<Whole<S>>> {
+    let profile = Profile {
+        name,
+        data: Data::Calls,
+        ..PROFILE
+    };
+    let identity = move |cluster: &_, node| {
+        let label = format!("{}/{name}", Server::<Whole<S>>::VERSION);
+        let parameters = Server::<Whole<S>>::cluster_parameters(cluster);
+        Identity {
+            // Two members connect if they have a version in common, and learn the latest one.
+            revisions: Whole::<S>::oldest_version()..=S::VERSION,
+            ..Identity::new(cluster.id, &label, &parameters, node)
+        }
+    };
+    Factory {
+        identity: Arc::new(identity),
+        ..Factory::new(profile)
+    }
+}
+
+/// The command that has a member in this process execute `command`.
+pub(crate) fn call<S: StateMachine>(command: &S::Command) -> Command {
+    encoded(&Instruction::<S>::Command(Encoded::command::<S>(command)))
+}
+
+fn encoded<S: StateMachine>(instruction: &Instruction<S>) -> Command {
+    Command::Encoded(bytes_of(instruction))
+}
+
+fn bytes_of(value: &impl serde::Serialize) -> Bytes {
+    Bytes::from(&postcard::to_stdvec(value).expect("plain data has an encoding"))
+}
+
+/// Reads a part of an exported state, which `quorate import` writes as a key with its value.
+fn import<S: StateMachine>(key: &str, value: &str) -> Option<Instruction<S>> {
+    let image: Image = serde_json::from_str(key).ok()?;
+    let is_known = (Whole::<S>::oldest_version()..=S::VERSION).contains(&image.version);
+    let bytes = Bytes::from(&hex::decode(value).ok()?);
+    is_known.then_some(Instruction::Import(image, bytes))
+}
+
+impl<S: StateMachine> Front for Whole<S> {
+    fn operation(&self, command: Command) -> Result<(Instruction<S>, bool), Answer> {
+        let refused = |why: &dyn ToString| Answer::Refused(why.to_string());
+        #[expect(clippy::wildcard_enum_match_arm, reason = "the others concern keys")]
+        let mut instruction = match command {
+            Command::Call(text) => {
+                let command = parse(&text).map_err(|error| refused(&error))?;
+                Instruction::Command(Encoded::command::<S>(&command))
+            }
+            Command::Encoded(bytes) => postcard::from_bytes(&bytes).map_err(|it| refused(&it))?,
+            // The operator's procedures read the empty key to confirm a leader. An upgrade to
+            // version 0 serves as that read, since it changes nothing.
+            Command::Get { key } if key.is_empty() => return Ok((Instruction::Upgrade(0), true)),
+            // An export of this state has no replies to request ids.
+            Command::Get { key } if key.starts_with(imported::PREFIX) => {
+                return Err(Answer::Value(None));
+            }
+            Command::Set { key, value } => import(&key, &value).ok_or(refused(&format!(
+                "{NO_KEYS}, and import only states of a version that this program has"
+            )))?,
+            _ => return Err(refused(&NO_KEYS)),
+        };
+        let Instruction::Command(command) = &mut instruction else {
+            return Ok((instruction, false));
+        };
+        if !self.admits(command) {
+            return Err(Answer::Declined(format!(
+                "the state still has version {}, which lacks this command: see that all members \
+                 run the new program",
+                self.current_version()
+            )));
+        }
+        let is_read = self.try_read(command).is_some();
+        Ok((instruction, is_read))
+    }
+
+    fn answer(reply: Applied<S>) -> Answer {
+        match reply {
+            Applied::Reply(reply) => match reply.reply::<S>() {
+                Some(reply) => Answer::Encoded(bytes_of(&reply)),
+                None => Answer::UnknownForGood,
+            },
+            Applied::Done => Answer::Done,
+            Applied::Conflict => request_ids::answer(Reply::Conflict),
+            Applied::Forgotten => request_ids::answer(Reply::Forgotten),
+            Applied::OtherVersion(version) => Answer::Refused(format!(
+                "the state has version {version}, which lacks this command"
+            )),
+            Applied::NotARead => Answer::Declined("this member lags behind the leader".into()),
+            Applied::NotImported => Answer::Refused(
+                "the cluster has a state already, or the parts form none: import into a new \
+                 cluster"
+                    .into(),
+            ),
+        }
+    }
+
+    fn fit(answer: Answer, command: &Command) -> Answer {
+        let (Answer::Encoded(bytes), Command::Call(_)) = (&answer, command) else {
+            return answer;
+        };
+        let reply = postcard::from_bytes::<S::Reply>(bytes);
+        reply.map_or(Answer::Unknown, |it| Answer::Value(Some(to_json(&it))))
+    }
+
+    fn status(&self) -> (&'static str, String) {
+        ("state_version", self.current_version().to_string())
+    }
+
+    fn export(store: &Store<Self>) -> Keyspace {
+        let mut keyspace = Keyspace::default();
+        for (image, part) in store.values.export() {
+            let key = to_json(&image);
+            let value = hex::encode(&part);
+            keyspace.execute(&Operation::Put { key, value });
+        }
+        keyspace
+    }
+
+    fn upgrade(&self, revision: u32) -> Option<Command> {
+        let version = revision.min(S::VERSION);
+        (self.current_version() < version).then(|| encoded(&Instruction::<S>::Upgrade(version)))
+    }
+}
