@@ -21,6 +21,9 @@ use crate::logic::{SortId, VariableId};
 
 /// More instances in a round mean fewer rounds, and more clauses that no proof needs.
 const INSTANCES_PER_ROUND: usize = 16;
+/// In each of its turns, the search for a proof with total functions may use this many more
+/// elements.
+const ELEMENTS_PER_TURN: usize = 40;
 
 // A search gives up at any of these limits. They count work and not time, so a verdict does not
 // depend on the machine.
@@ -66,30 +69,37 @@ pub(super) fn decide(theory: &Theory, formulas: &[Rc<Flat>], effort: Effort) -> 
     if matches!(partial, Answer::Contradiction) {
         return partial;
     }
+    // The model may lack results. Functions are total in every real state, so a contradiction with
+    // these axioms is a proof as well.
+    let is_model = matches!(partial, Answer::Model(_));
+    let total = [formulas, &theory.totality].concat();
     // With total functions, a search may ask for new elements forever. A search among small
-    // structures always ends, and most counterexamples are small.
+    // structures always ends, and most counterexamples are small. But to rule out the larger of
+    // those takes far longer than a proof that lacks only a few results. So the two take turns.
     let sorts = theory.vocabulary.sorts.len();
-    let mut sizes = 2..=effort.small;
-    if let Some(model) = sizes.find_map(|size| within(theory, formulas, &vec![size; sorts], effort))
-    {
-        return Answer::Model(model);
-    }
-    match partial {
-        Answer::Model(_) => {
-            // The model may lack results, and no small total one was found. Functions are total in
-            // every real state, so a contradiction with these axioms is a proof as well.
-            let total = [formulas, &theory.totality].concat();
-            search(theory, &total, effort.elements_max)
+    for size in 2..=effort.small {
+        if let Some(model) = within(theory, formulas, &vec![size; sorts], effort) {
+            return Answer::Model(model);
         }
-        Answer::Contradiction | Answer::GaveUp(_) => partial,
+        let elements_max = ELEMENTS_PER_TURN * (size - 1);
+        if is_model && size < effort.small && is_contradictory(theory, &total, elements_max) {
+            return Answer::Contradiction;
+        }
+    }
+    if is_model {
+        search(theory, &total, effort.elements_max)
+    } else {
+        partial
     }
 }
 
+fn is_contradictory(theory: &Theory, formulas: &[Rc<Flat>], elements_max: usize) -> bool {
+    let answer = search(theory, formulas, elements_max);
+    matches!(answer, Answer::Contradiction)
+}
+
 pub(super) fn is_contradictory_without_totality(theory: &Theory, formulas: &[Rc<Flat>]) -> bool {
-    matches!(
-        search(theory, formulas, ELEMENTS_MAX),
-        Answer::Contradiction
-    )
+    is_contradictory(theory, formulas, ELEMENTS_MAX)
 }
 
 /// Makes each sort of a model as small as it can be, one sort after the other.
