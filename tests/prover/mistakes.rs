@@ -286,6 +286,12 @@ fn a_proof_cannot_assume_anything_or_change_the_protocol() {
             `voted` is declared at wrong.spec:5 too
         invariant [safe] true
             an invariant called `safe` exists already
+        safety [saef] using safe
+            did you mean `safe`?
+        safety [safe] using missing
+            `missing` is unknown
+        safety [safe] using safe  safety [safe] using only safe
+            `safe` has a `using` already
         ";
     assert_messages(cases, "wrong.proof:1", |line| mistake(OPENING, line));
 }

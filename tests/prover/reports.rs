@@ -106,6 +106,15 @@ fn a_hidden_invariant_helps_only_where_it_is_named() {
     assert_eq!(prove(ELECTION, &named).verdict(), Verdict::Proved);
 }
 
+#[test]
+fn a_proof_chooses_the_invariants_for_a_promise() {
+    let using = |names| format!("{ELECTION_PROOF}safety [one_leader] using only {names}");
+    let report = prove(ELECTION, &using("counted"));
+    assert_eq!(headlines(&report), ["`win` breaks `one_leader`"]);
+    let report = prove(ELECTION, &using("counted, one_vote"));
+    assert_eq!(report.verdict(), Verdict::Proved);
+}
+
 /// Without `least`, the lemma has only an infinite counterexample: an order that descends forever.
 #[test]
 fn least_proves_what_needs_induction() {

@@ -45,6 +45,7 @@ impl Context<'_> {
                 self.system.invariants.push(invariant);
                 Ok(())
             }
+            Declaration::SafetyUses(name, uses) => self.declare_safety_uses(name, uses),
             Declaration::Invariant {
                 formula,
                 is_hidden,
@@ -87,6 +88,7 @@ impl Context<'_> {
             | Declaration::Safety(..)
             | Declaration::Action { .. } => true,
             Declaration::Definition { .. }
+            | Declaration::SafetyUses(..)
             | Declaration::Invariant { .. }
             | Declaration::Init(_)
             | Declaration::Before { .. } => false,
@@ -197,6 +199,27 @@ impl Context<'_> {
             is_hidden: false,
             uses: self.uses(uses),
         })
+    }
+
+    fn declare_safety_uses(
+        &mut self,
+        name: &Name<'_>,
+        uses: &syntax::Uses<'_>,
+    ) -> Result<(), Mistake> {
+        let uses = self.uses(uses);
+        let invariants = &mut self.system.invariants;
+        let is_named = |it: &Invariant| it.is_safety && it.formula.name == name.it;
+        let Some(place) = invariants.iter().position(is_named) else {
+            let promises = invariants.iter().filter(|it| it.is_safety);
+            let names = promises.map(|it| it.formula.name.as_str());
+            return Err(unknown(name, names, "name a `safety` above this line"));
+        };
+        if !invariants[place].uses.names.is_empty() {
+            let message = format!("`{}` has a `using` already: keep one of the two", name.it);
+            return Err(name.span.mistake(message));
+        }
+        invariants[place].uses = uses;
+        Ok(())
     }
 
     /// Brings parameters into scope.

@@ -46,6 +46,8 @@ pub(super) enum Declaration<'a> {
     },
     Axiom(NamedFormula<'a>),
     Safety(NamedFormula<'a>, Uses<'a>),
+    /// The invariants that the proof of an earlier safety property may assume.
+    SafetyUses(Name<'a>, Uses<'a>),
     Invariant {
         formula: NamedFormula<'a>,
         is_hidden: bool,
@@ -256,6 +258,8 @@ peg::parser! {
             / word("axiom") formula:named_formula() { Declaration::Axiom(formula) }
             / word("safety") formula:named_formula() uses:uses()
                 { Declaration::Safety(formula, uses) }
+            / word("safety") mark("[") name:name() mark("]") &quiet!{word("using")} uses:uses()
+                { Declaration::SafetyUses(name, uses) }
             / is_hidden:word("hidden")? word("invariant") formula:named_formula() uses:uses()
                 { Declaration::Invariant { formula, is_hidden: is_hidden.is_some(), uses } }
             / word("init") body:block() { Declaration::Init(body) }

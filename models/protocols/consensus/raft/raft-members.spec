@@ -48,7 +48,6 @@ safety [once] !repeated(N, I)
 # A write is acknowledged only after it was applied. From then on every later leader has it.
 safety [write_stays] applied_in(T, I, X) & leader(N) & T < term(N)
     -> I <= last(N) & (log(N, I, U) -> holds(I, U, X))
-    using applied_in
 
 # Elections. A candidate counts votes among the last members in its log, committed or not.
 action resign(n: node) {
