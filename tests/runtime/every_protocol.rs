@@ -34,7 +34,7 @@ const CALLS: [(&str, usize, &str, &str); 25] = [
     ("service", 1, ADD, "Returned"),
     ("backoff", 1, "null", "Returned"),
 ];
-/// Stands for whichever member takes the call.
+/// In place of a member's id: `call` gets no `--at`, and tries the members in turn.
 const ANY: usize = usize::MAX;
 const BEGIN: &str = r#"Begin {"1":{"x":"a"},"2":{"y":"b"}}"#;
 const ADD: &str = r#"{"tenant":0,"again":false,"request":

@@ -83,7 +83,7 @@ impl Cluster {
         let load = thread::spawn(move || {
             let mut deposits = 0;
             while !is_asked.load(Ordering::Relaxed) {
-                // The transfer counts in the second version's new field, and fails in both.
+                // The transfer lacks funds. Version 2 still counts it, in the field that it adds.
                 writeln!(input, "Deposit 1 1\nTransfer {} 1 1", deposits + 2).unwrap();
                 assert!(replies.next().unwrap().unwrap().starts_with("Ok("));
                 assert!(replies.next().unwrap().unwrap().contains("insufficient"));

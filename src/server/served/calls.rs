@@ -57,7 +57,7 @@ pub trait Calls: Machine {
     /// updates the client's session. An unknown outcome needs no translation.
     fn answer(event: Self::Event, session: &mut Self::Session, state: &State<Self>) -> Answer;
 
-    /// Gives an answer the form that `command` calls for.
+    /// Converts an answer to the form in which the client of `command` expects it.
     fn fit(answer: Answer, command: &Command) -> Answer {
         answer.to(command)
     }

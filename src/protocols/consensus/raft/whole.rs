@@ -45,7 +45,7 @@ enum Content {
         imported: Map<Image, Bytes>,
     },
     Live(Shared),
-    /// This program has met a command, an upgrade or a state of this version, and cannot decode it.
+    /// The log or a snapshot holds data of this version, which this program cannot decode.
     Unknown(u32),
 }
 
