@@ -58,6 +58,15 @@ pub(crate) struct Sort {
     pub(crate) name: String,
     /// True if the sort is well-ordered, as the natural numbers are. Its least element is 0.
     pub(crate) is_ordered: bool,
+    /// The names of all members of an enumeration, and empty for any other sort. An enumeration is
+    /// ordered as it is written, so its first value is its 0.
+    pub(crate) values: Vec<String>,
+}
+
+impl Sort {
+    pub(crate) fn is_enumeration(&self) -> bool {
+        !self.values.is_empty()
+    }
 }
 
 #[derive(Clone, Debug)]
@@ -118,6 +127,8 @@ pub(crate) enum Term {
     Variable(VariableId),
     /// The least element of the sort that the context demands.
     Zero,
+    /// The member of an enumeration at this index into [`Sort::values`].
+    Value(SortId, usize),
     Apply(SymbolId, Vec<Term>),
 }
 
@@ -144,8 +155,8 @@ pub(crate) enum Binder {
     Exists,
     /// All members of some quorum.
     Members(Quorum),
-    /// Some common member of any two quorums.
-    Shared([Quorum; 2]),
+    /// Some common member of any quorums of these two or more kinds.
+    Shared(Vec<Quorum>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use std::ops::Range;
 use quorate_proofs::{Cause, Report, Specification};
 
 use crate::brute_force::{Goal, Sizes, Space};
-use crate::generator::generate;
+use crate::generator::{generate, generate_with_enumeration};
 use crate::tree::Tree;
 
 /// The most states of one size that are tried against a proof.
@@ -94,11 +94,12 @@ fn compare(tree: &Tree, report: &Report, tally: &mut Tally) -> Result<(), String
     Ok(())
 }
 
-fn agrees_on(seeds: Range<u64>) {
+fn agrees_on(seeds: Range<u64>, generate: fn(u64) -> Tree) {
     let mut tally = Tally::default();
     for seed in seeds {
         let tree = generate(seed);
-        if Space::new(&tree, Sizes { nodes: 2, terms: 2 }, STATES_MAX).is_none() {
+        let terms = tree.values.unwrap_or(2);
+        if Space::new(&tree, Sizes { nodes: 2, terms }, STATES_MAX).is_none() {
             continue;
         }
         let [text, proof] = tree.texts();
@@ -121,11 +122,17 @@ fn agrees_on(seeds: Range<u64>) {
 
 #[test]
 fn the_prover_agrees_with_brute_force() {
-    agrees_on(1_000..2_500);
+    agrees_on(1_000..2_500, generate);
+}
+
+#[test]
+fn the_prover_agrees_with_brute_force_on_enumerations() {
+    agrees_on(0..1_200, generate_with_enumeration);
 }
 
 #[test]
 #[ignore = "takes about a minute"]
 fn the_prover_agrees_with_brute_force_on_many_more() {
-    agrees_on(2_500..8_000);
+    agrees_on(2_500..8_000, generate);
+    agrees_on(2_500..5_000, generate_with_enumeration);
 }

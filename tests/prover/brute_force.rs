@@ -83,8 +83,12 @@ fn covers(extent: Extent, given: usize, asked: usize) -> bool {
 }
 
 impl<'a> Space<'a> {
-    /// Returns `None` if there are more than `states_max` states, or more than three nodes.
+    /// Returns `None` if there are more than `states_max` states, more than three nodes, or other
+    /// terms than those of the enumeration.
     pub(crate) fn new(tree: &'a Tree, sizes: Sizes, states_max: usize) -> Option<Self> {
+        if tree.values.is_some_and(|count| count != sizes.terms) {
+            return None;
+        }
         let mut space = Self {
             tree,
             sizes,
@@ -279,6 +283,7 @@ impl<'a> Space<'a> {
         match term {
             Term::Variable(variable) => values[variable.level],
             Term::Zero => 0,
+            Term::Value(position) => *position,
             Term::Apply(application) => state[self.cell(application, state, values)],
         }
     }
@@ -329,8 +334,13 @@ impl<'a> Space<'a> {
                     Quantifier::Forall => good + 1 == 1 << size,
                     Quantifier::Exists => good != 0,
                     Quantifier::Members(quorum) => sets(quorum).any(|set| set & !good == 0),
-                    Quantifier::Meets(one, other) => {
-                        sets(one).all(|one| sets(other).all(|other| one & other & good != 0))
+                    Quantifier::Meets(quorums) => {
+                        // The good nodes that each choice of one set from each quorum shares.
+                        let shared = quorums.iter().fold(vec![good], |shared, quorum| {
+                            let narrowed = |nodes| sets(quorum).map(move |set| set & nodes);
+                            shared.into_iter().flat_map(narrowed).collect()
+                        });
+                        !shared.contains(&0)
                     }
                 }
             }

@@ -70,9 +70,21 @@ struct Generator {
 
 /// A random specification. It keeps most rules of the language, but not all.
 pub(crate) fn generate(seed: u64) -> Tree {
+    generate_with(seed, None)
+}
+
+/// A random specification whose terms are an enumeration of one to three values.
+pub(crate) fn generate_with_enumeration(seed: u64) -> Tree {
+    generate_with(seed, Rng::with_seed(!seed).choice([1, 2, 2, 3, 3]))
+}
+
+fn generate_with(seed: u64, values: Option<usize>) -> Tree {
     let mut generator = Generator {
         rng: Rng::with_seed(seed),
-        tree: Tree::default(),
+        tree: Tree {
+            values,
+            ..Tree::default()
+        },
         readers: Vec::new(),
         scope: Vec::new(),
         written: Vec::new(),
@@ -202,7 +214,11 @@ impl Generator {
         let [one, other] = [(); 2].map(|()| self.application(place, Shape::Quorum));
         if let (Some(one), Some(other), true) = (one, other, self.rng.bool()) {
             let depth = self.rng.usize(0..=1);
-            let body = self.quantified(Quantifier::Meets(one, other), Sort::Node, place, depth);
+            let mut quorums = vec![one, other];
+            if self.rng.bool() {
+                quorums.extend(self.application(place, Shape::Quorum));
+            }
+            let body = self.quantified(Quantifier::Meets(quorums), Sort::Node, place, depth);
             self.tree.axioms.push(Open { variables, body });
         }
         self.scope.clear();
@@ -350,6 +366,10 @@ impl Generator {
         let variables = self.scope.iter().copied().filter(|it| it.sort == sort);
         let variable = self.pick(&variables.collect::<Vec<_>>());
         match (variable, sort) {
+            (_, Sort::Term) if self.tree.values.is_some() && self.one_in(3) => self
+                .tree
+                .values
+                .map(|count| Term::Value(self.rng.usize(..count))),
             (_, Sort::Term) if variable.is_none() || self.one_in(6) => Some(Term::Zero),
             _ => variable.map(Term::Variable),
         }

@@ -1,6 +1,7 @@
 //! Reasons to trust the prover.
 //!
 //! - `agreement.rs` compares the prover with a brute-force search on random specifications.
+//! - `language.rs` proves and refutes small texts with enumerations and with three quorums.
 //! - `mistakes.rs` shows that a wrong text is refused, with its line and a remedy.
 //! - `reports.rs` and `command.rs` pin what a user reads.
 //! - `mutants.sh` seeds bugs in the prover, and requires these tests to find each. It compiles the
@@ -10,6 +11,7 @@ mod agreement;
 mod brute_force;
 mod command;
 mod generator;
+mod language;
 mod mistakes;
 mod mutants;
 mod reports;

@@ -121,6 +121,18 @@ fn names_and_sorts_are_checked() {
         "
         sort node
             a sort called `node` exists already
+        sort phase = {idle, busy, idle}
+            `idle` is declared at wrong.spec:11 too
+        sort phase = {}
+            write a name in lower case
+        sort letter = {a, b, c, d, e, f, g, h, i, j, k, l, m, n, o, p, q}
+            an enumeration has at most 16 values
+        sort phase = {busy}  invariant [a] busy
+            `busy` is a value, not a formula
+        sort phase = {busy}  invariant [a] now(N) = busy
+            this has the sort `phase`, but `term` is needed here
+        axiom [a] any majority
+            `meets`
         fact voted(node)
             `voted` is declared at wrong.spec:5 too
         fact said(value)
@@ -313,6 +325,7 @@ fn a_false_lemma_or_invariant_does_not_make_a_proof() {
 fn a_specification_needs_nodes_and_a_promise() {
     let message = |text| mistake(text, "").message;
     assert!(message("sort value").contains("begin the specification with `sort node`"));
+    assert!(message("sort node = {a, b}").contains("for any number of nodes"));
     assert!(message("sort node").contains("there is nothing to prove"));
     assert!(message("").contains("there is nothing to prove"));
 }

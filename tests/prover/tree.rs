@@ -5,7 +5,7 @@ use std::fmt::{self, Display, Formatter};
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Sort {
     Node,
-    /// The ordered sort.
+    /// The ordered sort, which may be an enumeration.
     Term,
 }
 
@@ -52,6 +52,8 @@ pub(crate) struct Variable {
 pub(crate) enum Term {
     Variable(Variable),
     Zero,
+    /// The value of the enumeration at this position.
+    Value(usize),
     Apply(Application),
 }
 
@@ -85,7 +87,7 @@ pub(crate) enum Quantifier {
     Forall,
     Exists,
     Members(Application),
-    Meets(Application, Application),
+    Meets(Vec<Application>),
 }
 
 pub(crate) enum Formula {
@@ -156,6 +158,8 @@ pub(crate) struct Action {
 /// A specification with its proof. The first invariant is the safety property.
 #[derive(Default)]
 pub(crate) struct Tree {
+    /// The number of terms, if their sort is an enumeration.
+    pub(crate) values: Option<usize>,
     pub(crate) symbols: Vec<Symbol>,
     pub(crate) definitions: Vec<Definition>,
     pub(crate) axioms: Vec<Open>,
@@ -233,6 +237,7 @@ impl Display for Term {
         match self {
             Self::Variable(variable) => variable.fmt(f),
             Self::Zero => f.write_str("0"),
+            Self::Value(position) => write!(f, "v{position}"),
             Self::Apply(application) => application.fmt(f),
         }
     }
@@ -285,7 +290,7 @@ impl Formula {
                     Quantifier::Forall => "forall".into(),
                     Quantifier::Exists => "exists".into(),
                     Quantifier::Members(quorum) => quorum.to_string(),
-                    Quantifier::Meets(one, other) => format!("any {one} meets any {other} in"),
+                    Quantifier::Meets(all) => format!("any {} in", joined(all, " meets any ")),
                 };
                 format!("{opening} {}. {body}", variable.declaration())
             }
@@ -352,7 +357,13 @@ impl Tree {
     /// The texts of the specification and of the proof.
     pub(crate) fn texts(&self) -> [String; 2] {
         let parameters = |all: &[Variable]| list(all.iter().map(Variable::declaration));
-        let mut lines = vec!["sort node".to_owned(), "ordered sort term".to_owned()];
+        let terms = self.values.map_or("ordered sort term".to_owned(), |count| {
+            format!(
+                "sort term = {{{}}}",
+                joined((0..count).map(Term::Value), ", ")
+            )
+        });
+        let mut lines = vec!["sort node".to_owned(), terms];
         for (index, symbol) in self.symbols.iter().enumerate() {
             lines.push(symbol.declaration(index));
         }

@@ -11,7 +11,7 @@ use quorate_machine::{NodeId, NodeSet};
 use quorate_proofs::Value;
 
 use crate::brute_force::{Sizes, Space, State, Values};
-use crate::generator::generate;
+use crate::generator::{generate, generate_with_enumeration};
 use crate::leaked;
 use crate::literal::{Literal, Row};
 use crate::tree::{Kind, Shape, Sort, Statement, Symbol, Tree};
@@ -71,7 +71,7 @@ impl Run<'_> {
         for parameter in &action.parameters[1..] {
             values[parameter.level] = match parameter.sort {
                 Sort::Node => self.rng.usize(..SIZES.nodes),
-                Sort::Term => self.rng.usize(..TERMS_USED),
+                Sort::Term => self.rng.usize(..self.tree.values.unwrap_or(TERMS_USED)),
             };
         }
         let is_guard = |it: &Statement| matches!(it, Statement::Require(_));
@@ -172,6 +172,15 @@ fn threshold(family: &[usize]) -> (usize, NodeSet) {
 
 #[test]
 fn each_accepted_step_is_a_sequence_of_actions() {
+    compare_steps(generate);
+}
+
+#[test]
+fn each_accepted_step_stays_within_an_enumeration() {
+    compare_steps(generate_with_enumeration);
+}
+
+fn compare_steps(generate: fn(u64) -> Tree) {
     let mut tally = Tally::default();
     for seed in 0..3_000 {
         let mut tree = generate(seed);
@@ -183,9 +192,11 @@ fn each_accepted_step_is_a_sequence_of_actions() {
         if specification.untaken_actions().is_err() {
             continue;
         }
+        let terms = tree.values.unwrap_or(SIZES.terms);
         let mut run = Run {
             tree: &tree,
-            space: Space::new(&tree, SIZES, usize::MAX).expect("there is no limit"),
+            space: Space::new(&tree, Sizes { terms, ..SIZES }, usize::MAX)
+                .expect("there is no limit"),
             rng: Rng::with_seed(seed),
         };
         for _ in 0..20 {

@@ -2,6 +2,7 @@
 //!
 //! - `worlds.rs` checks the small protocol of `election.rs`, and seeded bugs in it.
 //! - `steps.rs` checks single steps that are written down as rows, by means of `literal.rs`.
+//! - `enumerations.rs` gives values by their names and by their positions.
 //! - `agreement.rs` compares verdicts on random steps with a brute-force search.
 //! - `quorums.rs` does the same for the test whether quorums meet.
 
@@ -10,6 +11,7 @@ mod agreement;
 #[path = "../prover/brute_force.rs"]
 mod brute_force;
 mod election;
+mod enumerations;
 #[path = "../prover/generator.rs"]
 mod generator;
 mod literal;

@@ -91,3 +91,36 @@ fn the_test_accepts_joint_quorums_only_if_they_meet() {
     }
     assert!((500..4_500).contains(&accepted), "{accepted}");
 }
+
+/// Fast Paxos needs a common node in any slow quorum and any two fast ones.
+#[test]
+fn the_test_is_exact_for_three_quorums() {
+    static THREE: Specification = Specification::new(
+        "three",
+        "sort node
+         quorum q0  quorum q1  quorum q2
+         axiom [meet] any q0 meets any q1 meets any q2
+         safety [nothing] true",
+        "",
+    );
+    let (sets, mut rng) = (sets(), Rng::with_seed(84));
+    let mut outcomes = [0, 0];
+    for _ in 0..3_000 {
+        let mut literal = Literal::default();
+        let mut shared = vec![NodeSet::first(NODES)];
+        for name in ["q0", "q1", "q2"] {
+            let of = sets[rng.usize(..sets.len())].union(sets[rng.usize(..sets.len())]);
+            let count = rng.usize(of.len() / 2..=of.len());
+            let table = [(Vec::new(), vec![(count, of)])].into();
+            literal.quorums.insert(name.into(), table);
+            let quorums = sets.iter().filter(|it| it.intersection(of).len() >= count);
+            let narrowed = quorums.flat_map(|set| shared.iter().map(|it| it.intersection(*set)));
+            shared = narrowed.collect();
+        }
+        let truth = !shared.contains(&NodeSet::EMPTY);
+        let tested = THREE.check_axioms(&literal, NodeSet::first(NODES), &[]);
+        assert_eq!(tested.is_ok(), truth, "{:?}", literal.quorums);
+        outcomes[usize::from(truth)] += 1;
+    }
+    assert!(!outcomes.contains(&0), "{outcomes:?}");
+}

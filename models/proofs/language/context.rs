@@ -11,7 +11,7 @@ pub(super) struct Context<'a> {
     pub(super) source: &'a Source,
     pub(super) system: System,
     pub(super) definitions: Vec<Definition>,
-    /// Every relation, function, quorum and definition, with the place of its declaration.
+    /// Every relation, function, quorum, definition and value, with the place of its declaration.
     meanings: Vec<(String, Meaning, Span)>,
     /// The parameters and the variables that are in scope, the innermost last.
     pub(super) scope: Vec<VariableId>,
@@ -38,6 +38,8 @@ pub(super) enum Meaning {
     Quorum(usize),
     /// An index into [`Context::definitions`].
     Definition(usize),
+    /// The member of an enumeration at this position.
+    Value(SortId, usize),
 }
 
 struct Compared {
@@ -130,6 +132,7 @@ impl<'a> Context<'a> {
         match term {
             Term::Variable(it) => Some(vocabulary.sort_of(*it)).filter(|sort| *sort != UNKNOWN),
             Term::Zero => None,
+            Term::Value(sort, _) => Some(*sort),
             Term::Apply(symbol, _) => Some(vocabulary.symbols[*symbol].columns.last()?.sort),
         }
     }

@@ -13,12 +13,19 @@ use crate::logic::{
 };
 use crate::source::{File, Mistake, Span};
 
+/// The most values of an enumeration. The prover's clauses grow with the cube of their number.
+const VALUES_MAX: usize = 16;
+
 impl Context<'_> {
     pub(super) fn declare(&mut self, declaration: &At<Declaration<'_>>) -> Result<(), Mistake> {
         self.check_place(declaration)?;
         self.scope.clear();
         match &declaration.it {
-            Declaration::Sort { name, is_ordered } => self.declare_sort(name, *is_ordered),
+            Declaration::Sort {
+                name,
+                is_ordered,
+                values,
+            } => self.declare_sort(name, *is_ordered, values),
             Declaration::Symbol {
                 kind,
                 name,
@@ -102,11 +109,35 @@ impl Context<'_> {
         Ok(())
     }
 
-    fn declare_sort(&mut self, name: &Name<'_>, is_ordered: bool) -> Result<(), Mistake> {
+    fn declare_sort(
+        &mut self,
+        name: &Name<'_>,
+        is_ordered: bool,
+        values: &[Name<'_>],
+    ) -> Result<(), Mistake> {
         let sorts = &mut self.system.vocabulary.sorts;
         require_new(name, "a sort", sorts.iter().map(|sort| &sort.name))?;
-        let name = name.it.into();
-        sorts.push(Sort { name, is_ordered });
+        let sort = sorts.len();
+        if sort == NODE && !values.is_empty() {
+            return Err(name.span.mistake(
+                "a proof is for any number of nodes: write `sort node`, and name a special one by \
+                 `immutable constant leader: node`",
+            ));
+        }
+        if let Some(excess) = values.get(VALUES_MAX) {
+            return Err(excess.span.mistake(format!(
+                "an enumeration has at most {VALUES_MAX} values: use a plain sort, with an \
+                 `immutable constant` for each value that matters"
+            )));
+        }
+        sorts.push(Sort {
+            name: name.it.into(),
+            is_ordered: is_ordered || !values.is_empty(),
+            values: values.iter().map(|value| value.it.into()).collect(),
+        });
+        for (position, value) in values.iter().enumerate() {
+            self.define(value, Meaning::Value(sort, position))?;
+        }
         Ok(())
     }
 
@@ -137,7 +168,7 @@ impl Context<'_> {
             if kind != Kind::Immutable && !self.system.vocabulary.sorts[sort].is_ordered {
                 return Err(result.span.mistake(
                     "a function that changes begins as 0, which this sort lacks: use a relation, \
-                     or an `ordered sort`",
+                     an enumeration or an `ordered sort`",
                 ));
             }
             let extent = Extent::Exact;

@@ -96,8 +96,9 @@ impl Context<'_> {
             Quantifier::Forall => Binder::Forall,
             Quantifier::Exists => Binder::Exists,
             Quantifier::Members(quorum) => Binder::Members(self.quorum(quorum)?),
-            Quantifier::Shared([one, other]) => {
-                Binder::Shared([self.quorum(one)?, self.quorum(other)?])
+            Quantifier::Shared(quorums) => {
+                let quorums = quorums.iter().map(|it| self.quorum(it));
+                Binder::Shared(quorums.collect::<Result<_, _>>()?)
             }
         })
     }
@@ -150,6 +151,7 @@ impl Context<'_> {
             Meaning::Symbol(symbol) if self.system.vocabulary.symbols[symbol].is_function => {
                 value()
             }
+            Meaning::Value(..) => value(),
             Meaning::Symbol(symbol) => {
                 let arguments = self.arguments_of(symbol, application)?;
                 Ok(Formula::Atom(symbol, arguments))
@@ -196,6 +198,10 @@ impl Context<'_> {
         match self.meaning(name)? {
             Meaning::Symbol(symbol) if self.system.vocabulary.symbols[symbol].is_function => {
                 Ok(Term::Apply(symbol, self.arguments_of(symbol, application)?))
+            }
+            Meaning::Value(sort, position) => {
+                self.arguments(application, &[])?;
+                Ok(Term::Value(sort, position))
             }
             Meaning::Symbol(_) | Meaning::Quorum(_) | Meaning::Definition(_) => {
                 let message = format!(
@@ -273,7 +279,7 @@ impl Context<'_> {
                 let binder = match binder {
                     Binder::Forall | Binder::Exists => binder.clone(),
                     Binder::Members(quorum) => Binder::Members(copy(quorum)),
-                    Binder::Shared(quorums) => Binder::Shared(quorums.each_ref().map(copy)),
+                    Binder::Shared(quorums) => Binder::Shared(quorums.iter().map(copy).collect()),
                 };
                 let mut copies = Vec::new();
                 for variable in variables {
@@ -292,7 +298,7 @@ impl Context<'_> {
 fn replace(term: &Term, replacements: &BTreeMap<VariableId, Term>) -> Term {
     match term {
         Term::Variable(variable) => replacements.get(variable).unwrap_or(term).clone(),
-        Term::Zero => Term::Zero,
+        Term::Zero | Term::Value(..) => term.clone(),
         Term::Apply(symbol, terms) => Term::Apply(*symbol, replace_all(terms, replacements)),
     }
 }

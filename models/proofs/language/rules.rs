@@ -94,7 +94,7 @@ fn objection(
 /// Checks that `meets` occurs only where it is assumed: in an axiom, and without a negation.
 pub(super) fn check_meets(formula: &Formula, is_axiom: bool, span: Span) -> Result<(), Mistake> {
     // Refinement tests `meets` by a condition that is sufficient but not necessary (see
-    // `Quorum::meets`). In this position, an error of that test can only be a false alarm.
+    // `Quorum::meet`). In this position, an error of that test can only be a false alarm.
     let mut is_misplaced = false;
     formula.visit(true, &mut |part, is_positive| {
         let is_meets = matches!(part, Formula::Quantified(Binder::Shared(_), ..));

@@ -28,6 +28,8 @@ pub(super) enum Declaration<'a> {
     Sort {
         name: Name<'a>,
         is_ordered: bool,
+        /// Empty unless the sort is an enumeration.
+        values: Vec<Name<'a>>,
     },
     Symbol {
         kind: Kind,
@@ -136,7 +138,7 @@ pub(super) enum Quantifier<'a> {
     Forall,
     Exists,
     Members(Application<'a>),
-    Shared([Application<'a>; 2]),
+    Shared(Vec<Application<'a>>),
 }
 
 pub(super) type Formula<'a> = At<Box<Connective<'a>>>;
@@ -241,8 +243,8 @@ peg::parser! {
             = all:at(<declaration()>)* _ { all }
 
         rule declaration() -> Declaration<'input>
-            = is_ordered:word("ordered")? word("sort") name:name()
-                { Declaration::Sort { name, is_ordered: is_ordered.is_some() } }
+            = is_ordered:word("ordered")? word("sort") name:name() values:values()
+                { Declaration::Sort { name, is_ordered: is_ordered.is_some(), values } }
             / kind:kind() word("relation") name:name() columns:list(<column()>)
                 { Declaration::Symbol { kind, name, columns, result: None } }
             / kind:kind() word("function") name:name() columns:list(<column()>) mark(":") to:name()
@@ -266,6 +268,10 @@ peg::parser! {
             / word("action") name:name() parameters:parameters() body:block()
                 { Declaration::Action { name, parameters, body } }
             / word("before") action:name() body:block() { Declaration::Before { action, body } }
+
+        rule values() -> Vec<Name<'input>>
+            = mark("=") mark("{") names:name() ++ mark(",") mark("}") { names }
+            / { Vec::new() }
 
         rule kind() -> Kind
             = word("local") { Kind::Local }
@@ -337,12 +343,11 @@ peg::parser! {
                 { Connective::Quantified(Quantifier::Forall, all, body) }
             / word("exists") all:bound() ++ mark(",") mark(".") body:formula()
                 { Connective::Quantified(Quantifier::Exists, all, body) }
-            / word("any") one:application() word("meets") word("any") other:application()
+            / quorums:(word("any") it:application() { it }) **<2,> word("meets")
                 place:(word("in") it:members() { it })?
                 {
-                    let span = other.name.span;
-                    let (node, body) = place.unwrap_or_else(|| any_node(span));
-                    Connective::Quantified(Quantifier::Shared([one, other]), vec![node], body)
+                    let (node, body) = place.unwrap_or_else(|| any_node(quorums[0].name.span));
+                    Connective::Quantified(Quantifier::Shared(quorums), vec![node], body)
                 }
             / word("next") mark("(") left:application() mark(",") right:application() mark(")")
                 { Connective::Compare(Operator::Next, left, right) }

@@ -26,8 +26,11 @@ pub(super) struct Theory {
     pub(super) vocabulary: Vocabulary,
     /// For each sort, the constant 0, if the sort is ordered.
     pub(super) zeros: Vec<Option<VariableId>>,
+    /// For each sort, a constant for each of its values, if the sort is an enumeration.
+    values: Vec<Vec<VariableId>>,
     pub(super) quorums: Vec<QuorumSymbols>,
-    /// A function has at most one result, and a fact with `..` holds for its whole range.
+    /// A function has at most one result, a fact with `..` holds for its whole range, and an
+    /// enumeration has exactly its values.
     pub(super) axioms: Vec<Rc<Flat>>,
     /// A function has at least one result.
     pub(super) totality: Vec<Rc<Flat>>,
@@ -47,6 +50,7 @@ impl Theory {
         let mut theory = Self {
             vocabulary: system.vocabulary.clone(),
             zeros: Vec::new(),
+            values: Vec::new(),
             quorums: Vec::new(),
             axioms: Vec::new(),
             totality: Vec::new(),
@@ -58,11 +62,37 @@ impl Theory {
             let is_ordered = theory.vocabulary.sorts[sort].is_ordered;
             let zero = is_ordered.then(|| theory.vocabulary.new_variable("zero", sort));
             theory.zeros.push(zero);
+            theory.add_values(sort);
         }
         for (id, symbol) in system.vocabulary.symbols.iter().enumerate() {
             theory.add_axioms(id, symbol);
         }
         theory
+    }
+
+    /// Names the values of a sort. To the solver, an enumeration is an ordered sort whose members
+    /// are some ascending constants. So a model numbers these members by their positions.
+    fn add_values(&mut self, sort: SortId) {
+        let names = self.vocabulary.sorts[sort].values.clone();
+        let (Some(zero), [_, others @ ..]) = (self.zeros[sort], names.as_slice()) else {
+            self.values.push(Vec::new());
+            return;
+        };
+        let mut values = vec![zero];
+        values.extend(
+            others
+                .iter()
+                .map(|it| self.vocabulary.new_variable(it, sort)),
+        );
+        for pair in values.windows(2) {
+            let is_ascending = Flat::AtMost(pair[1], pair[0]).negated();
+            self.axioms.push(Rc::new(is_ascending));
+        }
+        let any = self.vocabulary.new_variable("any", sort);
+        let choices = values.iter().map(|value| Flat::Equal(any, *value));
+        let is_complete = Flat::Or(choices.collect()).for_all(vec![any]);
+        self.axioms.push(Rc::new(is_complete));
+        self.values.push(values);
     }
 
     fn add_quorum(&mut self, name: &str, parameters: &[SortId]) {
@@ -73,6 +103,7 @@ impl Theory {
         sorts.push(Sort {
             name: name.into(),
             is_ordered: false,
+            values: Vec::new(),
         });
         let mut relation = |suffix: &str, sorts: &[SortId]| {
             let extent = Extent::Exact;
@@ -215,6 +246,7 @@ impl<'a> Lowering<'a> {
             Term::Zero => {
                 self.theory.zeros[sort].expect("the language has 0 only in ordered sorts")
             }
+            Term::Value(sort, position) => self.theory.values[*sort][*position],
             Term::Apply(function, arguments) => {
                 let row = self.terms(*function, 0, arguments);
                 self.result(*function, row)
@@ -273,6 +305,7 @@ impl<'a> Lowering<'a> {
         let sort = terms.iter().find_map(|term| match term {
             Term::Variable(variable) => Some(vocabulary.sort_of(*variable)),
             Term::Zero => None,
+            Term::Value(sort, _) => Some(*sort),
             Term::Apply(symbol, row) => Some(vocabulary.symbols[*symbol].columns[row.len()].sort),
         });
         // The arguments of a definition can make both sides 0.
@@ -324,8 +357,8 @@ impl<'a> Lowering<'a> {
                 are_quorums.and(all_satisfy).for_some(sets)
             }
             Binder::Exists | Binder::Shared(_) => {
-                // Any two quorums have a common member that satisfies the body. An axiom of this
-                // form is how a proof learns that quorums intersect.
+                // Any quorums of these kinds have a common member that satisfies the body. An axiom
+                // of this form is how a proof learns that quorums intersect.
                 let one_satisfies = range.and(body).for_some(variables);
                 are_quorums.implies(one_satisfies).for_all(sets)
             }

@@ -162,7 +162,9 @@ impl<'a> Problem<'a> {
                 for variable in &quantifier.bound {
                     let sort = self.vocabulary.sort_of(*variable);
                     if quantifier.is_universal {
-                        varying.insert(*variable, [sort].into());
+                        // An enumeration never grows, so it asks for finitely many witnesses.
+                        let may_grow = !self.vocabulary.sorts[sort].is_enumeration();
+                        varying.insert(*variable, may_grow.then_some(sort).into_iter().collect());
                     } else {
                         edges.extend(outer.iter().map(|from| (*from, sort)));
                         // Whatever depends on this witness depends on all that it depends on.

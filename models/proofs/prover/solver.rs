@@ -110,6 +110,9 @@ pub(super) fn shrink(
     effort: Effort,
 ) -> Structure {
     for sort in 0..model.sizes.len() {
+        if theory.vocabulary.sorts[sort].is_enumeration() {
+            continue;
+        }
         let smaller = (1..model.sizes[sort]).find_map(|size| {
             // The other sorts may not grow, so a sort that was made small stays small.
             let mut sizes = model.sizes.clone();
@@ -131,7 +134,10 @@ fn within(
     let mut theory = theory.clone();
     let mut formulas = [formulas, &theory.totality].concat();
     for (sort, size) in sizes.iter().enumerate() {
-        formulas.push(Rc::new(at_most(&mut theory, sort, *size)));
+        // An enumeration has its own size, which may well be larger.
+        if !theory.vocabulary.sorts[sort].is_enumeration() {
+            formulas.push(Rc::new(at_most(&mut theory, sort, *size)));
+        }
     }
     match search(&theory, &formulas, effort.elements_max) {
         Answer::Model(model) => Some(model),

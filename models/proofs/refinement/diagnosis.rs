@@ -48,7 +48,8 @@ fn bindings(
 ) -> String {
     let bindings = variables.iter().zip(values).map(|(variable, value)| {
         let variable = &evaluator.system.vocabulary.variables[*variable];
-        format!("{} = {}", variable.name, show(variable.sort, value))
+        let value = show(&evaluator.system.vocabulary, variable.sort, value);
+        format!("{} = {value}", variable.name)
     });
     bindings.collect::<Vec<_>>().join(", ")
 }

@@ -8,7 +8,7 @@ use quorate_machine::{NodeId, NodeSet};
 use super::program::{Effect, PlannedUpdate};
 use super::query::{Cell, Operation, Test};
 use super::table::{Table, columns, covers};
-use super::values::{Argument, Quorum, Value};
+use super::values::{Argument, Quorum, Value, member};
 use crate::logic::{self, COLUMNS_MAX, Comparison, Kind, NODE, SortId, SymbolId, System, Term};
 
 /// The state of a node: one table for each symbol. States share the tables in which they agree.
@@ -59,7 +59,7 @@ pub(super) struct Evaluator<'a> {
     pub(super) values: Vec<Value>,
     /// The number of operations so far, as a measure of time that is the same on every machine.
     pub(super) work: u64,
-    /// The first immutable symbol that the abstraction does not know.
+    /// The first immutable symbol that the abstraction does not know, or gives a wrong result.
     unknown: OnceCell<String>,
 }
 
@@ -108,6 +108,9 @@ impl<'a> Evaluator<'a> {
                 return self.nodes.iter().map(Argument::value).collect();
             }
             let vocabulary = &self.system.vocabulary;
+            if vocabulary.sorts[sort].is_enumeration() {
+                return (0..vocabulary.sorts[sort].values.len() as Value).collect();
+            }
             let mut values = self.samples.to_vec();
             values.extend(vocabulary.sorts[sort].is_ordered.then_some(0));
             for (id, symbol) in vocabulary.symbols.iter().enumerate() {
@@ -143,6 +146,7 @@ impl<'a> Evaluator<'a> {
         let (id, terms) = match term {
             Term::Variable(variable) => return self.values[*variable],
             Term::Zero => return 0,
+            Term::Value(_, position) => return *position as Value,
             Term::Apply(id, terms) => (*id, terms),
         };
         let symbol = &self.system.vocabulary.symbols[id];
@@ -152,7 +156,13 @@ impl<'a> Evaluator<'a> {
         let result = self
             .immutables
             .function(&symbol.name, self.row(terms, tables).cells());
-        self.known(result, "function", &symbol.name).unwrap_or(0)
+        let result = self.known(result, "function", &symbol.name).unwrap_or(0);
+        let sort = &self.system.vocabulary.sorts[symbol.columns[terms.len()].sort];
+        member(sort, result, &symbol.name).unwrap_or_else(|mistake| {
+            self.unknown
+                .get_or_init(|| format!("its abstraction {mistake}"));
+            0
+        })
     }
 
     fn atom(&self, id: SymbolId, terms: &[Term], tables: &Tables) -> bool {
@@ -212,9 +222,10 @@ impl<'a> Evaluator<'a> {
                 it.is_reached_by(self.satisfying(it.voters(), *node, body, tables))
             }),
             Test::Shared(quorums, node, body) => {
-                let [one, other] = quorums.each_ref().map(|it| self.quorum(it, tables));
-                one.zip(other).is_some_and(|(one, other)| {
-                    one.meets(&other, self.satisfying(one.voters(), *node, body, tables))
+                let quorums = quorums.iter().map(|it| self.quorum(it, tables));
+                quorums.collect::<Option<Vec<_>>>().is_some_and(|quorums| {
+                    let good = self.satisfying(quorums[0].voters(), *node, body, tables);
+                    Quorum::meet(&quorums, good)
                 })
             }
         }
@@ -237,7 +248,12 @@ impl<'a> Evaluator<'a> {
                 let value = self
                     .term(term, tables)
                     .checked_add_signed((*difference).into());
-                value.is_some_and(|value| {
+                // The last value of an enumeration has no successor.
+                let vocabulary = &self.system.vocabulary;
+                let sort = &vocabulary.sorts[vocabulary.sort_of(*variable)];
+                let exists =
+                    |it: &Value| !sort.is_enumeration() || *it < sort.values.len() as Value;
+                value.filter(exists).is_some_and(|value| {
                     self.values[*variable] = value;
                     self.solve(rest, tables, visit)
                 })
@@ -363,7 +379,7 @@ impl<'a> Evaluator<'a> {
                     self.values[*variable] = *value;
                     true
                 }
-                Term::Variable(_) | Term::Zero | Term::Apply(..) => {
+                Term::Variable(_) | Term::Zero | Term::Value(..) | Term::Apply(..) => {
                     self.term(term, tables) == *value
                 }
             })

@@ -166,7 +166,9 @@ fn plan_update(
         // A table leaves out the rows whose result is 0. Any other result for all values of a
         // pattern could need infinitely many rows.
         Assigned::Term(term) => match patterns.first() {
-            Some(pattern) if *term != Term::Zero => return Err(fail(Unbounded(*pattern))),
+            Some(pattern) if !matches!(term, Term::Zero | Term::Value(_, 0)) => {
+                return Err(fail(Unbounded(*pattern)));
+            }
             Some(_) | None => Effect::Set(term.clone()),
         },
         Assigned::Formula(value) => Effect::Assign {

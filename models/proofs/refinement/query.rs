@@ -28,7 +28,7 @@ pub(super) enum Operation {
     },
     /// Gives a variable the value of a term, plus 1, 0 or -1.
     Let(VariableId, Term, i8),
-    /// Tries each node or, for another sort, each value that the step mentions.
+    /// Tries each node or value of an enumeration or, for another sort, each value that the step mentions.
     Try(VariableId),
     Either(Vec<Query>),
 }
@@ -49,7 +49,7 @@ pub(super) enum Test {
     Or(Vec<Test>),
     HasSolution(Query),
     Members(Quorum, VariableId, Box<Test>),
-    Shared([Quorum; 2], VariableId, Box<Test>),
+    Shared(Vec<Quorum>, VariableId, Box<Test>),
 }
 
 /// The errors that a query or a test may make.
@@ -201,9 +201,11 @@ impl<'a> Planner<'a> {
         variables: &[VariableId],
         accuracy: Accuracy,
     ) -> Result<Operation, Unbounded> {
-        // All nodes are known, so trying each of them misses nothing.
+        // All nodes and all values of an enumeration are known, so trying each misses nothing.
         let may_try = |it: &&VariableId| {
-            accuracy == Accuracy::MayMiss || self.vocabulary.sort_of(**it) == NODE
+            let sort = self.vocabulary.sort_of(**it);
+            let is_finite = sort == NODE || self.vocabulary.sorts[sort].is_enumeration();
+            accuracy == Accuracy::MayMiss || is_finite
         };
         let variable = *variables
             .iter()
@@ -256,7 +258,9 @@ impl<'a> Planner<'a> {
             Term::Variable(it) if column.extent == Extent::Exact && inner.bound.insert(*it) => {
                 Cell::Binds(*it)
             }
-            Term::Variable(_) | Term::Zero | Term::Apply(..) => Cell::Fits(term.clone()),
+            Term::Variable(_) | Term::Zero | Term::Value(..) | Term::Apply(..) => {
+                Cell::Fits(term.clone())
+            }
         });
         let cells = cells.collect();
         let prefix = columns.take_while(|it| it.1.extent == Extent::Exact && self.is_known(it.0));

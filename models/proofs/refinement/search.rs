@@ -548,7 +548,7 @@ impl<'s, 'a> Search<'s, 'a> {
             columns(symbol)
                 .iter()
                 .zip(row)
-                .map(|(it, value)| show(it.sort, *value)),
+                .map(|(it, value)| show(&self.evaluator.system.vocabulary, it.sort, *value)),
         );
         let result = cells
             .pop_if(|_| symbol.is_function)

@@ -5,10 +5,13 @@ use std::hash::Hash;
 use quorate_checker_core::value::fingerprint;
 use quorate_machine::{NodeId, NodeSet};
 
-use crate::logic::{NODE, SortId};
+use crate::logic::{NODE, Sort, SortId, Vocabulary};
 
 /// A member of any sort. A node is its id. In an ordered sort, values compare as numbers, and
 /// `next(a, b)` means `b = a + 1`. In any other sort, only equality matters.
+///
+/// A value of an enumeration is its position, from 0 on. An abstraction may also give its name, as
+/// in `view.local("phase", "voting")`, or `hashed("voting")` for the result of a function.
 pub type Value = u128;
 
 /// The value of a pair, such as a round and a node. Pairs compare by `high` first.
@@ -29,10 +32,29 @@ pub fn hashed(content: &(impl Hash + ?Sized)) -> Value {
     pair(u64::MAX, fingerprint(content))
 }
 
-/// Prints a value: a node, a number, a hash or a pair.
-pub(super) fn show(sort: SortId, value: Value) -> String {
+/// The member of a sort that an abstraction means by a value, which it gives to the symbol or the
+/// action `user`. This differs from the value only for a name in an enumeration.
+pub(super) fn member(sort: &Sort, value: Value, user: &str) -> Result<Value, String> {
+    if !sort.is_enumeration() || value < sort.values.len() as Value {
+        return Ok(value);
+    }
+    let position = sort.values.iter().position(|name| hashed(name) == value);
+    position.map(|it| it as Value).ok_or_else(|| {
+        format!(
+            "gives `{user}` a value that `{}` lacks: give one of the names {:?}, or its position \
+             from 0 on",
+            sort.name, sort.values
+        )
+    })
+}
+
+/// Prints a value: a node, a name, a number, a hash or a pair.
+pub(super) fn show(vocabulary: &Vocabulary, sort: SortId, value: Value) -> String {
     match (value >> 64, value & Value::from(u64::MAX)) {
         _ if sort == NODE => format!("n{value}"),
+        _ if vocabulary.sorts[sort].is_enumeration() => {
+            vocabulary.sorts[sort].values[value as usize].clone()
+        }
         (0, number) => number.to_string(),
         (high, hash) if high == u64::MAX.into() => format!("#{:04x}", hash >> 48),
         (high, low) => format!("{high}.{low}"),
@@ -54,6 +76,13 @@ impl Argument for NodeId {
 impl Argument for u64 {
     fn value(self) -> Value {
         self.into()
+    }
+}
+
+/// The name of a value of an enumeration, or any text in a sort without an order.
+impl Argument for &str {
+    fn value(self) -> Value {
+        hashed(self)
     }
 }
 
@@ -138,16 +167,22 @@ impl Quorum {
         sets.fold(NodeSet::EMPTY, NodeSet::union)
     }
 
-    /// True if, by one threshold of each, any two quorums share one of the nodes `good`.
-    pub(super) fn meets(&self, other: &Self, good: NodeSet) -> bool {
-        let is_forced = |(count, of): (usize, NodeSet),
-                         (other_count, other_of): (usize, NodeSet)| {
-            // To avoid each other, the two quorums can use a good node once, and any other twice.
-            let seats =
-                of.len() + other_of.len() - of.intersection(other_of).intersection(good).len();
-            count > of.len() || other_count > other_of.len() || count + other_count > seats
+    /// True if, by one threshold of each, any such quorums all share one of the nodes `good`.
+    pub(super) fn meet(quorums: &[Self], good: NodeSet) -> bool {
+        Self::leave_a_node(quorums, good, 0)
+    }
+
+    /// True if some of the nodes `common` is in all `quorums`, even after `spared` are removed.
+    fn leave_a_node(quorums: &[Self], common: NodeSet, spared: usize) -> bool {
+        let Some((first, rest)) = quorums.split_first() else {
+            return common.len() > spared;
         };
-        let mut thresholds = self.thresholds.iter();
-        thresholds.any(|one| other.thresholds.iter().any(|other| is_forced(*one, *other)))
+        // To share no node, the quorums must between them leave out each node that counts for all.
+        // Each can spare only as many as it has beyond its threshold. If a threshold cannot be
+        // reached, there is no such quorum, and the claim about all of them is true.
+        first.thresholds.iter().any(|&(count, of)| {
+            count > of.len()
+                || Self::leave_a_node(rest, common.intersection(of), spared + of.len() - count)
+        })
     }
 }

@@ -3,8 +3,8 @@
 use quorate_machine::NodeId;
 
 use super::table::{Table, columns};
-use super::values::{Argument, Arguments, Value};
-use crate::logic::{Kind, System};
+use super::values::{Argument, Arguments, Value, member};
+use crate::logic::{COLUMNS_MAX, Kind, System};
 
 /// The local state of a node, and the facts that the node knows or claims.
 ///
@@ -73,6 +73,11 @@ impl<'a> View<'a> {
                 "adds the local `{name}` for a message or an event: use a fact"
             ));
         }
+        let mut members = [0; COLUMNS_MAX];
+        for (place, (column, value)) in columns.iter().zip(row).enumerate() {
+            members[place] = member(&vocabulary.sorts[column.sort], *value, name)?;
+        }
+        let row = &members[..row.len()];
         match row.split_last().filter(|_| symbol.is_function) {
             Some((result, key)) if table.has(key) && table.result(key) != *result => {
                 return Err(format!("gives the function `{name}` two results"));
@@ -147,7 +152,18 @@ impl<'a> Suggestions<'a> {
         let arguments = [&[self.node.value()], arguments].concat();
         let mut actions = self.system.actions.iter();
         match actions.position(|it| it.name == name && it.parameters.len() == arguments.len()) {
-            Some(action) => self.calls.push(Call { action, arguments }),
+            Some(action) => {
+                let vocabulary = &self.system.vocabulary;
+                let parameters = self.system.actions[action].parameters.iter();
+                let sorts = parameters.map(|it| &vocabulary.sorts[vocabulary.sort_of(*it)]);
+                let members = sorts
+                    .zip(arguments)
+                    .map(|(sort, it)| member(sort, it, name));
+                match members.collect() {
+                    Ok(arguments) => self.calls.push(Call { action, arguments }),
+                    Err(mistake) => self.mistake = Some(format!("its abstraction {mistake}")),
+                }
+            }
             None => {
                 self.mistake = Some(format!(
                     "its abstraction suggests `{name}` with {} arguments after the node, but the \

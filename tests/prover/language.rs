@@ -1,0 +1,66 @@
+//! Enumerations have exactly their values, and three quorums meet only if an axiom says so.
+
+use quorate_proofs::{Failure, Specification};
+
+use crate::edited;
+
+const PHASES: &str = "\
+sort node
+sort phase = {idle, trying, holding}
+local function phase(node): phase
+fact tried(node)
+safety [tried_first] phase(N) != idle -> tried(N)
+invariant [no_other] phase(N) = idle | phase(N) = trying | phase(N) = holding
+invariant [in_order] idle < trying & next(trying, holding)
+action try(n: node) { phase(n) := trying;  emit tried(n) }
+action hold(n: node) { require phase(n) = trying;  phase(n) := holding }";
+
+/// Two fast quorums may choose, and a slow one must still see a node that took part in both.
+const FAST: &str = "\
+sort node
+sort value
+quorum slow
+quorum fast
+axiom [three_meet] any slow meets any fast meets any fast
+fact vote(node, value)
+fact asked(node)
+fact chosen(value)
+fact recovered
+safety [seen] recovered & chosen(V) & chosen(W) -> exists N. asked(N) & vote(N, V) & vote(N, W)
+invariant [chosen] chosen(V) -> fast M. vote(M, V)
+invariant [recovered] recovered -> slow M. asked(M)
+action vote(n: node, v: value) { emit vote(n, v) }
+action answer(n: node) { emit asked(n) }
+action choose(n: node, v: value) { require fast M. vote(M, v);  emit chosen(v) }
+action recover(n: node) { require slow M. asked(M);  emit recovered }";
+
+#[track_caller]
+fn failures(text: &str) -> Vec<Failure> {
+    let report = Specification::from_text("small", text, "").prove();
+    report.unwrap_or_else(|error| panic!("{error}")).failures
+}
+
+#[test]
+fn an_enumeration_has_exactly_its_values_and_begins_with_the_first() {
+    assert!(failures(PHASES).is_empty());
+    let fewer = failures(&edited(PHASES, " | phase(N) = holding", ""));
+    assert_eq!(fewer[0].headline(), "`hold` breaks `no_other`");
+    let reordered = failures(&edited(PHASES, "{idle, trying,", "{trying, idle,"));
+    assert_eq!(reordered[0].headline(), "`init` breaks `tried_first`");
+}
+
+#[test]
+fn a_counterexample_names_the_values_of_an_enumeration() {
+    let shown = failures(&edited(PHASES, "require phase(n) = trying;", ""))[0].to_string();
+    let words = shown.split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(words.contains("phase = {idle,trying,holding}"), "{shown}");
+    assert!(words.contains("phase idle holding"), "{shown}");
+}
+
+#[test]
+fn three_quorums_meet_only_if_an_axiom_says_so() {
+    assert!(failures(FAST).is_empty());
+    let pairs = "any slow meets any fast & any fast meets any fast";
+    let weaker = edited(FAST, "any slow meets any fast meets any fast", pairs);
+    assert_eq!(failures(&weaker)[0].headline(), "`choose` breaks `seen`");
+}
