@@ -12,8 +12,8 @@ use crate::specification::{ReadError, Specification};
 /// Prove that specifications are safe for any number of nodes, by their inductive invariants.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
-The exit status is 0 if everything is PROVED, 1 if something is NOT PROVED, 2 for a mistake in the
-arguments or in a file, and 3 if the prover GAVE UP.")]
+The exit status is 0 if everything is PROVED; 1 for UNSAFE, FALSE INVARIANT, NOT PROVED or VACUOUS;
+2 for a mistake in the arguments or in a file; and 3 if the prover GAVE UP.")]
 pub struct Prove {
     /// Files NAME.spec, each with an optional NAME.proof beside it; or the names of specifications
     /// or protocols that this program has built in [default: all that it has]
@@ -23,9 +23,12 @@ pub struct Prove {
     /// guard as `unneeded`.
     #[arg(long)]
     guards: bool,
+    /// After the proof, print its runs: one for each action, and one for each premise of a promise.
+    #[arg(long)]
+    runs: bool,
     /// Print the proof obligations in SMT-LIB instead. Another solver, such as `z3 -in`, must
     /// answer `unsat` to each.
-    #[arg(long, conflicts_with = "guards")]
+    #[arg(long, conflicts_with_all = ["guards", "runs"])]
     smtlib: bool,
 }
 
@@ -54,8 +57,9 @@ impl Prove {
     /// Runs the command, and returns its exit status.
     pub fn run(&self, built_in: &[BuiltIn]) -> ExitCode {
         let verdicts = self.prove_all(built_in, &mut io::stdout().lock());
+        let is_failure = |it: &Verdict| !matches!(it, Verdict::Proved | Verdict::GaveUp);
         ExitCode::from(match verdicts {
-            Ok(verdicts) if verdicts.contains(&Verdict::NotProved) => 1,
+            Ok(verdicts) if verdicts.iter().any(is_failure) => 1,
             Ok(verdicts) if verdicts.contains(&Verdict::GaveUp) => 3,
             Ok(_) => 0,
             // The reader has seen enough, as `head` does.
@@ -102,11 +106,16 @@ impl Prove {
         let started = Instant::now();
         let report = specification.prove()?;
         let (name, seconds) = (specification.name(), started.elapsed().as_secs_f64());
-        let count = report.obligations;
+        let (obligations, runs) = (report.obligations, report.runs);
         writeln!(
             out,
-            "{name:width$}  {count:>4} obligations  {seconds:>5.2} s  {report}"
+            "{name:width$}  {obligations:>4} obligations  {runs:>2} runs  {seconds:>5.2} s  {report}"
         )?;
+        if self.runs {
+            for run in specification.runs()? {
+                writeln!(out, "\nA run for `{}`\n{run}", run.about)?;
+            }
+        }
         if !self.guards || report.verdict() != Verdict::Proved {
             return Ok(report.verdict());
         }

@@ -4,7 +4,8 @@
 //! One text is used twice:
 //!
 //! - [`Specification::prove`] shows by an inductive invariant that the specification is safe for
-//!   any number of nodes, terms and entries. The specification is then *proved*.
+//!   any number of nodes, terms and entries, and by runs that it does something. The specification
+//!   is then *proved*.
 //! - A `Refinement` shows that a step of a machine is a sequence of the specification's actions.
 //!   The code is then *checked*, in the worlds and simulations whose steps were compared with the
 //!   specification.
@@ -39,13 +40,18 @@
 //!     invariant [one_vote] vote(N, C) & vote(N, D) -> C = D
 //!     invariant [counted] elected(N) -> majority M. vote(M, N)";
 //!
-//! let prove = |proof| Specification::new("election", ELECTION, proof).prove().unwrap();
-//! assert_eq!(prove(PROOF).verdict(), Verdict::Proved);
-//! assert_eq!(prove("").verdict(), Verdict::NotProved);
+//! let verdict = |text: &str, proof| {
+//!     let report = Specification::from_text("election", text, proof).prove();
+//!     report.unwrap().verdict()
+//! };
+//! assert_eq!(verdict(ELECTION, PROOF), Verdict::Proved);
+//! assert_eq!(verdict(ELECTION, ""), Verdict::NotProved);
+//! assert_eq!(verdict(&ELECTION.replace("!voted(n)", "true"), ""), Verdict::Unsafe);
+//! assert_eq!(verdict(&ELECTION.replace("!voted(n)", "false"), PROOF), Verdict::Vacuous);
 //! ```
 //!
 //! The book describes the language, lists what a proof trusts, and has a tutorial. To read this
-//! crate, begin with `logic.rs`, then `prover.rs`, then `refinement.rs`.
+//! crate, begin with `logic.rs`, then `prover.rs`, `runs.rs` and `refinement.rs`.
 
 // Only refinement reads some parts of a specification.
 #![cfg_attr(not(feature = "refinement"), allow(dead_code))]
@@ -56,6 +62,7 @@ mod logic;
 mod prover;
 #[cfg(feature = "refinement")]
 mod refinement;
+mod runs;
 mod source;
 mod specification;
 
@@ -64,5 +71,6 @@ pub use prover::{Cause, Counterexample, Failure, GuardReport, Report, Verdict};
 pub use refinement::{
     Abstraction, Argument, Arguments, Quorum, Refinement, Suggestions, Value, View, hashed, pair,
 };
+pub use runs::Run;
 pub use source::SpecificationError;
 pub use specification::{ReadError, Specification};

@@ -4,6 +4,8 @@
 //! variables of its own, so a substitution never captures a variable. Copies of a formula, as for
 //! `<->` or `else`, share their bound variables, but no copy ever stands inside another.
 
+mod text;
+
 use std::collections::BTreeSet;
 
 use crate::source::Span;
@@ -32,6 +34,15 @@ pub(crate) struct System {
     pub(crate) actions: Vec<Action>,
     /// The safety properties and the other invariants.
     pub(crate) invariants: Vec<Invariant>,
+    pub(crate) runs: Vec<WrittenRun>,
+}
+
+/// A run of which a proof names the actions, because a random search would not find it.
+#[derive(Debug)]
+pub(crate) struct WrittenRun {
+    pub(crate) name: String,
+    /// Indices into [`System::actions`], each with its place in the text.
+    pub(crate) steps: Vec<(usize, Span)>,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -50,6 +61,16 @@ impl Vocabulary {
 
     pub(crate) fn sort_of(&self, variable: VariableId) -> SortId {
         self.variables[variable].sort
+    }
+
+    /// The name by which a counterexample or a run calls a member of a sort.
+    pub(crate) fn member(&self, sort: SortId, number: usize) -> String {
+        match &self.sorts[sort] {
+            _ if sort == NODE => format!("n{number}"),
+            sort if sort.is_enumeration() => sort.values[number].clone(),
+            sort if sort.is_ordered => number.to_string(),
+            sort => format!("{}{number}", sort.name),
+        }
     }
 }
 
@@ -312,6 +333,19 @@ impl Formula {
 
     pub(crate) fn implies(self, conclusion: Self) -> Self {
         Self::Or(vec![self.negated(), conclusion])
+    }
+
+    /// The premise and the conclusion, if this is an implication.
+    pub(crate) fn as_implication(&self) -> Option<(&Self, &Self)> {
+        let Self::Or(parts) = self else {
+            return None;
+        };
+        match parts.as_slice() {
+            // `<` and `!=` are negations too, but nobody reads `a < b | F` as an implication.
+            [Self::Not(premise), _] if matches!(**premise, Self::Compare(..)) => None,
+            [Self::Not(premise), conclusion] => Some((premise, conclusion)),
+            _ => None,
+        }
     }
 
     pub(crate) fn quantified(self, binder: Binder, variables: Vec<VariableId>) -> Self {

@@ -12,6 +12,9 @@
 //! `instances.rs` and `solver.rs` choose the instances, and a wrong choice proves nothing false.
 //! `solver.rs` is trusted for two things only: to name the 0 of each sort first, and to report no
 //! contradiction that rests on a limit of the sizes.
+//!
+//! An induction that succeeds is not yet PROVED: `vacuity.rs` and the [runs](crate::runs) must show
+//! that it is about something. If it fails, the runs try to tell why.
 
 mod counterexample;
 mod flat;
@@ -23,10 +26,12 @@ mod obligations;
 mod smtlib;
 mod solver;
 mod structure;
+mod vacuity;
 
 use std::fmt;
 
 use crate::logic::System;
+use crate::runs::{self, Evidence, Run};
 use crate::source::Source;
 pub use counterexample::Counterexample;
 use lowering::Theory;
@@ -34,15 +39,24 @@ use obligations::Obligation;
 use solver::Answer;
 pub(crate) use solver::Effort;
 use structure::Structure;
+use vacuity::Vacuity;
 
 /// The result of a proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
-    /// Every safety property holds in every reachable state, for sorts of any size.
+    /// Every safety property holds in every reachable state, for sorts of any size that the axioms
+    /// allow. And runs show that each action happens, and that each promise says something.
     Proved,
-    /// Some step breaks an invariant, or the axioms contradict each other. The step may begin in a
-    /// state that is not reachable, so the specification may be safe all the same.
+    /// A run breaks a safety property.
+    Unsafe,
+    /// A run breaks another invariant. No run was found that breaks a safety property.
+    FalseInvariant,
+    /// Some step breaks an invariant, but no run was found that does. The step may begin in a state
+    /// that is not reachable, so the specification may be safe all the same.
     NotProved,
+    /// The promises hold, but perhaps only because the axioms allow too little, an action never
+    /// happens, or a promise says nothing.
+    Vacuous,
     /// The prover found neither a proof nor a counterexample within its limits.
     GaveUp,
 }
@@ -51,7 +65,10 @@ impl fmt::Display for Verdict {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Proved => "PROVED",
+            Self::Unsafe => "UNSAFE",
+            Self::FalseInvariant => "FALSE INVARIANT",
             Self::NotProved => "NOT PROVED",
+            Self::Vacuous => "VACUOUS",
             Self::GaveUp => "GAVE UP",
         })
     }
@@ -66,28 +83,45 @@ pub struct Report {
     /// The number of obligations: one for each lemma, and one for each invariant and each step that
     /// could change its truth.
     pub obligations: usize,
-    /// The obligations that were not proved, in the order of the actions.
+    /// The number of runs which show that the proof is not vacuous. None are sought unless all
+    /// obligations are proved.
+    pub runs: usize,
+    /// The sorts whose size the axioms limit to six members or fewer, each with that limit.
+    pub limited_sorts: Vec<(String, usize)>,
+    /// The reasons why the verdict is not PROVED. If a run breaks a promise or an invariant, the
+    /// obligations that fail are left out.
     pub failures: Vec<Failure>,
 }
 
-/// An obligation that was not proved.
+/// One reason why a specification is not proved.
 #[derive(Clone, Debug)]
 pub struct Failure {
-    /// The name of an action, `init` for the initial state, or `axioms`.
+    /// The name of an action, `init` for the initial state, `axioms`, `promises` or `runs`.
     pub step: String,
-    /// The name of the invariant or the lemma, or `satisfiable` for the axioms.
+    /// The name of the invariant or the lemma, or a word for what was to be shown.
     pub formula: String,
     /// The reason why there is no proof.
     pub cause: Cause,
 }
 
-/// The reason why an obligation was not proved.
+/// The kind of a failure, with what shows it.
 #[derive(Clone, Debug)]
 pub enum Cause {
-    /// The obligation is false.
+    /// A run breaks a safety property.
+    Unsafe(Run),
+    /// A run breaks another invariant.
+    FalseInvariant(Run),
+    /// An obligation is false.
     Counterexample(Counterexample),
     /// No structure satisfies the axioms and has a quorum of each kind. Anything would follow.
     Contradiction,
+    /// Some part of the specification says nothing, or no run shows that it says something.
+    Vacuous {
+        /// The finding, in one clause.
+        headline: String,
+        /// The part of the text that it concerns, and what to do.
+        advice: String,
+    },
     /// The prover reached one of its limits. The text says what to try.
     GaveUp(String),
 }
@@ -95,17 +129,35 @@ pub enum Cause {
 impl Report {
     /// The verdict. One counterexample outweighs any number of searches that gave up.
     pub fn verdict(&self) -> Verdict {
-        if self.failures.is_empty() {
-            Verdict::Proved
-        } else if self.failures.iter().all(Failure::is_undecided) {
-            Verdict::GaveUp
-        } else {
-            Verdict::NotProved
-        }
+        self.gravest().map_or(Verdict::Proved, Failure::verdict)
+    }
+
+    fn gravest(&self) -> Option<&Failure> {
+        let decided = self.failures.iter().find(|it| !it.is_undecided());
+        decided.or(self.failures.first())
     }
 }
 
 impl Failure {
+    pub(crate) fn new(step: &str, formula: &str, cause: Cause) -> Self {
+        let (step, formula) = (step.into(), formula.into());
+        Self {
+            step,
+            formula,
+            cause,
+        }
+    }
+
+    fn verdict(&self) -> Verdict {
+        match self.cause {
+            Cause::Unsafe(_) => Verdict::Unsafe,
+            Cause::FalseInvariant(_) => Verdict::FalseInvariant,
+            Cause::Counterexample(_) => Verdict::NotProved,
+            Cause::Contradiction | Cause::Vacuous { .. } => Verdict::Vacuous,
+            Cause::GaveUp(_) => Verdict::GaveUp,
+        }
+    }
+
     pub(crate) fn is_undecided(&self) -> bool {
         matches!(self.cause, Cause::GaveUp(_))
     }
@@ -118,6 +170,12 @@ impl Failure {
             cause,
         } = self;
         match cause {
+            Cause::Unsafe(run) | Cause::FalseInvariant(run) => match run.steps.len() {
+                0 => format!("the initial state breaks `{formula}`"),
+                1 => format!("a run of one step breaks `{formula}`"),
+                count => format!("a run of {count} steps breaks `{formula}`"),
+            },
+            Cause::Vacuous { headline, .. } => headline.clone(),
             Cause::Counterexample(_) => format!("`{step}` breaks `{formula}`"),
             Cause::Contradiction => "the axioms contradict each other".into(),
             Cause::GaveUp(_) => format!("undecided: `{formula}` for `{step}`"),
@@ -128,24 +186,40 @@ impl Failure {
 impl fmt::Display for Failure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.cause {
+            Cause::Unsafe(run) => write!(
+                f,
+                "{run}\n\nNo invariant can help. Correct an action, an axiom or the promise."
+            ),
+            Cause::FalseInvariant(run) => write!(
+                f,
+                "{run}\n\nNo run was found that breaks a promise. If this run is as it should be, \
+                 weaken the\ninvariant. If not, correct the action that goes wrong."
+            ),
             Cause::Counterexample(counterexample) => counterexample.fmt(f),
             Cause::Contradiction => f.write_str(
                 "No cluster with a quorum of each kind satisfies all axioms, so a proof would say \
                  nothing. Remove axioms until this message goes away.",
             ),
-            Cause::GaveUp(advice) => f.write_str(advice),
+            Cause::Vacuous { advice, .. } | Cause::GaveUp(advice) => f.write_str(advice),
         }
     }
 }
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let refuted = self.failures.iter().find(|it| !it.is_undecided());
-        let Some(first) = refuted.or(self.failures.first()) else {
-            let safety = self.safety.join(", ");
-            return write!(f, "PROVED for any size: {safety}");
+        let Some(first) = self.gravest() else {
+            let limits = self.limited_sorts.iter();
+            let limits = limits.map(|(sort, limit)| format!("at most {limit} of `{sort}`"));
+            let sizes = match limits.collect::<Vec<_>>().join(" and ").as_str() {
+                "" => "any size".to_owned(),
+                limits => format!("{limits}, as the axioms allow no more"),
+            };
+            return write!(f, "PROVED for {sizes}: {}", self.safety.join(", "));
         };
-        writeln!(f, "{}", self.verdict())?;
+        match self.verdict() {
+            Verdict::NotProved => writeln!(f, "NOT PROVED: not inductive, and no run was found")?,
+            verdict => writeln!(f, "{verdict}")?,
+        }
         for failure in &self.failures {
             writeln!(f, "  - {}", failure.headline())?;
         }
@@ -192,21 +266,75 @@ impl<'a> Prover<'a> {
         }
     }
 
+    /// Tries the induction, and then either shows that it says something, or looks for a run that
+    /// explains why it fails.
     pub(crate) fn prove(mut self) -> Report {
-        let obligations = obligations::all(self.system, &mut self.theory);
+        let (source, system) = (self.source, self.system);
+        let Ok(least) = self.least_sizes() else {
+            return self.induction_alone();
+        };
+        let mut report = self.try_induction(|| runs::refute(source, system, &least));
+        if !report.failures.is_empty() {
+            return report;
+        }
+        let sorts = &system.vocabulary.sorts;
+        let mut vacuity = Vacuity::new(&mut self);
+        let limits = vacuity.limited_sorts();
+        report.failures = vacuity.failures(&limits);
+        report.limited_sorts = limits
+            .iter()
+            .map(|it| (sorts[it.0].name.clone(), it.1))
+            .collect();
+        if report.failures.is_empty() {
+            let mut evidence = Evidence::seek(source, system, &least);
+            report.runs = evidence.count();
+            report.failures = evidence.failures();
+        }
+        report
+    }
+
+    /// The runs that [`Prover::prove`] counts.
+    pub(crate) fn runs(mut self) -> Vec<Run> {
+        match self.least_sizes() {
+            Ok(least) => Evidence::seek(self.source, self.system, &least).runs(),
+            Err(_) => Vec::new(),
+        }
+    }
+
+    pub(crate) fn induction_alone(mut self) -> Report {
+        let mut report = self.try_induction(Vec::new);
         // Contradictory axioms would make every obligation contradictory too, and so "proved".
-        let mut failures = Vec::from_iter(self.try_axioms());
+        report.failures.splice(..0, self.least_sizes().err());
+        report
+    }
+
+    /// Tries the obligations, and calls `refute` at the first that fails. If that returns failures,
+    /// they are all that is reported, since the other obligations could take long to no purpose.
+    fn try_induction(&mut self, refute: impl Fn() -> Vec<Failure>) -> Report {
+        let obligations = obligations::all(self.system, &mut self.theory);
+        let mut failures = Vec::new();
         // The invariants are proved by one joint induction, in which each may assume the others
         // before the step. So none is reported as proved unless all are.
         for obligation in &obligations {
             let shrink =
                 |model| solver::shrink(&self.theory, &obligation.formulas, model, self.effort);
-            failures.extend(self.attempt(obligation, shrink));
+            let Some(failure) = self.attempt(obligation, shrink) else {
+                continue;
+            };
+            if failures.is_empty() {
+                failures = refute();
+                if !failures.is_empty() {
+                    break;
+                }
+            }
+            failures.push(failure);
         }
         let safety = self.system.invariants.iter().filter(|it| it.is_safety);
         Report {
             safety: safety.map(|it| it.formula.name.clone()).collect(),
             obligations: obligations.len(),
+            runs: 0,
+            limited_sorts: Vec::new(),
             failures,
         }
     }
@@ -248,11 +376,16 @@ impl<'a> Prover<'a> {
         scripts.collect()
     }
 
-    fn try_axioms(&mut self) -> Option<Failure> {
+    /// The sizes of the sorts in a smallest structure that satisfies the axioms.
+    fn least_sizes(&mut self) -> Result<Vec<usize>, Failure> {
         let formulas = obligations::assumptions(self.system, &mut self.theory);
         let cause = match solver::decide(&self.theory, &formulas, self.effort) {
             // Unlike an obligation, these formulas must have a model.
-            Answer::Model(_) => return None,
+            Answer::Model(model) => {
+                let model = solver::shrink(&self.theory, &formulas, model, self.effort);
+                // The sorts of the quorums follow the specification's own.
+                return Ok(model.sizes[..self.system.vocabulary.sorts.len()].to_vec());
+            }
             Answer::Contradiction => Cause::Contradiction,
             Answer::GaveUp(_) => Cause::GaveUp(
                 "The prover found no small finite cluster that satisfies the axioms, so it cannot \
@@ -260,11 +393,7 @@ impl<'a> Prover<'a> {
                     .into(),
             ),
         };
-        Some(Failure {
-            step: "axioms".into(),
-            formula: "satisfiable".into(),
-            cause,
-        })
+        Err(Failure::new("axioms", "satisfiable", cause))
     }
 
     /// Tries one obligation. `prepare` may replace a counterexample by one that is easier to read.

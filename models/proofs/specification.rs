@@ -10,6 +10,7 @@ use crate::logic::System;
 use crate::prover::{Effort, GuardReport, Prover, Report};
 #[cfg(feature = "refinement")]
 use crate::refinement::program::Program;
+use crate::runs::Run;
 use crate::source::{Source, SpecificationError};
 
 /// Embeds the files `NAME.spec` and `NAME.proof` as a [`Specification`]. The files must stand in
@@ -126,7 +127,8 @@ impl Specification {
     }
 
     /// Tries to prove that the axioms are satisfiable, that the invariants hold at first, and that
-    /// every action keeps them.
+    /// every action keeps them. If so, looks for the [`Specification::runs`] which show that the
+    /// proof is not vacuous. If not, looks for a run that breaks a promise or an invariant.
     ///
     /// # Errors
     ///
@@ -135,7 +137,17 @@ impl Specification {
         Ok(self.prover()?.prove())
     }
 
-    /// As [`Specification::prove`], but gives up much sooner. Public for this repository's tests,
+    /// The runs of small clusters that a proof needs, as far as they are found: one that takes each
+    /// action, and one for each premise of a promise. No step can be dropped from any of them.
+    ///
+    /// # Errors
+    ///
+    /// If the text has a mistake.
+    pub fn runs(&self) -> Result<Vec<Run>, SpecificationError> {
+        Ok(self.prover()?.runs())
+    }
+
+    /// The induction alone, and with much lower limits. Public for this repository's tests,
     /// which try thousands of random specifications.
     ///
     /// # Errors
@@ -143,7 +155,7 @@ impl Specification {
     /// If the text has a mistake.
     #[doc(hidden)]
     pub fn prove_briefly(&self) -> Result<Report, SpecificationError> {
-        Ok(Prover::new(&self.source, self.system()?, Effort::BRIEF).prove())
+        Ok(Prover::new(&self.source, self.system()?, Effort::BRIEF).induction_alone())
     }
 
     /// Removes each guard in turn, and reports whether the proof then fails. Each conjunct of a

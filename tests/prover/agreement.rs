@@ -3,10 +3,12 @@
 //! Where the prover has a proof, the search must find no counterexample of any small size. Where
 //! the prover has a counterexample that is small enough, the search must find one of exactly that
 //! size. The prover runs with low limits here, and must give up only rarely.
+//!
+//! Each run that the prover tells must be possible by the search's own reading of the text.
 
 use std::ops::Range;
 
-use quorate_proofs::{Cause, Report, Specification};
+use quorate_proofs::{Cause, Failure, Report, Run, Specification, Verdict};
 
 use crate::brute_force::{Goal, Sizes, Space};
 use crate::generator::{generate, generate_with_enumeration};
@@ -81,6 +83,9 @@ fn compare(tree: &Tree, report: &Report, tally: &mut Tally) -> Result<(), String
                 tally.missed += 1;
             }
             (Some(Cause::GaveUp(_)), _) => tally.open += 1,
+            (Some(Cause::Unsafe(_) | Cause::FalseInvariant(_) | Cause::Vacuous { .. }), _) => {
+                return Err("the induction alone has no runs".into());
+            }
             (None | Some(Cause::Contradiction), _) => {
                 if let Some((sizes, _)) = spaces.iter().find(|(_, space)| space.refutes(goal)) {
                     return Err(format!("{step} and {formula} have a model with {sizes:?}"));
@@ -135,4 +140,61 @@ fn the_prover_agrees_with_brute_force_on_enumerations() {
 fn the_prover_agrees_with_brute_force_on_many_more() {
     agrees_on(2_500..8_000, generate);
     agrees_on(2_500..5_000, generate_with_enumeration);
+}
+
+/// Whether brute force can follow a run, or `None` if the run's cluster is too large for that.
+fn follows(tree: &Tree, run: &Run, broken: Option<&str>) -> Option<bool> {
+    let number = |name: &str| name[1..].parse::<usize>().unwrap();
+    let (nodes, terms) = (run.sizes[0].1, run.sizes[1].1);
+    let space = Space::new(tree, Sizes { nodes, terms }, usize::MAX)?;
+    let steps = run.steps.iter().map(|it| (number(&it.0), it.1.as_slice()));
+    let steps: Vec<_> = steps.collect();
+    (space.blank_states() <= CONFIRMING_MAX).then(|| space.has_run(&steps, broken.map(number)))
+}
+
+#[test]
+fn brute_force_can_follow_each_run() {
+    let (mut refutations, mut steps) = (0, 0);
+    let trees = (0..200).flat_map(|seed| [generate(seed), generate_with_enumeration(seed)]);
+    for tree in trees {
+        let [text, proof] = tree.texts();
+        let specification = Specification::from_text("random", &text, &proof);
+        let Ok(induction) = specification.prove_briefly() else {
+            continue;
+        };
+        let is_undecided = |it: &Failure| matches!(it.cause, Cause::GaveUp(_));
+        if induction.failures.iter().any(is_undecided) {
+            continue;
+        }
+        let report = specification.prove().unwrap();
+        let mut runs = Vec::new();
+        for failure in report.failures {
+            if let Cause::Unsafe(run) | Cause::FalseInvariant(run) = failure.cause {
+                assert_ne!(
+                    induction.verdict(),
+                    Verdict::Proved,
+                    "{text}\n{proof}\n{run}"
+                );
+                runs.push((run, Some(failure.formula)));
+            }
+        }
+        if induction.verdict() == Verdict::Proved {
+            runs.extend(
+                specification
+                    .runs()
+                    .unwrap()
+                    .into_iter()
+                    .map(|it| (it, None)),
+            );
+        }
+        for (run, broken) in runs {
+            if let Some(is_possible) = follows(&tree, &run, broken.as_deref()) {
+                assert!(is_possible, "{text}\n{proof}\n{run}");
+                refutations += usize::from(broken.is_some());
+                steps += run.steps.len();
+            }
+        }
+    }
+    println!("{refutations} refutations, {steps} steps");
+    assert!(refutations > 50 && steps > 50, "{refutations}, {steps}");
 }

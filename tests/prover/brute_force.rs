@@ -120,15 +120,49 @@ impl<'a> Space<'a> {
     /// True if some state that satisfies the axioms refutes the goal.
     pub(crate) fn refutes(&self, goal: Goal) -> bool {
         let is_blank = matches!(goal, Goal::Contradiction | Goal::Initially { .. });
+        self.has_state(is_blank, &|state| self.is_refuted_in(goal, state))
+    }
+
+    /// True if the axioms allow a run with these actions and arguments, after which the invariant
+    /// `broken` is false, if one is given.
+    pub(crate) fn has_run(&self, steps: &[(usize, &[usize])], broken: Option<usize>) -> bool {
+        let (tree, none) = (self.tree, Values::default());
+        self.has_state(true, &|blank| {
+            let mut state = blank.clone();
+            self.run(&tree.init, &mut state, none);
+            for (action, arguments) in steps {
+                let (action, mut values) = (&tree.actions[*action], none);
+                for (parameter, value) in action.parameters.iter().zip(*arguments) {
+                    values[parameter.level] = *value;
+                }
+                self.run(&action.before, &mut state, values);
+                if !self.run(&action.body, &mut state, values) {
+                    return false;
+                }
+            }
+            broken.is_none_or(|it| !self.is_valid(&tree.invariants[it].formula, &state, none))
+        })
+    }
+
+    /// The number of states in which all that can change is false or 0.
+    pub(crate) fn blank_states(&self) -> usize {
+        self.ranges(true).into_iter().fold(1, usize::saturating_mul)
+    }
+
+    fn ranges(&self, is_blank: bool) -> Vec<usize> {
         let ranges = self.cells.iter().map(|(symbol, _, range)| {
             let is_mutable = self.tree.symbols[*symbol].kind != Kind::Immutable;
             if is_blank && is_mutable { 1 } else { *range }
         });
-        let ranges: Vec<usize> = ranges.collect();
+        ranges.collect()
+    }
+
+    fn has_state(&self, is_blank: bool, is_wanted: &dyn Fn(&State) -> bool) -> bool {
+        let ranges = self.ranges(is_blank);
         let mut state = vec![0; ranges.len()];
         loop {
             let holds = |axiom| self.is_valid(axiom, &state, Values::default());
-            if self.tree.axioms.iter().all(holds) && self.is_refuted_in(goal, &state) {
+            if self.tree.axioms.iter().all(holds) && is_wanted(&state) {
                 return true;
             }
             // Counts up, as an odometer does.

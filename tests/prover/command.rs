@@ -11,6 +11,7 @@ fn run(arguments: &str) -> (i32, String) {
     let polite = edited(ELECTION, "require majority", "require voted(n) & majority");
     let unguarded = edited(ELECTION, "require !voted(n)", "");
     let careless = edited(&unguarded, "require majority M. vote(M, n)", "");
+    let idle = edited(ELECTION, "require !voted(n)", "require false");
     for (name, text) in [
         ("election.spec", ELECTION),
         ("election.proof", ELECTION_PROOF),
@@ -19,6 +20,13 @@ fn run(arguments: &str) -> (i32, String) {
         ("polite.proof", ELECTION_PROOF),
         ("careless.spec", &careless),
         ("careless.proof", ELECTION_PROOF),
+        ("half.spec", ELECTION),
+        (
+            "half.proof",
+            "invariant [one_vote] vote(N, C) & vote(N, D) -> C = D",
+        ),
+        ("idle.spec", &idle),
+        ("idle.proof", ELECTION_PROOF),
         ("endless.spec", ENDLESS),
         ("wrong.spec", "sort node\nsort Value"),
     ] {
@@ -42,6 +50,9 @@ fn the_exit_status_tells_the_verdicts_apart() {
         ("election", 0, "PROVED"),
         ("election --guards", 0, "without it, `grant` breaks"),
         ("election --smtlib", 0, "(check-sat)"),
+        ("election --runs", 0, "A run for `win`"),
+        ("careless", 1, "UNSAFE"),
+        ("idle", 1, "VACUOUS"),
         ("polite", 0, "PROVED"),
         ("polite --guards", 1, "before win { unneeded \"voted(n)\""),
         ("unproved", 1, "NOT PROVED"),
@@ -62,5 +73,5 @@ fn the_exit_status_tells_the_verdicts_apart() {
 
 #[test]
 fn only_the_first_counterexample_is_printed() {
-    assert_eq!(run("careless").1.matches(") is false").count(), 1);
+    assert_eq!(run("half").1.matches(") is false").count(), 1);
 }

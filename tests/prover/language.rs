@@ -1,6 +1,6 @@
 //! Enumerations have exactly their values, and three quorums meet only if an axiom says so.
 
-use quorate_proofs::{Failure, Specification};
+use quorate_proofs::{Cause, Failure, Specification};
 
 use crate::edited;
 
@@ -44,14 +44,21 @@ fn failures(text: &str) -> Vec<Failure> {
 fn an_enumeration_has_exactly_its_values_and_begins_with_the_first() {
     assert!(failures(PHASES).is_empty());
     let fewer = failures(&edited(PHASES, " | phase(N) = holding", ""));
-    assert_eq!(fewer[0].headline(), "`hold` breaks `no_other`");
+    assert_eq!(fewer[0].headline(), "a run of 2 steps breaks `no_other`");
     let reordered = failures(&edited(PHASES, "{idle, trying,", "{trying, idle,"));
-    assert_eq!(reordered[0].headline(), "`init` breaks `tried_first`");
+    assert_eq!(
+        reordered[0].headline(),
+        "the initial state breaks `tried_first`"
+    );
 }
 
 #[test]
 fn a_counterexample_names_the_values_of_an_enumeration() {
-    let shown = failures(&edited(PHASES, "require phase(n) = trying;", ""))[0].to_string();
+    let text = edited(PHASES, "require phase(n) = trying;", "");
+    let run = failures(&text)[0].to_string();
+    assert!(run.contains("hold(n = n0): phase(n0) := holding"), "{run}");
+    let induction = Specification::from_text("small", &text, "").prove_briefly();
+    let shown = induction.unwrap().to_string();
     let words = shown.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(words.contains("phase = {idle,trying,holding}"), "{shown}");
     assert!(words.contains("phase idle holding"), "{shown}");
@@ -62,5 +69,5 @@ fn three_quorums_meet_only_if_an_axiom_says_so() {
     assert!(failures(FAST).is_empty());
     let pairs = "any slow meets any fast & any fast meets any fast";
     let weaker = edited(FAST, "any slow meets any fast meets any fast", pairs);
-    assert_eq!(failures(&weaker)[0].headline(), "`choose` breaks `seen`");
+    assert!(matches!(failures(&weaker)[0].cause, Cause::Unsafe(_)));
 }

@@ -1,9 +1,10 @@
 //! Reasons to trust the prover.
 //!
-//! - `agreement.rs` compares the prover with a brute-force search on random specifications.
+//! - `agreement.rs` compares the prover and its runs with brute force, on random specifications.
 //! - `language.rs` proves and refutes small texts with enumerations and with three quorums.
 //! - `mistakes.rs` shows that a wrong text is refused, with its line and a remedy.
 //! - `reports.rs` and `command.rs` pin what a user reads.
+//! - `runs.rs` shows that a vacuous proof is refused, and that a failure says which kind it is.
 //! - `mutants.sh` seeds bugs in the prover, and requires these tests to find each. It compiles the
 //!   prover again, so `cargo test` only checks that its list is current.
 
@@ -15,6 +16,7 @@ mod language;
 mod mistakes;
 mod mutants;
 mod reports;
+mod runs;
 mod tree;
 
 /// Each node votes once, so at most one node is elected.

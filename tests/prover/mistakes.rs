@@ -316,7 +316,7 @@ fn a_false_lemma_or_invariant_does_not_make_a_proof() {
         "before win { lemma [absurd] false }",
         "before win { lemma [absurd] false  lemma [again] false }",
     ] {
-        let report = Specification::from_text("election", ELECTION, proof).prove();
+        let report = Specification::from_text("election", ELECTION, proof).prove_briefly();
         assert_eq!(report.unwrap().verdict(), Verdict::NotProved, "{proof}");
     }
 }

@@ -10,6 +10,13 @@ fn prove(text: &str, proof: &str) -> Report {
     report.unwrap_or_else(|error| panic!("{error}"))
 }
 
+/// The report of the induction, before any run is sought.
+#[track_caller]
+fn induction(text: &str, proof: &str) -> Report {
+    let report = Specification::from_text("small", text, proof).prove_briefly();
+    report.unwrap_or_else(|error| panic!("{error}"))
+}
+
 fn headlines(report: &Report) -> Vec<String> {
     report.failures.iter().map(Failure::headline).collect()
 }
@@ -28,8 +35,7 @@ fn each_invariant_and_the_axiom_are_needed() {
         assert_eq!(report.verdict(), Verdict::NotProved, "{line}");
     }
     let text = edited(ELECTION, "any majority meets any majority", "true");
-    let report = prove(&text, ELECTION_PROOF);
-    assert_eq!(headlines(&report), ["`win` breaks `one_leader`"]);
+    assert_eq!(prove(&text, ELECTION_PROOF).verdict(), Verdict::Unsafe);
 }
 
 #[test]
@@ -47,7 +53,7 @@ action advance(n: node, t: term) {
     now(n) := t
 }";
     let expected = "\
-NOT PROVED
+NOT PROVED: not inductive, and no run was found
   - `advance` breaks `own_term`
   - `advance` breaks `only_now`
 
@@ -74,7 +80,7 @@ invariant that rules it out.";
 #[test]
 fn a_counterexample_shows_the_quorums_that_do_not_meet() {
     let text = edited(ELECTION, "any majority meets any majority", "true");
-    let report = prove(&text, ELECTION_PROOF);
+    let report = induction(&text, ELECTION_PROOF);
     let Cause::Counterexample(shown) = &report.failures[0].cause else {
         panic!("{report}");
     };
@@ -85,7 +91,7 @@ fn a_counterexample_shows_the_quorums_that_do_not_meet() {
 
 #[test]
 fn a_counterexample_says_whether_it_is_before_or_after_a_step() {
-    let shown = |proof| prove(ELECTION, &format!("{ELECTION_PROOF}{proof}")).to_string();
+    let shown = |proof| induction(ELECTION, &format!("{ELECTION_PROOF}{proof}")).to_string();
     let initial = shown("invariant [all] voted(N)");
     assert!(initial.contains("In the initial state,\n`all` (small.proof:4) is false for N = n0"));
     assert!(initial.ends_with("Correct `init`, or weaken the invariant."));
@@ -127,7 +133,7 @@ fn least_proves_what_needs_induction() {
     let lemma = "
         invariant [descends] marked(T) -> exists U. U < T & marked(U)
         before idle { lemma [empty] !marked(T) least U. marked(U) using only descends }";
-    assert_eq!(prove(text, lemma).verdict(), Verdict::Proved);
+    assert_eq!(induction(text, lemma).verdict(), Verdict::Proved);
     let without = edited(lemma, "least U. marked(U)", "");
     let report = prove(text, &without);
     assert_eq!(headlines(&report), ["undecided: `empty` for `idle`"]);
@@ -156,7 +162,7 @@ fn contradictory_axioms_prove_nothing() {
     // The second axiom has a model, but only one without any majority.
     for axiom in ["false", "any majority meets any majority in N. false"] {
         let report = prove(&format!("{ELECTION}axiom [absurd] {axiom}"), "");
-        assert_eq!(report.verdict(), Verdict::NotProved);
+        assert_eq!(report.verdict(), Verdict::Vacuous);
         assert_eq!(headlines(&report), ["the axioms contradict each other"]);
     }
 }

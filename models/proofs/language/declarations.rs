@@ -9,7 +9,7 @@ use super::statements::{Block, Place};
 use super::syntax::{self, At, Declaration, Name, Parameter, Statement};
 use crate::logic::{
     Action, COLUMNS_MAX, Column, Extent, Invariant, Kind, NODE, QuorumKind, Sort, Symbol, System,
-    VariableId,
+    VariableId, WrittenRun,
 };
 use crate::source::{File, Mistake, Span};
 
@@ -78,6 +78,7 @@ impl Context<'_> {
                 body,
             } => self.declare_action(name, parameters, body),
             Declaration::Before { action, body } => self.extend_action(action, body),
+            Declaration::Run { name, actions } => self.declare_run(name, actions),
         }
     }
 
@@ -98,12 +99,13 @@ impl Context<'_> {
             | Declaration::SafetyUses(..)
             | Declaration::Invariant { .. }
             | Declaration::Init(_)
-            | Declaration::Before { .. } => false,
+            | Declaration::Before { .. }
+            | Declaration::Run { .. } => false,
         };
         if is_trusted && span.file == File::Proof {
             return Err(span.mistake(
-                "a proof adds only ghosts, definitions, lemmas and invariants: move this to the \
-                 specification",
+                "a proof adds only ghosts, definitions, lemmas, invariants and runs: move this to \
+                 the specification",
             ));
         }
         Ok(())
@@ -292,15 +294,27 @@ impl Context<'_> {
         Ok(())
     }
 
+    fn action(&self, name: &Name<'_>) -> Result<usize, Mistake> {
+        let names = || self.system.actions.iter().map(|it| it.name.as_str());
+        let index = names().position(|known| known == name.it);
+        index.ok_or_else(|| unknown(name, names(), "name an action above this line"))
+    }
+
+    fn declare_run(&mut self, name: &Name<'_>, actions: &[Name<'_>]) -> Result<(), Mistake> {
+        require_new(name, "a run", self.system.runs.iter().map(|it| &it.name))?;
+        let steps = actions.iter().map(|it| Ok((self.action(it)?, it.span)));
+        let steps = steps.collect::<Result<_, _>>()?;
+        let name = name.it.into();
+        self.system.runs.push(WrittenRun { name, steps });
+        Ok(())
+    }
+
     fn extend_action(
         &mut self,
         name: &Name<'_>,
         body: &[At<Statement<'_>>],
     ) -> Result<(), Mistake> {
-        let names = || self.system.actions.iter().map(|it| it.name.as_str());
-        let index = names().position(|known| known == name.it);
-        let index =
-            index.ok_or_else(|| unknown(name, names(), "name an action above this line"))?;
+        let index = self.action(name)?;
         let action = &mut self.system.actions[index];
         self.scope.clone_from(&action.parameters);
         let (guards, updates) = (take(&mut action.guards), take(&mut action.updates));

@@ -65,6 +65,10 @@ pub(super) enum Declaration<'a> {
         action: Name<'a>,
         body: Vec<At<Statement<'a>>>,
     },
+    Run {
+        name: Name<'a>,
+        actions: Vec<Name<'a>>,
+    },
 }
 
 #[derive(Debug)]
@@ -268,6 +272,8 @@ peg::parser! {
             / word("action") name:name() parameters:parameters() body:block()
                 { Declaration::Action { name, parameters, body } }
             / word("before") action:name() body:block() { Declaration::Before { action, body } }
+            / word("run") mark("[") name:name() mark("]") actions:name() ++ mark(",")
+                { Declaration::Run { name, actions } }
 
         rule values() -> Vec<Name<'input>>
             = mark("=") mark("{") names:name() ++ mark(",") mark("}") { names }
@@ -516,7 +522,7 @@ fn unexpected(found: &str, mut tried: Vec<&str>) -> String {
         (
             "a declaration (such as `sort`, `local`, `fact`, `action` or `invariant`)",
             "action axiom before definition fact ghost hidden immutable init invariant local \
-             ordered quorum safety sort EOF",
+             ordered quorum run safety sort EOF",
         ),
         (
             "a statement (`require`, `emit`, `if` or an assignment)",

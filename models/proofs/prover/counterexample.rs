@@ -156,12 +156,7 @@ impl Page<'_> {
     }
 
     fn member(&self, sort: SortId, number: usize) -> String {
-        match &self.theory.vocabulary.sorts[sort] {
-            _ if sort == NODE => format!("n{number}"),
-            sort if sort.is_enumeration() => sort.values[number].clone(),
-            sort if sort.is_ordered => number.to_string(),
-            sort => format!("{}{number}", sort.name),
-        }
+        self.theory.vocabulary.member(sort, number)
     }
 
     fn tables(&self) -> String {

@@ -98,6 +98,13 @@ fn is_contradictory(theory: &Theory, formulas: &[Rc<Flat>], elements_max: usize)
     matches!(answer, Answer::Contradiction)
 }
 
+/// True if a short search finds a contradiction, in which every function may be taken as total.
+pub(super) fn is_plainly_contradictory(theory: &Theory, formulas: &[Rc<Flat>]) -> bool {
+    let total = [formulas, &theory.totality].concat();
+    is_contradictory(theory, formulas, ELEMENTS_PER_TURN)
+        || !theory.totality.is_empty() && is_contradictory(theory, &total, ELEMENTS_PER_TURN / 2)
+}
+
 pub(super) fn is_contradictory_without_totality(theory: &Theory, formulas: &[Rc<Flat>]) -> bool {
     is_contradictory(theory, formulas, ELEMENTS_MAX)
 }

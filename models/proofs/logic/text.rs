@@ -1,0 +1,109 @@
+//! Writes formulas in the language of specifications, for those that stand nowhere in its text.
+
+use super::{Binder, Comparison, Formula, Quorum, System, Term};
+
+/// How tightly a formula binds, from the loosest to the tightest.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Level {
+    Quantifier,
+    Implication,
+    Disjunction,
+    Conjunction,
+    Comparison,
+    Atom,
+}
+
+impl System {
+    /// The text of a formula, with its definitions expanded.
+    pub(crate) fn text(&self, formula: &Formula) -> String {
+        self.text_and_level(formula).0
+    }
+
+    /// The text of a formula, in parentheses if it binds less tightly than its place demands.
+    fn operand(&self, formula: &Formula, demanded: Level) -> String {
+        match self.text_and_level(formula) {
+            (text, level) if level < demanded => format!("({text})"),
+            (text, _) => text,
+        }
+    }
+
+    fn text_and_level(&self, formula: &Formula) -> (String, Level) {
+        let join = |parts: &[Formula], sign: &str, level: Level| {
+            let parts: Vec<String> = parts.iter().map(|it| self.operand(it, level)).collect();
+            (parts.join(sign), level)
+        };
+        let compare = |left: &Term, sign: &str, right: &Term| {
+            let (left, right) = (self.term(left), self.term(right));
+            (format!("{left} {sign} {right}"), Level::Comparison)
+        };
+        if let Some((premise, conclusion)) = formula.as_implication() {
+            let premise = self.operand(premise, Level::Disjunction);
+            let conclusion = self.operand(conclusion, Level::Implication);
+            return (format!("{premise} -> {conclusion}"), Level::Implication);
+        }
+        match formula {
+            Formula::Atom(symbol, terms) => {
+                let name = &self.vocabulary.symbols[*symbol].name;
+                (self.application(name, terms), Level::Atom)
+            }
+            Formula::Compare(Comparison::Equal, left, right) => compare(left, "=", right),
+            Formula::Compare(Comparison::AtMost, left, right) => compare(left, "<=", right),
+            Formula::Compare(Comparison::Next, left, right) => {
+                let terms = [left.clone(), right.clone()];
+                (self.application("next", &terms), Level::Atom)
+            }
+            Formula::Not(body) => match &**body {
+                Formula::Compare(Comparison::Equal, left, right) => compare(left, "!=", right),
+                Formula::Compare(Comparison::AtMost, left, right) => compare(right, "<", left),
+                _ => (format!("!{}", self.operand(body, Level::Atom)), Level::Atom),
+            },
+            Formula::And(parts) | Formula::Or(parts) if parts.len() == 1 => {
+                self.text_and_level(&parts[0])
+            }
+            Formula::And(parts) if parts.is_empty() => ("true".into(), Level::Atom),
+            Formula::Or(parts) if parts.is_empty() => ("false".into(), Level::Atom),
+            Formula::And(parts) => join(parts, " & ", Level::Conjunction),
+            Formula::Or(parts) => join(parts, " | ", Level::Disjunction),
+            Formula::Quantified(binder, variables, body) => {
+                let names = variables
+                    .iter()
+                    .map(|it| &*self.vocabulary.variables[*it].name);
+                let names = names.collect::<Vec<_>>().join(", ");
+                let text = format!("{} {names}. {}", self.binder(binder), self.text(body));
+                (text, Level::Quantifier)
+            }
+        }
+    }
+
+    fn binder(&self, binder: &Binder) -> String {
+        let quorum = |it: &Quorum| self.application(&self.quorums[it.kind].name, &it.arguments);
+        match binder {
+            Binder::Forall => "forall".into(),
+            Binder::Exists => "exists".into(),
+            Binder::Members(of) => quorum(of),
+            Binder::Shared(quorums) => {
+                let quorums: Vec<String> = quorums.iter().map(quorum).collect();
+                format!("any {} in", quorums.join(" meets any "))
+            }
+        }
+    }
+
+    fn term(&self, term: &Term) -> String {
+        match term {
+            Term::Variable(variable) => self.vocabulary.variables[*variable].name.clone(),
+            Term::Zero => "0".into(),
+            Term::Value(sort, position) => self.vocabulary.member(*sort, *position),
+            Term::Apply(symbol, terms) => {
+                self.application(&self.vocabulary.symbols[*symbol].name, terms)
+            }
+        }
+    }
+
+    fn application(&self, name: &str, terms: &[Term]) -> String {
+        if terms.is_empty() {
+            return name.into();
+        }
+        let terms: Vec<String> = terms.iter().map(|it| self.term(it)).collect();
+        format!("{name}({})", terms.join(", "))
+    }
+}

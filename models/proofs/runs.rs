@@ -1,0 +1,278 @@
+//! Runs of a specification in small clusters. They tell what an induction cannot.
+//!
+//! - An induction also succeeds if nothing can ever happen. So a proof needs runs as *evidence*: one
+//!   for each action, and one for each premise of a promise.
+//! - An induction fails in the same way for a wrong protocol and for a weak invariant. A run that
+//!   breaks a promise or an invariant tells them apart.
+//!
+//! `instance.rs` and `transitions.rs` turn a specification with small sorts into a circuit, and
+//! `axioms.rs` chooses the quorums and the immutable symbols. `search.rs` then looks for the
+//! `goals.rs`, by the random runs of `simulation.rs` and by the hand-written ones of `written.rs`.
+//!
+//! No proof rests on any of this: a run can only withhold PROVED. The random numbers have a fixed
+//! seed, and the limits count work and not time, so a verdict does not depend on the machine.
+//!
+//! Refinement has an evaluator of its own. That one reads the state of one real node, and knows
+//! neither the ghosts nor which quorums the axioms would allow.
+
+mod axioms;
+mod circuit;
+mod goals;
+mod instance;
+mod sat;
+mod search;
+mod simulation;
+mod transitions;
+mod wording;
+mod written;
+
+use std::fmt;
+
+use crate::logic::{System, WrittenRun};
+use crate::prover::{Cause, Failure};
+use crate::source::Source;
+use goals::Goal;
+use search::{Search, Shape};
+
+const fn shape(nodes: usize, values: usize, numbers: usize, prefers_majorities: bool) -> Shape {
+    Shape {
+        nodes,
+        values,
+        numbers,
+        prefers_majorities,
+    }
+}
+
+/// The instances in which evidence is sought. The last is for specifications that are too large for
+/// the others.
+const FOR_EVIDENCE: [Shape; 5] = [
+    shape(3, 2, 3, false),
+    shape(3, 3, 4, false),
+    shape(5, 2, 3, false),
+    shape(3, 2, 6, false),
+    shape(2, 2, 2, false),
+];
+
+/// The instances in which a broken promise is sought. A run of the first is the easiest to believe.
+const FOR_BUGS: [Shape; 6] = [
+    shape(3, 2, 3, true),
+    shape(2, 2, 3, false),
+    shape(3, 2, 3, false),
+    shape(2, 2, 4, false),
+    shape(3, 3, 4, false),
+    shape(4, 2, 3, true),
+];
+
+/// A sequence of actions from the initial state of a small cluster. Prints as the cluster, each step
+/// with its effects, and what holds at the end.
+#[derive(Clone, Debug)]
+pub struct Run {
+    /// The name of the action, the promise or the invariant that the run was sought for.
+    pub about: String,
+    /// The name of each sort, with the number of its members.
+    pub sizes: Vec<(String, usize)>,
+    /// The name of each step's action, with its arguments. The members of a sort count from 0.
+    pub steps: Vec<(String, Vec<usize>)>,
+    text: String,
+}
+
+impl fmt::Display for Run {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+/// Looks for runs that break a promise or, failing that, another invariant. `least` are sizes of the
+/// sorts that the axioms allow.
+pub(crate) fn refute(source: &Source, system: &System, least: &[usize]) -> Vec<Failure> {
+    let mut search = Search::new(system, least, false);
+    // The other goals draw the runs to where something happens. So does a false invariant, which is
+    // often the first half of a broken promise.
+    search.add_goals(Goal::evidence(system));
+    search.add_goals(broken_promises(system));
+    let others = (0..system.invariants.len()).filter(|it| !system.invariants[*it].is_safety);
+    search.add_goals(others.map(Goal::Broken));
+    search.explore(&FOR_BUGS, &|it| {
+        broken_promises(system).any(|goal| it.has_reached(&goal))
+    });
+    broken(source, system, &mut search)
+}
+
+fn broken_promises(system: &System) -> impl Iterator<Item = Goal> {
+    let promises = (0..system.invariants.len()).filter(|it| system.invariants[*it].is_safety);
+    promises.map(Goal::Broken)
+}
+
+/// A failure for each promise that the search has broken or, if there is none, for each invariant.
+fn broken(source: &Source, system: &System, search: &mut Search<'_>) -> Vec<Failure> {
+    let is_unsafe = broken_promises(system).any(|goal| search.has_reached(&goal));
+    let mut runs = Vec::new();
+    for (index, invariant) in system.invariants.iter().enumerate() {
+        if invariant.is_safety == is_unsafe {
+            runs.extend(run_to(source, search, &Goal::Broken(index)));
+        }
+    }
+    runs.sort_by_key(|run| run.steps.len());
+    let failures = runs.into_iter().map(|run| {
+        let step = run.steps.last().map_or("init", |it| &it.0).to_owned();
+        let name = run.about.clone();
+        match is_unsafe {
+            true => Failure::new(&step, &name, Cause::Unsafe(run)),
+            false => Failure::new(&step, &name, Cause::FalseInvariant(run)),
+        }
+    });
+    failures.collect()
+}
+
+fn run_to(source: &Source, search: &mut Search<'_>, goal: &Goal) -> Option<Run> {
+    let (model, trace) = search.run_to(goal)?;
+    Some(wording::tell(source, model, trace, goal))
+}
+
+/// The runs which show that a proof is not vacuous.
+pub(crate) struct Evidence<'a> {
+    source: &'a Source,
+    system: &'a System,
+    needed: Vec<Goal>,
+    search: Search<'a>,
+}
+
+impl<'a> Evidence<'a> {
+    /// Seeks the runs. `least` are sizes of the sorts that the axioms allow.
+    pub(crate) fn seek(source: &'a Source, system: &'a System, least: &'a [usize]) -> Self {
+        let needed = Goal::evidence(system);
+        let is_complete = |search: &Search<'_>| {
+            let mut written = system.runs.iter().zip(&search.possible_steps);
+            needed.iter().all(|goal| search.has_reached(goal))
+                && written.all(|(run, possible)| run.steps.len() == *possible)
+        };
+        let mut search = Search::new(system, least, true);
+        search.add_goals(needed.iter().cloned());
+        // The runs share no code with the prover, so a broken promise here would show its bug.
+        search.add_goals(broken_promises(system));
+        search.explore(&FOR_EVIDENCE, &is_complete);
+        // A second try follows each guard of the missing actions. That leads the runs towards them,
+        // and shows which guard is in the way.
+        for (action, it) in system.actions.iter().enumerate() {
+            if !search.has_reached(&Goal::Action(action)) {
+                let counts = 1..it.guards.len();
+                search.add_goals(counts.map(|count| Goal::Guards { action, count }));
+            }
+        }
+        search.explore(&FOR_EVIDENCE, &is_complete);
+        Self {
+            source,
+            system,
+            needed,
+            search,
+        }
+    }
+
+    /// The number of runs that were found.
+    pub(crate) fn count(&self) -> usize {
+        let found = self.needed.iter().filter(|it| self.search.has_reached(it));
+        found.count()
+    }
+
+    /// The runs that were found: first those for the actions, then those for the premises.
+    pub(crate) fn runs(&mut self) -> Vec<Run> {
+        let goals = self.needed.iter();
+        goals
+            .filter_map(|it| run_to(self.source, &mut self.search, it))
+            .collect()
+    }
+
+    /// A failure for each run that is missing.
+    pub(crate) fn failures(&mut self) -> Vec<Failure> {
+        if self.search.models.is_empty() {
+            let advice = "Even a small cluster has too many moves, or none has two nodes of \
+                          different kinds.\nSplit the actions and the promises that have the most \
+                          variables.";
+            return vec![Failure::new(
+                "runs",
+                "possible",
+                Cause::GaveUp(advice.into()),
+            )];
+        }
+        let mut failures = broken(self.source, self.system, &mut self.search);
+        for (run, possible) in self.system.runs.iter().zip(&self.search.possible_steps) {
+            failures.extend(self.impossible_step(run, *possible));
+        }
+        let missing = self.needed.iter().filter(|it| !self.search.has_reached(it));
+        failures.extend(missing.filter_map(|goal| self.missing_run(goal)));
+        failures
+    }
+
+    fn impossible_step(&self, run: &WrittenRun, possible: usize) -> Option<Failure> {
+        let (action, span) = run.steps.get(possible)?;
+        let (name, action) = (&run.name, &self.system.actions[*action].name);
+        let cause = Cause::Vacuous {
+            headline: format!("the run `{name}` stops before `{action}`"),
+            advice: format!(
+                "No small cluster was found in which step {} of `{name}`, `{action}` ({}),\ncan \
+                 follow the steps before it. Add the steps that its guards need, and as many votes \
+                 as\na quorum of three nodes has.",
+                possible + 1,
+                self.source.place(*span)
+            ),
+        };
+        Some(Failure::new(action, name, cause))
+    }
+
+    fn missing_run(&self, goal: &Goal) -> Option<Failure> {
+        let remedy = "If the specification is right, the run is too deep for a random search. Name \
+                      its steps in\nthe proof: `run [NAME] ACTION, ACTION, ..`.";
+        let (step, formula, headline, finding) = match goal {
+            Goal::Action(action) => {
+                let name = &self.system.actions[*action].name;
+                let headline = format!("no run was found that takes `{name}`");
+                (
+                    name.as_str(),
+                    "possible",
+                    headline,
+                    self.blocking_guard(*action).unwrap_or_default(),
+                )
+            }
+            Goal::Premise(premise) => {
+                let promise = &self.system.invariants[premise.promise].formula;
+                let finding = format!(
+                    "`{}` ({}) says nothing unless this holds, and in no run did it:\n    {}",
+                    promise.name,
+                    self.source.place(promise.span),
+                    self.system.text(&premise.formula)
+                );
+                let headline = format!("no run was found with a premise of `{}`", promise.name);
+                ("promises", promise.name.as_str(), headline, finding)
+            }
+            Goal::Guards { .. } | Goal::Broken(_) => return None,
+        };
+        let advice = format!("{finding}\n{remedy}");
+        Some(Failure::new(
+            step,
+            formula,
+            Cause::Vacuous { headline, advice },
+        ))
+    }
+
+    /// Words for the first guard of an action that no run has passed.
+    fn blocking_guard(&self, action: usize) -> Option<String> {
+        let guards = &self.system.actions[action].guards;
+        let is_passed = |count: &usize| {
+            let count = *count;
+            self.search.has_reached(&Goal::Guards { action, count })
+        };
+        let passed = (1..guards.len()).take_while(is_passed).count();
+        let span = guards.get(passed)?.span;
+        let company = if passed > 0 {
+            " together with those before it"
+        } else {
+            ""
+        };
+        Some(format!(
+            "In no run did this guard ({}) hold{company}:\n    {}\nAn action that never happens \
+             keeps every promise.",
+            self.source.place(span),
+            self.source.quote(span)
+        ))
+    }
+}

@@ -1,0 +1,301 @@
+//! Seeks runs for some goals, in one small instance after the other.
+
+use std::rc::Rc;
+
+use fastrand::Rng;
+
+use super::axioms::{self, Axioms};
+use super::circuit::{Bit, LANES, Lanes, each_lane, in_all_lanes, of_lane};
+use super::goals::Goal;
+use super::instance::{Instance, TooLarge};
+use super::simulation::{self, Simulation};
+use super::transitions::{Trace, Transitions};
+use super::written::Unrolling;
+use crate::logic::{NODE, System};
+
+/// The most batches of runs in one instance.
+const BATCHES_MAX: usize = 60;
+/// The most wires that are evaluated in one instance. That takes about half a second.
+const WORK_MAX: usize = 150_000_000;
+/// Before each batch, so many further choices of quorums and immutable symbols are drawn.
+const DRAWS_PER_BATCH: usize = 4;
+
+/// The sizes that are wanted of an instance. The axioms may force others.
+#[derive(Clone, Copy)]
+pub(super) struct Shape {
+    pub(super) nodes: usize,
+    /// The size of each sort without an order, such as values.
+    pub(super) values: usize,
+    /// The size of each ordered sort, such as terms.
+    pub(super) numbers: usize,
+    /// True if the quorums are majorities, as far as the axioms allow.
+    pub(super) prefers_majorities: bool,
+}
+
+/// An instance with its moves, and with a bit for each goal.
+pub(super) struct Model<'a> {
+    pub(super) instance: Instance<'a>,
+    pub(super) transitions: Transitions,
+    goals: Vec<Bit>,
+}
+
+/// A run that ends in a goal.
+#[derive(Clone)]
+struct Found {
+    /// An index into [`Search::models`].
+    model: usize,
+    trace: Trace,
+}
+
+pub(super) struct Search<'a> {
+    system: &'a System,
+    /// Sizes that the axioms allow.
+    least: &'a [usize],
+    /// True if only such runs count in which each set of nodes, such as `honest`, is mixed.
+    needs_mixed_nodes: bool,
+    rng: Rng,
+    pub(super) goals: Vec<Goal>,
+    found: Vec<Option<Found>>,
+    /// For each written run, how many of its first steps have been found to be possible.
+    pub(super) possible_steps: Vec<usize>,
+    pub(super) models: Vec<Model<'a>>,
+}
+
+impl<'a> Search<'a> {
+    pub(super) fn new(system: &'a System, least: &'a [usize], needs_mixed_nodes: bool) -> Self {
+        Self {
+            system,
+            least,
+            needs_mixed_nodes,
+            rng: Rng::with_seed(0),
+            goals: Vec::new(),
+            found: Vec::new(),
+            possible_steps: vec![0; system.runs.len()],
+            models: Vec::new(),
+        }
+    }
+
+    pub(super) fn add_goals(&mut self, goals: impl IntoIterator<Item = Goal>) {
+        self.goals.extend(goals);
+        self.found.resize(self.goals.len(), None);
+    }
+
+    pub(super) fn has_reached(&self, goal: &Goal) -> bool {
+        let mut goals = self.goals.iter().zip(&self.found);
+        goals.any(|(known, found)| known == goal && found.is_some())
+    }
+
+    /// A run that ends in a goal, and from which no step can be dropped.
+    pub(super) fn run_to(&mut self, goal: &Goal) -> Option<(&mut Model<'a>, Trace)> {
+        let index = self.goals.iter().position(|known| known == goal)?;
+        let Found { model, trace } = self.found[index].clone()?;
+        let model = &mut self.models[model];
+        let trace = model.shorten(trace, model.goals[index]);
+        Some((model, trace))
+    }
+
+    /// Tries instances of these shapes until the search `is_done`. One that is too large is skipped.
+    pub(super) fn explore(&mut self, shapes: &[Shape], is_done: &dyn Fn(&Self) -> bool) {
+        for shape in shapes {
+            if is_done(self) {
+                return;
+            }
+            let Ok(Some((model, axioms))) = self.prepare(*shape) else {
+                continue;
+            };
+            let goals = model.goals.len();
+            let rng = self.rng.fork();
+            let mut simulation = Simulation::new(&model.instance, &model.transitions, goals, rng);
+            self.models.push(model);
+            self.follow_written_runs(&mut simulation);
+            self.simulate(*shape, axioms, simulation, is_done);
+        }
+    }
+
+    /// Returns `None` if the runs of this instance would not count.
+    fn prepare(&self, shape: Shape) -> Result<Option<(Model<'a>, Axioms)>, TooLarge> {
+        let sorts = self.system.vocabulary.sorts.iter().enumerate();
+        let wanted = sorts.map(|(id, sort)| match sort {
+            _ if id == NODE => shape.nodes,
+            _ if sort.is_enumeration() => sort.values.len(),
+            _ if sort.is_ordered => shape.numbers,
+            _ => shape.values,
+        });
+        let sizes = axioms::fit(self.system, self.least, &wanted.collect::<Vec<_>>());
+        let mut instance = Instance::new(self.system, &sizes)?;
+        let mut axioms = Axioms::new(&mut instance)?;
+        if self.needs_mixed_nodes && (sizes[NODE] < 2 || !axioms.can_mix_nodes(&mut instance)) {
+            return Ok(None);
+        }
+        let transitions = Transitions::new(&mut instance)?;
+        let goals = self
+            .goals
+            .iter()
+            .map(|it| it.bit(&mut instance, &transitions));
+        let goals = goals.collect::<Result<_, _>>()?;
+        let model = Model {
+            instance,
+            transitions,
+            goals,
+        };
+        Ok(Some((model, axioms)))
+    }
+
+    /// Looks for each written run in the latest instance, and for every goal that it can end in.
+    fn follow_written_runs(&mut self, simulation: &mut Simulation) {
+        let latest = self.models.len() - 1;
+        let model = &mut self.models[latest];
+        for (run, possible_steps) in self.system.runs.iter().zip(&mut self.possible_steps) {
+            let Ok(mut axioms) = Axioms::new(&mut model.instance) else {
+                return;
+            };
+            if self.needs_mixed_nodes {
+                for literal in axioms.mixed_nodes(&mut model.instance, &mut self.rng) {
+                    axioms.sat.add_clause([literal]);
+                }
+            }
+            let mut runs = Unrolling::new(axioms.sat, &model.instance.circuit, &model.transitions);
+            let mut traces = Vec::new();
+            for (count, (action, _)) in (1..).zip(&run.steps) {
+                runs.take(*action);
+                let Some(trace) = runs.ending_in(Bit::TRUE) else {
+                    traces.clear();
+                    break;
+                };
+                *possible_steps = count.max(*possible_steps);
+                traces = vec![trace];
+            }
+            let is_possible = !traces.is_empty();
+            for (goal, found) in model.goals.iter().zip(&self.found) {
+                if is_possible && found.is_none() {
+                    traces.extend(runs.ending_in(*goal));
+                }
+            }
+            for trace in traces {
+                // The solver is not believed. Only what the run does when it is replayed counts.
+                let state = model.replay(&trace, &mut |steps, wires| {
+                    for (goal, found) in model.goals.iter().zip(&mut self.found) {
+                        if goal.read(wires) != 0 {
+                            let mut trace = trace.clone();
+                            trace.moves.truncate(steps);
+                            found.get_or_insert(Found {
+                                model: latest,
+                                trace,
+                            });
+                        }
+                    }
+                });
+                simulation.add_origin(trace, state);
+            }
+        }
+    }
+
+    fn simulate(
+        &mut self,
+        shape: Shape,
+        mut axioms: Axioms,
+        mut simulation: Simulation,
+        is_done: &dyn Fn(&Self) -> bool,
+    ) {
+        let latest = self.models.len() - 1;
+        let work = self.models[latest].instance.circuit.wires() * simulation::STEPS;
+        for _ in 0..(WORK_MAX / work).clamp(1, BATCHES_MAX) {
+            if is_done(self) {
+                return;
+            }
+            let model = &mut self.models[latest];
+            for _ in 0..DRAWS_PER_BATCH {
+                let instance = &mut model.instance;
+                if let Some(drawn) = axioms.draw(instance, shape.prefers_majorities, &mut self.rng)
+                {
+                    let trace = model.begin(&drawn);
+                    let state = trace.start.to_vec();
+                    simulation.add_origin(trace, state);
+                }
+            }
+            let mut reached = |goal: usize, trace: &Trace| {
+                self.found[goal].get_or_insert_with(|| Found {
+                    model: latest,
+                    trace: trace.clone(),
+                });
+            };
+            simulation.run_batch(
+                &model.instance,
+                &model.transitions,
+                &model.goals,
+                &mut reached,
+            );
+        }
+    }
+}
+
+impl Model<'_> {
+    /// The run without a step, for some truths of the immutable atoms.
+    fn begin(&self, immutable: &[bool]) -> Trace {
+        let mut wires = Vec::new();
+        self.instance
+            .circuit
+            .evaluate(&in_all_lanes(immutable), &mut wires);
+        let initial = self.transitions.initial.iter();
+        Trace {
+            start: initial.map(|it| it.read(&wires) != 0).collect(),
+            moves: Vec::new(),
+        }
+    }
+
+    /// Shows `visit` each state of a run: the number of steps so far, and the wires, which are the
+    /// same in all lanes. Returns the last state.
+    pub(super) fn replay(
+        &self,
+        trace: &Trace,
+        visit: &mut dyn FnMut(usize, &[Lanes]),
+    ) -> Vec<bool> {
+        let (mut states, mut wires) = (in_all_lanes(&trace.start), Vec::new());
+        for steps in 0..=trace.moves.len() {
+            self.instance.circuit.evaluate(&states, &mut wires);
+            visit(steps, &wires);
+            if let Some(next) = trace.moves.get(steps) {
+                let next = &self.transitions.moves[*next];
+                next.apply(next.is_enabled.read(&wires), &wires, &mut states);
+            }
+        }
+        of_lane(&states, 0)
+    }
+
+    /// Drops ever smaller parts of a run, as long as the rest still reaches the goal.
+    fn shorten(&self, mut trace: Trace, goal: Bit) -> Trace {
+        let mut width = trace.moves.len().div_ceil(2);
+        while width > 0 {
+            let mut offsets = (0..trace.moves.len()).step_by(width * LANES);
+            match offsets.find_map(|offset| self.without_a_part(&trace, goal, offset, width)) {
+                Some(shorter) => trace = shorter,
+                None => width /= 2,
+            }
+        }
+        trace
+    }
+
+    /// Lets each lane skip another part of `width` moves, from `offset` on, and also the moves that
+    /// this makes impossible. Returns the shortest such run that reaches the goal in fewer steps.
+    fn without_a_part(&self, of: &Trace, goal: Bit, offset: usize, width: usize) -> Option<Trace> {
+        let (mut states, mut wires) = (in_all_lanes(&of.start), Vec::new());
+        let (mut taken, mut has_arrived) = (vec![Vec::new(); LANES], 0);
+        for place in 0..=of.moves.len() {
+            self.instance.circuit.evaluate(&states, &mut wires);
+            has_arrived |= goal.read(&wires);
+            let Some(index) = of.moves.get(place) else {
+                break;
+            };
+            let skipping = place.checked_sub(offset).map(|it| it / width);
+            let skipping = skipping.filter(|it| *it < LANES).map_or(0, |it| 1 << it);
+            let next = &self.transitions.moves[*index];
+            let lanes = next.is_useful.read(&wires) & !skipping & !has_arrived;
+            next.apply(lanes, &wires, &mut states);
+            each_lane(lanes).for_each(|lane| taken[lane].push(*index));
+        }
+        let runs = each_lane(has_arrived).map(|lane| &taken[lane]);
+        let moves = runs.min_by_key(|it| it.len())?.clone();
+        let start = Rc::clone(&of.start);
+        (moves.len() < of.moves.len()).then_some(Trace { start, moves })
+    }
+}

@@ -1,0 +1,179 @@
+//! The initial state and the moves of an instance.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::rc::Rc;
+
+use super::circuit::{Bit, Lanes};
+use super::instance::{Instance, TooLarge, rows};
+use crate::logic::{Action, Assigned, Extent, Kind, Update};
+
+/// An action with a value for each parameter.
+pub(super) struct Move {
+    pub(super) action: usize,
+    pub(super) arguments: Vec<usize>,
+    /// The guards hold.
+    pub(super) is_enabled: Bit,
+    /// The guards hold, and the move changes the state.
+    pub(super) is_useful: Bit,
+    /// The atoms that the move may change, each with its new truth.
+    pub(super) changes: Vec<(usize, Bit)>,
+}
+
+impl Move {
+    /// Makes the move in some lanes. `wires` are those of the states before any lane has moved.
+    pub(super) fn apply(&self, lanes: Lanes, wires: &[Lanes], states: &mut [Lanes]) {
+        for (atom, truth) in &self.changes {
+            states[*atom] = states[*atom] & !lanes | truth.read(wires) & lanes;
+        }
+    }
+}
+
+/// A run of an instance.
+#[derive(Clone)]
+pub(super) struct Trace {
+    /// The initial state, which includes the immutable symbols and the quorums.
+    pub(super) start: Rc<[bool]>,
+    /// Indices into [`Transitions::moves`].
+    pub(super) moves: Vec<usize>,
+}
+
+pub(super) struct Transitions {
+    /// The truth of each atom in the initial state. These bits read only what is immutable.
+    pub(super) initial: Vec<Bit>,
+    /// The moves, except those whose guards are false whatever the state.
+    pub(super) moves: Vec<Move>,
+    /// The moves of each action.
+    pub(super) of_action: Vec<Range<usize>>,
+}
+
+impl Transitions {
+    pub(super) fn new(instance: &mut Instance<'_>) -> Result<Self, TooLarge> {
+        let mut transitions = Self {
+            initial: initial_state(instance)?,
+            moves: Vec::new(),
+            of_action: Vec::new(),
+        };
+        for (index, action) in instance.system.actions.iter().enumerate() {
+            let first = transitions.moves.len();
+            for arguments in instance.rows(&action.parameters) {
+                let found = Move::new(instance, (index, action), arguments)?;
+                transitions.moves.extend(found);
+            }
+            transitions.of_action.push(first..transitions.moves.len());
+        }
+        Ok(transitions)
+    }
+}
+
+impl Move {
+    fn new(
+        instance: &mut Instance<'_>,
+        (index, action): (usize, &Action),
+        arguments: Vec<usize>,
+    ) -> Result<Option<Self>, TooLarge> {
+        instance.spend(arguments.len())?;
+        instance.bind(&action.parameters, &arguments);
+        let guards = action.guards.iter().map(|guard| &guard.formula);
+        let is_enabled = instance.have_truth(guards, true)?;
+        if is_enabled == Bit::FALSE {
+            return Ok(None);
+        }
+        let mut changes = written(instance, &action.updates, Bit::input)?;
+        changes.retain(|atom, truth| *truth != Bit::input(*atom));
+        let mut differs = Bit::FALSE;
+        for (atom, after) in &changes {
+            let before = Bit::input(*atom);
+            let flips = instance.circuit.choose(before, !*after, *after);
+            differs = instance.circuit.or(differs, flips);
+        }
+        Ok(Some(Self {
+            action: index,
+            arguments,
+            is_enabled,
+            is_useful: instance.circuit.and(is_enabled, differs),
+            changes: changes.into_iter().collect(),
+        }))
+    }
+}
+
+fn initial_state(instance: &mut Instance<'_>) -> Result<Vec<Bit>, TooLarge> {
+    let system = instance.system;
+    let mut state: Vec<Bit> = (0..instance.atoms).map(Bit::input).collect();
+    for (symbol, table) in system.vocabulary.symbols.iter().zip(&instance.symbols) {
+        for (row, atom) in table.rows().filter(|_| symbol.kind != Kind::Immutable) {
+            state[atom] = Bit::constant(symbol.is_function && row.last() == Some(&0));
+        }
+    }
+    for (atom, truth) in written(instance, &system.init, |atom| state[atom])? {
+        state[atom] = truth;
+    }
+    Ok(state)
+}
+
+/// The new truth of each atom that some updates may write. `old` is the truth of an atom before.
+fn written(
+    instance: &mut Instance<'_>,
+    updates: &[Update],
+    old: impl Fn(usize) -> Bit,
+) -> Result<BTreeMap<usize, Bit>, TooLarge> {
+    let mut written = BTreeMap::new();
+    for update in updates {
+        let condition = instance.truth(&update.condition)?;
+        for patterns in instance.rows(&update.patterns) {
+            instance.bind(&update.patterns, &patterns);
+            let values = new_values(instance, update)?;
+            for (arguments, are_these) in instance.cases(&update.arguments)? {
+                let applies = instance.circuit.and(condition, are_these);
+                for first in covered_atoms(instance, update, &arguments) {
+                    instance.spend(values.len())?;
+                    for (atom, value) in (first..).zip(&values) {
+                        let truth = written.entry(atom).or_insert_with(|| old(atom));
+                        *truth = instance.circuit.choose(applies, *value, *truth);
+                    }
+                }
+            }
+        }
+    }
+    Ok(written)
+}
+
+/// The new truth of a relation's atom, or that of each result of a function.
+fn new_values(instance: &mut Instance<'_>, update: &Update) -> Result<Vec<Bit>, TooLarge> {
+    match &update.value {
+        Assigned::Formula(formula) => Ok(vec![instance.truth(formula)?]),
+        Assigned::Term(term) => {
+            let results = instance.symbols[update.symbol].shape[update.arguments.len()];
+            let mut values = vec![Bit::FALSE; results];
+            for (row, is_result) in instance.cases([term])? {
+                values[row[0]] = is_result;
+            }
+            Ok(values)
+        }
+    }
+}
+
+/// The atoms that an update writes for these arguments: a range of them for a fact with `..`, and
+/// otherwise one. For a function, that is the atom of the result 0.
+fn covered_atoms(instance: &Instance<'_>, update: &Update, arguments: &[usize]) -> Vec<usize> {
+    let table = &instance.symbols[update.symbol];
+    let columns = &instance.system.vocabulary.symbols[update.symbol].columns;
+    let ranges = columns.iter().enumerate().map(|(place, column)| {
+        let value = arguments.get(place).copied().unwrap_or(0);
+        match column.extent {
+            Extent::Exact => value..value + 1,
+            Extent::UpTo => 0..value + 1,
+            Extent::From => value..table.shape[place],
+        }
+    });
+    let ranges: Vec<Range<usize>> = ranges.collect();
+    let offsets = rows(ranges.iter().map(Range::len).collect());
+    let atoms = offsets.map(|offsets| {
+        let row = offsets
+            .iter()
+            .zip(&ranges)
+            .map(|(it, range)| range.start + it);
+        table.atom(&row.collect::<Vec<_>>())
+    });
+    atoms.collect()
+}

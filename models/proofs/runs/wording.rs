@@ -1,0 +1,232 @@
+//! Tells a run: the cluster, the steps with their effects, and what holds at the end.
+
+use super::Run;
+use super::circuit::{Bit, Lanes, in_all_lanes, of_lane};
+use super::goals::Goal;
+use super::instance::{Table, members};
+use super::search::Model;
+use super::transitions::{Move, Trace};
+use crate::logic::{Extent, Formula, Kind, NODE, SortId, Symbol, SymbolId, VariableId};
+use crate::source::Source;
+
+/// The width at which a list is wrapped.
+const WIDTH: usize = 96;
+
+/// Tells a run that ends in a goal. A run for an action ends with a step of that action.
+pub(super) fn tell(source: &Source, model: &mut Model<'_>, mut trace: Trace, goal: &Goal) -> Run {
+    let system = model.instance.system;
+    let state = model.replay(&trace, &mut |_, _| {});
+    let (about, ending) = match goal {
+        Goal::Action(action) | Goal::Guards { action, .. } => {
+            let wires = model.wires(&state);
+            let mut moves = model.transitions.of_action[*action].clone();
+            let bits = |it: &usize| &model.transitions.moves[*it];
+            let useful = moves
+                .clone()
+                .find(|it| bits(it).is_useful.read(&wires) != 0);
+            let enabled = moves.find(|it| bits(it).is_enabled.read(&wires) != 0);
+            trace.moves.extend(useful.or(enabled));
+            (&system.actions[*action].name, String::new())
+        }
+        Goal::Premise(premise) => {
+            let name = &system.invariants[premise.promise].formula.name;
+            let values = model.witnesses(&premise.variables, &premise.formula, &state);
+            let text = system.text(&premise.formula);
+            let ending = format!("\n\nThen a premise of `{name}` holds{values}:\n    {text}");
+            (name, ending)
+        }
+        Goal::Broken(index) => {
+            let formula = &system.invariants[*index].formula;
+            let values =
+                model.witnesses(&formula.variables, &formula.body.clone().negated(), &state);
+            let (name, place) = (&formula.name, source.place(formula.span));
+            let text = source.quote(formula.span);
+            let ending = format!("\n\nThen `{name}` ({place}) is false{values}:\n    {text}");
+            (name, ending)
+        }
+    };
+    let mut states = Vec::new();
+    model.replay(&trace, &mut |_, wires| {
+        states.push(of_lane(&wires[1..=model.instance.atoms], 0));
+    });
+    let moves = trace.moves.iter().map(|it| &model.transitions.moves[*it]);
+    let mut text = model.cluster(&trace.start);
+    for ((number, step), states) in (1..).zip(moves.clone()).zip(states.windows(2)) {
+        let gap = if number == 1 { "\n\n" } else { "\n" };
+        let head = format!("{number:>3}. {}", model.call(step));
+        let effects = model.effects(&states[0], &states[1], goal);
+        text += &format!("{gap}{}", wrap(&head, &effects));
+    }
+    let sorts = system.vocabulary.sorts.iter().map(|sort| sort.name.clone());
+    let steps = moves.map(|it| (system.actions[it.action].name.clone(), it.arguments.clone()));
+    Run {
+        about: about.clone(),
+        sizes: sorts.zip(model.instance.sizes.iter().copied()).collect(),
+        steps: steps.collect(),
+        text: text + &ending,
+    }
+}
+
+impl Model<'_> {
+    fn wires(&self, state: &[bool]) -> Vec<Lanes> {
+        let mut wires = Vec::new();
+        self.instance
+            .circuit
+            .evaluate(&in_all_lanes(state), &mut wires);
+        wires
+    }
+
+    /// Words such as " for N = n0", with values for which a formula holds in a state.
+    fn witnesses(&mut self, variables: &[VariableId], formula: &Formula, state: &[bool]) -> String {
+        self.instance.renew_budget();
+        let truths: Vec<Bit> = self.instance.truths(variables, formula).unwrap_or_default();
+        let wires = self.wires(state);
+        let mut rows = self.instance.rows(variables).zip(truths);
+        match rows.find(|(_, truth)| truth.read(&wires) != 0) {
+            Some((row, _)) if !row.is_empty() => format!(" for {}", self.bindings(variables, &row)),
+            Some(_) | None => String::new(),
+        }
+    }
+
+    fn member(&self, sort: SortId, number: usize) -> String {
+        self.instance.system.vocabulary.member(sort, number)
+    }
+
+    fn bindings(&self, variables: &[VariableId], row: &[usize]) -> String {
+        let bindings = variables.iter().zip(row).map(|(variable, value)| {
+            let variable = &self.instance.system.vocabulary.variables[*variable];
+            format!("{} = {}", variable.name, self.member(variable.sort, *value))
+        });
+        bindings.collect::<Vec<_>>().join(", ")
+    }
+
+    fn call(&self, step: &Move) -> String {
+        let action = &self.instance.system.actions[step.action];
+        let arguments = self.bindings(&action.parameters, &step.arguments);
+        format!("{}({arguments})", action.name)
+    }
+
+    /// The sorts, the immutable symbols and the quorums.
+    fn cluster(&self, state: &[bool]) -> String {
+        let (instance, system) = (&self.instance, self.instance.system);
+        let sorts = system
+            .vocabulary
+            .sorts
+            .iter()
+            .zip(&instance.sizes)
+            .enumerate();
+        let sorts = sorts.map(|(id, (sort, size))| {
+            let members: Vec<String> = (0..*size).map(|it| self.member(id, it)).collect();
+            format!("{} = {{{}}}", sort.name, members.join(","))
+        });
+        let mut lines = vec![wrap("sorts", &sorts.collect::<Vec<_>>())];
+        for (id, symbol) in system.vocabulary.symbols.iter().enumerate() {
+            let rows = instance.symbols[id].rows().filter(|it| state[it.1]);
+            let atoms: Vec<String> = rows.map(|it| self.atom(id, &it.0, "=")).collect();
+            if symbol.kind == Kind::Immutable && !atoms.is_empty() {
+                lines.push(wrap("immutable", &atoms));
+            }
+        }
+        for (kind, table) in system.quorums.iter().zip(&instance.quorums) {
+            let sets = self.least_quorums(&kind.parameters, table, state);
+            lines.push(wrap(&format!("quorum {}", kind.name), &sets));
+        }
+        lines.join("\n")
+    }
+
+    /// The quorums that include no other, since only those matter.
+    fn least_quorums(&self, parameters: &[SortId], table: &Table, state: &[bool]) -> Vec<String> {
+        let least = table.rows().filter_map(|(row, atom)| {
+            let (set, arguments) = row.split_last()?;
+            let includes = |other: usize| other & set == other && state[atom - set + other];
+            if !state[atom] || (0..*set).any(includes) {
+                return None;
+            }
+            let nodes: Vec<String> = members(*set).map(|it| self.member(NODE, it)).collect();
+            let arguments = parameters.iter().zip(arguments);
+            let arguments = arguments.map(|(sort, it)| self.member(*sort, *it) + ":");
+            Some(format!(
+                "{}{{{}}}",
+                arguments.collect::<String>(),
+                nodes.join(",")
+            ))
+        });
+        least.collect()
+    }
+
+    /// What a step has changed. Ghosts are left out, except those that the goal speaks of.
+    fn effects(&self, before: &[bool], after: &[bool], goal: &Goal) -> Vec<String> {
+        let system = self.instance.system;
+        let mut mentioned = Vec::new();
+        if let Goal::Broken(index) = goal {
+            let formula = &system.invariants[*index].formula.body;
+            formula.mentions(&mut |it| mentioned.push(it.symbol));
+        }
+        let mut effects = Vec::new();
+        for (id, symbol) in system.vocabulary.symbols.iter().enumerate() {
+            if symbol.kind == Kind::Ghost && !mentioned.contains(&id) {
+                continue;
+            }
+            let table = &self.instance.symbols[id];
+            let changed = || {
+                table
+                    .rows()
+                    .filter(|(_, atom)| before[*atom] != after[*atom])
+            };
+            // Of a fact with `..`, only the row that was emitted is shown, and not its whole range.
+            let implied = changed().flat_map(|it| implied_atoms(symbol, table, &it.0));
+            let implied: Vec<usize> = implied.collect();
+            for (row, atom) in changed().filter(|it| !implied.contains(&it.1)) {
+                let text = self.atom(id, &row, ":=");
+                match (symbol.kind, symbol.is_function) {
+                    (Kind::Fact, _) => effects.push(format!("emit {text}")),
+                    (_, true) => effects.extend(after[atom].then_some(text)),
+                    (_, false) => effects.push(format!("{text} := {}", after[atom])),
+                }
+            }
+        }
+        effects
+    }
+
+    /// A row of a symbol. For a function, `sign` stands before the result.
+    fn atom(&self, symbol: SymbolId, row: &[usize], sign: &str) -> String {
+        let symbol = &self.instance.system.vocabulary.symbols[symbol];
+        let values = symbol.columns.iter().zip(row);
+        let mut values: Vec<String> = values.map(|(it, n)| self.member(it.sort, *n)).collect();
+        let result = values.pop_if(|_| symbol.is_function);
+        let mut text = symbol.name.clone();
+        if !values.is_empty() {
+            text += &format!("({})", values.join(", "));
+        }
+        result.map_or(text.clone(), |result| format!("{text} {sign} {result}"))
+    }
+}
+
+/// A heading, with a list after it that goes on in further lines if need be.
+fn wrap(heading: &str, items: &[String]) -> String {
+    let mut lines = vec![heading.to_owned()];
+    for (place, item) in items.iter().enumerate() {
+        let last = lines.len() - 1;
+        lines[last] += if place == 0 { ":" } else { ";" };
+        if lines[last].len() + item.len() < WIDTH {
+            lines[last] += &format!(" {item}");
+        } else {
+            lines.push(format!("         {item}"));
+        }
+    }
+    lines.join("\n")
+}
+
+/// The neighbours of a fact's row that are true whenever it is, because a column has `..`.
+fn implied_atoms(symbol: &Symbol, table: &Table, row: &[usize]) -> Vec<usize> {
+    let columns = symbol.columns.iter().enumerate();
+    let implied = columns.filter_map(|(place, column)| {
+        let value = match column.extent {
+            Extent::Exact => None,
+            Extent::UpTo => row[place].checked_sub(1),
+            Extent::From => Some(row[place] + 1).filter(|it| *it < table.shape[place]),
+        };
+        Some(table.atom(&[&row[..place], &[value?], &row[place + 1..]].concat()))
+    });
+    implied.collect()
+}

@@ -1,0 +1,88 @@
+//! A `run` of a proof names only its actions. The SAT solver finds their arguments.
+
+use std::collections::BTreeMap;
+
+use batsat::Lit;
+
+use super::circuit::{Bit, Circuit};
+use super::sat::Sat;
+use super::transitions::{Trace, Transitions};
+
+/// All runs of an instance that take certain actions, in a solver.
+pub(super) struct Unrolling<'a> {
+    sat: Sat,
+    circuit: &'a Circuit,
+    transitions: &'a Transitions,
+    start: Vec<Lit>,
+    state: Vec<Lit>,
+    /// Each move of each step, with the literal that says that it is taken.
+    choices: Vec<(usize, Lit)>,
+}
+
+impl<'a> Unrolling<'a> {
+    /// The runs without a step. `sat` holds what is assumed about the immutable atoms.
+    pub(super) fn new(mut sat: Sat, circuit: &'a Circuit, transitions: &'a Transitions) -> Self {
+        let initial = transitions.initial.iter();
+        let start: Vec<Lit> = initial.map(|it| sat.literal(circuit, *it)).collect();
+        sat.begin_copy(&start);
+        Self {
+            sat,
+            circuit,
+            transitions,
+            state: start.clone(),
+            start,
+            choices: Vec::new(),
+        }
+    }
+
+    /// Extends the runs by a step of an action.
+    pub(super) fn take(&mut self, action: usize) {
+        let sat = &mut self.sat;
+        // For each atom that the step may change, its new literal and the moves that write it.
+        let mut written: BTreeMap<usize, (Lit, Vec<Lit>)> = BTreeMap::new();
+        let (mut choices, mut has_chosen) = (Vec::new(), sat.falsity());
+        for index in self.transitions.of_action[action].clone() {
+            let step = &self.transitions.moves[index];
+            let is_enabled = sat.literal(self.circuit, step.is_enabled);
+            if is_enabled == sat.falsity() {
+                continue;
+            }
+            let choice = sat.fresh();
+            sat.add_clause([!choice, is_enabled]);
+            // At most one move is taken: none after one that was.
+            let had_chosen = std::mem::replace(&mut has_chosen, sat.fresh());
+            sat.add_clause([!choice, !had_chosen]);
+            sat.add_clause([!choice, has_chosen]);
+            sat.add_clause([!had_chosen, has_chosen]);
+            for (atom, truth) in &step.changes {
+                let truth = sat.literal(self.circuit, *truth);
+                let entry = written.entry(*atom);
+                let (new, writers) = entry.or_insert_with(|| (sat.fresh(), Vec::new()));
+                sat.add_clause([!choice, !truth, *new]);
+                sat.add_clause([!choice, truth, !*new]);
+                writers.push(choice);
+            }
+            choices.push(choice);
+            self.choices.push((index, choice));
+        }
+        sat.add_clause(choices);
+        for (atom, (new, writers)) in written {
+            let old = std::mem::replace(&mut self.state[atom], new);
+            sat.add_clause([writers.as_slice(), &[old, !new]].concat());
+            sat.add_clause([writers.as_slice(), &[!old, new]].concat());
+        }
+        sat.begin_copy(&self.state);
+    }
+
+    /// One of the runs in whose last state a bit is true.
+    pub(super) fn ending_in(&mut self, goal: Bit) -> Option<Trace> {
+        let goal = self.sat.literal(self.circuit, goal);
+        self.sat.solve(&[goal])?.then(|| {
+            let taken = self.choices.iter().filter(|it| self.sat.is_true(it.1));
+            Trace {
+                start: self.start.iter().map(|it| self.sat.is_true(*it)).collect(),
+                moves: taken.map(|it| it.0).collect(),
+            }
+        })
+    }
+}
