@@ -32,7 +32,7 @@ use crate::logic::{System, WrittenRun};
 use crate::prover::{Cause, Failure};
 use crate::source::Source;
 use goals::Goal;
-use search::{Search, Shape};
+use search::{Purpose, Search, Shape};
 
 const fn shape(nodes: usize, values: usize, numbers: usize, prefers_majorities: bool) -> Shape {
     Shape {
@@ -45,11 +45,10 @@ const fn shape(nodes: usize, values: usize, numbers: usize, prefers_majorities: 
 
 /// The instances in which evidence is sought. The last is for specifications that are too large for
 /// the others.
-const FOR_EVIDENCE: [Shape; 5] = [
+const FOR_EVIDENCE: [Shape; 4] = [
     shape(3, 2, 3, false),
     shape(3, 3, 4, false),
     shape(5, 2, 3, false),
-    shape(3, 2, 6, false),
     shape(2, 2, 2, false),
 ];
 
@@ -62,6 +61,18 @@ const FOR_BUGS: [Shape; 6] = [
     shape(3, 3, 4, false),
     shape(4, 2, 3, true),
 ];
+
+/// Instances in which random runs would get lost. They are tried last, if the proof has written runs.
+const FOR_WRITTEN_RUNS: [Shape; 3] = [
+    shape(3, 2, 5, true),
+    shape(3, 2, 7, true),
+    shape(2, 7, 7, true),
+];
+
+fn shapes(system: &System, first: &[Shape]) -> Vec<Shape> {
+    let last = FOR_WRITTEN_RUNS.iter().filter(|_| !system.runs.is_empty());
+    first.iter().chain(last).copied().collect()
+}
 
 /// A sequence of actions from the initial state of a small cluster. Prints as the cluster, each step
 /// with its effects, and what holds at the end.
@@ -85,14 +96,14 @@ impl fmt::Display for Run {
 /// Looks for runs that break a promise or, failing that, another invariant. `least` are sizes of the
 /// sorts that the axioms allow.
 pub(crate) fn refute(source: &Source, system: &System, least: &[usize]) -> Vec<Failure> {
-    let mut search = Search::new(system, least, false);
+    let mut search = Search::new(system, least, Purpose::Refutation);
     // The other goals draw the runs to where something happens. So does a false invariant, which is
     // often the first half of a broken promise.
     search.add_goals(Goal::evidence(system));
     search.add_goals(broken_promises(system));
     let others = (0..system.invariants.len()).filter(|it| !system.invariants[*it].is_safety);
     search.add_goals(others.map(Goal::Broken));
-    search.explore(&FOR_BUGS, &|it| {
+    search.explore(&shapes(system, &FOR_BUGS), &|it| {
         broken_promises(system).any(|goal| it.has_reached(&goal))
     });
     broken(source, system, &mut search)
@@ -146,11 +157,11 @@ impl<'a> Evidence<'a> {
             needed.iter().all(|goal| search.has_reached(goal))
                 && written.all(|(run, possible)| run.steps.len() == *possible)
         };
-        let mut search = Search::new(system, least, true);
+        let mut search = Search::new(system, least, Purpose::Evidence);
         search.add_goals(needed.iter().cloned());
         // The runs share no code with the prover, so a broken promise here would show its bug.
         search.add_goals(broken_promises(system));
-        search.explore(&FOR_EVIDENCE, &is_complete);
+        search.explore(&shapes(system, &FOR_EVIDENCE), &is_complete);
         // A second try follows each guard of the missing actions. That leads the runs towards them,
         // and shows which guard is in the way.
         for (action, it) in system.actions.iter().enumerate() {
@@ -159,7 +170,7 @@ impl<'a> Evidence<'a> {
                 search.add_goals(counts.map(|count| Goal::Guards { action, count }));
             }
         }
-        search.explore(&FOR_EVIDENCE, &is_complete);
+        search.explore(&shapes(system, &FOR_EVIDENCE), &is_complete);
         Self {
             source,
             system,

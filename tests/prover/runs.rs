@@ -346,3 +346,18 @@ fn a_written_run_is_not_believed() {
     let unknown = Specification::from_text("small", ELECTION.0, "run [a] grant, wins").prove();
     assert!(unknown.unwrap_err().message.contains("`win`"));
 }
+
+/// Random runs find only a false invariant here: the promise needs three elections to break.
+#[test]
+fn a_written_run_shows_figure_8_of_raft() {
+    let text = include_str!("../../models/protocols/consensus/raft/raft.spec");
+    let text = edited(text, " & u = term(n)\n", "\n");
+    let election = "advance, campaign, advance, grant, win";
+    let run = format!(
+        "run [figure_8] {election}, send, propose, store, {election}, propose, resign, {election},
+            send, send, store, acknowledge, acknowledge, decide, apply"
+    );
+    let report = prove(&text, &run);
+    assert_eq!(report.verdict(), Verdict::Unsafe, "{report}");
+    assert_eq!(report.failures[0].formula, "write_stays");
+}

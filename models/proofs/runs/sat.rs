@@ -5,7 +5,7 @@ use batsat::{Callbacks, ClauseKind, Lit, Solver, SolverInterface, SolverOpts, lb
 use super::circuit::{Bit, Circuit};
 
 /// The solver leaves a question open after this many conflicts.
-const CONFLICTS_MAX: u64 = 20_000;
+const CONFLICTS_MAX: u64 = 5_000;
 
 #[derive(Default)]
 struct Conflicts(u64);

@@ -47,12 +47,40 @@ struct Found {
     trace: Trace,
 }
 
+impl Found {
+    fn new(model: usize, trace: &Trace, steps: usize) -> Self {
+        let mut trace = trace.clone();
+        trace.moves.truncate(steps);
+        Self { model, trace }
+    }
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// To show that a proof says something. Only such runs count in which each set of nodes, such
+    /// as `honest`, has some nodes and lacks some.
+    Evidence,
+    /// To break a promise.
+    Refutation,
+}
+
+impl Purpose {
+    /// True if the goal is sought for its own sake. The others only guide the random runs, and the
+    /// solver would take long to show that a written run cannot end in them.
+    fn includes(self, system: &System, goal: &Goal) -> bool {
+        match goal {
+            Goal::Action(_) | Goal::Premise(_) => self == Self::Evidence,
+            Goal::Broken(index) => self == Self::Refutation && system.invariants[*index].is_safety,
+            Goal::Guards { .. } => false,
+        }
+    }
+}
+
 pub(super) struct Search<'a> {
     system: &'a System,
     /// Sizes that the axioms allow.
     least: &'a [usize],
-    /// True if only such runs count in which each set of nodes, such as `honest`, is mixed.
-    needs_mixed_nodes: bool,
+    purpose: Purpose,
     rng: Rng,
     pub(super) goals: Vec<Goal>,
     found: Vec<Option<Found>>,
@@ -62,11 +90,11 @@ pub(super) struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    pub(super) fn new(system: &'a System, least: &'a [usize], needs_mixed_nodes: bool) -> Self {
+    pub(super) fn new(system: &'a System, least: &'a [usize], purpose: Purpose) -> Self {
         Self {
             system,
             least,
-            needs_mixed_nodes,
+            purpose,
             rng: Rng::with_seed(0),
             goals: Vec::new(),
             found: Vec::new(),
@@ -124,7 +152,8 @@ impl<'a> Search<'a> {
         let sizes = axioms::fit(self.system, self.least, &wanted.collect::<Vec<_>>());
         let mut instance = Instance::new(self.system, &sizes)?;
         let mut axioms = Axioms::new(&mut instance)?;
-        if self.needs_mixed_nodes && (sizes[NODE] < 2 || !axioms.can_mix_nodes(&mut instance)) {
+        let is_varied = sizes[NODE] > 1 && axioms.can_mix_nodes(&mut instance);
+        if self.purpose == Purpose::Evidence && !is_varied {
             return Ok(None);
         }
         let transitions = Transitions::new(&mut instance)?;
@@ -141,7 +170,7 @@ impl<'a> Search<'a> {
         Ok(Some((model, axioms)))
     }
 
-    /// Looks for each written run in the latest instance, and for every goal that it can end in.
+    /// Looks for each written run in the latest instance, and for the goals that it can end in.
     fn follow_written_runs(&mut self, simulation: &mut Simulation) {
         let latest = self.models.len() - 1;
         let model = &mut self.models[latest];
@@ -149,43 +178,32 @@ impl<'a> Search<'a> {
             let Ok(mut axioms) = Axioms::new(&mut model.instance) else {
                 return;
             };
-            if self.needs_mixed_nodes {
+            if self.purpose == Purpose::Evidence {
                 for literal in axioms.mixed_nodes(&mut model.instance, &mut self.rng) {
                     axioms.sat.add_clause([literal]);
                 }
             }
             let mut runs = Unrolling::new(axioms.sat, &model.instance.circuit, &model.transitions);
-            let mut traces = Vec::new();
-            for (count, (action, _)) in (1..).zip(&run.steps) {
-                runs.take(*action);
-                let Some(trace) = runs.ending_in(Bit::TRUE) else {
-                    traces.clear();
+            let (steps, mut next) = runs.follow(run.steps.iter().map(|step| step.0));
+            *possible_steps = steps.max(*possible_steps);
+            // Each run after the first reaches a further goal.
+            for _ in 0..=self.goals.len() {
+                let Some(trace) = next else {
                     break;
                 };
-                *possible_steps = count.max(*possible_steps);
-                traces = vec![trace];
-            }
-            let is_possible = !traces.is_empty();
-            for (goal, found) in model.goals.iter().zip(&self.found) {
-                if is_possible && found.is_none() {
-                    traces.extend(runs.ending_in(*goal));
-                }
-            }
-            for trace in traces {
                 // The solver is not believed. Only what the run does when it is replayed counts.
                 let state = model.replay(&trace, &mut |steps, wires| {
-                    for (goal, found) in model.goals.iter().zip(&mut self.found) {
-                        if goal.read(wires) != 0 {
-                            let mut trace = trace.clone();
-                            trace.moves.truncate(steps);
-                            found.get_or_insert(Found {
-                                model: latest,
-                                trace,
-                            });
-                        }
+                    let goals = model.goals.iter().zip(&mut self.found);
+                    for (_, found) in goals.filter(|it| it.0.read(wires) != 0) {
+                        found.get_or_insert_with(|| Found::new(latest, &trace, steps));
                     }
                 });
                 simulation.add_origin(trace, state);
+                let goals = self.goals.iter().zip(&self.found).zip(&model.goals);
+                let open = goals.filter(|((goal, found), _)| {
+                    found.is_none() && self.purpose.includes(self.system, goal)
+                });
+                next = runs.ending_in_any(open.map(|it| *it.1));
             }
         }
     }
@@ -214,10 +232,8 @@ impl<'a> Search<'a> {
                 }
             }
             let mut reached = |goal: usize, trace: &Trace| {
-                self.found[goal].get_or_insert_with(|| Found {
-                    model: latest,
-                    trace: trace.clone(),
-                });
+                self.found[goal]
+                    .get_or_insert_with(|| Found::new(latest, trace, trace.moves.len()));
             };
             simulation.run_batch(
                 &model.instance,

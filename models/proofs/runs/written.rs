@@ -35,8 +35,25 @@ impl<'a> Unrolling<'a> {
         }
     }
 
-    /// Extends the runs by a step of an action.
-    pub(super) fn take(&mut self, action: usize) {
+    /// Extends the runs by these actions. Returns how many of them can be taken in turn and, if all
+    /// can, a run that does so.
+    pub(super) fn follow(
+        &mut self,
+        actions: impl Iterator<Item = usize>,
+    ) -> (usize, Option<Trace>) {
+        let (mut steps, mut trace) = (0, None);
+        for action in actions {
+            self.take(action);
+            trace = self.solve(&[]);
+            if trace.is_none() {
+                break;
+            }
+            steps += 1;
+        }
+        (steps, trace)
+    }
+
+    fn take(&mut self, action: usize) {
         let sat = &mut self.sat;
         // For each atom that the step may change, its new literal and the moves that write it.
         let mut written: BTreeMap<usize, (Lit, Vec<Lit>)> = BTreeMap::new();
@@ -74,10 +91,17 @@ impl<'a> Unrolling<'a> {
         sat.begin_copy(&self.state);
     }
 
-    /// One of the runs in whose last state a bit is true.
-    pub(super) fn ending_in(&mut self, goal: Bit) -> Option<Trace> {
-        let goal = self.sat.literal(self.circuit, goal);
-        self.sat.solve(&[goal])?.then(|| {
+    /// One of the runs in whose last state some of these bits is true.
+    pub(super) fn ending_in_any(&mut self, goals: impl Iterator<Item = Bit>) -> Option<Trace> {
+        let is_asked = self.sat.fresh();
+        let goals = goals.map(|goal| self.sat.literal(self.circuit, goal));
+        let clause: Vec<Lit> = goals.chain([!is_asked]).collect();
+        self.sat.add_clause(clause);
+        self.solve(&[is_asked])
+    }
+
+    fn solve(&mut self, assumed: &[Lit]) -> Option<Trace> {
+        self.sat.solve(assumed)?.then(|| {
             let taken = self.choices.iter().filter(|it| self.sat.is_true(it.1));
             Trace {
                 start: self.start.iter().map(|it| self.sat.is_true(*it)).collect(),
