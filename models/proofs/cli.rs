@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use crate::prover::{GuardReport, Verdict};
+use crate::prover::{Effort, GuardReport, Verdict};
 use crate::source::SpecificationError;
 use crate::specification::{ReadError, Specification};
 
@@ -30,6 +30,12 @@ pub struct Prove {
     /// answer `unsat` to each.
     #[arg(long, conflicts_with_all = ["guards", "runs"])]
     smtlib: bool,
+    /// Give up on an obligation within this much work. A unit takes about a second, but counts
+    /// steps, so the verdict is the same on every machine. An obligation that takes more than one
+    /// unit is named while it runs.
+    #[arg(long, value_name = "UNITS", default_value_t = Effort::DEFAULT_LIMIT)]
+    #[arg(value_parser = clap::value_parser!(u32).range(1..))]
+    limit: u32,
 }
 
 /// A specification that a program has built in.
@@ -71,6 +77,12 @@ impl Prove {
         })
     }
 
+    fn effort(&self) -> Effort {
+        // A notice that cannot be written is no reason to stop the proof.
+        let on_slow = |notice: &str| _ = writeln!(io::stderr(), "{notice}");
+        Effort::default().limit(self.limit).on_slow(on_slow)
+    }
+
     fn prove_all(&self, built_in: &[BuiltIn], out: &mut dyn Write) -> Result<Vec<Verdict>, Error> {
         let mut files = Vec::new();
         let mut chosen: Vec<&Specification> = Vec::new();
@@ -104,7 +116,7 @@ impl Prove {
             return Ok(Verdict::Proved);
         }
         let started = Instant::now();
-        let report = specification.prove()?;
+        let report = specification.prove_with(self.effort())?;
         let (name, seconds) = (specification.name(), started.elapsed().as_secs_f64());
         let (obligations, runs) = (report.obligations, report.runs);
         writeln!(
@@ -119,7 +131,7 @@ impl Prove {
         if !self.guards || report.verdict() != Verdict::Proved {
             return Ok(report.verdict());
         }
-        let guards = specification.guards()?;
+        let guards = specification.guards_with(self.effort())?;
         for guard in &guards {
             writeln!(
                 out,

@@ -66,7 +66,7 @@ mod runs;
 mod source;
 mod specification;
 
-pub use prover::{Cause, Counterexample, Failure, GuardReport, Report, Verdict};
+pub use prover::{Cause, Counterexample, Effort, Failure, GuardReport, Report, Verdict};
 #[cfg(feature = "refinement")]
 pub use refinement::{
     Abstraction, Argument, Arguments, Quorum, Refinement, Suggestions, Value, View, hashed, pair,

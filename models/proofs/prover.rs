@@ -16,6 +16,7 @@
 //! An induction that succeeds is not yet PROVED: `vacuity.rs` and the [runs](crate::runs) must show
 //! that it is about something. If it fails, the runs try to tell why.
 
+mod conjuncts;
 mod counterexample;
 mod flat;
 mod grounding;
@@ -27,6 +28,7 @@ mod smtlib;
 mod solver;
 mod structure;
 mod vacuity;
+mod work;
 
 use std::fmt;
 
@@ -37,9 +39,10 @@ pub use counterexample::Counterexample;
 use lowering::Theory;
 use obligations::Obligation;
 use solver::Answer;
-pub(crate) use solver::Effort;
+pub use solver::Effort;
 use structure::Structure;
 use vacuity::Vacuity;
+use work::Work;
 
 /// The result of a proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -329,6 +332,8 @@ impl<'a> Prover<'a> {
             }
             failures.push(failure);
         }
+        // An invariant that joins several by `&` has an obligation for each, but fails only once.
+        failures.dedup_by(|later, first| later.headline() == first.headline());
         let safety = self.system.invariants.iter().filter(|it| it.is_safety);
         Report {
             safety: safety.map(|it| it.formula.name.clone()).collect(),
@@ -402,14 +407,28 @@ impl<'a> Prover<'a> {
         obligation: &Obligation<'_>,
         prepare: impl FnOnce(Structure) -> Structure,
     ) -> Option<Failure> {
-        let cause = match solver::decide(&self.theory, &obligation.formulas, self.effort) {
+        let on_slow = || {
+            (self.effort.on_slow)(&format!(
+                "slow: `{}` ({}) for `{}`",
+                obligation.formula.name,
+                self.source.place(obligation.formula.span),
+                obligation.step_name()
+            ));
+        };
+        let work = Work::new(self.effort.limit, Some(&on_slow));
+        let answer =
+            solver::decide_counting(&self.theory, &obligation.formulas, self.effort, &work);
+        let cause = match answer {
             Answer::Contradiction => return None,
             Answer::Model(model) => {
                 let model = prepare(model);
                 let shown = Counterexample::new(self.source, &self.theory, obligation, &model);
                 Cause::Counterexample(shown)
             }
-            Answer::GaveUp(cycle) => Cause::GaveUp(advice(cycle.as_deref())),
+            Answer::GaveUp(cycle) => {
+                let limit = work.was_cut_short().then_some(self.effort.limit);
+                Cause::GaveUp(advice(cycle.as_deref(), limit))
+            }
         };
         Some(Failure {
             step: obligation.step_name().into(),
@@ -419,13 +438,21 @@ impl<'a> Prover<'a> {
     }
 }
 
-fn advice(cycle: Option<&str>) -> String {
-    let remedy = "Mark invariants with `exists` as `hidden`, or split the step by a `lemma` that \
-                  is `using only` a few invariants.\n\
-                  If an invariant applies a function to the members of a quorum, use a ghost \
-                  relation instead.";
-    match cycle {
-        Some(cycle) => format!("The search need not end, because {cycle}.\n{remedy}"),
-        None => format!("The search would end, but it is too large.\n{remedy}"),
-    }
+/// Says what to try. `limit` is the limit of work, if that has ended a search.
+fn advice(cycle: Option<&str>, limit: Option<u32>) -> String {
+    let reason = match cycle {
+        Some(cycle) => format!("The search need not end, because {cycle}."),
+        None => "The search would end, but it is too large.".to_owned(),
+    };
+    let last_resort = match limit {
+        Some(limit) => format!("Or allow more work than `--limit {limit}`."),
+        None => "A higher `--limit` would not help.".to_owned(),
+    };
+    format!(
+        "{reason}\n\
+         Write `using only NAME, ..` after the formula, with the few invariants that it needs.\n\
+         Mark invariants with `exists` as `hidden`, or split the step by a `lemma`.\n\
+         If an invariant applies a function to the members of a quorum, use a ghost relation \
+         instead.\n{last_resort}"
+    )
 }

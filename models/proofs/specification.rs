@@ -168,6 +168,24 @@ impl Specification {
         Ok(self.prover()?.guards())
     }
 
+    /// As [`Specification::prove`], with a limit of work or with notices of slow obligations.
+    ///
+    /// # Errors
+    ///
+    /// If the text has a mistake.
+    pub fn prove_with(&self, effort: Effort) -> Result<Report, SpecificationError> {
+        Ok(Prover::new(&self.source, self.system()?, effort).prove())
+    }
+
+    /// As [`Specification::guards`], with a limit of work or with notices of slow obligations.
+    ///
+    /// # Errors
+    ///
+    /// If the text has a mistake.
+    pub fn guards_with(&self, effort: Effort) -> Result<Vec<GuardReport>, SpecificationError> {
+        Ok(Prover::new(&self.source, self.system()?, effort).guards())
+    }
+
     /// The proof obligations as one SMT-LIB script. For each obligation, a solver prints a line
     /// with the action and the invariant, and then `unsat` if it confirms the obligation.
     ///

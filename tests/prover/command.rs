@@ -63,6 +63,8 @@ fn the_exit_status_tells_the_verdicts_apart() {
         ("binary", 2, "cannot read binary.spec"),
         ("", 2, "name a file"),
         ("election --smtlib --guards", 2, "cannot be used with"),
+        ("election --limit 1", 0, "PROVED"),
+        ("election --limit 0", 2, "invalid value '0' for '--limit"),
         ("election endless", 3, "GAVE UP"),
     ] {
         let (found, printed) = run(arguments);

@@ -5,6 +5,7 @@
 //! - `mistakes.rs` shows that a wrong text is refused, with its line and a remedy.
 //! - `reports.rs` and `command.rs` pin what a user reads.
 //! - `runs.rs` shows that a vacuous proof is refused, and that a failure says which kind it is.
+//! - `work.rs` bounds the work for natural texts, and tests the limit.
 //! - `mutants.sh` seeds bugs in the prover, and requires these tests to find each. It compiles the
 //!   prover again, so `cargo test` only checks that its list is current.
 
@@ -18,6 +19,7 @@ mod mutants;
 mod reports;
 mod runs;
 mod tree;
+mod work;
 
 /// Each node votes once, so at most one node is elected.
 const ELECTION: &str = "\

@@ -19,6 +19,7 @@ use batsat::{Callbacks, ClauseKind, Lit, Solver, SolverInterface, SolverOpts, lb
 use foldhash::fast::FixedState;
 
 use super::normal_form::{Normal, Problem};
+use super::work::Work;
 use crate::logic::{COLUMNS_MAX, SortId, SymbolId, VariableId};
 
 pub(super) type Element = u16;
@@ -28,8 +29,10 @@ pub(super) type Table<K, V> = HashMap<K, V, FixedState>;
 
 /// The value of a variable that has none.
 pub(super) const UNBOUND: Element = Element::MAX;
-/// The SAT solver gives up after this many conflicts.
-const CONFLICTS_MAX: u64 = 200_000;
+
+// Rough costs of the SAT solver's operations, in steps of work.
+const STEPS_PER_CLAUSE: u64 = 3;
+const STEPS_PER_CONFLICT: u64 = 100;
 
 pub(super) fn row(elements: impl Iterator<Item = Element>) -> Row {
     let mut row = Row::default();
@@ -54,23 +57,25 @@ pub(super) struct Universal {
     pub(super) literal: Lit,
 }
 
-/// Stops the SAT solver by a count and not by a clock, so that a verdict is the same everywhere.
-#[derive(Default)]
-struct Conflicts(u64);
+/// Counts the conflicts of the SAT solver as work, and stops it at the limit.
+struct Conflicts<'a>(&'a Work<'a>);
 
-impl Callbacks for Conflicts {
+impl Callbacks for Conflicts<'_> {
     fn on_new_clause(&mut self, _: &[Lit], kind: ClauseKind) {
-        self.0 += u64::from(matches!(kind, ClauseKind::Learnt));
+        if matches!(kind, ClauseKind::Learnt) {
+            self.0.add(STEPS_PER_CONFLICT);
+        }
     }
 
     fn stop(&self) -> bool {
-        self.0 > CONFLICTS_MAX
+        self.0.is_spent()
     }
 }
 
 pub(super) struct Grounding<'a> {
     pub(super) problem: &'a Problem<'a>,
-    solver: Solver<Conflicts>,
+    pub(super) work: &'a Work<'a>,
+    solver: Solver<Conflicts<'a>>,
     truth: Lit,
     /// The current value of each variable.
     pub(super) values: Vec<Element>,
@@ -92,11 +97,16 @@ pub(super) struct Grounding<'a> {
 impl<'a> Grounding<'a> {
     /// Asserts the formulas of a problem, without any instance of a "for all". In `constants`, the
     /// 0 of each ordered sort must come before the other constants of that sort.
-    pub(super) fn new(problem: &'a Problem<'a>, constants: &[VariableId]) -> Self {
+    pub(super) fn new(
+        problem: &'a Problem<'a>,
+        constants: &[VariableId],
+        work: &'a Work<'a>,
+    ) -> Self {
         let vocabulary = problem.vocabulary;
-        let mut solver = Solver::new(SolverOpts::default(), Conflicts::default());
+        let mut solver = Solver::new(SolverOpts::default(), Conflicts(work));
         let mut grounding = Self {
             problem,
+            work,
             truth: Lit::new(solver.new_var_default(), true),
             solver,
             values: vec![UNBOUND; vocabulary.variables.len()],
@@ -131,7 +141,9 @@ impl<'a> Grounding<'a> {
 
     /// Returns whether the clauses are satisfiable, or `None` if the SAT solver gives up.
     pub(super) fn solve(&mut self) -> Option<bool> {
+        let before = self.solver.num_propagations();
         let answer = self.solver.solve_limited(&[]);
+        self.work.add(self.solver.num_propagations() - before);
         (answer != lbool::UNDEF).then(|| answer == lbool::TRUE)
     }
 
@@ -196,6 +208,7 @@ impl<'a> Grounding<'a> {
     }
 
     fn add_clause(&mut self, literals: &[Lit]) {
+        self.work.add(STEPS_PER_CLAUSE);
         self.solver.add_clause_reuse(&mut literals.to_vec());
     }
 

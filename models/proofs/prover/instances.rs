@@ -1,11 +1,11 @@
 //! Reads the SAT solver's assignment as a finite structure, and finds what is false in it.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 
 use super::grounding::{Element, Grounding, Row, Table, UNBOUND, Universal, row};
 use super::normal_form::{Normal, Problem, Quantifier};
 use super::structure::Structure;
+use super::work::Work;
 use crate::logic::{SymbolId, VariableId};
 
 /// The structure that an assignment describes. Its members are classes of equal elements, and the
@@ -22,13 +22,13 @@ pub(super) struct Candidate<'a> {
     truths: Table<(SymbolId, Row), usize>,
     /// The same atoms, by symbol.
     tables: Vec<Vec<Row>>,
-    /// The number of partial assignments of variables that may still be tried.
-    budget: &'a Cell<u64>,
+    work: &'a Work<'a>,
 }
 
 impl<'a> Candidate<'a> {
-    pub(super) fn new(grounding: &Grounding<'a>, budget: &'a Cell<u64>) -> Self {
+    pub(super) fn new(grounding: &Grounding<'a>) -> Self {
         let vocabulary = grounding.problem.vocabulary;
+        grounding.work.add(grounding.atoms.len() as u64);
         let mut candidate = Self {
             problem: grounding.problem,
             class: Vec::new(),
@@ -36,7 +36,7 @@ impl<'a> Candidate<'a> {
             domains: vec![Vec::new(); vocabulary.sorts.len()],
             truths: Table::default(),
             tables: vec![Vec::new(); vocabulary.symbols.len()],
-            budget,
+            work: grounding.work,
         };
         for (&sort, element) in grounding.sorts.iter().zip(0..) {
             let peers = || grounding.elements[sort].iter().copied();
@@ -121,12 +121,12 @@ impl<'a> Candidate<'a> {
         values: &mut [Element],
         visit: &mut dyn FnMut(&[Element]) -> bool,
     ) -> bool {
-        // Without budget the answer is "none found", which may be wrong. So the caller must look at
-        // the budget before it takes the candidate for a model.
-        let Some(rest) = self.budget.get().checked_sub(1) else {
+        // At the limit the answer is "none found", which may be wrong. So the caller must look at
+        // the work before it takes the candidate for a model.
+        if self.work.is_spent() {
             return false;
-        };
-        self.budget.set(rest);
+        }
+        self.work.add(1);
         // If the values so far already make the body of a "for all" true, or that of an "exists"
         // false, no choice of the other variables can give what is sought.
         if self.truth(&quantifier.body, values) == Some(quantifier.is_universal) {

@@ -6,9 +6,12 @@
 
 use std::rc::Rc;
 
+use super::conjuncts;
 use super::flat::Flat;
 use super::lowering::{FlatUpdate, Lowering, Theory, covers};
-use crate::logic::{Action, Invariant, Kind, NamedFormula, SymbolId, System, Uses, VariableId};
+use crate::logic::{
+    Action, Formula, Invariant, Kind, NamedFormula, SymbolId, System, Uses, VariableId,
+};
 
 pub(super) struct Obligation<'a> {
     /// `None` stands for the initial state.
@@ -102,28 +105,38 @@ fn updated(theory: &Theory, update: &FlatUpdate, row: &[VariableId], before: Fla
 struct Universal {
     variables: Vec<VariableId>,
     body: Flat,
+    /// The closed formula, in the form in which other proofs assume it.
     whole: Rc<Flat>,
 }
 
 impl Universal {
-    fn new((variables, body): (Vec<VariableId>, Flat)) -> Self {
+    /// Translates a formula by `lower`, which returns the variables and the body.
+    fn new(formula: &Formula, mut lower: impl FnMut(&Formula) -> (Vec<VariableId>, Flat)) -> Self {
+        let (variables, body) = lower(formula);
+        let parts = conjuncts::to_assume(formula).into_iter().map(|part| {
+            let (variables, body) = lower(&part);
+            body.for_all(variables)
+        });
         Self {
-            whole: Rc::new(body.clone().for_all(variables.clone())),
+            whole: Rc::new(Flat::And(parts.collect())),
             variables,
             body,
         }
     }
 
     /// Translates an axiom or an invariant, which shares no constants with any action.
-    fn of_formula(theory: &mut Theory, formula: &NamedFormula) -> Self {
-        let mut lowering = Lowering::new(theory);
-        let (mut variables, body) = lowering.universal(&formula.variables, &formula.body);
-        let (constants, results) = lowering.finish();
-        // A result such as that of `f(0)` must not stay a constant, because an invariant is read in
-        // two states, in which the result may differ. So the formula is stated for all values that
-        // are the result. These variables come last: a counterexample shows only the first ones.
-        variables.extend(constants);
-        Self::new((variables, results.implies(body)))
+    fn of_formula(theory: &mut Theory, variables: &[VariableId], formula: &Formula) -> Self {
+        Self::new(formula, |part| {
+            let mut lowering = Lowering::new(theory);
+            let (mut variables, body) = lowering.universal(variables, part);
+            let (constants, results) = lowering.finish();
+            // A result such as that of `f(0)` must not stay a constant, because an invariant is
+            // read in two states, in which the result may differ. So the formula is stated for all
+            // values that are the result. These variables come last: a counterexample shows only
+            // the first ones.
+            variables.extend(constants);
+            (variables, results.implies(body))
+        })
     }
 
     /// New constants for the variables, and the body for these constants.
@@ -147,6 +160,7 @@ struct Builder<'a, 't> {
     system: &'a System,
     theory: &'t mut Theory,
     axioms: Vec<Rc<Flat>>,
+    /// An invariant that joins several by `&` has an entry for each of them.
     invariants: Vec<(&'a Invariant, Universal)>,
 }
 
@@ -203,15 +217,22 @@ impl<'a, 't> Builder<'a, 't> {
             system
                 .axioms
                 .iter()
-                .map(|it| Universal::of_formula(theory, it).whole),
+                .map(|it| Universal::of_formula(theory, &it.variables, &it.body).whole),
         );
-        let invariants = system.invariants.iter();
-        let invariants = invariants.map(|it| (it, Universal::of_formula(theory, &it.formula)));
+        let mut invariants = Vec::new();
+        for invariant in &system.invariants {
+            let NamedFormula {
+                variables, body, ..
+            } = &invariant.formula;
+            for part in conjuncts::joined(body) {
+                invariants.push((invariant, Universal::of_formula(theory, variables, &part)));
+            }
+        }
         Self {
             system,
-            invariants: invariants.collect(),
             theory,
             axioms,
+            invariants,
         }
     }
 
@@ -248,12 +269,11 @@ impl<'a, 't> Builder<'a, 't> {
         // translation can be finished only after them, since they may add results of their own.
         let mut lemmas = Vec::new();
         for lemma in &action.lemmas {
-            let formula = lowering.universal(&lemma.formula.variables, &lemma.formula.body);
-            lemmas.push((
-                lemma,
-                Universal::new(formula),
-                lowering.formula(&lemma.induction),
-            ));
+            let NamedFormula {
+                variables, body, ..
+            } = &lemma.formula;
+            let formula = Universal::new(body, |part| lowering.universal(variables, part));
+            lemmas.push((lemma, formula, lowering.formula(&lemma.induction)));
         }
         premises.push(Rc::new(lowering.finish().1));
         premises.extend(self.axioms.iter().cloned());

@@ -5,7 +5,6 @@
 //! adds elements. The loop ends with a contradiction, or with a structure in which nothing is false
 //! (Ge and de Moura, *Complete Instantiation for Quantified Formulas in SMT*, CAV 2009).
 
-use std::cell::Cell;
 use std::collections::HashSet;
 use std::rc::Rc;
 
@@ -17,6 +16,7 @@ use super::instances::Candidate;
 use super::lowering::Theory;
 use super::normal_form::Problem;
 use super::structure::Structure;
+use super::work::Work;
 use crate::logic::{SortId, VariableId};
 
 /// More instances in a round mean fewer rounds, and more clauses that no proof needs.
@@ -25,16 +25,23 @@ const INSTANCES_PER_ROUND: usize = 16;
 /// elements.
 const ELEMENTS_PER_TURN: usize = 40;
 
-// A search gives up at any of these limits. They count work and not time, so a verdict does not
-// depend on the machine.
+// A search gives up at either of these sizes, whatever its limit of work. They protect the memory.
 const ELEMENTS_MAX: usize = 200;
 const CLAUSES_MAX: u64 = 500_000;
-const ROUNDS_MAX: usize = 5_000;
-const ASSIGNMENTS_MAX: u64 = 30_000_000;
 
-/// The limits that a caller can choose.
-#[derive(Clone, Copy)]
-pub(crate) struct Effort {
+/// The limit of the prover's work, and who is told of a slow obligation.
+///
+/// ```
+/// use quorate_proofs::{Effort, Specification};
+///
+/// let idle = Specification::new("idle", "sort node  fact done  safety [never] !done", "");
+/// let effort = Effort::default().limit(5).on_slow(|notice| eprintln!("{notice}"));
+/// assert!(idle.prove_with(effort).is_ok());
+/// ```
+#[derive(Clone, Copy, Debug)]
+pub struct Effort {
+    pub(super) limit: u32,
+    pub(super) on_slow: fn(&str),
     /// A search gives up once it has more elements than this.
     elements_max: usize,
     /// The largest size of a sort in the search for a small counterexample.
@@ -42,14 +49,40 @@ pub(crate) struct Effort {
 }
 
 impl Effort {
+    /// The limit of work unless another is set.
+    pub const DEFAULT_LIMIT: u32 = 30;
+
     pub(crate) const FULL: Self = Self {
+        limit: Self::DEFAULT_LIMIT,
+        on_slow: |_| {},
         elements_max: ELEMENTS_MAX,
         small: 5,
     };
     pub(crate) const BRIEF: Self = Self {
         elements_max: 40,
         small: 3,
+        ..Self::FULL
     };
+
+    /// Gives up on an obligation within this many units of work. A unit takes about a second, but
+    /// counts steps, so a verdict does not depend on the machine. With 0, nothing is decided.
+    #[must_use]
+    pub const fn limit(self, limit: u32) -> Self {
+        Self { limit, ..self }
+    }
+
+    /// Calls `on_slow` with a line that names an obligation, as soon as that has taken one unit of
+    /// work.
+    #[must_use]
+    pub const fn on_slow(self, on_slow: fn(&str)) -> Self {
+        Self { on_slow, ..self }
+    }
+}
+
+impl Default for Effort {
+    fn default() -> Self {
+        Self::FULL
+    }
 }
 
 pub(super) enum Answer {
@@ -62,10 +95,20 @@ pub(super) enum Answer {
 
 /// Decides whether the formulas have a model in which every function is total.
 pub(super) fn decide(theory: &Theory, formulas: &[Rc<Flat>], effort: Effort) -> Answer {
+    decide_counting(theory, formulas, effort, &Work::new(effort.limit, None))
+}
+
+/// As [`decide`], for a caller that wants to know about the work.
+pub(super) fn decide_counting(
+    theory: &Theory,
+    formulas: &[Rc<Flat>],
+    effort: Effort,
+    work: &Work<'_>,
+) -> Answer {
     // The first search lets functions lack results. A contradiction then rules out the models with
     // total functions too. But a model may owe its existence to a missing result, so it is not
     // reported as a counterexample.
-    let partial = search(theory, formulas, effort.elements_max);
+    let partial = search(theory, formulas, effort.elements_max, work);
     if matches!(partial, Answer::Contradiction) {
         return partial;
     }
@@ -78,23 +121,30 @@ pub(super) fn decide(theory: &Theory, formulas: &[Rc<Flat>], effort: Effort) -> 
     // those takes far longer than a proof that lacks only a few results. So the two take turns.
     let sorts = theory.vocabulary.sorts.len();
     for size in 2..=effort.small {
-        if let Some(model) = within(theory, formulas, &vec![size; sorts], effort) {
+        if let Some(model) = within(theory, formulas, &vec![size; sorts], effort, work) {
             return Answer::Model(model);
         }
         let elements_max = ELEMENTS_PER_TURN * (size - 1);
-        if is_model && size < effort.small && is_contradictory(theory, &total, elements_max) {
+        if is_model
+            && size < effort.small
+            && matches!(
+                search(theory, &total, elements_max, work),
+                Answer::Contradiction
+            )
+        {
             return Answer::Contradiction;
         }
     }
     if is_model {
-        search(theory, &total, effort.elements_max)
+        search(theory, &total, effort.elements_max, work)
     } else {
         partial
     }
 }
 
 fn is_contradictory(theory: &Theory, formulas: &[Rc<Flat>], elements_max: usize) -> bool {
-    let answer = search(theory, formulas, elements_max);
+    let work = Work::new(Effort::DEFAULT_LIMIT, None);
+    let answer = search(theory, formulas, elements_max, &work);
     matches!(answer, Answer::Contradiction)
 }
 
@@ -116,6 +166,7 @@ pub(super) fn shrink(
     mut model: Structure,
     effort: Effort,
 ) -> Structure {
+    let work = Work::new(effort.limit, None);
     for sort in 0..model.sizes.len() {
         if theory.vocabulary.sorts[sort].is_enumeration() {
             continue;
@@ -124,7 +175,7 @@ pub(super) fn shrink(
             // The other sorts may not grow, so a sort that was made small stays small.
             let mut sizes = model.sizes.clone();
             sizes[sort] = size;
-            within(theory, formulas, &sizes, effort)
+            within(theory, formulas, &sizes, effort, &work)
         });
         model = smaller.unwrap_or(model);
     }
@@ -137,6 +188,7 @@ fn within(
     formulas: &[Rc<Flat>],
     sizes: &[usize],
     effort: Effort,
+    work: &Work<'_>,
 ) -> Option<Structure> {
     let mut theory = theory.clone();
     let mut formulas = [formulas, &theory.totality].concat();
@@ -146,7 +198,7 @@ fn within(
             formulas.push(Rc::new(at_most(&mut theory, sort, *size)));
         }
     }
-    match search(&theory, &formulas, effort.elements_max) {
+    match search(&theory, &formulas, effort.elements_max, work) {
         Answer::Model(model) => Some(model),
         // This contradiction is no proof: it rests on the sizes, and a larger model may exist.
         Answer::Contradiction | Answer::GaveUp(_) => None,
@@ -161,7 +213,7 @@ fn at_most(theory: &mut Theory, sort: SortId, size: usize) -> Flat {
     Flat::Or(choices.collect()).for_all(vec![any])
 }
 
-fn search(theory: &Theory, formulas: &[Rc<Flat>], elements_max: usize) -> Answer {
+fn search(theory: &Theory, formulas: &[Rc<Flat>], elements_max: usize, work: &Work<'_>) -> Answer {
     let problem = Problem::new(&theory.vocabulary, formulas);
     // The zeros must come first, even those that no formula mentions: `Grounding` takes the first
     // element of an ordered sort for its least. Any other constant in that place would be assumed
@@ -175,13 +227,13 @@ fn search(theory: &Theory, formulas: &[Rc<Flat>], elements_max: usize) -> Answer
     if all.len() + witnesses.map(|it| it.bound.len()).sum::<usize>() > 2 * ELEMENTS_MAX {
         return Answer::GaveUp(None);
     }
-    let budget = Cell::new(ASSIGNMENTS_MAX);
+    work.begin_search();
     let mut search = Search {
-        grounding: Grounding::new(&problem, &all),
+        grounding: Grounding::new(&problem, &all, work),
         added: HashSet::default(),
         elements_max,
     };
-    for _ in 0..ROUNDS_MAX {
+    while !work.is_spent() {
         match search.grounding.solve() {
             // Every proof ends here. The clauses are only some of the consequences of the formulas,
             // but if these contradict each other, more would not help.
@@ -189,10 +241,10 @@ fn search(theory: &Theory, formulas: &[Rc<Flat>], elements_max: usize) -> Answer
             Some(true) if !search.is_too_large() => {}
             Some(true) | None => break,
         }
-        let candidate = Candidate::new(&search.grounding, &budget);
+        let candidate = Candidate::new(&search.grounding);
         let is_refuted = search.refute(&candidate);
         // An evaluation that was cut short may have overlooked a false instance.
-        if budget.get() == 0 {
+        if work.is_spent() {
             break;
         }
         if !is_refuted {

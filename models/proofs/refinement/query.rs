@@ -28,7 +28,8 @@ pub(super) enum Operation {
     },
     /// Gives a variable the value of a term, plus 1, 0 or -1.
     Let(VariableId, Term, i8),
-    /// Tries each node or value of an enumeration or, for another sort, each value that the step mentions.
+    /// Tries each node or value of an enumeration or, for another sort, each value that the step
+    /// mentions.
     Try(VariableId),
     Either(Vec<Query>),
 }
