@@ -2,9 +2,11 @@
 //!
 //! `syntax.rs` has the grammar. `declarations.rs`, `statements.rs` and `formulas.rs` resolve names
 //! and infer sorts in `context.rs`. `rules.rs` says what each kind of formula may read.
+//! `foreign.rs` names the features that the language lacks.
 
 mod context;
 mod declarations;
+mod foreign;
 mod formulas;
 mod rules;
 mod statements;
@@ -18,7 +20,7 @@ use context::Context;
 pub(crate) fn read(source: &Source) -> Result<System, Mistake> {
     let mut context = Context::new(source);
     for file in [File::Specification, File::Proof] {
-        for declaration in syntax::parse(source.text(file), file)? {
+        for declaration in syntax::parse(source, file)? {
             context.declare(&declaration)?;
         }
     }

@@ -65,6 +65,19 @@ fn a_counterexample_names_the_values_of_an_enumeration() {
 }
 
 #[test]
+fn else_if_takes_the_first_branch_whose_condition_holds() {
+    let cycle = "
+        action cycle(n: node) {
+            if phase(n) = holding { phase(n) := idle }
+            else if phase(n) != idle { phase(n) := holding }
+            else { phase(n) := trying;  emit tried(n) }
+        }";
+    assert!(failures(&format!("{PHASES}{cycle}")).is_empty());
+    let wrong = edited(cycle, "!= idle", "!= trying");
+    assert!(!failures(&format!("{PHASES}{wrong}")).is_empty());
+}
+
+#[test]
 fn three_quorums_meet_only_if_an_axiom_says_so() {
     assert!(failures(FAST).is_empty());
     let pairs = "any slow meets any fast & any fast meets any fast";

@@ -116,6 +116,45 @@ fn a_habit_from_another_language_is_translated() {
 }
 
 #[test]
+fn a_feature_that_is_missing_is_named_as_such() {
+    let mut unnamed = Vec::new();
+    for paragraph in include_str!("missing.txt").split("\n\n").skip(1) {
+        let (feature, cases) = paragraph.split_once('\n').unwrap();
+        for case in cases.lines() {
+            let line = match case.trim().split_once(' ').unwrap() {
+                ("formula", text) => format!("invariant [a] {text}"),
+                ("statement", text) => format!("action a(n: node, t: term) {{ {text} }}"),
+                (_, declaration) => declaration.to_owned(),
+            };
+            let error = mistake(&format!("{OPENING}{line}"), "");
+            if !error
+                .message
+                .contains(&format!("the language has no {feature}"))
+            {
+                unnamed.push(error.to_string());
+            }
+        }
+    }
+    assert!(unnamed.is_empty(), "{}", unnamed.join("\n"));
+}
+
+#[test]
+fn a_declared_name_is_not_taken_for_a_missing_feature() {
+    assert_refused(
+        "
+        fact count(node)  invariant [a] count(N) &
+            found the end of the file: write a formula here
+        action a(n: node, len, max: term) { require len < max & }
+            found `}`: write a formula here
+        invariant [always] voted(N) &
+            found the end of the file: write a formula here
+        invariant [a] count(N)
+            If the name is your own, declare it above this line
+        ",
+    );
+}
+
+#[test]
 fn names_and_sorts_are_checked() {
     assert_refused(
         "
@@ -339,6 +378,8 @@ fn a_text_that_would_exhaust_the_stack_or_the_memory_is_refused() {
     }
     let blocks = format!("init {{ {}", "if true { ".repeat(10_000));
     assert!(message(blocks).contains("less nesting"));
+    let chain = format!("init {{ {}", "if true { } else ".repeat(10_000));
+    assert!(message(chain).contains("less nesting"));
     let doublings = (0..60).map(|it| format!("definition d{} = d{it} & d{it}\n", it + 1));
     let doublings = format!("definition d0 = true\n{}", doublings.collect::<String>());
     assert!(message(doublings).contains("split it into several"));

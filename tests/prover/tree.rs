@@ -322,6 +322,9 @@ impl Display for Statement {
                 if otherwise.is_empty() {
                     return Ok(());
                 }
+                if let [only @ Self::If(..)] = otherwise.as_slice() {
+                    return write!(f, " else {only}");
+                }
                 write!(f, " else {{ {} }}", joined(otherwise, "; "))
             }
         }

@@ -1,5 +1,6 @@
 //! The names that are known while a specification is read, and the inference of sorts.
 
+use super::foreign;
 use super::syntax::Name;
 use crate::logic::{Formula, SortId, SymbolId, System, Term, VariableId};
 use crate::source::{File, Mistake, Source, Span};
@@ -219,8 +220,12 @@ pub(super) fn unknown<'a>(
 ) -> Mistake {
     let distances = known.map(|known| (strsim::damerau_levenshtein(name.it, known), known));
     let nearest = distances.min().filter(|it| 3 * it.0 <= name.it.len());
-    name.span.mistake(match nearest {
-        Some((_, nearest)) => format!("`{}` is unknown: did you mean `{nearest}`?", name.it),
-        None => format!("`{}` is unknown: {remedy}", name.it),
+    let word = name.it;
+    name.span.mistake(match (foreign::remedy(word), nearest) {
+        (Some(instead), _) => {
+            format!("`{word}` is unknown: {instead}. If the name is your own, {remedy}")
+        }
+        (None, Some((_, nearest))) => format!("`{word}` is unknown: did you mean `{nearest}`?"),
+        (None, None) => format!("`{word}` is unknown: {remedy}"),
     })
 }

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::context::{Context, Meaning};
+use super::foreign;
 use super::syntax::{self, Application, Bound, Connective, Operator, Quantifier};
 use crate::logic::{Binder, Comparison, Formula, NODE, Quorum, SortId, SymbolId, Term, VariableId};
 use crate::source::{Mistake, Span};
@@ -144,6 +145,12 @@ impl Context<'_> {
             let message = format!("`{}` is a value, not a formula: compare it", name.it);
             Err(name.span.mistake(message))
         };
+        // A word such as `TRUE` looks like a variable.
+        if name.it.starts_with(char::is_uppercase)
+            && let Some(remedy) = foreign::remedy(name.it)
+        {
+            return Err(name.span.mistake(format!("found `{}`: {remedy}", name.it)));
+        }
         if is_value {
             return value();
         }
@@ -178,9 +185,8 @@ impl Context<'_> {
             return Ok(Term::Zero);
         }
         if name.it.starts_with(char::is_numeric) {
-            return Err(name
-                .span
-                .mistake("0 is the only number: use `<` or `next(a, b)`"));
+            let remedy = foreign::remedy(foreign::NUMERAL).unwrap_or_default();
+            return Err(name.span.mistake(format!("found `{}`: {remedy}", name.it)));
         }
         if let Some(variable) = self.variable(name.it) {
             self.arguments(application, &[])?;

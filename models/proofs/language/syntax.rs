@@ -6,8 +6,9 @@
 use std::cell::Cell;
 use std::ops::Range;
 
+use super::foreign::{self, is_letter};
 use crate::logic::{Extent, Kind};
-use crate::source::{File, Mistake, Span};
+use crate::source::{File, Mistake, Source, Span};
 
 /// The deepest nesting of formulas, terms and blocks. Recursion over deeper ones could overflow the
 /// stack.
@@ -310,13 +311,18 @@ peg::parser! {
         rule statement() -> Statement<'input>
             = word("require") formula:formula() { Statement::Require(formula) }
             / word("emit") fact:application() { Statement::Emit(fact) }
-            / word("if") condition:formula() then:block() rest:(word("else") it:block() { it })?
-                { Statement::If { condition, then, otherwise: rest.unwrap_or_default() } }
+            / word("if") condition:formula() then:block() otherwise:otherwise()
+                { Statement::If { condition, then, otherwise } }
             / word("lemma") formula:named_formula() least:least()? uses:uses()
                 { Statement::Lemma { formula, least, uses } }
             / word("unneeded") guard:string() word("because") reason:string()
                 { Statement::Unneeded { guard, reason } }
             / target:application() mark(":=") value:formula() { Statement::Assign(target, value) }
+
+        rule otherwise() -> Vec<At<Statement<'input>>>
+            = word("else") &word("if") it:nested(<at(<statement()>)>) { vec![it] }
+            / word("else") all:block() { all }
+            / { Vec::new() }
 
         rule least() -> (Bound<'input>, Formula<'input>)
             = word("least") variable:bound() mark(".") formula:formula() { (variable, formula) }
@@ -450,47 +456,53 @@ fn any_node<'a>(span: Span) -> (Bound<'a>, Formula<'a>) {
     (Bound { name, sort: None }, At { span, it })
 }
 
-pub(super) fn parse(text: &str, file: File) -> Result<Vec<At<Declaration<'_>>>, Mistake> {
-    let depth = Cell::new(0);
+pub(super) fn parse(source: &Source, file: File) -> Result<Vec<At<Declaration<'_>>>, Mistake> {
+    let (text, depth) = (source.text(file), Cell::new(0));
     grammar::file(text, &Cursor { file, depth }).map_err(|error| {
         let tried: Vec<&str> = error.expected.tokens().collect();
         let found = token_at(text, error.location.offset);
-        // The parser takes a word of another language for a name, and stops only after it.
-        let last = text[..found.start]
-            .trim_end_matches(' ')
-            .char_indices()
-            .next_back();
-        let previous = token_at(text, last.map_or(found.start, |(offset, _)| offset));
-        let foreign = [&found, &previous].into_iter().find_map(|token| {
-            let word = &text[token.clone()];
-            let (_, remedy) = HABITS.iter().find(|it| it.0.contains(&word))?;
-            let is_prefix = !found.is_empty() && ["not", "assume"].contains(&word);
-            let is_likely = *token == found || is_prefix;
-            is_likely.then(|| (token.clone(), format!("found `{word}`: {remedy}")))
-        });
-        let (Range { start, end }, message) =
-            foreign.unwrap_or_else(|| (found.clone(), unexpected(&text[found], tried)));
+        let (Range { start, end }, message) = match habit(source, file, &found, &tried) {
+            Some((place, remedy)) => (place.clone(), format!("found `{}`: {remedy}", &text[place])),
+            None => (found.clone(), unexpected(&text[found], tried)),
+        };
         Span { file, start, end }.mistake(message)
     })
 }
 
-/// Tokens of other languages, and what to write for them.
-const HABITS: [(&[&str], &str); 11] = [
-    (&["&&", "and"], "write `&`"),
-    (&["||", "or"], "write `|`"),
-    (&["not"], "write `!`"),
-    (&["=>", "==>"], "write `->`"),
-    (&["<=>"], "write `<->`"),
-    (&["=="], "write `=`"),
-    (
-        &["+", "-"],
-        "there is no arithmetic, so write `next(a, b)` for b = a + 1",
-    ),
-    (&["//", "/"], "begin a comment with `#`"),
-    (&["assume"], "write `require`"),
-    (&["type"], "write `sort`"),
-    (&["mutable"], "write `local` or `ghost`"),
-];
+/// The place of a habit from another language that has stopped the parser at `found`, with its
+/// remedy.
+fn habit(
+    source: &Source,
+    file: File,
+    found: &Range<usize>,
+    tried: &[&str],
+) -> Option<(Range<usize>, &'static str)> {
+    if tried.contains(&TOO_DEEP) {
+        return None;
+    }
+    let text = source.text(file);
+    let files = [File::Specification, File::Proof].map(|it| source.text(it));
+    let is_keyword = |place: &Range<usize>| KEYWORDS.contains(&&text[place.clone()]);
+    let mut earlier = foreign::words_before(text, found.start, files).into_iter();
+    if let Some(place) = earlier.find(|it| !is_keyword(it)) {
+        return Some((place.clone(), foreign::remedy(&text[place])?));
+    }
+    // Two habits have no token of their own: `(a, b)` as a value, and `next(a)` as a function.
+    let implied = match &text[found.clone()] {
+        "," if tried.contains(&")") && tried.contains(&"&") => Some("tuple"),
+        ")" if tried.contains(&",") && !tried.contains(&":") => Some("next"),
+        _ => None,
+    };
+    if let Some(token) = implied {
+        return Some((found.clone(), foreign::remedy(token)?));
+    }
+    // A keyword shows a habit only within a formula or a block. Elsewhere it is an unlucky name.
+    if is_keyword(found) && !tried.contains(&"a variable in upper case") {
+        return None;
+    }
+    let place = foreign::token_from(text, found)?;
+    Some((place.clone(), foreign::remedy(&text[place])?))
+}
 
 /// The place of the word, the operator or the single character that includes an offset.
 fn token_at(text: &str, offset: usize) -> Range<usize> {
@@ -498,7 +510,6 @@ fn token_at(text: &str, offset: usize) -> Range<usize> {
     let Some(first) = rest.chars().next() else {
         return offset..offset;
     };
-    let is_letter = |it: char| it.is_alphanumeric() || it == '_';
     let is_operator = |it: char| "&|<=>-+:/".contains(it);
     let belongs =
         |it: char| is_letter(first) && is_letter(it) || is_operator(first) && is_operator(it);
