@@ -117,6 +117,16 @@ impl Specification {
         &self.source.proof
     }
 
+    /// The names of the `safety` lines, in the order of the text.
+    ///
+    /// # Errors
+    ///
+    /// If the text has a mistake.
+    pub fn promises(&self) -> Result<Vec<&str>, SpecificationError> {
+        let promises = self.system()?.invariants.iter().filter(|it| it.is_safety);
+        Ok(promises.map(|it| &*it.formula.name).collect())
+    }
+
     /// The names of the actions, in the order of the text.
     ///
     /// # Errors

@@ -274,6 +274,9 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     tests.push(Trial::test("documents::README.md", move || {
         between(&root().join("README.md"), &overview::protocols(&shared)?)
     }));
+    tests.push(Trial::test("documents::the specifications", || {
+        between(&root().join(PROOFS_PAGE), &overview::proved()?)
+    }));
     tests.extend(pages_of_protocols(registry));
     let shared = Arc::clone(registry);
     tests.push(Trial::test("documents::tests/deep/README.md", move || {
@@ -398,6 +401,7 @@ const COUNTS_PAGE: &str = "models/book/protocols/counts.md";
 const CUTS_PAGE: &str = "models/book/concepts/cuts.md";
 const EVIDENCE_PAGE: &str = "models/book/proofs/evidence.md";
 const PROGRESS_PAGE: &str = "models/book/concepts/progress.md";
+const PROOFS_PAGE: &str = "models/book/proofs/README.md";
 
 const BEGIN: &str = "<!-- the registry: BLESS=1 cargo test documents -->\n";
 const END: &str = "<!-- end -->";

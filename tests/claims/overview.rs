@@ -1,4 +1,5 @@
-//! The README's table of protocols, and the list of properties on a protocol's page in the book.
+//! The README's table of protocols, the book's table of specifications, and the list of properties
+//! on a protocol's page in the book.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -8,6 +9,7 @@ use quorate_checker::check::{Check, Depth, Expected, Suite};
 use quorate_checker::property::Kind;
 use quorate_checker::world::AnyWorld;
 use quorate_models::specifications;
+use quorate_proofs::Specification;
 
 use super::root;
 
@@ -15,33 +17,88 @@ use super::root;
 /// arbitrary input.
 const TOLERATE_LIES: [&str; 3] = ["pbft_paper", "pbft", "merkle"];
 
-/// For each protocol with a specification: the page of the book that shows the specification, and
-/// the promise that is proved.
-const PROVED: [(&str, &str, &str); 11] = [
-    ("raft_paper", "raft", "all apply the same entries"),
-    (
-        "raft",
-        "raft",
-        "the same, while members change; fresh reads",
-    ),
-    ("pbft_paper", "pbft", "correct replicas agree"),
-    ("pbft", "pbft", "correct replicas agree"),
-    ("register", "register", "linearizability"),
-    ("commit", "two-phase-commit", "all or nothing"),
-    ("paxos_commit", "paxos-commit", "all or nothing"),
-    (
-        "database",
-        "database",
-        "transactions on a key form one chain",
-    ),
-    (
-        "rebalance",
-        "ring-change",
-        "later quorums find what one has stored",
-    ),
-    ("store", "store", "writes to a key form one chain"),
-    ("cap", "register", "consistent mode: linearizability"),
+/// The specifications that the book shows on the page of another.
+const SHARED_PAGES: [(&str, &str); 3] = [
+    ("raft-members", "raft.md"),
+    ("pbft-reads", "pbft.md#reads"),
+    ("pbft-replies", "pbft.md#replies"),
 ];
+
+/// The limits of a specification that the names of its promises do not show.
+const LIMITS: [(&str, &str); 3] = [
+    ("raft", "with fixed voters"),
+    ("raft-reads", "with fixed voters"),
+    (
+        "database",
+        "for a key that only transactions write, with fixed replicas",
+    ),
+];
+
+/// The protocols of which only a part is checked against a specification.
+const PARTS: [(&str, &str); 1] = [("cap", "in consistent mode")];
+
+fn look_up(table: &[(&str, &'static str)], name: &str) -> Option<&'static str> {
+    table.iter().find(|it| it.0 == name).map(|it| it.1)
+}
+
+/// A link to the page of a specification, from a document whose way to those pages is `folder`.
+fn link(specification: &Specification, folder: &str) -> String {
+    let name = specification.name();
+    let page = look_up(&SHARED_PAGES, name).map_or(format!("{name}.md"), str::to_owned);
+    format!("[`{name}`]({folder}{page})")
+}
+
+/// The names of the `safety` lines of a specification, as words. No document can then claim a
+/// promise that is not proved.
+fn promises(specification: &Specification) -> Result<String, String> {
+    let names = specification.promises().map_err(|it| it.to_string())?;
+    let words = names.join(", ").replace('_', " ");
+    Ok(match look_up(&LIMITS, specification.name()) {
+        Some(limit) => format!("{words} ({limit})"),
+        None => words,
+    })
+}
+
+/// The book's table: for each specification its promises, and the protocols that refine it.
+pub(super) fn proved() -> Result<String, String> {
+    let mut text = String::from(
+        "| specification | proved for any size | the code that is checked against it |\n\
+         |---|---|---|\n",
+    );
+    for built_in in specifications() {
+        let protocols = built_in
+            .protocols
+            .iter()
+            .map(|name| match look_up(&PARTS, name) {
+                Some(part) => format!("`{name}` {part}"),
+                None => format!("`{name}`"),
+            });
+        let _ = writeln!(
+            text,
+            "| {} | {} | {} |",
+            link(built_in.specification, ""),
+            promises(built_in.specification)?,
+            protocols.collect::<Vec<_>>().join(", ")
+        );
+    }
+    Ok(text)
+}
+
+/// The README's cell with the promises of each specification that a protocol refines.
+fn proved_of(protocol: &str) -> Result<String, String> {
+    let part = look_up(&PARTS, protocol).map_or(String::new(), |part| format!(", {part}"));
+    let mut lines = Vec::new();
+    for built_in in specifications() {
+        if built_in.protocols.contains(&protocol) {
+            let link = link(built_in.specification, "models/book/proofs/");
+            lines.push(format!(
+                "{link}{part}: {}",
+                promises(built_in.specification)?
+            ));
+        }
+    }
+    Ok(lines.join("<br>"))
+}
 
 /// The file that implements a protocol, relative to the root of the repository.
 fn source(protocol: &str) -> Option<PathBuf> {
@@ -117,18 +174,10 @@ fn bounds(protocol: &Suite) -> String {
 /// The README's table: for each protocol its links, what is proved, and the bounds of its checks.
 pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
     let mut text = String::from("| protocol | | proved | checked in |\n|---|---|---|---|\n");
-    let specifications = specifications();
     for protocol in registry.iter().filter(|it| !it.worlds.is_empty()) {
         let Suite { name, summary, .. } = protocol;
         let source = source(name).ok_or(format!("{name} has no source"))?;
-        let is_specified = specifications.iter().any(|it| it.protocols.contains(name));
-        let proved = match PROVED.iter().find(|(it, ..)| it == name) {
-            Some((_, page, promise)) if is_specified => {
-                format!("[{promise}](models/book/proofs/{page}.md)")
-            }
-            None if !is_specified => String::new(),
-            Some(_) | None => return Err(format!("`PROVED` is wrong about {name}")),
-        };
+        let proved = proved_of(name)?;
         let title = summary.split([':', ',']).next().unwrap_or_default();
         let _ = writeln!(
             text,

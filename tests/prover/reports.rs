@@ -26,6 +26,8 @@ fn a_proof_names_its_safety_properties() {
     let report = prove(ELECTION, ELECTION_PROOF);
     assert_eq!(report.verdict(), Verdict::Proved);
     assert_eq!(report.to_string(), "PROVED for any size: one_leader");
+    let specification = Specification::new("small", ELECTION, ELECTION_PROOF);
+    assert_eq!(specification.promises().unwrap(), ["one_leader"]);
 }
 
 #[test]
