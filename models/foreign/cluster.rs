@@ -413,7 +413,7 @@ fn has_digest(library: &dyn Replay) -> bool {
     };
     match library.replay(NodeId(0), &[&start]).0 {
         Outcome::Finished(effect) => effect.digest.is_some(),
-        Outcome::Draws(_) | Outcome::Failed(_) => true,
+        Outcome::Draws(_) | Outcome::Failed(_) | Outcome::Mistake(_) => true,
     }
 }
 

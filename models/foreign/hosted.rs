@@ -11,6 +11,7 @@ use std::panic::resume_unwind;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
+use quorate_checker::error::CheckError;
 use quorate_machine::protocol::{Answer, Numbered};
 use quorate_machine::{Machine, NodeId, Outbox, State};
 use serde::{Deserialize, Serialize};
@@ -131,6 +132,7 @@ impl<L: Library> Hosted<L> {
                     return out.set_timer(Timer::Panic);
                 }
                 Outcome::Failed(message) => resume_unwind(Box::new(message)),
+                Outcome::Mistake(advice) => CheckError::InvalidWorld(advice.into()).raise(),
             }
         }
     }

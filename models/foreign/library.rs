@@ -3,8 +3,10 @@
 //! The user connects the two by implementing `Library`; that implementation is the *glue*. A *core*
 //! is one node of the library.
 
+use std::any::TypeId;
 use std::fmt::{self, Debug};
 use std::ops::Range;
+use std::panic::resume_unwind;
 use std::time::Duration;
 
 use quorate_machine::protocol::Answer;
@@ -16,6 +18,19 @@ use crate::Opaque;
 /// panic is. So return an error only for what should never happen; a refused call should return
 /// `Ok`.
 pub type Fallible<T = ()> = Result<T, Box<dyn std::error::Error>>;
+
+/// The payload with which a step unwinds when the world asks for something that its glue lacks.
+pub(crate) struct Mistake(pub(crate) &'static str);
+
+/// Ends the check without a verdict, and with this advice. An error or a panic would instead be a
+/// counterexample, and so blame the library for a mistake in the world.
+pub(crate) fn mistake(advice: &'static str) -> ! {
+    resume_unwind(Box::new(Mistake(advice)))
+}
+
+fn is_unit<T: 'static>() -> bool {
+    TypeId::of::<T>() == TypeId::of::<()>()
+}
 
 /// Data that the search keeps: calls, messages, timers, disks and views.
 ///
@@ -88,23 +103,40 @@ pub trait Library: Sized + Send + Sync + 'static {
 
     /// Tells the core that its connection to `peer` has broken, in a cluster that
     /// [notices that](crate::Cluster::notices_broken_connections). The node's next message to that
-    /// peer opens a new connection. By default the core is not told.
+    /// peer opens a new connection. Without this method, such a world has no verdict.
     ///
     /// # Errors
     ///
     /// As [`Library::step`].
     fn on_disconnect(&self, _core: &mut Self::Core, _peer: NodeId, _io: &mut Io<Self>) -> Fallible {
-        Ok(())
+        mistake(
+            "the world tells nodes of broken connections: implement `Library::on_disconnect`, or \
+             remove `notices_broken_connections`",
+        )
     }
 
     /// Returns what the core has persisted. Nodes crash only between steps, so a step's writes
-    /// count as atomic, and as durable before its messages leave. By default nothing survives.
+    /// count as atomic, and as durable before its messages leave. Only glue whose `Durable` is `()`
+    /// may leave this method out, and then nothing survives.
     fn durable(&self, _core: &Self::Core) -> Option<Self::Durable> {
+        if !is_unit::<Self::Durable>() {
+            mistake(
+                "the glue has a type for its disk, but stores nothing: implement \
+                 `Library::durable`, or write `type Durable = ();`",
+            );
+        }
         None
     }
 
-    /// Returns what properties may know about the core.
+    /// Returns what properties may know about the core. Only glue whose `View` is `()` may leave
+    /// this method out.
     fn view(&self, _core: &Self::Core) -> Self::View {
+        if !is_unit::<Self::View>() {
+            mistake(
+                "the glue has a type for its view, but shows nothing: implement `Library::view`, \
+                 or write `type View = ();`",
+            );
+        }
         Self::View::default()
     }
 

@@ -9,7 +9,7 @@ use quorate_checker::error::{CheckError, panic_message};
 use quorate_machine::{NodeId, NodeSet, state};
 
 use crate::draw::{Undecided, with_outcomes};
-use crate::library::Output;
+use crate::library::{Mistake, Output, mistake};
 use crate::opaque::fingerprint;
 use crate::{Fallible, Input, Io, Library, Opaque};
 
@@ -63,6 +63,8 @@ pub(crate) enum Outcome {
     Draws(usize),
     /// The step panicked or returned an error, with this message.
     Failed(String),
+    /// The world and its glue do not fit together. The text says what to change.
+    Mistake(&'static str),
 }
 
 /// A core without its type.
@@ -179,8 +181,7 @@ impl<L: Library> Seeded<L> {
             return own;
         }
         if own.is_some() {
-            let problem = "the glue has two digests: remove either `digest` or `DIGESTS_INPUTS`";
-            CheckError::InvalidWorld(problem.into()).raise();
+            mistake("the glue has two digests: remove either `digest` or `DIGESTS_INPUTS`");
         }
         Some(format!(
             "{heeded:x}, a hash of the inputs without `ignore_input`"
@@ -229,6 +230,9 @@ impl<L: Library> Replay for Seeded<L> {
 fn interrupted(payload: &(dyn Any + Send)) -> Outcome {
     if let Some(error) = payload.downcast_ref::<CheckError>() {
         error.clone().raise();
+    }
+    if let Some(Mistake(advice)) = payload.downcast_ref() {
+        return Outcome::Mistake(advice);
     }
     if let Some(Undecided { outcomes }) = payload.downcast_ref() {
         return Outcome::Draws(*outcomes);

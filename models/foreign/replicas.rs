@@ -45,6 +45,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_machine::{NodeId, NodeSet};
 
+use crate::library::mistake;
 use crate::{Cluster, Fallible, Input, Io, Library, LibraryWorld, Plain, choose, views};
 
 /// Two replicas that have the same edits read the same content. Replicas are not compared while
@@ -64,7 +65,8 @@ pub type ReplicaWorld<R> = LibraryWorld<Replicas<R>>;
 
 /// One replica of a data type. Every method must be deterministic.
 ///
-/// An error or a panic in any method is a counterexample.
+/// An error or a panic in any method is a counterexample. A world that needs a method which is not
+/// implemented has no verdict.
 pub trait Replica: Sized + 'static {
     /// A kind of edit, such as "remove the first element".
     type Edit: Plain;
@@ -97,27 +99,27 @@ pub trait Replica: Sized + 'static {
     ///
     /// # Errors
     ///
-    /// If the library refuses the operation. The default always fails.
+    /// If the library refuses the operation.
     fn apply(&mut self, _operation: Self::Operation) -> Fallible {
-        Err("implement `Replica::apply`, or choose `Delivery::StatesOnly`".into())
+        mistake("the world sends operations: implement `Replica::apply`, or choose `StatesOnly`")
     }
 
     /// Returns the state that another replica can merge.
     ///
     /// # Errors
     ///
-    /// If the library cannot encode its state. The default always fails.
+    /// If the library cannot encode its state.
     fn save(&self) -> Fallible<Self::State> {
-        Err("a world with `merges` needs `Replica::save`".into())
+        mistake("the world sends states: implement `Replica::save`, or remove `merges`")
     }
 
     /// Merges the state of another replica into this one.
     ///
     /// # Errors
     ///
-    /// If the library refuses the state. The default always fails.
+    /// If the library refuses the state.
     fn merge(&mut self, _state: Self::State) -> Fallible {
-        Err("a world with `merges` needs `Replica::merge`".into())
+        mistake("the world sends states: implement `Replica::merge`, or remove `merges`")
     }
 
     /// Returns the content. Sort whatever the type returns in no promised order.
@@ -246,7 +248,7 @@ impl<R: Replica> Replicas<R> {
 
     fn make_edit(&self, core: &mut Core<R>, io: &mut Io<Self>) -> Fallible {
         if self.alphabet.is_empty() {
-            return Err("the alphabet that was given to `Replicas::edits` is empty".into());
+            mistake("the alphabet is empty: give `Replicas::edits` at least one kind of edit");
         }
         let edit = self.alphabet[choose(self.alphabet.len())].clone();
         let causes = core.edits.values().flat_map(|made| &made.after);
@@ -401,7 +403,7 @@ impl<R: Replica> Library for Replicas<R> {
 
     fn start(&self, durable: Option<()>, io: &mut Io<Self>) -> Fallible<Core<R>> {
         if durable.is_some() {
-            return Err("a replica has no disk: remove `crashes` from the world".into());
+            mistake("a replica has no disk: remove `crashes` from the world");
         }
         Ok(Core {
             replica: R::new(io.id())?,

@@ -228,7 +228,9 @@ impl States {
                 "the core has taken over {INPUTS_MAX} inputs without repeating a state. Look for \
                  a periodic timer that has no budget, or whose delay is zero or very short"
             ),
-            Outcome::Finished(_) | Outcome::Draws(_) | Outcome::Failed(_) => return Ok(()),
+            Outcome::Finished(_) | Outcome::Draws(_) | Outcome::Failed(_) | Outcome::Mistake(_) => {
+                return Ok(());
+            }
         };
         let id = self.id;
         Err(CheckError::InvalidWorld(format!(

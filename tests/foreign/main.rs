@@ -5,6 +5,7 @@ mod hosting;
 mod ignored_inputs;
 mod living_cores;
 mod methods;
+mod mistakes;
 mod reliable_channel;
 mod replicated_data;
 mod replicated_log;

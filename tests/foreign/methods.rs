@@ -47,6 +47,10 @@ impl Library for Witnesses {
         Ok(())
     }
 
+    fn on_disconnect(&self, _: &mut Core, _: NodeId, _: &mut Io<Self>) -> Fallible {
+        Ok(())
+    }
+
     fn durable(&self, core: &Core) -> Option<Option<u8>> {
         Some(core.accepted)
     }

@@ -141,13 +141,3 @@ fn a_world_that_tests_too_little_fails_the_check() {
         [CONTENT_VARIES, "the edit RemoveAny is made"]
     );
 }
-
-#[test]
-fn a_mistake_in_the_world_is_explained() {
-    let crashes = careful(Causal).world("crashes").crashes(0..2, 1);
-    let no_alphabet = careful(Causal).edits(2, []).world("empty");
-    for (world, advice) in [(crashes, "remove `crashes`"), (no_alphabet, "is empty")] {
-        let trace = world.report().unwrap().trace.unwrap();
-        assert!(trace.contains(advice), "{trace}");
-    }
-}
