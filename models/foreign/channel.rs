@@ -20,6 +20,7 @@
 //! }
 //! ```
 
+use std::iter::{once, repeat_with};
 use std::time::Duration;
 
 use quorate_checker::ghost::NoGhost;
@@ -67,18 +68,23 @@ pub struct Payload {
 }
 
 impl Payload {
-    /// A message of `length` bytes. Messages with different ids differ in every byte, so all empty
-    /// messages are equal. Include a length at which the library splits a message into packets.
+    /// A message of `length` bytes. Two of one length and with different ids differ in every byte,
+    /// so all empty messages are equal. Include a length at which the library splits a message into
+    /// packets.
     pub const fn new(id: u8, length: usize) -> Self {
         let id = if length == 0 { 0 } else { id };
         Self { id, length }
     }
 
-    /// The bytes to give to the library. They repeat after 251 bytes. That is a prime number, so
-    /// fragments of the usual sizes differ, and joining them in a wrong order shows.
+    /// The bytes to give to the library. The first is the id, which occurs nowhere else. So two
+    /// fragments that are joined in the wrong order never give the message, whatever their sizes.
+    /// The other bytes are pseudo-random and have no period, so that later fragments differ too.
     pub fn bytes(self) -> Vec<u8> {
-        let offsets = (0..251).cycle().take(self.length);
-        offsets.map(|offset| self.id.wrapping_add(offset)).collect()
+        // With a seed of its own, a short message is not the beginning of a longer one.
+        let mut random = fastrand::Rng::with_seed(self.length as u64);
+        let offsets = once(0).chain(repeat_with(|| random.u8(1..)));
+        let bytes = offsets.map(|offset| self.id.wrapping_add(offset));
+        bytes.take(self.length).collect()
     }
 
     /// Recognises the bytes that the library hands over. Returns `None` if no payload has them.

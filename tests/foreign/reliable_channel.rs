@@ -1,6 +1,6 @@
 //! Each property of a reliable channel holds for selective repeat, and catches a seeded bug.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_foreign::channel::{ChannelWorld, Order, Payload, View};
 use quorate_foreign::prelude::*;
@@ -140,6 +140,75 @@ fn a_shortened_or_shuffled_message_was_not_sent() {
     for cluster in [shortened, shuffled] {
         world(cluster).assert_violates(channel::INTEGRITY);
     }
+}
+
+/// Sends one message in two halves, and joins them in the order of their arrival.
+struct Halves;
+
+impl Library for Halves {
+    type Core = (Vec<Vec<u8>>, View);
+    type Call = Payload;
+    type Message = Vec<u8>;
+    type Timer = ();
+    type Durable = ();
+    type View = View;
+
+    fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<Self::Core> {
+        Ok(Default::default())
+    }
+
+    fn step(&self, core: &mut Self::Core, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+        let (halves, view) = core;
+        match input {
+            Input::Call(payload) => {
+                let bytes = payload.bytes();
+                for half in bytes.chunks(bytes.len().div_ceil(2)) {
+                    io.send(NodeId(1), half.to_vec());
+                }
+                view.sent.push(payload);
+            }
+            Input::Message(_, half) => {
+                halves.push(half);
+                if halves.len() == 2 {
+                    view.received.push(Payload::of(&halves.concat()));
+                }
+            }
+            Input::Timer(()) => {}
+        }
+        Ok(())
+    }
+
+    fn view(&self, (_, view): &Self::Core) -> View {
+        view.clone()
+    }
+}
+
+#[test]
+fn halves_that_are_joined_as_they_arrive_are_refuted_at_any_size() {
+    for length in [2, 3, 502, 512, 1_004, 2_048] {
+        Cluster::new(2, Halves)
+            .client_at(NodeId(0), [Payload::new(1, length)])
+            .channel_world("halves", Order::AsSent, PERIOD)
+            .network(Network::AtMostOnce)
+            .only(&[channel::INTEGRITY])
+            .assert_violates(channel::INTEGRITY);
+    }
+}
+
+#[test]
+fn no_payload_repeats_itself() {
+    for length in 2..=2_100 {
+        let bytes = Payload::new(1, length).bytes();
+        for cut in 1..length {
+            let (first, second) = bytes.split_at(cut);
+            let is_same = second.iter().chain(first).eq(&bytes);
+            assert!(!is_same, "{length} bytes, cut after {cut}");
+        }
+    }
+    // Among many fragments, any two may change places, so no two may be equal.
+    let bytes = Payload::new(1, 100_000).bytes();
+    let windows: BTreeSet<&[u8]> = bytes.windows(8).collect();
+    assert_eq!(windows.len(), bytes.windows(8).len());
 }
 
 #[test]
