@@ -1,20 +1,20 @@
 //! The properties of a reliable channel of messages between two nodes.
 //!
-//! Use [`Payload`] as the call and [`View`] as the view of your implementation of `Library` (the
-//! *glue*), and build the world with [`Cluster::channel_world`]. A call asks a node to send the
-//! payload to the other node. The glue only says what the library has accepted, what it has handed
-//! over, and how much it still holds.
+//! Use this module's [`Call`] and [`View`] in your implementation of `Library` (the *glue*), and
+//! build the world with [`Cluster::channel_world`]. A call asks a node to send a [`Payload`] to the
+//! other node, or to close the channel. The glue only says what the library has accepted, what it
+//! has handed over, and how much it still holds.
 //!
 //! ```
-//! use quorate_foreign::channel::{ChannelWorld, Order, Payload, View};
+//! use quorate_foreign::channel::{Call, ChannelWorld, Order, View};
 //! use quorate_foreign::prelude::*;
 //!
 //! #[derive(Clone, Debug, PartialEq)]
 //! struct Resend;
 //!
-//! fn world<L: Library<Call = Payload, View = View, Timer = Resend>>(glue: L) -> ChannelWorld<L> {
+//! fn world<L: Library<Call = Call, View = View, Timer = Resend>>(glue: L) -> ChannelWorld<L> {
 //!     Cluster::new(2, glue)
-//!         .client([Payload::new(1, 10), Payload::new(2, 2_000)])
+//!         .client([Call::send(1, 10), Call::send(2, 2_000), Call::Close])
 //!         .timer_budget(pattern!(Resend), 2)
 //!         .channel_world("two-messages", Order::AsSent, Duration::from_secs(5))
 //! }
@@ -41,7 +41,15 @@ pub const ARRIVAL: &str = "all that was sent arrives";
 /// Once the network stops losing packets and all messages are received, both nodes come to hold
 /// nothing.
 pub const RELEASE: &str = "nothing stays in memory";
-/// In some run, every message of the clients' scripts is sent and received.
+/// When a node is told that the channel has ended, it has received every message that the other
+/// node has accepted. This is required only if a script has a [`Call::Close`].
+pub const CLOSE_COMES_LAST: &str = "all that was accepted arrives before the close";
+/// In some run, a node closes the channel while one of its messages has not arrived. This and
+/// [`CLOSE_ARRIVES`] keep [`CLOSE_COMES_LAST`] from holding vacuously.
+pub const EARLY_CLOSE: &str = "a node closes before its messages have arrived";
+/// In some run, a node that has not closed the channel is told that it has ended.
+pub const CLOSE_ARRIVES: &str = "a node learns that the other has closed";
+/// In some run, as many messages are received as the clients' scripts send before they close.
 pub const ALL_SENT: &str = "every message of the scripts arrives";
 /// A guard against a mistake in the world. It fails the check unless there are exactly two nodes,
 /// and at least one message to send.
@@ -57,6 +65,30 @@ pub enum Order {
     AsSent,
     /// Messages may overtake each other.
     Any,
+}
+
+/// A request to one end of a channel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Call {
+    /// Sends a message to the other node.
+    Send(Payload),
+    /// Closes the channel gracefully: the messages that the library has accepted must still arrive.
+    /// The glue of a library without such a close ignores this call, and its scripts leave it out.
+    Close,
+}
+
+impl Call {
+    /// The call that sends [`Payload::new(id, length)`](Payload::new).
+    pub const fn send(id: u8, length: usize) -> Self {
+        Self::Send(Payload::new(id, length))
+    }
+
+    fn payload(self) -> Option<Payload> {
+        match self {
+            Self::Send(payload) => Some(payload),
+            Self::Close => None,
+        }
+    }
 }
 
 /// A message of the application. It stands for its [bytes](Payload::bytes) in calls and views, so
@@ -108,19 +140,26 @@ impl Payload {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct View {
     /// The messages that the library has accepted for sending, in order. Leave out a message that
-    /// it refuses, for example because its buffer is full.
+    /// it refuses, for example because its buffer is full or the channel is closed.
     pub sent: Vec<Payload>,
     /// The result of [`Payload::of`] for each message that the library has handed over, in order.
     pub received: Vec<Option<Payload>>,
     /// The amount that the library holds for unacknowledged, incomplete and waiting messages, in
     /// any unit. The properties only ask whether this is 0.
     pub held: usize,
+    /// True once the library has accepted a [`Call::Close`] at this node.
+    pub has_closed: bool,
+    /// True once the library has told the application that the channel has ended gracefully, so
+    /// that no further message will arrive. An error, such as a timeout, does not count.
+    pub has_ended: bool,
 }
 
 /// One direction of the channel.
 struct Direction<'a> {
     sent: &'a [Payload],
     received: &'a [Option<Payload>],
+    sender_has_closed: bool,
+    receiver_has_ended: bool,
 }
 
 impl Direction<'_> {
@@ -163,21 +202,46 @@ fn in_both_directions<'a, L: Library<View = View>>(
             condition(&Direction {
                 sent: &sender.sent,
                 received: &receiver.received,
+                sender_has_closed: sender.has_closed,
+                receiver_has_ended: receiver.has_ended,
             })
         })
     })
 }
 
-impl<L: Library<Call = Payload, View = View>> Cluster<L> {
+/// Adds the properties of a close. [`ARRIVAL`] needs no change, since a close does not excuse it.
+fn with_close<L: Library<View = View>>(world: ChannelWorld<L>) -> ChannelWorld<L> {
+    world
+        .always(CLOSE_COMES_LAST, |state| {
+            in_both_directions(state, |it| !it.receiver_has_ended || it.is_complete())
+        })
+        .sometimes(EARLY_CLOSE, |state| {
+            !in_both_directions(state, |it| !it.sender_has_closed || it.is_complete())
+        })
+        .sometimes(CLOSE_ARRIVES, |state| {
+            views(state).any(|(_, view)| view.has_closed)
+                && views(state).any(|(_, view)| view.has_ended && !view.has_closed)
+        })
+}
+
+impl<L: Library<Call = Call, View = View>> Cluster<L> {
     /// Builds a world of two nodes with the properties of [this module](self). Add all clients
-    /// before this call, because [`ALL_SENT`] is derived from their scripts.
+    /// before this call, because some properties are derived from their scripts.
     ///
     /// The default network loses, repeats and reorders packets, and needs a digest. [`ARRIVAL`] and
     /// [`RELEASE`] follow one fair schedule from every state, and must come true within `patience`.
     /// The properties concern a single connection, so add no crashes.
     pub fn channel_world(self, name: &str, order: Order, patience: Duration) -> ChannelWorld<L> {
         let mut world = self.world(name);
-        let messages: usize = world.clients().map(|(_, calls)| calls.len()).sum();
+        let scripts: Vec<Vec<Call>> = world
+            .clients()
+            .map(|(_, calls)| calls.iter().map(|call| *call.get()).collect())
+            .collect();
+        // A library may refuse the messages that follow a close, so those need not arrive.
+        let messages = scripts
+            .iter()
+            .flat_map(|script| script.iter().map_while(|call| call.payload()))
+            .count();
         if world.len() != 2 || messages == 0 {
             return world.sometimes(observed(TWO_ENDS), |_| false);
         }
@@ -193,6 +257,10 @@ impl<L: Library<Call = Payload, View = View>> Cluster<L> {
                 in_both_directions(state, Direction::is_in_order)
             });
         }
+        let calls = scripts.concat();
+        if calls.contains(&Call::Close) {
+            world = with_close(world);
+        }
         world
             // Glue that never reports what it holds would keep `RELEASE` without trying.
             .sometimes("a node holds something", |state| {
@@ -200,7 +268,7 @@ impl<L: Library<Call = Payload, View = View>> Cluster<L> {
             })
             .sometimes(ALL_SENT, move |state| {
                 let received = views(state).map(|(_, view)| view.received.len());
-                received.sum::<usize>() == messages
+                received.sum::<usize>() >= messages
             })
             .recovers_with(
                 ARRIVAL,

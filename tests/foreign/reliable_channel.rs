@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_foreign::channel::{ChannelWorld, Order, Payload, View};
+use quorate_foreign::channel::{Call, ChannelWorld, Order, Payload, View};
 use quorate_foreign::prelude::*;
 
 const PERIOD: Duration = Duration::from_secs(1);
@@ -18,12 +18,19 @@ enum Bug {
     BuffersOldPackets,
     /// Does not acknowledge a packet again.
     AcksOnce,
+    /// Announces a close without waiting for the acknowledgements of its messages.
+    ClosesAtOnce,
+    /// Stops resending at a close, and so never announces it either.
+    StopsAtClose,
+    /// Does nothing when it is asked to close.
+    IgnoresClose,
 }
 
 #[derive(Clone, Debug, PartialEq)]
 enum Packet {
     Data(usize, Vec<u8>),
     Ack(usize),
+    End,
 }
 
 struct SelectiveRepeat(Bug);
@@ -37,7 +44,7 @@ struct End {
 
 impl Library for SelectiveRepeat {
     type Core = End;
-    type Call = Payload;
+    type Call = Call;
     type Message = Packet;
     type Timer = ();
     type Durable = ();
@@ -50,15 +57,24 @@ impl Library for SelectiveRepeat {
 
     fn step(&self, end: &mut End, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
         let peer = NodeId(u64::from(io.id() == NodeId(0)));
+        let has_closed = end.view.has_closed;
         let View { sent, received, .. } = &mut end.view;
         match input {
-            Input::Call(payload) => {
+            Input::Call(Call::Close) => end.view.has_closed = self.0 != Bug::IgnoresClose,
+            Input::Call(Call::Send(_)) if has_closed => {}
+            Input::Timer(()) if has_closed && self.0 == Bug::StopsAtClose => {}
+            Input::Message(_, Packet::End) => end.view.has_ended = true,
+            Input::Call(Call::Send(payload)) => {
                 end.unacknowledged.insert(sent.len(), payload.bytes());
                 sent.push(payload);
             }
             Input::Timer(()) => {
                 for (number, bytes) in &end.unacknowledged {
                     io.send(peer, Packet::Data(*number, bytes.clone()));
+                }
+                let is_done = end.unacknowledged.is_empty() || self.0 == Bug::ClosesAtOnce;
+                if has_closed && is_done {
+                    io.send(peer, Packet::End);
                 }
                 io.set_timer((), PERIOD);
             }
@@ -96,7 +112,7 @@ impl Library for SelectiveRepeat {
 }
 
 fn ends(bug: Bug) -> Cluster<SelectiveRepeat> {
-    Cluster::new(2, SelectiveRepeat(bug)).client([Payload::new(1, 3), Payload::new(2, 3)])
+    Cluster::new(2, SelectiveRepeat(bug)).client([Call::send(1, 3), Call::send(2, 3)])
 }
 
 fn world(cluster: Cluster<SelectiveRepeat>) -> ChannelWorld<SelectiveRepeat> {
@@ -106,7 +122,7 @@ fn world(cluster: Cluster<SelectiveRepeat>) -> ChannelWorld<SelectiveRepeat> {
 #[test]
 fn the_correct_channel_has_every_property_even_with_equal_and_empty_messages() {
     world(ends(Bug::None)).assert_holds();
-    let script = [(1, 3), (1, 3), (2, 0)].map(|(id, length)| Payload::new(id, length));
+    let script = [(1, 3), (1, 3), (2, 0)].map(|(id, length)| Call::send(id, length));
     world(Cluster::new(2, SelectiveRepeat(Bug::None)).client(script)).assert_holds();
 }
 
@@ -147,7 +163,7 @@ struct Halves;
 
 impl Library for Halves {
     type Core = (Vec<Vec<u8>>, View);
-    type Call = Payload;
+    type Call = Call;
     type Message = Vec<u8>;
     type Timer = ();
     type Durable = ();
@@ -160,7 +176,7 @@ impl Library for Halves {
     fn step(&self, core: &mut Self::Core, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
         let (halves, view) = core;
         match input {
-            Input::Call(payload) => {
+            Input::Call(Call::Send(payload)) => {
                 let bytes = payload.bytes();
                 for half in bytes.chunks(bytes.len().div_ceil(2)) {
                     io.send(NodeId(1), half.to_vec());
@@ -173,7 +189,7 @@ impl Library for Halves {
                     view.received.push(Payload::of(&halves.concat()));
                 }
             }
-            Input::Timer(()) => {}
+            Input::Call(Call::Close) | Input::Timer(()) => {}
         }
         Ok(())
     }
@@ -187,7 +203,7 @@ impl Library for Halves {
 fn halves_that_are_joined_as_they_arrive_are_refuted_at_any_size() {
     for length in [2, 3, 502, 512, 1_004, 2_048] {
         Cluster::new(2, Halves)
-            .client_at(NodeId(0), [Payload::new(1, length)])
+            .client_at(NodeId(0), [Call::send(1, length)])
             .channel_world("halves", Order::AsSent, PERIOD)
             .network(Network::AtMostOnce)
             .only(&[channel::INTEGRITY])
@@ -231,6 +247,30 @@ fn a_world_that_tests_too_little_fails_the_check() {
     assert_eq!(unreached(silent), [channel::ALL_SENT]);
     let no_client = Cluster::new(2, SelectiveRepeat(Bug::None));
     assert_eq!(unreached(no_client), [channel::TWO_ENDS]);
-    let three = Cluster::new(3, SelectiveRepeat(Bug::None)).client([Payload::new(1, 1)]);
+    let three = Cluster::new(3, SelectiveRepeat(Bug::None)).client([Call::send(1, 1)]);
     assert_eq!(unreached(three), [channel::TWO_ENDS]);
+}
+
+/// The last message comes after the close, and is refused.
+fn closing(bug: Bug) -> ChannelWorld<SelectiveRepeat> {
+    let script = [
+        Call::send(1, 3),
+        Call::send(2, 3),
+        Call::Close,
+        Call::send(3, 3),
+    ];
+    world(Cluster::new(2, SelectiveRepeat(bug)).client_at(NodeId(0), script))
+}
+
+#[test]
+fn a_close_must_wait_for_the_messages_before_it() {
+    closing(Bug::None).assert_holds();
+    closing(Bug::ClosesAtOnce).assert_violates(channel::CLOSE_COMES_LAST);
+    closing(Bug::StopsAtClose).assert_violates(channel::ARRIVAL);
+}
+
+#[test]
+fn a_close_that_the_glue_ignores_fails_the_check() {
+    let unreached = closing(Bug::IgnoresClose).report().unwrap().unreached;
+    assert_eq!(unreached, [channel::EARLY_CLOSE, channel::CLOSE_ARRIVES]);
 }

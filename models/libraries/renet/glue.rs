@@ -1,6 +1,6 @@
 //! The glue for one end of a `renet` connection that has a single reliable channel.
 
-use quorate_foreign::channel::{Order, Payload, View};
+use quorate_foreign::channel::{Call, Order, Payload, View};
 use quorate_foreign::prelude::*;
 use renet::{ChannelConfig, ConnectionConfig, RenetClient, SendType};
 
@@ -20,7 +20,7 @@ pub struct End {
 
 impl Library for Glue {
     type Core = End;
-    type Call = Payload;
+    type Call = Call;
     type Message = Vec<u8>;
     type Timer = Tick;
     type Durable = ();
@@ -50,10 +50,12 @@ impl Library for Glue {
     fn step(&self, end: &mut End, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
         let End { client, view } = end;
         match input {
-            Input::Call(payload) => {
+            Input::Call(Call::Send(payload)) => {
                 client.send_message(CHANNEL, payload.bytes());
                 view.sent.push(payload);
             }
+            // The library's `disconnect` is abrupt, and promises nothing about earlier messages.
+            Input::Call(Call::Close) => {}
             Input::Message(_, packet) => client.process_packet(&packet),
             Input::Timer(Tick) => {
                 client.update(PERIOD);

@@ -2,18 +2,18 @@
 
 mod glue;
 
-use quorate_foreign::channel::{ChannelWorld, Order, Payload};
+use quorate_foreign::channel::{Call, ChannelWorld, Order};
 use quorate_foreign::checker::check::Suite;
 use quorate_foreign::prelude::*;
 
 use crate::common::{N0, protocol};
 use glue::{Glue, PERIOD, Tick};
 
-const SHORT: [Payload; 2] = [Payload::new(1, 4), Payload::new(2, 4)];
+const SHORT: [Call; 2] = [Call::send(1, 4), Call::send(2, 4)];
 /// The library cuts a message into slices of 1,200 bytes.
-const MIXED: [Payload; 2] = [Payload::new(1, 4), Payload::new(2, 1_201)];
+const MIXED: [Call; 2] = [Call::send(1, 4), Call::send(2, 1_201)];
 
-fn from_n0(order: Order, messages: [Payload; 2], ticks: u32) -> Cluster<Glue> {
+fn from_n0(order: Order, messages: [Call; 2], ticks: u32) -> Cluster<Glue> {
     Cluster::new(2, Glue(order))
         .client_at(N0, messages)
         .timer_budget(pattern!(Tick), ticks)
