@@ -20,6 +20,7 @@
 //! }
 //! ```
 
+use std::collections::BTreeSet;
 use std::iter::{once, repeat_with};
 use std::time::Duration;
 
@@ -209,6 +210,23 @@ fn in_both_directions<'a, L: Library<View = View>>(
     })
 }
 
+/// The part of the verdict's bounds that the checker cannot see. The lengths matter, since a
+/// library that never has to split a message runs none of its code for fragments.
+fn describe_calls(calls: &[Call], order: Order) -> String {
+    let payloads = calls.iter().filter_map(|call| call.payload());
+    let lengths: BTreeSet<usize> = payloads.map(|payload| payload.length).collect();
+    let lengths: Vec<String> = lengths.iter().map(usize::to_string).collect();
+    let unit = if lengths == ["1"] { "byte" } else { "bytes" };
+    let mut words = format!("payloads have {} {unit}", lengths.join(" or "));
+    if order == Order::Any {
+        words += ", and their order of arrival is not checked";
+    }
+    if !calls.contains(&Call::Close) {
+        words += "; no node closes the channel";
+    }
+    words
+}
+
 /// Adds the properties of a close. [`ARRIVAL`] needs no change, since a close does not excuse it.
 fn with_close<L: Library<View = View>>(world: ChannelWorld<L>) -> ChannelWorld<L> {
     world
@@ -262,6 +280,7 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
             world = with_close(world);
         }
         world
+            .bounded_by(&describe_calls(&calls, order))
             // Glue that never reports what it holds would keep `RELEASE` without trying.
             .sometimes("a node holds something", |state| {
                 views(state).any(|(_, view)| view.held > 0)

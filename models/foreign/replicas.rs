@@ -57,8 +57,12 @@ pub const ALL_ARRIVE: &str = "concurrent edits reach every replica";
 /// In some state two replicas read different content. Otherwise [`Replica::read`] shows nothing.
 pub const CONTENT_VARIES: &str = "replicas differ for a while";
 /// In some run, an operation arrives before one that its author had. This is required unless the
-/// delivery is causal. With [`Delivery::PerAuthor`], it takes three replicas.
+/// delivery is causal. With [`Delivery::PerAuthor`], it takes three replicas. With
+/// [`Delivery::AnyOrder`], both operations must be of one author.
 pub const OVERTAKING: &str = "an operation overtakes its cause";
+/// In some run, a replica takes an operation or a state again as often as [`Replicas::repeats`]
+/// allows. That needs the default network.
+pub const REPETITION: &str = "a replica takes every repetition that is allowed";
 
 /// A world of replicas of the data type `R`. Further properties can read each replica's [`View`].
 pub type ReplicaWorld<R> = LibraryWorld<Replicas<R>>;
@@ -195,13 +199,15 @@ impl<R: Replica> Replicas<R> {
     }
 
     /// Builds a world with the properties of [this module](self). So that they cannot hold
-    /// vacuously, each edit of the alphabet must also be made in some run.
+    /// vacuously, each edit of the alphabet must also be made in some run. The verdict names
+    /// the delivery, the merges and the repetitions.
     ///
     /// Keep the world's network, and add no crashes: a replica has no disk.
     pub fn world(self, name: &str) -> ReplicaWorld<R> {
         let (count, delivery, authors) = (self.count, self.delivery, self.authors);
         let (edits, merges) = (usize::from(self.edits), usize::from(self.merges));
-        let alphabet = self.alphabet.clone();
+        let (alphabet, repeats) = (self.alphabet.clone(), self.repeats);
+        let bounds = self.bounds();
         let mut cluster = Cluster::new(count, self).client_at(authors, vec![Call::Edit; edits]);
         if merges > 0 {
             cluster = cluster.client(vec![Call::SendState; merges]);
@@ -211,6 +217,9 @@ impl<R: Replica> Replicas<R> {
             .describe(&format!(
                 "{count} replicas, and {edits} edits from {alphabet:?}"
             ))
+            // The checker's network may do anything, but `receive` passes only a part of that on.
+            // So the verdict must not describe that network.
+            .simulates(&bounds)
             .always(CONVERGENCE, |state| {
                 views(state).all(|(_, one)| views(state).all(|(_, other)| one.agrees_with(other)))
             })
@@ -222,9 +231,19 @@ impl<R: Replica> Replicas<R> {
                     |content: &R::Content| views(state).any(|(_, view)| view.content != *content);
                 views(state).any(|(_, view)| differs(&view.content))
             });
-        if matches!(delivery, Delivery::AnyOrder | Delivery::PerAuthor) {
-            world = world.sometimes(OVERTAKING, |state| {
+        // Each fault that the verdict names must occur, also if the network has been replaced.
+        world = match delivery {
+            Delivery::AnyOrder => world.sometimes(OVERTAKING, |state| {
+                views(state).any(|(_, view)| has_gap_of_one_author(&view.edits))
+            }),
+            Delivery::PerAuthor => world.sometimes(OVERTAKING, |state| {
                 views(state).any(|(_, view)| !has_all_causes(&view.edits))
+            }),
+            Delivery::Causal | Delivery::StatesOnly => world,
+        };
+        if repeats > 0 {
+            world = world.sometimes(REPETITION, move |state| {
+                views(state).any(|(_, view)| view.repeats == repeats)
             });
         }
         for edit in alphabet {
@@ -234,6 +253,39 @@ impl<R: Replica> Replicas<R> {
             });
         }
         world
+    }
+
+    /// The size and the faults of the world, for its verdict. Loss is not among them: an operation
+    /// that never arrives leaves the replicas with different edits, and those are not compared.
+    fn bounds(&self) -> String {
+        let (replicas, edits) = (counted(self.count, "replica"), counted(self.edits, "edit"));
+        let operations = match self.delivery {
+            Delivery::AnyOrder => "operations may be late, and arrive in any order",
+            Delivery::PerAuthor => {
+                "operations may be late and overtake their causes, but those of one author arrive \
+                 in order"
+            }
+            Delivery::Causal => "operations may be late, but arrive in causal order",
+            Delivery::StatesOnly => "no operation is sent",
+        };
+        let states = match self.merges {
+            0 => "no state is sent".to_owned(),
+            count => format!(
+                "at most {} may be sent, and merged at any later time",
+                counted(count, "state")
+            ),
+        };
+        let repeats = match self.repeats {
+            0 => "no message arrives twice".to_owned(),
+            count => format!(
+                "messages may be repeated, at most {} at each replica",
+                counted(count, "time")
+            ),
+        };
+        format!(
+            "{replicas} and at most {edits}; no crash; {operations}; {states}; {repeats}; replicas \
+             are compared when they have the same edits and all their causes"
+        )
     }
 
     /// True if the delivery lets a replica with these edits receive the edit with this number.
@@ -297,6 +349,14 @@ impl<R: Replica> Replicas<R> {
     }
 }
 
+/// A number with its noun, as in "1 edit" and "2 edits".
+fn counted(count: impl Into<usize>, noun: &str) -> String {
+    match count.into() {
+        1 => format!("1 {noun}"),
+        count => format!("{count} {noun}s"),
+    }
+}
+
 /// No search could finish a world in which one author makes this many edits.
 const NUMBERS_PER_AUTHOR: u64 = 100;
 
@@ -321,6 +381,14 @@ fn has_all_causes<E>(edits: &Edits<E>) -> bool {
     causes.all(|cause| edits.contains_key(cause))
 }
 
+/// True if one of the edits lacks an earlier edit of its own author.
+fn has_gap_of_one_author<E>(edits: &Edits<E>) -> bool {
+    edits.iter().any(|(number, made)| {
+        let mut missing = made.after.iter().filter(|it| !edits.contains_key(it));
+        missing.any(|cause| author(*cause) == author(*number))
+    })
+}
+
 /// The facts that properties can read about a replica.
 #[derive(Clone, Debug, PartialEq)]
 pub struct View<E, C> {
@@ -328,6 +396,8 @@ pub struct View<E, C> {
     pub content: C,
     /// The edits that the replica has made, applied or merged.
     pub edits: Edits<E>,
+    /// The number of times that the replica has taken an operation or a state again.
+    pub repeats: u8,
 }
 
 impl<E, C: Default> Default for View<E, C> {
@@ -335,6 +405,7 @@ impl<E, C: Default> Default for View<E, C> {
         Self {
             content: C::default(),
             edits: Edits::new(),
+            repeats: 0,
         }
     }
 }
@@ -441,6 +512,7 @@ impl<R: Replica> Library for Replicas<R> {
         View {
             content: core.replica.read(),
             edits: core.edits.clone(),
+            repeats: core.repeats,
         }
     }
 

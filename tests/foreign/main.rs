@@ -6,6 +6,7 @@ mod ignored_inputs;
 mod living_cores;
 mod methods;
 mod mistakes;
+mod named_faults;
 mod reliable_channel;
 mod replicated_data;
 mod replicated_log;

@@ -142,6 +142,18 @@ fn order_is_required_only_if_it_is_promised() {
 }
 
 #[test]
+fn the_verdict_names_the_lengths_and_what_is_left_out() {
+    let script = [Call::send(1, 2_000), Call::send(2, 3)];
+    let cluster = Cluster::new(2, SelectiveRepeat(Bug::None)).client(script);
+    let bounds = cluster.channel_world("any", Order::Any, PERIOD).bounds();
+    let expected = "payloads have 3 or 2000 bytes, and their order of arrival is not checked; no \
+                    node closes the channel";
+    assert!(bounds.iter().any(|it| it == expected), "{bounds:?}");
+    let bounds = closing(Bug::None).bounds();
+    assert!(bounds.iter().any(|it| it == "payloads have 3 bytes"));
+}
+
+#[test]
 fn a_shortened_or_shuffled_message_was_not_sent() {
     let shortened = ends(Bug::None).bug_before_step(|_, input| {
         if let Input::Message(_, Packet::Data(_, bytes)) = input {

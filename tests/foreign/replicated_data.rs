@@ -5,7 +5,8 @@ use std::collections::BTreeSet;
 use quorate_foreign::prelude::*;
 use quorate_foreign::replicas::Delivery::{self, AnyOrder, Causal, PerAuthor, StatesOnly};
 use quorate_foreign::replicas::{
-    ALL_ARRIVE, CONTENT_VARIES, CONVERGENCE, OVERTAKING, Replica, ReplicaWorld, Replicas,
+    ALL_ARRIVE, CONTENT_VARIES, CONVERGENCE, OVERTAKING, REPETITION, Replica, ReplicaWorld,
+    Replicas,
 };
 
 #[derive(Clone, Debug, PartialEq)]
@@ -140,4 +141,17 @@ fn a_world_that_tests_too_little_fails_the_check() {
         unreached(empty.world("empty")),
         [CONTENT_VARIES, "the edit RemoveAny is made"]
     );
+}
+
+#[test]
+fn a_network_without_the_faults_that_the_verdict_names_fails_the_check() {
+    let repeats = careful(Causal).repeats(1).world("repeats");
+    assert_eq!(
+        unreached(repeats.network(Network::AtMostOnce)),
+        [REPETITION]
+    );
+    // Among three replicas, an operation can still overtake that of another author.
+    let three = Replicas::<Set<true>>::new(3, AnyOrder).edits(2, [Add]);
+    let ordered = three.world("any").network(Network::Ordered { resets: 0 });
+    assert_eq!(unreached(ordered), [OVERTAKING]);
 }
