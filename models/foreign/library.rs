@@ -86,6 +86,10 @@ pub trait Library: Sized + Send + Sync + 'static {
     /// digest, and the report lists it among the verdict's assumptions.
     const DIGESTS_INPUTS: bool = false;
 
+    /// Set this to `false` if a core takes megabytes. Each thread of the search keeps up to 1,024
+    /// cores alive between their steps. It then keeps none, and replays the inputs for every step.
+    const KEEPS_CORES_ALIVE: bool = true;
+
     /// Builds a core. `durable` is `None` at the first start; after a crash it is the last result
     /// of [`Library::durable`].
     ///

@@ -76,8 +76,9 @@ pub(crate) struct Core {
 
 /// A library without its types, so that the code that drives it is compiled once.
 pub(crate) trait Replay: Send + Sync {
-    /// Takes `steps` on `core`, which is `None` before a start and after an unfinished step.
-    /// Returns the outcome of the last step, and the text of the digest after it.
+    /// Takes `steps` on `core`, which is `None` before a start and after an unfinished step,
+    /// and always if the library keeps no cores alive. Returns the outcome of the last step, and
+    /// the text of the digest after it.
     fn resume(
         &self,
         id: NodeId,
@@ -214,7 +215,12 @@ impl<L: Library> Replay for Seeded<L> {
     ) -> (Outcome, Option<String>) {
         match catch_unwind(AssertUnwindSafe(|| self.run(id, core.take(), steps))) {
             Ok(Ok((effect, digest, after))) => {
-                *core = Some(after);
+                if L::KEEPS_CORES_ALIVE {
+                    *core = Some(after);
+                } else {
+                    // No run drops a core, so a panic of its destructor is no counterexample.
+                    _ = catch_unwind(AssertUnwindSafe(|| drop(after)));
+                }
                 (Outcome::Finished(effect), digest)
             }
             Ok(Err(error)) => (

@@ -86,3 +86,38 @@ fn cores_that_share_state_are_not_deterministic() {
         other => panic!("expected a broken rule, got {other:?}"),
     }
 }
+
+thread_local! {
+    /// Each core of [`Large`] holds a copy of this pointer, which thus counts them.
+    static TOKEN: Rc<()> = Rc::default();
+}
+
+/// A library for which a thread has room for only one core.
+struct Large;
+
+impl Library for Large {
+    type Core = Rc<()>;
+    type Call = ();
+    type Message = ();
+    type Timer = ();
+    type Durable = ();
+    type View = ();
+
+    const KEEPS_CORES_ALIVE: bool = false;
+
+    fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<Self::Core> {
+        let core = TOKEN.with(Clone::clone);
+        assert_eq!(Rc::strong_count(&core), 2, "another core is alive");
+        Ok(core)
+    }
+
+    fn step(&self, _: &mut Self::Core, _: Input<Self>, _: &mut Io<Self>) -> Fallible {
+        Ok(())
+    }
+}
+
+#[test]
+fn no_core_stays_alive_if_the_glue_says_so() {
+    let world = Cluster::new(2, Large).client([(), ()]).world("large");
+    world.assert_holds();
+}
