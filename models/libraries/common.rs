@@ -1,6 +1,8 @@
 //! Timers and building blocks that the worlds of several libraries share. A *world* is one finite
 //! model for the checker: nodes, clients, faults and properties.
 
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+
 use quorate_foreign::checker::check::Suite;
 pub use quorate_foreign::checker::prefix::{N0, N1, N2};
 use quorate_foreign::log::{Call, Entry, LogWorld, View};
@@ -8,6 +10,9 @@ use quorate_foreign::prelude::*;
 
 /// The longest election timeout of every replicated log here.
 pub const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The address by which each end of a channel knows the other. No socket is opened.
+pub const PEER: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 5_000);
 
 /// The timers of a Raft node.
 #[derive(Clone, Debug, PartialEq)]

@@ -7,20 +7,23 @@ mod automerge;
 mod common;
 mod crdts;
 mod foca;
+mod laminar;
 mod noraft;
 mod omnipaxos;
 mod openraft;
 mod raft;
 mod renet;
+mod sctp_proto;
 #[cfg(test)]
 #[path = "../../tests/foreign/libraries.rs"]
 mod tests;
+mod y_octo;
 
 use std::process::ExitCode;
 
 use quorate_foreign::checker::check::Suite;
 
-fn registry() -> [Suite; 8] {
+fn registry() -> [Suite; 11] {
     [
         raft::checks(),
         noraft::checks(),
@@ -29,7 +32,10 @@ fn registry() -> [Suite; 8] {
         foca::checks(),
         crdts::checks(),
         automerge::checks(),
+        y_octo::checks(),
         renet::checks(),
+        laminar::checks(),
+        sctp_proto::checks(),
     ]
 }
 

@@ -2,17 +2,27 @@
 //!
 //! `DEEP=1` adds the largest worlds. `BLESS=1` writes the rows of the page instead.
 
+use std::collections::VecDeque;
 use std::path::Path;
+use std::time::Instant;
 use std::{env, fs};
 
 use quorate_foreign::checker::check::{Check, Depth, Report, Settings};
 use quorate_foreign::checker::engine::ignore_progress;
 use quorate_foreign::checker::property::Kind;
-use quorate_foreign::prelude::Network;
+use quorate_foreign::prelude::{Fallible, Input, Network};
+use quorate_foreign::replicas::CONVERGENCE;
+
+use crate::common::{N0, N1};
+use crate::sctp_proto::glue::End;
+use crate::sctp_proto::messages_and_close;
 
 fn row(check: &Check, report: &Report) -> String {
     let world = check.world();
+    // A world of replicas decides by itself what arrives, and says so among its bounds.
+    let is_of_replicas = world.properties().iter().any(|it| it.name == CONVERGENCE);
     let network = match world.chosen_network() {
+        _ if is_of_replicas => "its own".to_owned(),
         Network::Repeating => "repeating".to_owned(),
         Network::AtMostOnce => "at most once".to_owned(),
         Network::Ordered { resets: 0 } => "ordered".to_owned(),
@@ -74,4 +84,22 @@ fn the_page_of_results_is_true() {
             );
         }
     }
+}
+
+/// A search of so many messages would not end, so this follows one run, without any fault.
+#[test]
+fn four_of_fifty_messages_arrive_before_a_shutdown_of_sctp_proto() -> Fallible {
+    let now = Instant::now();
+    let mut ends = [End::new(N0, now)?, End::new(N1, now)?];
+    let calls = messages_and_close(50).into_iter();
+    let mut inputs: VecDeque<_> = calls.map(|call| (0, Input::Call(call))).collect();
+    while let Some((node, input)) = inputs.pop_front() {
+        for packet in ends[node].step(input)? {
+            inputs.push_back((1 - node, Input::Message([N0, N1][node], packet)));
+        }
+    }
+    let [sender, receiver] = ends.map(|end| end.view);
+    assert!(sender.has_closed && receiver.has_ended);
+    assert_eq!((sender.sent.len(), receiver.received.len()), (50, 4));
+    Ok(())
 }
