@@ -5,10 +5,12 @@
 //! `<->` or `else`, share their bound variables, but no copy ever stands inside another.
 
 mod text;
+mod violations;
 
 use std::collections::BTreeSet;
 
 use crate::source::Span;
+pub(crate) use violations::Violation;
 
 /// An index into [`Vocabulary::sorts`].
 pub(crate) type SortId = usize;

@@ -181,6 +181,8 @@ impl Failure {
             Cause::Vacuous { headline, .. } => headline.clone(),
             Cause::Counterexample(_) => format!("`{step}` breaks `{formula}`"),
             Cause::Contradiction => "the axioms contradict each other".into(),
+            Cause::GaveUp(_) if step == "axioms" => "undecided: whether the axioms can hold".into(),
+            Cause::GaveUp(_) if step == "runs" => "undecided: whether anything can happen".into(),
             Cause::GaveUp(_) => format!("undecided: `{formula}` for `{step}`"),
         }
     }
@@ -219,10 +221,11 @@ impl fmt::Display for Report {
             };
             return write!(f, "PROVED for {sizes}: {}", self.safety.join(", "));
         };
-        match self.verdict() {
-            Verdict::NotProved => writeln!(f, "NOT PROVED: not inductive, and no run was found")?,
-            verdict => writeln!(f, "{verdict}")?,
+        write!(f, "{}", self.verdict())?;
+        if self.verdict() == Verdict::NotProved {
+            write!(f, ": not inductive, and no run was found")?;
         }
+        writeln!(f)?;
         for failure in &self.failures {
             writeln!(f, "  - {}", failure.headline())?;
         }
@@ -273,10 +276,13 @@ impl<'a> Prover<'a> {
     /// explains why it fails.
     pub(crate) fn prove(mut self) -> Report {
         let (source, system) = (self.source, self.system);
-        let Ok(least) = self.least_sizes() else {
-            return self.induction_alone();
-        };
-        let mut report = self.try_induction(|| runs::refute(source, system, &least));
+        if !runs::has_cluster(system) {
+            let report = self.induction_alone();
+            if !report.failures.is_empty() {
+                return report;
+            }
+        }
+        let mut report = self.try_induction(|| runs::refute(source, system));
         if !report.failures.is_empty() {
             return report;
         }
@@ -289,25 +295,17 @@ impl<'a> Prover<'a> {
             .map(|it| (sorts[it.0].name.clone(), it.1))
             .collect();
         if report.failures.is_empty() {
-            let mut evidence = Evidence::seek(source, system, &least);
+            let mut evidence = Evidence::seek(source, system);
             report.runs = evidence.count();
             report.failures = evidence.failures();
         }
         report
     }
 
-    /// The runs that [`Prover::prove`] counts.
-    pub(crate) fn runs(mut self) -> Vec<Run> {
-        match self.least_sizes() {
-            Ok(least) => Evidence::seek(self.source, self.system, &least).runs(),
-            Err(_) => Vec::new(),
-        }
-    }
-
-    pub(crate) fn induction_alone(mut self) -> Report {
+    pub(crate) fn induction_alone(&mut self) -> Report {
         let mut report = self.try_induction(Vec::new);
         // Contradictory axioms would make every obligation contradictory too, and so "proved".
-        report.failures.splice(..0, self.least_sizes().err());
+        report.failures.splice(..0, self.try_axioms());
         report
     }
 
@@ -381,24 +379,19 @@ impl<'a> Prover<'a> {
         scripts.collect()
     }
 
-    /// The sizes of the sorts in a smallest structure that satisfies the axioms.
-    fn least_sizes(&mut self) -> Result<Vec<usize>, Failure> {
+    fn try_axioms(&mut self) -> Option<Failure> {
         let formulas = obligations::assumptions(self.system, &mut self.theory);
         let cause = match solver::decide(&self.theory, &formulas, self.effort) {
             // Unlike an obligation, these formulas must have a model.
-            Answer::Model(model) => {
-                let model = solver::shrink(&self.theory, &formulas, model, self.effort);
-                // The sorts of the quorums follow the specification's own.
-                return Ok(model.sizes[..self.system.vocabulary.sorts.len()].to_vec());
-            }
+            Answer::Model(_) => return None,
             Answer::Contradiction => Cause::Contradiction,
             Answer::GaveUp(_) => Cause::GaveUp(
                 "The prover found no small finite cluster that satisfies the axioms, so it cannot \
-                 rule out that they contradict each other. Remove those that need an infinite sort."
+                 rule out\nthat they contradict each other. Remove those that need an infinite sort."
                     .into(),
             ),
         };
-        Err(Failure::new("axioms", "satisfiable", cause))
+        Some(Failure::new("axioms", "satisfiable", cause))
     }
 
     /// Tries one obligation. `prepare` may replace a counterexample by one that is easier to read.

@@ -34,22 +34,22 @@ use crate::source::Source;
 use goals::Goal;
 use search::{Purpose, Search, Shape};
 
-const fn shape(nodes: usize, values: usize, numbers: usize, prefers_majorities: bool) -> Shape {
+const fn shape(nodes: usize, values: usize, numbers: usize, is_realistic: bool) -> Shape {
     Shape {
         nodes,
         values,
         numbers,
-        prefers_majorities,
+        is_realistic,
     }
 }
 
 /// The instances in which evidence is sought. The last is for specifications that are too large for
 /// the others.
 const FOR_EVIDENCE: [Shape; 4] = [
-    shape(3, 2, 3, false),
-    shape(3, 3, 4, false),
-    shape(5, 2, 3, false),
-    shape(2, 2, 2, false),
+    shape(3, 2, 3, true),
+    shape(3, 3, 4, true),
+    shape(5, 2, 3, true),
+    shape(2, 2, 2, true),
 ];
 
 /// The instances in which a broken promise is sought. A run of the first is the easiest to believe.
@@ -93,10 +93,14 @@ impl fmt::Display for Run {
     }
 }
 
-/// Looks for runs that break a promise or, failing that, another invariant. `least` are sizes of the
-/// sorts that the axioms allow.
-pub(crate) fn refute(source: &Source, system: &System, least: &[usize]) -> Vec<Failure> {
-    let mut search = Search::new(system, least, Purpose::Refutation);
+/// True if a small cluster satisfies the axioms, and has a quorum of each kind.
+pub(crate) fn has_cluster(system: &System) -> bool {
+    axioms::least(system, axioms::Cluster::Any).is_some()
+}
+
+/// Looks for runs that break a promise or, failing that, another invariant.
+pub(crate) fn refute(source: &Source, system: &System) -> Vec<Failure> {
+    let mut search = Search::new(system, Purpose::Refutation);
     // The other goals draw the runs to where something happens. So does a false invariant, which is
     // often the first half of a broken promise.
     search.add_goals(Goal::evidence(system));
@@ -127,9 +131,10 @@ fn broken(source: &Source, system: &System, search: &mut Search<'_>) -> Vec<Fail
     let failures = runs.into_iter().map(|run| {
         let step = run.steps.last().map_or("init", |it| &it.0).to_owned();
         let name = run.about.clone();
-        match is_unsafe {
-            true => Failure::new(&step, &name, Cause::Unsafe(run)),
-            false => Failure::new(&step, &name, Cause::FalseInvariant(run)),
+        if is_unsafe {
+            Failure::new(&step, &name, Cause::Unsafe(run))
+        } else {
+            Failure::new(&step, &name, Cause::FalseInvariant(run))
         }
     });
     failures.collect()
@@ -149,15 +154,15 @@ pub(crate) struct Evidence<'a> {
 }
 
 impl<'a> Evidence<'a> {
-    /// Seeks the runs. `least` are sizes of the sorts that the axioms allow.
-    pub(crate) fn seek(source: &'a Source, system: &'a System, least: &'a [usize]) -> Self {
+    /// Seeks the runs.
+    pub(crate) fn seek(source: &'a Source, system: &'a System) -> Self {
         let needed = Goal::evidence(system);
         let is_complete = |search: &Search<'_>| {
             let mut written = system.runs.iter().zip(&search.possible_steps);
             needed.iter().all(|goal| search.has_reached(goal))
                 && written.all(|(run, possible)| run.steps.len() == *possible)
         };
-        let mut search = Search::new(system, least, Purpose::Evidence);
+        let mut search = Search::new(system, Purpose::Evidence);
         search.add_goals(needed.iter().cloned());
         // The runs share no code with the prover, so a broken promise here would show its bug.
         search.add_goals(broken_promises(system));
@@ -166,7 +171,7 @@ impl<'a> Evidence<'a> {
         // and shows which guard is in the way.
         for (action, it) in system.actions.iter().enumerate() {
             if !search.has_reached(&Goal::Action(action)) {
-                let counts = 1..it.guards.len();
+                let counts = 1..=it.guards.len();
                 search.add_goals(counts.map(|count| Goal::Guards { action, count }));
             }
         }
@@ -196,9 +201,17 @@ impl<'a> Evidence<'a> {
     /// A failure for each run that is missing.
     pub(crate) fn failures(&mut self) -> Vec<Failure> {
         if self.search.models.is_empty() {
-            let advice = "Even a small cluster has too many moves, or none has two nodes of \
-                          different kinds.\nSplit the actions and the promises that have the most \
-                          variables.";
+            let advice = match self.search.least {
+                Some(_) => {
+                    "Even a small cluster has too many moves or atoms. Split the actions and the\n\
+                            promises that have the most variables."
+                }
+                None => {
+                    "No cluster of two to seven nodes was found that satisfies the axioms and has\n\
+                         nodes of each kind, such as honest and faulty ones. Weaken the axioms that\n\
+                         demand more nodes: the proof then covers more clusters."
+                }
+            };
             return vec![Failure::new(
                 "runs",
                 "possible",
@@ -231,8 +244,8 @@ impl<'a> Evidence<'a> {
     }
 
     fn missing_run(&self, goal: &Goal) -> Option<Failure> {
-        let remedy = "If the specification is right, the run is too deep for a random search. Name \
-                      its steps in\nthe proof: `run [NAME] ACTION, ACTION, ..`.";
+        let remedy = "If the specification is right, the run is too deep or too large for a \
+                      random search.\nName its steps in the proof: `run [NAME] ACTION, ACTION, ..`.";
         let (step, formula, headline, finding) = match goal {
             Goal::Action(action) => {
                 let name = &self.system.actions[*action].name;
@@ -241,7 +254,7 @@ impl<'a> Evidence<'a> {
                     name.as_str(),
                     "possible",
                     headline,
-                    self.blocking_guard(*action).unwrap_or_default(),
+                    self.blocking_guard(*action),
                 )
             }
             Goal::Premise(premise) => {
@@ -266,24 +279,26 @@ impl<'a> Evidence<'a> {
     }
 
     /// Words for the first guard of an action that no run has passed.
-    fn blocking_guard(&self, action: usize) -> Option<String> {
+    fn blocking_guard(&self, action: usize) -> String {
         let guards = &self.system.actions[action].guards;
         let is_passed = |count: &usize| {
             let count = *count;
             self.search.has_reached(&Goal::Guards { action, count })
         };
-        let passed = (1..guards.len()).take_while(is_passed).count();
-        let span = guards.get(passed)?.span;
+        let passed = (1..=guards.len()).take_while(is_passed).count();
+        let Some(span) = guards.get(passed).map(|guard| guard.span) else {
+            return "In no run did the action do anything: each of its `if`s was false.".into();
+        };
         let company = if passed > 0 {
             " together with those before it"
         } else {
             ""
         };
-        Some(format!(
+        format!(
             "In no run did this guard ({}) hold{company}:\n    {}\nAn action that never happens \
              keeps every promise.",
             self.source.place(span),
             self.source.quote(span)
-        ))
+        )
     }
 }

@@ -10,7 +10,7 @@ use crate::logic::System;
 use crate::prover::{Effort, GuardReport, Prover, Report};
 #[cfg(feature = "refinement")]
 use crate::refinement::program::Program;
-use crate::runs::Run;
+use crate::runs::{Evidence, Run};
 use crate::source::{Source, SpecificationError};
 
 /// Embeds the files `NAME.spec` and `NAME.proof` as a [`Specification`]. The files must stand in
@@ -154,7 +154,7 @@ impl Specification {
     ///
     /// If the text has a mistake.
     pub fn runs(&self) -> Result<Vec<Run>, SpecificationError> {
-        Ok(self.prover()?.runs())
+        Ok(Evidence::seek(&self.source, self.system()?).runs())
     }
 
     /// The induction alone, and with much lower limits. Public for this repository's tests,

@@ -146,7 +146,7 @@ fn giving_up_is_a_verdict_of_its_own_and_says_why() {
     let report = prove(ENDLESS, "");
     assert_eq!(report.verdict(), Verdict::GaveUp);
     let expected = [
-        "undecided: `satisfiable` for `axioms`",
+        "undecided: whether the axioms can hold",
         "undecided: `never_done` for `finish`",
     ];
     assert_eq!(headlines(&report), expected);

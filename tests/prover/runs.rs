@@ -228,9 +228,14 @@ fn each_premise_of_a_promise_must_occur() {
             "leader(N, T) & vote(M, 0, N)",
         ),
         ("!(leader(N, T) & vote(M, 0, N))", "vote(M, 0, N)"),
+        ("leader(N, T) -> !vote(M, 0, N)", "vote(M, 0, N)"),
+        (
+            "!leader(N, T) | !vote(M, 0, N) | M = N",
+            "leader(N, T) & vote(M, 0, N)",
+        ),
         ("leader(N, T) & vote(M, 0, N) -> false", "vote(M, 0, N)"),
         (
-            "(leader(N, T) -> 0 <= T) & forall M. vote(M, 0, M) -> M = N",
+            "(leader(N, T) -> 0 < T) & forall M. vote(M, 0, M) -> M = N",
             "vote(M, 0, M)",
         ),
     ] {
@@ -360,4 +365,106 @@ fn a_written_run_shows_figure_8_of_raft() {
     let report = prove(&text, &run);
     assert_eq!(report.verdict(), Verdict::Unsafe, "{report}");
     assert_eq!(report.failures[0].formula, "write_stays");
+}
+
+/// Each node votes only for itself, so only a quorum of one node could elect anybody.
+#[test]
+fn a_quorum_of_one_node_is_no_evidence() {
+    let text = edited(ELECTION.0, "emit vote(n, t, c)", "emit vote(n, t, n)");
+    is_vacuous(&text, ELECTION.1, "no run was found that takes `win`");
+    // The same with quorums as a sort, as in Ivy.
+    let sets = "
+        sort set
+        immutable relation member(node, set)
+        axiom [meet] exists N. member(N, Q) & member(N, R)";
+    let text = edited(&text, "quorum majority\n", sets);
+    let text = edited(
+        &text,
+        "axiom [majorities_meet] any majority meets any majority",
+        "",
+    );
+    let quorum = "exists Q. forall M. member(M, Q) ->";
+    let (text, proof) = (
+        text.replace("majority M.", quorum),
+        ELECTION.1.replace("majority M.", quorum),
+    );
+    is_vacuous(&text, &proof, "no run was found that takes `win`");
+}
+
+#[test]
+fn axioms_must_leave_functions_and_quorums_some_freedom() {
+    let kinds = "sort kind = {good, slow, lying}  immutable function kind(node): kind";
+    for (axiom, headline) in [
+        (
+            "kind(N) = good",
+            "the axioms make `kind` the same everywhere",
+        ),
+        (
+            "kind(N) != lying",
+            "the axioms make `kind` other than `lying` everywhere",
+        ),
+        (
+            "any majority meets any majority in M. M = N",
+            "the axioms make each `majority` the set of all nodes",
+        ),
+    ] {
+        is_vacuous(
+            &format!("{}{kinds} axiom [slip] {axiom}", ELECTION.0),
+            ELECTION.1,
+            headline,
+        );
+    }
+}
+
+#[test]
+fn an_action_must_do_something() {
+    let text = format!(
+        "{}action idle(n: node) {{ if term(n) < 0 {{ term(n) := 0 }} }}",
+        ELECTION.0
+    );
+    let words = is_vacuous(&text, ELECTION.1, "no run was found that takes `idle`");
+    assert!(words.contains("each of its `if`s was false"), "{words}");
+}
+
+#[test]
+fn each_part_of_a_promise_must_be_able_to_fail() {
+    let text = edited(ELECTION.0, "-> N = M", "-> N = M & T = T");
+    is_vacuous(&text, ELECTION.1, "a part of `one_leader` cannot be false");
+}
+
+#[test]
+fn an_action_that_raises_an_alarm_need_not_happen_but_each_of_its_guards_must() {
+    let with_alarm = |second: &str| {
+        format!(
+            "{}fact conflict  safety [calm] !conflict
+            action notice(n, m: node, t: term) {{
+                require leader(n, t) & {second} & n != m
+                emit conflict
+            }}",
+            ELECTION.0
+        )
+    };
+    assert_eq!(
+        prove(&with_alarm("leader(m, t)"), ELECTION.1).verdict(),
+        Verdict::Proved
+    );
+    let proof = format!("{}invariant [late] vote(N, T, C) -> 0 < T", ELECTION.1);
+    is_vacuous(
+        &with_alarm("vote(m, 0, n)"),
+        &proof,
+        "no run was found with a premise of `calm`",
+    );
+}
+
+#[test]
+fn a_cluster_grows_until_the_axioms_hold() {
+    let text = format!(
+        "{}axiom [two_may_fail] majority M. M != A & M != B",
+        ELECTION.0
+    );
+    let specification = Specification::from_text("small", &text, ELECTION.1);
+    assert_eq!(
+        specification.runs().unwrap()[1].sizes[0],
+        ("node".to_owned(), 5)
+    );
 }

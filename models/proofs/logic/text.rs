@@ -55,7 +55,14 @@ impl System {
             Formula::Not(body) => match &**body {
                 Formula::Compare(Comparison::Equal, left, right) => compare(left, "!=", right),
                 Formula::Compare(Comparison::AtMost, left, right) => compare(right, "<", left),
-                _ => (format!("!{}", self.operand(body, Level::Atom)), Level::Atom),
+                Formula::Atom(..)
+                | Formula::Compare(..)
+                | Formula::Not(_)
+                | Formula::And(_)
+                | Formula::Or(_)
+                | Formula::Quantified(..) => {
+                    (format!("!{}", self.operand(body, Level::Atom)), Level::Atom)
+                }
             },
             Formula::And(parts) | Formula::Or(parts) if parts.len() == 1 => {
                 self.text_and_level(&parts[0])

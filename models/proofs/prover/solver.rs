@@ -142,21 +142,26 @@ pub(super) fn decide_counting(
     }
 }
 
-fn is_contradictory(theory: &Theory, formulas: &[Rc<Flat>], elements_max: usize) -> bool {
-    let work = Work::new(Effort::DEFAULT_LIMIT, None);
-    let answer = search(theory, formulas, elements_max, &work);
-    matches!(answer, Answer::Contradiction)
-}
-
 /// True if a short search finds a contradiction, in which every function may be taken as total.
 pub(super) fn is_plainly_contradictory(theory: &Theory, formulas: &[Rc<Flat>]) -> bool {
     let total = [formulas, &theory.totality].concat();
-    is_contradictory(theory, formulas, ELEMENTS_PER_TURN)
-        || !theory.totality.is_empty() && is_contradictory(theory, &total, ELEMENTS_PER_TURN / 2)
+    let work = Work::new(1, None);
+    let refutes = |formulas, elements_max| {
+        matches!(
+            search(theory, formulas, elements_max, &work),
+            Answer::Contradiction
+        )
+    };
+    refutes(formulas, ELEMENTS_PER_TURN)
+        || !theory.totality.is_empty() && refutes(&total, ELEMENTS_PER_TURN / 2)
 }
 
 pub(super) fn is_contradictory_without_totality(theory: &Theory, formulas: &[Rc<Flat>]) -> bool {
-    is_contradictory(theory, formulas, ELEMENTS_MAX)
+    let work = Work::new(Effort::DEFAULT_LIMIT, None);
+    matches!(
+        search(theory, formulas, ELEMENTS_MAX, &work),
+        Answer::Contradiction
+    )
 }
 
 /// Makes each sort of a model as small as it can be, one sort after the other.

@@ -8,7 +8,10 @@ use std::rc::Rc;
 use super::flat::Flat;
 use super::lowering::Lowering;
 use super::{Cause, Failure, Prover, obligations, solver};
-use crate::logic::{Action, Comparison, Formula, Invariant, Kind, NODE, SortId, Term};
+use crate::logic::{
+    Action, Binder, Comparison, Formula, Invariant, Kind, NODE, Quorum, SortId, SymbolId, Term,
+    Update, Violation,
+};
 
 /// A limit that the axioms set on the size of a sort is noticed if it is less than this.
 const MEMBERS_TRIED: usize = 7;
@@ -48,7 +51,10 @@ impl<'a, 'p> Vacuity<'a, 'p> {
         let single = limited_sorts.iter().filter(|(_, limit)| *limit == 1);
         let mut failures: Vec<Failure> = single.map(|it| self.single_member(it.0)).collect();
         for symbol in 0..system.vocabulary.symbols.len() {
-            failures.extend(self.constant_relation(symbol));
+            failures.extend(self.constant_symbol(symbol));
+        }
+        for kind in 0..system.quorums.len() {
+            failures.extend(self.only_whole_cluster(kind));
         }
         for action in &system.actions {
             failures.extend(self.impossible_action(action));
@@ -86,37 +92,92 @@ impl<'a, 'p> Vacuity<'a, 'p> {
 
     fn single_member(&self, sort: SortId) -> Failure {
         let name = &self.prover.system.vocabulary.sorts[sort].name;
-        let what = if sort == NODE { "cluster" } else { "sort" };
         let cause = Cause::Vacuous {
             headline: format!("the axioms allow only one `{name}`"),
-            advice: format!(
-                "A {what} of two or more breaks some axiom, so the proof is only about a {what} \
-                 of one.\nAn axiom holds for all values of its variables, also for equal ones: look \
-                 for a missing\ncase, such as `A = B`."
-            ),
+            advice: "A second member breaks some axiom, so the proof says nothing about two.\n\
+                     An axiom holds for all values of its variables, also for equal ones: look for a\n\
+                     missing case, such as `A = B`."
+                .into(),
         };
         Failure::new("axioms", name, cause)
     }
 
-    fn constant_relation(&mut self, id: usize) -> Option<Failure> {
+    fn constant_symbol(&mut self, id: SymbolId) -> Option<Failure> {
         let symbol = &self.prover.system.vocabulary.symbols[id];
-        if symbol.kind != Kind::Immutable || symbol.is_function {
+        if symbol.kind != Kind::Immutable {
             return None;
         }
-        let row = symbol.columns.iter().map(|it| self.new_variable(it.sort));
-        let atom = Formula::Atom(id, row.collect());
-        let cases = [(atom.clone(), "false"), (atom.negated(), "true")];
-        let (_, truth) = cases.iter().find(|it| self.is_impossible(&it.0))?;
+        let mut cases = self.expected_cases(id).into_iter();
+        let (_, finding) = cases.find(|(case, _)| self.is_impossible(case))?;
         let name = &symbol.name;
         let cause = Cause::Vacuous {
-            headline: format!("the axioms make `{name}` {truth} everywhere"),
+            headline: format!("the axioms make `{name}` {finding} everywhere"),
             advice: format!(
-                "The proof is only about clusters in which `{name}` is always {truth}. A variable \
-                 in\nupper case means \"for all\": write `exists` for \"some\". If this is meant, \
-                 remove `{name}`."
+                "The proof is only about clusters in which `{name}` is always {finding}.\n\
+                 A variable in upper case means \"for all\": write `exists` for \"some\".\n\
+                 If this is meant, remove `{name}`."
             ),
         };
         Some(Failure::new("axioms", name, cause))
+    }
+
+    /// What the axioms should allow of an immutable symbol, each with words for its absence.
+    fn expected_cases(&mut self, id: SymbolId) -> Vec<(Formula, String)> {
+        let vocabulary = &self.prover.system.vocabulary;
+        let symbol = &vocabulary.symbols[id];
+        let arguments = &symbol.columns[..symbol.columns.len() - usize::from(symbol.is_function)];
+        let mut row = || {
+            arguments
+                .iter()
+                .map(|it| self.new_variable(it.sort))
+                .collect()
+        };
+        if !symbol.is_function {
+            let atom = Formula::Atom(id, row());
+            return vec![
+                (atom.clone(), "false".into()),
+                (atom.negated(), "true".into()),
+            ];
+        }
+        if arguments.is_empty() {
+            return Vec::new();
+        }
+        let (one, other) = (Term::Apply(id, row()), Term::Apply(id, row()));
+        let gives = |result| Formula::Compare(Comparison::Equal, one.clone(), result);
+        let mut cases = vec![(gives(other).negated(), "the same".into())];
+        let sort = symbol.columns[arguments.len()].sort;
+        for (position, value) in vocabulary.sorts[sort].values.iter().enumerate() {
+            cases.push((
+                gives(Term::Value(sort, position)),
+                format!("other than `{value}`"),
+            ));
+        }
+        cases
+    }
+
+    fn only_whole_cluster(&mut self, kind: usize) -> Option<Failure> {
+        let quorum = &self.prover.system.quorums[kind];
+        let arguments = quorum
+            .parameters
+            .iter()
+            .map(|it| self.new_variable(*it))
+            .collect();
+        let member = self.prover.theory.vocabulary.new_variable("M", NODE);
+        let is_absentee = Formula::Compare(
+            Comparison::Equal,
+            Term::Variable(member),
+            self.new_variable(NODE),
+        );
+        let binder = Binder::Members(Quorum { kind, arguments });
+        let name = &quorum.name;
+        self.is_impossible(&is_absentee.negated().quantified(binder, vec![member])).then(|| {
+            let headline = format!("the axioms make each `{name}` the set of all nodes");
+            let advice = format!(
+                "The proof is only about clusters in which a `{name}` can do without no node. If this \
+                 is\nmeant, write `forall M.` for `{name} M.`, and remove the quorum."
+            );
+            Failure::new("axioms", name, Cause::Vacuous { headline, advice })
+        })
     }
 
     fn impossible_action(&mut self, action: &Action) -> Option<Failure> {
@@ -147,14 +208,21 @@ impl<'a, 'p> Vacuity<'a, 'p> {
 
     fn empty_promise(&mut self, promise: &Invariant) -> Option<Failure> {
         let (system, formula) = (self.prover.system, &promise.formula);
-        let mut unchanged = None;
-        formula.body.mentions(&mut |mention| {
-            let symbol = &system.vocabulary.symbols[mention.symbol];
-            let mut updates = system.actions.iter().flat_map(|it| &it.updates);
-            if symbol.kind != Kind::Immutable && !updates.any(|it| it.symbol == mention.symbol) {
-                unchanged.get_or_insert(&symbol.name);
-            }
-        });
+        // A symbol that only `init` sets may be a setting of each node, but not all symbols may be.
+        let mut symbols = Vec::new();
+        formula
+            .body
+            .mentions(&mut |mention| symbols.push(mention.symbol));
+        symbols.retain(|it| system.vocabulary.symbols[*it].kind != Kind::Immutable);
+        let sets =
+            |updates: &[Update], symbol: &SymbolId| updates.iter().any(|it| it.symbol == *symbol);
+        let changes = |symbol: &SymbolId| system.actions.iter().any(|it| sets(&it.updates, symbol));
+        let is_setting =
+            |symbol: &SymbolId| sets(&system.init, symbol) && symbols.iter().any(changes);
+        let unchanged = symbols.iter().find(|it| !changes(it) && !is_setting(it));
+        let unchanged = unchanged.map(|it| &system.vocabulary.symbols[*it].name);
+        let violations = Violation::all_of(&formula.body);
+        let mut cases = violations.iter().map(|it| Formula::And(it.parts()));
         let (name, source) = (&formula.name, self.prover.source);
         let (headline, remedy) = if let Some(symbol) = unchanged {
             (
@@ -164,14 +232,19 @@ impl<'a, 'p> Vacuity<'a, 'p> {
                      change,\ndeclare it `immutable`."
                 ),
             )
-        } else if self.is_impossible(&formula.body.clone().negated()) {
-            (
-                format!("`{name}` cannot be false"),
-                "It is true in every state that the axioms allow, whatever the actions do. Look \
-                 for a\nvariable that stands in the place of another, or for an axiom that says \
-                 too much."
-                    .into(),
-            )
+        } else if let Some(case) = cases.find(|it| self.is_impossible(it)) {
+            let what = if violations.len() > 1 {
+                "a part of "
+            } else {
+                ""
+            };
+            let remedy = format!(
+                "It forbids this, but no state that the axioms allow is like that anyway:\n    {}\n\
+                 Look for a variable that stands in the place of another, or for an axiom that says \
+                 too much.",
+                system.text(&case)
+            );
+            (format!("{what}`{name}` cannot be false"), remedy)
         } else {
             return None;
         };

@@ -1,12 +1,17 @@
 //! The structures that the axioms allow: sizes of the sorts, immutable symbols, and quorums.
 
+use std::collections::BTreeSet;
+
 use batsat::Lit;
 use fastrand::Rng;
 
 use super::circuit::Bit;
 use super::instance::{Instance, Table, TooLarge};
 use super::sat::Sat;
-use crate::logic::{Kind, NODE, System};
+use crate::logic::{Binder, Formula, Kind, NODE, SymbolId, System, Term};
+
+/// The most members of a sort that are tried, to satisfy the axioms.
+const SIZE_MAX: usize = 7;
 
 /// The axioms of an instance, in a solver.
 pub(super) struct Axioms {
@@ -22,53 +27,86 @@ impl Axioms {
         Ok(Self { sat })
     }
 
-    /// For each immutable set of nodes, such as `honest`, the literal that it is *mixed*: it has some
-    /// nodes and lacks some.
+    /// For each immutable symbol that sorts the nodes into kinds, such as `honest`, the literal that
+    /// it is *mixed*: that not all nodes are of one kind.
     fn mixtures(&mut self, instance: &mut Instance<'_>) -> Vec<Lit> {
+        let (vocabulary, circuit) = (&instance.system.vocabulary, &mut instance.circuit);
         let mut mixtures = Vec::new();
-        for (symbol, table) in instance
-            .system
-            .vocabulary
-            .symbols
-            .iter()
-            .zip(&instance.symbols)
-        {
-            let is_of_nodes = matches!(symbol.columns[..], [only] if only.sort == NODE);
-            if is_of_nodes && symbol.kind == Kind::Immutable && !symbol.is_function {
-                let some = instance.circuit.any(table.atoms().map(Bit::input));
-                let all = instance.circuit.all(table.atoms().map(Bit::input));
-                let is_mixed = instance.circuit.and(some, !all);
-                mixtures.push(self.sat.literal(&instance.circuit, is_mixed));
+        for (symbol, table) in vocabulary.symbols.iter().zip(&instance.symbols) {
+            let kinds = match (&symbol.columns[..], symbol.is_function) {
+                ([only], false) if only.sort == NODE => 1,
+                ([node, kind], true) if node.sort == NODE => {
+                    vocabulary.sorts[kind.sort].values.len()
+                }
+                _ => 0,
+            };
+            if symbol.kind != Kind::Immutable || kinds == 0 {
+                continue;
             }
+            let mut is_mixed = Bit::FALSE;
+            for kind in 0..kinds {
+                let nodes = || table.atoms().skip(kind).step_by(kinds).map(Bit::input);
+                let (some, all) = (circuit.any(nodes()), circuit.all(nodes()));
+                let some_but_not_all = circuit.and(some, !all);
+                is_mixed = circuit.or(is_mixed, some_but_not_all);
+            }
+            mixtures.push(self.sat.literal(circuit, is_mixed));
         }
         mixtures
     }
 
-    /// True if each set of nodes can be mixed, though perhaps not all at once.
-    pub(super) fn can_mix_nodes(&mut self, instance: &mut Instance<'_>) -> bool {
-        let mixtures = self.mixtures(instance);
-        mixtures
-            .iter()
-            .all(|it| self.sat.solve(&[*it]) == Some(true))
+    /// For each quorum, the literal that it has more than half of the nodes.
+    fn majorities(&mut self, instance: &mut Instance<'_>) -> Vec<Lit> {
+        let nodes = instance.sizes[NODE];
+        let minorities = (0..1_usize << nodes).filter(|set| 2 * set.count_ones() as usize <= nodes);
+        let mut bits = Vec::new();
+        for table in &instance.quorums {
+            for first in table.atoms().step_by(1 << nodes) {
+                bits.extend(minorities.clone().map(|set| !Bit::input(first + set)));
+            }
+        }
+        for symbol in memberships(instance.system) {
+            let table = &instance.symbols[symbol];
+            let is_node_first = instance.system.vocabulary.symbols[symbol].columns[0].sort == NODE;
+            for quorum in 0..table.shape[usize::from(is_node_first)] {
+                let row = |node| {
+                    if is_node_first {
+                        [node, quorum]
+                    } else {
+                        [quorum, node]
+                    }
+                };
+                for set in minorities.clone() {
+                    let outside = (0..nodes).filter(|node| set >> node & 1 == 0);
+                    let outside = outside.map(|node| Bit::input(table.atom(&row(node))));
+                    bits.push(instance.circuit.any(outside));
+                }
+            }
+        }
+        let literals = bits.into_iter();
+        literals
+            .map(|it| self.sat.literal(&instance.circuit, it))
+            .collect()
     }
 
-    /// Literals which say that as many sets of nodes are mixed as the axioms allow at once.
-    pub(super) fn mixed_nodes(&mut self, instance: &mut Instance<'_>, rng: &mut Rng) -> Vec<Lit> {
+    /// Literals which make a cluster like a real one, as far as the axioms allow: it has nodes of
+    /// several kinds, and no node is a quorum by itself.
+    pub(super) fn realistic(&mut self, instance: &mut Instance<'_>, rng: &mut Rng) -> Vec<Lit> {
         let mut wishes = self.mixtures(instance);
         rng.shuffle(&mut wishes);
+        wishes.extend(self.majorities(instance));
         self.sat.solve_granting(&mut wishes);
         wishes
     }
 
     /// Draws the truth of the immutable atoms and of the quorums. All other atoms are false.
     ///
-    /// There are as many quorums as the axioms allow, since each one allows further runs. If
-    /// `prefers_majorities`, the largest sets come first, which gives the usual majorities. Otherwise
-    /// a quorum is often a single node, which makes runs short.
+    /// There are as many quorums as the axioms allow, since each one allows further runs. Unless the
+    /// cluster `is_realistic`, a quorum is often a single node, which makes runs short.
     pub(super) fn draw(
         &mut self,
         instance: &mut Instance<'_>,
-        prefers_majorities: bool,
+        is_realistic: bool,
         rng: &mut Rng,
     ) -> Option<Vec<bool>> {
         let mut wishes = Vec::new();
@@ -81,11 +119,14 @@ impl Axioms {
             }
         }
         for table in &instance.quorums {
-            let nodes = instance.sizes[NODE];
-            wish_for_quorums(table, nodes, prefers_majorities, rng, &mut wishes);
+            wish_for_quorums(table, is_realistic, rng, &mut wishes);
         }
         wishes.sort_by_key(|wish| wish.rank);
-        let mut literals = self.mixed_nodes(instance, rng);
+        let mut literals = if is_realistic {
+            self.realistic(instance, rng)
+        } else {
+            self.mixtures(instance)
+        };
         literals.extend(wishes.iter().filter_map(|it| self.sat.known(it.bit())));
         if !self.sat.solve_granting(&mut literals) {
             return None;
@@ -141,33 +182,111 @@ fn wish_for_rows(table: &Table, rng: &mut Rng, wishes: &mut Vec<Wish>) {
     }
 }
 
-fn wish_for_quorums(
-    table: &Table,
-    nodes: usize,
-    prefers_majorities: bool,
-    rng: &mut Rng,
-    wishes: &mut Vec<Wish>,
-) {
+fn wish_for_quorums(table: &Table, is_realistic: bool, rng: &mut Rng, wishes: &mut Vec<Wish>) {
+    let nodes = table.shape[table.shape.len() - 1].ilog2().cast_signed();
     for (row, atom) in table.rows() {
-        let members = row[row.len() - 1].count_ones() as i32;
+        let members = row[row.len() - 1].count_ones().cast_signed();
         // The empty quorum would be the first that a missing axiom allows, and would explain least.
         let mut wish = Wish::new(atom, members > 0, rng);
-        let surplus = 2 * members - nodes as i32;
-        wish.rank -= match prefers_majorities {
-            true => surplus * Wish::RANKS,
-            false => surplus * Wish::RANKS / (4 * nodes as i32),
+        let surplus = 2 * members - nodes;
+        wish.rank -= if is_realistic {
+            surplus * Wish::RANKS
+        } else {
+            surplus * Wish::RANKS / (4 * nodes)
         };
         wishes.push(wish);
     }
 }
 
+/// The relations that say which nodes belong to a quorum, where quorums are a sort, as in Ivy. Some
+/// axiom then says that there is a node with such a relation to them.
+fn memberships(system: &System) -> BTreeSet<SymbolId> {
+    let mut found = BTreeSet::new();
+    for axiom in &system.axioms {
+        axiom.body.visit(true, &mut |part, _| {
+            let Formula::Quantified(Binder::Exists, variables, body) = part else {
+                return;
+            };
+            let nodes = variables
+                .iter()
+                .filter(|it| system.vocabulary.sort_of(**it) == NODE);
+            let nodes: Vec<Term> = nodes.map(|it| Term::Variable(*it)).collect();
+            body.mentions(&mut |it| {
+                let symbol = &system.vocabulary.symbols[it.symbol];
+                let is_binary = !symbol.is_function && symbol.columns.len() == 2;
+                let has_other_sort = symbol.columns.iter().any(|it| it.sort != NODE);
+                let has_witness = it.arguments.iter().any(|it| nodes.contains(it));
+                if it.is_positive && is_binary && has_other_sort && has_witness {
+                    found.insert(it.symbol);
+                }
+            });
+        });
+    }
+    found
+}
+
+/// The clusters that a search for sizes accepts.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Cluster {
+    Any,
+    /// It has several nodes, and each symbol such as `honest` can be mixed.
+    Varied,
+}
+
+fn allows(system: &System, sizes: &[usize], cluster: Cluster) -> bool {
+    let Ok(mut instance) = Instance::new(system, sizes) else {
+        return false;
+    };
+    let Ok(mut axioms) = Axioms::new(&mut instance) else {
+        return false;
+    };
+    let mixtures = match cluster {
+        Cluster::Any => Vec::new(),
+        Cluster::Varied if sizes[NODE] == 1 => return false,
+        Cluster::Varied => axioms.mixtures(&mut instance),
+    };
+    let mut is_possible = |assumed: &[Lit]| axioms.sat.solve(assumed) == Some(true);
+    is_possible(&[]) && mixtures.iter().all(|it| is_possible(&[*it]))
+}
+
+/// Small sizes that the axioms allow, if some are found.
+pub(super) fn least(system: &System, cluster: Cluster) -> Option<Vec<usize>> {
+    let sorts = &system.vocabulary.sorts;
+    let uniform = |nodes: usize, others: usize| {
+        let sizes = sorts.iter().map(|it| {
+            if it.is_enumeration() {
+                it.values.len()
+            } else {
+                others
+            }
+        });
+        [nodes].into_iter().chain(sizes.skip(1)).collect::<Vec<_>>()
+    };
+    let sizes = 1..=SIZE_MAX;
+    let mut candidates = sizes
+        .clone()
+        .flat_map(|others| sizes.clone().map(move |it| (it, others)));
+    let (nodes, others) = candidates.find(|it| allows(system, &uniform(it.0, it.1), cluster))?;
+    let mut least = uniform(nodes, others);
+    for sort in (0..sorts.len()).filter(|it| !sorts[*it].is_enumeration()) {
+        let mut smaller =
+            (1..least[sort]).map(|it| [&least[..sort], &[it], &least[sort + 1..]].concat());
+        least = smaller
+            .find(|it| allows(system, it, cluster))
+            .unwrap_or(least);
+    }
+    Some(least)
+}
+
 /// Grows the sorts from `least`, which the axioms must allow, until each has the `wanted` size or
 /// can grow no more.
-pub(super) fn fit(system: &System, least: &[usize], wanted: &[usize]) -> Vec<usize> {
-    let is_allowed = |sizes: &Vec<usize>| {
-        let axioms = Instance::new(system, sizes).and_then(|mut it| Axioms::new(&mut it));
-        axioms.is_ok_and(|mut axioms| axioms.sat.solve(&[]) == Some(true))
-    };
+pub(super) fn fit(
+    system: &System,
+    least: &[usize],
+    wanted: &[usize],
+    cluster: Cluster,
+) -> Vec<usize> {
+    let is_allowed = |sizes: &Vec<usize>| allows(system, sizes, cluster);
     let ideal: Vec<usize> = least.iter().zip(wanted).map(|(a, b)| *a.max(b)).collect();
     if is_allowed(&ideal) {
         return ideal;

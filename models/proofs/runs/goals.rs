@@ -3,11 +3,11 @@
 use super::circuit::Bit;
 use super::instance::{Instance, TooLarge};
 use super::transitions::Transitions;
-use crate::logic::{Binder, Formula, System, VariableId};
+use crate::logic::{Formula, System, VariableId, Violation};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Goal {
-    /// The action with this index is possible.
+    /// The action with this index is possible, and has some effect.
     Action(usize),
     /// The first `count` guards of an action hold.
     Guards { action: usize, count: usize },
@@ -30,16 +30,43 @@ pub(super) struct Premise {
 impl Goal {
     /// The goals that a proof needs runs for.
     pub(super) fn evidence(system: &System) -> Vec<Self> {
-        let mut premises = Vec::new();
-        for (promise, invariant) in system.invariants.iter().enumerate() {
-            if invariant.is_safety {
-                add_premises(promise, &invariant.formula.body, &[], &mut premises);
+        let mut goals = Vec::new();
+        for (index, action) in system.actions.iter().enumerate() {
+            let mut certain = action
+                .updates
+                .iter()
+                .filter(|it| it.condition == Formula::TRUE);
+            match certain.find_map(|it| system.broken_by(it)) {
+                None => goals.push(Self::Action(index)),
+                // The action only raises an alarm, and must never happen. But each of its guards must
+                // hold at some time.
+                Some(promise) => {
+                    let guards = action.guards.iter().filter(|_| action.guards.len() > 1);
+                    goals.extend(guards.map(|it| Self::premise(promise, vec![it.formula.clone()])));
+                }
             }
         }
-        let actions = (0..system.actions.len()).map(Self::Action);
-        actions
-            .chain(premises.into_iter().map(Self::Premise))
-            .collect()
+        let invariants = system.invariants.iter().enumerate();
+        for (promise, invariant) in invariants.filter(|(_, it)| it.is_safety) {
+            let violations = Violation::all_of(&invariant.formula.body);
+            for parts in violations.iter().flat_map(|it| premises(system, it)) {
+                let goal = Self::premise(promise, parts);
+                if !goals.contains(&goal) {
+                    goals.push(goal);
+                }
+            }
+        }
+        goals
+    }
+
+    fn premise(promise: usize, parts: Vec<Formula>) -> Self {
+        let formula = Formula::And(parts);
+        let variables = formula.free_variables().into_iter().collect();
+        Self::Premise(Premise {
+            promise,
+            variables,
+            formula,
+        })
     }
 
     /// True in the states that reach the goal.
@@ -52,7 +79,7 @@ impl Goal {
         let cases = match self {
             Self::Action(action) => {
                 let moves = &transitions.moves[transitions.of_action[*action].clone()];
-                moves.iter().map(|it| it.is_enabled).collect()
+                moves.iter().map(|it| it.has_effect).collect()
             }
             Self::Guards { action, count } => {
                 let action = &system.actions[*action];
@@ -70,53 +97,32 @@ impl Goal {
     }
 }
 
-/// Adds the premises of a part of a promise. `outer` are the premises under which the part stands.
+/// The conjunctions that must occur for a violation to be worth forbidding.
 ///
-/// `A -> B` has the premise `A`, and `A -> (B -> C)` also `A & B`. In `!(A & B)`, the two must never
-/// occur together, but each of them must occur.
-fn add_premises(promise: usize, part: &Formula, outer: &[Formula], found: &mut Vec<Premise>) {
-    let mut add = |parts: Vec<Formula>| {
-        let formula = Formula::And(parts);
-        let variables = formula.free_variables().into_iter().collect();
-        found.push(Premise {
-            promise,
-            variables,
-            formula,
-        });
+/// `A & B -> C` has the premise `A & B`, and so has `!A | !B | C`. In `!(A & B)` or `A -> !B`, the two
+/// must never occur together, but each of them must occur. `!A` alone has no premise.
+fn premises(system: &System, violation: &Violation) -> Vec<Vec<Formula>> {
+    let parts = violation.parts();
+    // Atoms begin as false, so it is the true ones that have to be brought about.
+    let is_event = |part: &Formula| matches!(part, Formula::Atom(..)) && system.reads_state(part);
+    let is_comparison = |part: &Formula| {
+        let body = if let Formula::Not(body) = part {
+            body
+        } else {
+            part
+        };
+        matches!(body, Formula::Compare(..))
     };
-    match part {
-        Formula::And(parts) => {
-            for part in parts {
-                add_premises(promise, part, outer, found);
-            }
-        }
-        Formula::Quantified(Binder::Forall, _, body) => add_premises(promise, body, outer, found),
-        Formula::Not(forbidden) => {
-            let parts = conjuncts(forbidden);
-            if outer.is_empty() && parts.len() > 1 {
-                parts.into_iter().for_each(|part| add(vec![part.clone()]));
-            }
-        }
-        Formula::Or(_) => match part.as_implication() {
-            Some((premise, conclusion)) if *conclusion == Formula::FALSE => {
-                add_premises(promise, &premise.clone().negated(), outer, found);
-            }
-            Some((premise, conclusion)) => {
-                let premises = [outer, std::slice::from_ref(premise)].concat();
-                add(premises.clone());
-                add_premises(promise, conclusion, &premises, found);
-            }
-            None => {}
-        },
-        Formula::Atom(..) | Formula::Compare(..) | Formula::Quantified(..) => {}
+    let is_conclusion =
+        |it: &Formula| !is_event(it) && (system.reads_state(it) || is_comparison(it));
+    let events = || parts.iter().filter(|it| is_event(it)).cloned();
+    let mut joint = violation.premises.clone();
+    if violation.others.iter().any(is_conclusion) {
+        joint.extend(events().filter(|it| !violation.premises.contains(it)));
     }
-}
-
-/// The parts of a conjunction, also if it stands under `exists`.
-fn conjuncts(formula: &Formula) -> Vec<&Formula> {
-    match formula {
-        Formula::And(parts) => parts.iter().flat_map(conjuncts).collect(),
-        Formula::Quantified(Binder::Exists, _, body) => conjuncts(body),
-        _ => vec![formula],
-    }
+    let has_several = parts.iter().filter(|it| system.reads_state(it)).count() > 1;
+    let single = events().filter(|it| has_several && !joint.contains(it));
+    let mut premises: Vec<Vec<Formula>> = single.map(|event| vec![event]).collect();
+    premises.extend((!joint.is_empty()).then_some(joint));
+    premises
 }

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use fastrand::Rng;
 
-use super::axioms::{self, Axioms};
+use super::axioms::{self, Axioms, Cluster};
 use super::circuit::{Bit, LANES, Lanes, each_lane, in_all_lanes, of_lane};
 use super::goals::Goal;
 use super::instance::{Instance, TooLarge};
@@ -28,8 +28,8 @@ pub(super) struct Shape {
     pub(super) values: usize,
     /// The size of each ordered sort, such as terms.
     pub(super) numbers: usize,
-    /// True if the quorums are majorities, as far as the axioms allow.
-    pub(super) prefers_majorities: bool,
+    /// True if each quorum has more than half of the nodes, as far as the axioms allow.
+    pub(super) is_realistic: bool,
 }
 
 /// An instance with its moves, and with a bit for each goal.
@@ -57,14 +57,21 @@ impl Found {
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Purpose {
-    /// To show that a proof says something. Only such runs count in which each set of nodes, such
-    /// as `honest`, has some nodes and lacks some.
+    /// To show that a proof says something. Only the runs of realistic clusters count, which have
+    /// faulty nodes and real majorities.
     Evidence,
     /// To break a promise.
     Refutation,
 }
 
 impl Purpose {
+    fn cluster(self) -> Cluster {
+        match self {
+            Self::Evidence => Cluster::Varied,
+            Self::Refutation => Cluster::Any,
+        }
+    }
+
     /// True if the goal is sought for its own sake. The others only guide the random runs, and the
     /// solver would take long to show that a written run cannot end in them.
     fn includes(self, system: &System, goal: &Goal) -> bool {
@@ -78,8 +85,8 @@ impl Purpose {
 
 pub(super) struct Search<'a> {
     system: &'a System,
-    /// Sizes that the axioms allow.
-    least: &'a [usize],
+    /// The smallest sizes that serve the purpose, if any were found.
+    pub(super) least: Option<Vec<usize>>,
     purpose: Purpose,
     rng: Rng,
     pub(super) goals: Vec<Goal>,
@@ -90,10 +97,10 @@ pub(super) struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    pub(super) fn new(system: &'a System, least: &'a [usize], purpose: Purpose) -> Self {
+    pub(super) fn new(system: &'a System, purpose: Purpose) -> Self {
         Self {
             system,
-            least,
+            least: axioms::least(system, purpose.cluster()),
             purpose,
             rng: Rng::with_seed(0),
             goals: Vec::new(),
@@ -140,22 +147,29 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Returns `None` if the runs of this instance would not count.
+    /// Returns `None` if the axioms allow no such instance.
     fn prepare(&self, shape: Shape) -> Result<Option<(Model<'a>, Axioms)>, TooLarge> {
-        let sorts = self.system.vocabulary.sorts.iter().enumerate();
-        let wanted = sorts.map(|(id, sort)| match sort {
-            _ if id == NODE => shape.nodes,
-            _ if sort.is_enumeration() => sort.values.len(),
-            _ if sort.is_ordered => shape.numbers,
-            _ => shape.values,
-        });
-        let sizes = axioms::fit(self.system, self.least, &wanted.collect::<Vec<_>>());
-        let mut instance = Instance::new(self.system, &sizes)?;
-        let mut axioms = Axioms::new(&mut instance)?;
-        let is_varied = sizes[NODE] > 1 && axioms.can_mix_nodes(&mut instance);
-        if self.purpose == Purpose::Evidence && !is_varied {
+        let Some(least) = &self.least else {
             return Ok(None);
-        }
+        };
+        let sorts = self.system.vocabulary.sorts.iter().enumerate();
+        let wanted = sorts.map(|(id, sort)| {
+            let size = if sort.is_ordered {
+                shape.numbers
+            } else {
+                shape.values
+            };
+            match id {
+                NODE => shape.nodes,
+                _ if sort.is_enumeration() => sort.values.len(),
+                // If constants take up two members or more, a sort needs room beyond them.
+                _ => size + least[id].saturating_sub(2),
+            }
+        });
+        let wanted: Vec<usize> = wanted.collect();
+        let sizes = axioms::fit(self.system, least, &wanted, self.purpose.cluster());
+        let mut instance = Instance::new(self.system, &sizes)?;
+        let axioms = Axioms::new(&mut instance)?;
         let transitions = Transitions::new(&mut instance)?;
         let goals = self
             .goals
@@ -179,7 +193,7 @@ impl<'a> Search<'a> {
                 return;
             };
             if self.purpose == Purpose::Evidence {
-                for literal in axioms.mixed_nodes(&mut model.instance, &mut self.rng) {
+                for literal in axioms.realistic(&mut model.instance, &mut self.rng) {
                     axioms.sat.add_clause([literal]);
                 }
             }
@@ -224,8 +238,7 @@ impl<'a> Search<'a> {
             let model = &mut self.models[latest];
             for _ in 0..DRAWS_PER_BATCH {
                 let instance = &mut model.instance;
-                if let Some(drawn) = axioms.draw(instance, shape.prefers_majorities, &mut self.rng)
-                {
+                if let Some(drawn) = axioms.draw(instance, shape.is_realistic, &mut self.rng) {
                     let trace = model.begin(&drawn);
                     let state = trace.start.to_vec();
                     simulation.add_origin(trace, state);

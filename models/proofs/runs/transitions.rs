@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use super::circuit::{Bit, Lanes};
 use super::instance::{Instance, TooLarge, rows};
-use crate::logic::{Action, Assigned, Extent, Kind, Update};
+use crate::logic::{Action, Assigned, Extent, Formula, Kind, Update};
 
 /// An action with a value for each parameter.
 pub(super) struct Move {
@@ -14,6 +14,8 @@ pub(super) struct Move {
     pub(super) arguments: Vec<usize>,
     /// The guards hold.
     pub(super) is_enabled: Bit,
+    /// The guards hold, and some statement applies, though it may write what is there already.
+    pub(super) has_effect: Bit,
     /// The guards hold, and the move changes the state.
     pub(super) is_useful: Bit,
     /// The atoms that the move may change, each with its new truth.
@@ -56,8 +58,9 @@ impl Transitions {
         };
         for (index, action) in instance.system.actions.iter().enumerate() {
             let first = transitions.moves.len();
+            let has_effect = instance.system.has_effect(action);
             for arguments in instance.rows(&action.parameters) {
-                let found = Move::new(instance, (index, action), arguments)?;
+                let found = Move::new(instance, (index, action), &has_effect, arguments)?;
                 transitions.moves.extend(found);
             }
             transitions.of_action.push(first..transitions.moves.len());
@@ -70,6 +73,7 @@ impl Move {
     fn new(
         instance: &mut Instance<'_>,
         (index, action): (usize, &Action),
+        has_effect: &Formula,
         arguments: Vec<usize>,
     ) -> Result<Option<Self>, TooLarge> {
         instance.spend(arguments.len())?;
@@ -79,6 +83,7 @@ impl Move {
         if is_enabled == Bit::FALSE {
             return Ok(None);
         }
+        let has_effect = instance.truth(has_effect)?;
         let mut changes = written(instance, &action.updates, Bit::input)?;
         changes.retain(|atom, truth| *truth != Bit::input(*atom));
         let mut differs = Bit::FALSE;
@@ -91,6 +96,7 @@ impl Move {
             action: index,
             arguments,
             is_enabled,
+            has_effect: instance.circuit.and(is_enabled, has_effect),
             is_useful: instance.circuit.and(is_enabled, differs),
             changes: changes.into_iter().collect(),
         }))

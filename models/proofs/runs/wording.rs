@@ -24,7 +24,7 @@ pub(super) fn tell(source: &Source, model: &mut Model<'_>, mut trace: Trace, goa
             let useful = moves
                 .clone()
                 .find(|it| bits(it).is_useful.read(&wires) != 0);
-            let enabled = moves.find(|it| bits(it).is_enabled.read(&wires) != 0);
+            let enabled = moves.find(|it| bits(it).has_effect.read(&wires) != 0);
             trace.moves.extend(useful.or(enabled));
             (&system.actions[*action].name, String::new())
         }
