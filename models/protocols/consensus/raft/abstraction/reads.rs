@@ -59,9 +59,10 @@ type Reply<M> = <<M as HasRaft>::Application as Application>::Reply;
 #[derive(Debug, Hash)]
 pub struct ReadsAbstraction<M> {
     raft: RaftAbstraction<M>,
-    /// The calls that the step answers, and that are known not to be reads. Any other reply has to
-    /// be justified as the reply to a read.
-    commands: Vec<CallId>,
+    /// The calls that the step answers, unless they are known not to be reads. Each of these
+    /// replies has to be justified as the reply to a read. An answer that arrives for another call
+    /// says nothing, since its sender may have answered a command.
+    reads: Vec<CallId>,
     /// The step's replies to reads, as far as the member's own store gives them.
     answers: Vec<Answer>,
 }
@@ -197,30 +198,31 @@ fn add_confirms(node: NodeId, term: Term, round: u64, view: &mut View<'_>) {
 
 impl<M: HasCalls> ReadsAbstraction<M> {
     fn new(step: &Step<'_, M>) -> Self {
-        let (mut commands, mut answers) = (Vec::new(), Vec::new());
+        let (mut reads, mut answers) = (Vec::new(), Vec::new());
         for (call_id, reply) in replies(step) {
             match look_up(step, call_id) {
                 Known::Read(query) => {
+                    reads.push(call_id);
                     answers.extend(source_of(step, query, reply).map(|index| Answer {
                         read: call_id.into(),
                         index: index.0.into(),
                         reply: hashed(reply),
                     }));
                 }
-                Known::Command => commands.push(call_id),
-                Known::Nothing => {}
+                Known::Nothing => reads.push(call_id),
+                Known::Command => {}
             }
         }
         answers.extend(unsent_answers(step, &answers));
         Self {
             raft: RaftAbstraction::new(step.machine, Voters::Fixed),
-            commands,
+            reads,
             answers,
         }
     }
 
     fn add_reply(&self, call_id: CallId, reply: &Reply<M>, view: &mut View<'_>) {
-        if !self.commands.contains(&call_id) {
+        if self.reads.contains(&call_id) {
             view.fact("replied", (call_id, hashed(reply)));
         }
     }
