@@ -58,7 +58,7 @@ pub mod prelude {
     pub use quorate_machine::{Map, Seq, state};
     #[cfg(feature = "proofs")]
     pub use quorate_proofs::{
-        Abstraction, Quorum, Refinement, Specification, Value, View, specification,
+        Abstraction, Quorum, Refinement, Specification, Trusted, Value, View, specification,
     };
     #[cfg(feature = "protocols")]
     pub use quorate_protocols::consensus::raft::{Previous, StateMachine};

@@ -12,6 +12,7 @@ mod assertions;
 mod audit;
 mod counts;
 mod second_opinion;
+mod specification;
 mod witness;
 
 use std::error::Error;
@@ -224,6 +225,9 @@ pub struct Report {
     /// The reductions and assumptions that the verdict depends on. Each entry for a reduction says
     /// how thoroughly its soundness was tested.
     pub premises: Vec<String>,
+    /// The specifications that every step refines, each as a clause that also names the limits of
+    /// this claim. Empty if a property is violated.
+    pub refines: Vec<String>,
     /// The trace to the violation, as text. The trace is a shortest one, unless its text says
     /// otherwise.
     pub trace: Option<String>,
@@ -423,8 +427,8 @@ impl Check {
     /// # Errors
     ///
     /// If the world is not [valid](AnyWorld::validate), if the protocol breaks a
-    /// [rule](crate::error::Rule) that the verdict depends on, such as determinism, or if
-    /// [`search_with`] fails.
+    /// [rule](crate::error::Rule) that the verdict depends on, such as determinism or the proof
+    /// of its specification, or if [`search_with`] fails.
     pub fn run(
         &self,
         protocol: &str,
@@ -433,11 +437,13 @@ impl Check {
     ) -> Result<Report, CheckError> {
         let world = self.world();
         world.validate()?;
+        let world = world.for_check()?;
         let (report, _) = self.search(protocol, &world, Compared::All, settings, watch)?;
         Ok(report)
     }
 
     /// Searches `world`, which is this check's validated world, possibly without some reductions.
+    /// The world must come from [`AnyWorld::for_check`].
     fn search(
         &self,
         protocol: &str,
@@ -473,10 +479,11 @@ impl Check {
             dropped: options.samples * 4,
             symmetric: options.samples.div_ceil(25),
         };
-        let premises = if outcome.trace.is_some() || world.expects_violation {
-            Vec::new()
-        } else {
+        let may_hold = outcome.trace.is_none() && !world.expects_violation;
+        let premises = if may_hold {
             audit::premises(world, budget, outcome.subsumed.is_some())?
+        } else {
+            Vec::new()
         };
         let verdict = outcome.verdict.clone();
         let no_subsumption = no_subsumption(&outcome, settings.options.subsumption);
@@ -496,6 +503,11 @@ impl Check {
         };
         let mut report = guarded(|| self.report(protocol, world, outcome, compared))?;
         report.premises = premises;
+        // This follows the audit of symmetry, whose walks show the oracle both ends of messages
+        // that the search has sent under some names of nodes and received under others.
+        if may_hold && world.refined_specification().is_some() {
+            specification::conclude(world, &verdict, &workers, &mut report)?;
+        }
         report.no_subsumption = no_subsumption.filter(|_| !world.expects_violation);
         if options.exact {
             report.collision = 0.0;
@@ -571,6 +583,7 @@ impl Check {
             bounds: world.bounds(),
             is_scenario: is_complete && world.is_scenario(Size::of(&outcome).states()),
             premises: Vec::new(),
+            refines: Vec::new(),
             trace,
             counterexample,
             mismatch: mismatch.or_else(|| self.vacuity(world, &outcome)),

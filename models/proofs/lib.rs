@@ -69,7 +69,8 @@ mod specification;
 pub use prover::{Cause, Counterexample, Effort, Failure, GuardReport, Report, Verdict};
 #[cfg(feature = "refinement")]
 pub use refinement::{
-    Abstraction, Argument, Arguments, Quorum, Refinement, Suggestions, Value, View, hashed, pair,
+    Abstraction, Argument, Arguments, Quorum, Refinement, Suggestions, Trusted, Value, View,
+    hashed, pair,
 };
 pub use runs::Run;
 pub use source::SpecificationError;

@@ -8,9 +8,13 @@
 //!
 //! The check reads one node and no history. That is sound because of the rules in
 //! `language/rules.rs`. Nobody has to name the actions of a step: `search.rs` finds them.
+//!
+//! The induction also needs all steps to give the same meaning to a state, a message or an
+//! immutable symbol. In a check of a world, `ledger.rs` compares them.
 
 mod diagnosis;
 mod evaluation;
+mod ledger;
 pub(crate) mod program;
 mod query;
 mod search;
@@ -20,17 +24,21 @@ mod view;
 
 use std::collections::HashSet;
 use std::hash::{BuildHasher, Hash};
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex};
 
 use foldhash::quality::FixedState;
-use quorate_checker_core::refinement::{Oracle, StateRef, Step};
+use quorate_checker_core::error::{CheckError, Rule};
+use quorate_checker_core::refinement::{Conclusion, Oracle, StateRef, Step};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
-use crate::logic::System;
+use crate::logic::{SortId, System};
+use crate::prover::Verdict;
 use crate::specification::Specification;
 use evaluation::{Evaluator, Immutables};
+pub use ledger::Trusted;
+use ledger::{End, Ledger, Recorder, is_trusted, lock};
 use program::Program;
-use search::Search;
+use search::{Point, Search};
 pub use values::{Argument, Arguments, Quorum, Value, hashed, pair};
 pub use view::{Suggestions, View};
 
@@ -43,23 +51,37 @@ const EXPLAINED_MAX: usize = 1 << 20;
 /// If a machine runs many instances of the specification, such as one for each key, each instance
 /// has a value of its own.
 ///
-/// An abstraction is trusted for the facts that a safety property speaks of, and for the immutable
-/// symbols. Any other mistake in it can only make a step fail.
+/// An abstraction is trusted for what the facts of the safety properties mean to a client, for
+/// which instances a step or a message concerns, and for what [`Abstraction::TRUSTED`] lists. Any
+/// other mistake in it can only make the check of a world fail. For that, the check compares its
+/// steps with each other: a state must keep its meaning, the receiver of a message may read only
+/// facts that the sender has justified, and all nodes must agree on the immutable symbols. A
+/// simulation checks each step alone.
 #[expect(unused_variables, reason = "the defaults ignore their arguments")]
-pub trait Abstraction: Hash + 'static {
+pub trait Abstraction: Hash + Send + 'static {
     /// The machine whose steps are checked.
     type Machine: Machine;
 
-    /// True if the specification has actions for nodes that lie, and an immutable relation that
-    /// tells which nodes those are. Otherwise every step in a world with a Byzantine node fails.
-    const MODELS_LIES: bool = false;
+    /// The specification's actions for nodes that lie. An immutable relation must tell which nodes
+    /// those are. Their steps are not checked, so no step has to take these actions. If there are
+    /// none, every step in a world with a Byzantine node fails.
+    const LIES: &'static [&'static str] = &[];
+
+    /// The parts of the abstraction on which steps need not agree.
+    const TRUSTED: &'static [Trusted] = &[];
+
+    /// Tells this instance from the others, if the machine runs many. An example is
+    /// `hashed(&self.key)`. The value must be the same at every node and in every step.
+    fn instance(&self) -> Value {
+        0
+    }
 
     /// Adds the local state of a node, and the facts that the node holds to be true. A relation
     /// that is not added is false, and a function is 0.
     fn state(&self, state: &StateRef<'_, Self::Machine>, view: &mut View<'_>);
 
     /// Adds the facts that a message says. Its sender must justify them, and its receiver may use
-    /// them.
+    /// them. Each of the two asks its own abstraction, so name nodes by `from` and `to`.
     fn message(
         &self,
         from: NodeId,
@@ -115,7 +137,8 @@ impl<A: Abstraction> Immutables for A {
 
 /// The oracle for `World::refines` and for the simulation: a specification with an abstraction.
 pub struct Refinement<A: Abstraction> {
-    instances: Box<dyn Fn(&Step<'_, A::Machine>) -> Vec<A> + Send + Sync>,
+    instances: Arc<dyn Fn(&Step<'_, A::Machine>) -> Vec<A> + Send + Sync>,
+    is_among_other_worlds: bool,
     erased: Erased,
 }
 
@@ -124,18 +147,29 @@ impl<A: Abstraction> Refinement<A> {
     /// as an array of one.
     ///
     /// If the machine runs many instances of the specification, `instances` returns one abstraction
-    /// for each instance that the step could concern. It is trusted to leave none out, and to
-    /// give an instance the same meaning at every step.
+    /// for each instance that the step could concern. It is trusted to leave out none whose state
+    /// the step changes. [`Abstraction::instance`] must tell them apart.
     pub fn new<I: IntoIterator<Item = A>>(
         specification: &'static Specification,
         instances: impl Fn(&Step<'_, A::Machine>) -> I + Send + Sync + 'static,
     ) -> Self {
         Self {
-            instances: Box::new(move |step| instances(step).into_iter().collect()),
-            erased: Erased {
-                specification,
-                explained: Mutex::default(),
-            },
+            instances: Arc::new(move |step| instances(step).into_iter().collect()),
+            is_among_other_worlds: false,
+            erased: Erased::new::<A>(specification, None),
+        }
+    }
+
+    /// Lets each world leave out any actions, without [`World::never_reaches`]. Its verdict still
+    /// names them. This suits a protocol with very many small worlds, which then needs a test that
+    /// searches them and ends with [`Specification::untaken_actions`].
+    ///
+    /// [`World::never_reaches`]: quorate_checker_core::world::World::never_reaches
+    #[must_use]
+    pub fn among_other_worlds(self) -> Self {
+        Self {
+            is_among_other_worlds: true,
+            ..self
         }
     }
 
@@ -144,13 +178,13 @@ impl<A: Abstraction> Refinement<A> {
     pub fn and<J: Oracle<A::Machine>>(self, other: J) -> impl Oracle<A::Machine> {
         Both {
             name: format!("{} and {}", self.specification(), other.specification()),
-            oracles: (self, other),
+            oracles: [Arc::new(self), Arc::new(other)],
         }
     }
 
     /// Checks a step in every instance. With `names`, also collects the names of its actions.
     fn check_step(&self, step: &Step<'_, A::Machine>, mut names: Names<'_>) -> Result<(), String> {
-        if !step.byzantine.is_empty() && !A::MODELS_LIES {
+        if !step.byzantine.is_empty() && A::LIES.is_empty() {
             return Err(format!(
                 "{}.spec assumes that no node lies, but {} may; if that is on purpose, say so with \
                  `outside_specification`",
@@ -159,22 +193,68 @@ impl<A: Abstraction> Refinement<A> {
             ));
         }
         let instances = (self.instances)(step);
-        instances
-            .iter()
-            .try_for_each(|it| self.check_instance(it, step, names.as_deref_mut()))
+        let Some(ledger) = self.erased.ledger.as_ref().filter(|_| names.is_none()) else {
+            let mut instances = instances.iter();
+            return instances
+                .try_for_each(|it| self.check_instance(it, it, step, names.as_deref_mut()));
+        };
+        for abstraction in &instances {
+            let recorder = Recorder::new(abstraction, step.node, A::TRUSTED);
+            self.check_instance(abstraction, &recorder, step, None)?;
+            ledger.add_answers(abstraction.instance(), recorder);
+        }
+        self.record_messages(ledger, &instances, step)?;
+        for abstraction in instances {
+            ledger.adopt(abstraction.instance(), abstraction, step.nodes);
+        }
+        Ok(())
+    }
+
+    /// Tells the ledger what an accepted step has read in each of its messages.
+    fn record_messages(
+        &self,
+        ledger: &Ledger,
+        instances: &[A],
+        step: &Step<'_, A::Machine>,
+    ) -> Result<(), String> {
+        // Otherwise a step without instances counts as one that has justified nothing.
+        if instances.is_empty() && A::TRUSTED.contains(&Trusted::UncheckedSteps) {
+            return Ok(());
+        }
+        let (system, _) = compiled(self.erased.specification)?;
+        let record = |end, from, to, message| {
+            // All instances share the view, since an answer often does not name its instance, and
+            // so the same message belongs to another one in another run.
+            let mut view = View::new(system);
+            for abstraction in instances {
+                abstraction.message(from, to, message, &mut view);
+            }
+            ledger.add_message(end, (from, to), message, &view);
+        };
+        if let Some((from, message)) = step.received {
+            record(End::Receiver, from, step.node, message);
+        }
+        for &(to, message) in &step.sent {
+            record(End::Sender, step.node, to, message);
+        }
+        Ok(())
     }
 
     fn check_instance(
         &self,
         abstraction: &A,
+        immutables: &dyn Immutables,
         step: &Step<'_, A::Machine>,
         names: Names<'_>,
     ) -> Result<(), String> {
-        let instance = self.erased.instance(abstraction, step)?;
+        let instance = self.erased.instance(abstraction, immutables, step)?;
         let view_of = |state: &StateRef<'_, A::Machine>| {
             let mut view = View::new(instance.system);
             abstraction.state(state, &mut view);
             view.end_state();
+            if let Some((ledger, id)) = instance.ledger {
+                ledger.add_state(id, step.node, state, &view);
+            }
             view
         };
         let (mut before, mut after) = (view_of(&step.before), view_of(&step.after));
@@ -202,6 +282,9 @@ impl<A: Abstraction> Refinement<A> {
         for event in &step.events {
             abstraction.event(event, step, &mut after);
         }
+        if let Some((ledger, _)) = instance.ledger {
+            ledger.add_claims(&after);
+        }
         instance.check(
             &mut before,
             &mut after,
@@ -227,29 +310,66 @@ impl<A: Abstraction> Oracle<A::Machine> for Refinement<A> {
         names.dedup();
         Ok(names)
     }
+
+    fn for_check(&self) -> Result<Option<Arc<dyn Oracle<A::Machine>>>, CheckError> {
+        let ledger = self.erased.open_ledger()?;
+        Ok(Some(Arc::new(Self {
+            instances: Arc::clone(&self.instances),
+            is_among_other_worlds: self.is_among_other_worlds,
+            erased: Erased::new::<A>(self.erased.specification, Some(ledger)),
+        })))
+    }
+
+    fn conclude(&self) -> Result<Vec<Conclusion>, CheckError> {
+        let Some(ledger) = &self.erased.ledger else {
+            return Ok(Vec::new());
+        };
+        Ok(vec![Conclusion {
+            specification: self.specification().to_owned(),
+            unreached: ledger.conclude(&self.erased.specification.source)?,
+            is_among_other_worlds: self.is_among_other_worlds,
+            trusted: A::TRUSTED.iter().map(|it| it.describe()).collect(),
+        }])
+    }
 }
 
 /// The list that receives the names of a step's actions, if a trace wants them. Such a step is
 /// explained anew, and does not count as evidence that its actions are ever taken.
 type Names<'a> = Option<&'a mut Vec<String>>;
 
-struct Both<J, K> {
+struct Both<M: Machine> {
     name: String,
-    oracles: (J, K),
+    oracles: [Arc<dyn Oracle<M>>; 2],
 }
 
-impl<M: Machine, J: Oracle<M>, K: Oracle<M>> Oracle<M> for Both<J, K> {
+impl<M: Machine> Oracle<M> for Both<M> {
     fn specification(&self) -> &str {
         &self.name
     }
 
     fn check(&self, step: &Step<'_, M>) -> Result<(), String> {
-        self.oracles.0.check(step)?;
-        self.oracles.1.check(step)
+        self.oracles.iter().try_for_each(|it| it.check(step))
     }
 
     fn explain(&self, step: &Step<'_, M>) -> Result<Vec<String>, String> {
-        Ok([self.oracles.0.explain(step)?, self.oracles.1.explain(step)?].concat())
+        let [one, other] = &self.oracles;
+        Ok([one.explain(step)?, other.explain(step)?].concat())
+    }
+
+    fn for_check(&self) -> Result<Option<Arc<dyn Oracle<M>>>, CheckError> {
+        let mut oracles = self.oracles.clone();
+        for oracle in &mut oracles {
+            if let Some(own) = oracle.for_check()? {
+                *oracle = own;
+            }
+        }
+        let name = self.name.clone();
+        Ok(Some(Arc::new(Self { name, oracles })))
+    }
+
+    fn conclude(&self) -> Result<Vec<Conclusion>, CheckError> {
+        let [one, other] = &self.oracles;
+        Ok([one.conclude()?, other.conclude()?].concat())
     }
 }
 
@@ -258,21 +378,27 @@ impl Specification {
     /// For example, this shows that the quorums of the real code meet.
     ///
     /// A variable of another sort than `node` takes the values in `samples`, and 0 if the sort is
-    /// ordered. An axiom that needs an `exists` over such a sort is not tested. Every checked step
-    /// runs the same test, with the values that the step mentions.
+    /// ordered. Every checked step runs the same test with the values that it uses, and a check of
+    /// a world ends with it, on the values of all steps.
     ///
     /// # Errors
     ///
-    /// The axiom that is false, with the values for which it is; or a mistake in the text.
-    pub fn check_axioms(
+    /// The axiom that is false, with the values for which it is; an axiom that cannot be tested,
+    /// since it needs an `exists` over another sort than `node`; or a mistake in the text.
+    pub fn check_axioms<A: Abstraction>(
         &self,
-        abstraction: &impl Abstraction,
+        abstraction: &A,
         nodes: NodeSet,
         samples: &[Value],
     ) -> Result<(), String> {
         let (system, program) = compiled(self)?;
+        diagnosis::check_testable(&self.source, system, program, |it| {
+            is_trusted(A::TRUSTED, it)
+        })?;
+        let in_sort = |sort| samples.iter().map(move |value| (sort, *value));
+        let samples: Vec<_> = program.sorts_of_axioms().flat_map(in_sort).collect();
         let mut evaluator = Evaluator::new(system, abstraction, nodes, Vec::new());
-        evaluator.add_to_all_domains(samples);
+        evaluator.add_to_domains(&samples);
         diagnosis::check_axioms(&self.source, program, &mut evaluator)
     }
 }
@@ -290,23 +416,88 @@ fn compiled(specification: &Specification) -> Result<(&System, &Program), String
 /// The part of a [`Refinement`] that does not depend on the machine, and so is compiled once.
 struct Erased {
     specification: &'static Specification,
+    lies: &'static [&'static str],
+    trusted: &'static [Trusted],
     /// The hashes of the abstract steps that have been explained. Many real steps share one.
     explained: Mutex<HashSet<u64, FixedState>>,
+    /// The evidence of all steps so far, if this oracle serves one check of one world.
+    ledger: Option<Ledger>,
 }
 
 impl Erased {
+    fn new<A: Abstraction>(specification: &'static Specification, ledger: Option<Ledger>) -> Self {
+        Self {
+            specification,
+            lies: A::LIES,
+            trusted: A::TRUSTED,
+            explained: Mutex::default(),
+            ledger,
+        }
+    }
+
+    /// Proves the specification, and makes sure that a check can test all that the proof assumes.
+    fn open_ledger(&self) -> Result<Ledger, CheckError> {
+        let source = &self.specification.source;
+        let name = &source.name;
+        let unreadable = |words: String| {
+            CheckError::InvalidWorld(format!("{name}.spec or its proof has a mistake:{words}"))
+        };
+        let (system, program) = compiled(self.specification).map_err(unreadable)?;
+        let report = self.specification.prove_once();
+        let report = report.map_err(|error| unreadable(format!("\n{error}")))?;
+        if report.verdict() != Verdict::Proved {
+            return Err(Rule::ProvedSpecification.broken(format!("{name}.spec: {report}")));
+        }
+        self.check_names(system)?;
+        diagnosis::check_testable(source, system, program, |it| is_trusted(self.trusted, it))
+            .map_err(|words| Rule::TrueAxioms.broken(words))?;
+        Ok(Ledger::new(system, program, self.trusted))
+    }
+
+    /// Fails if a constant of the abstraction names something that the specification lacks.
+    fn check_names(&self, system: &System) -> Result<(), CheckError> {
+        let unknown = |constant: &str, name: &str, kinds: &str| {
+            Err(CheckError::InvalidWorld(format!(
+                "`Abstraction::{constant}` lists `{name}`, but {}.spec has no such {kinds}",
+                self.specification.name()
+            )))
+        };
+        for lie in self.lies {
+            if system.actions.iter().all(|it| it.name != *lie) {
+                return unknown("LIES", lie, "action");
+            }
+        }
+        let symbols = system.vocabulary.symbols.iter().map(|it| &it.name);
+        let quorums = system.quorums.iter().map(|it| &it.name);
+        let axioms = system.axioms.iter().map(|it| &it.name);
+        let known: Vec<&String> = symbols.chain(quorums).chain(axioms).collect();
+        for part in self.trusted {
+            if let Trusted::Name(name) = part
+                && known.iter().all(|it| it != name)
+            {
+                return unknown("TRUSTED", name, "symbol, quorum or axiom");
+            }
+        }
+        Ok(())
+    }
+
     fn instance<'a, A: Abstraction>(
         &'a self,
-        abstraction: &'a A,
+        abstraction: &A,
+        immutables: &'a dyn Immutables,
         step: &Step<'_, A::Machine>,
     ) -> Result<Instance<'a>, String> {
         let (system, program) = compiled(self.specification)?;
+        let ledger = self.ledger.as_ref().map(|it| (it, abstraction.instance()));
+        // Instances may share a verdict. But each must show the ledger the values that it uses.
+        let id = ledger.map(|(_, id)| id);
         Ok(Instance {
             erased: self,
             system,
             program,
-            immutables: abstraction,
-            identity: FixedState::default().hash_one((abstraction, step.node, step.nodes)),
+            immutables,
+            ledger,
+            identity: FixedState::default().hash_one((abstraction, id, step.node, step.nodes)),
             node: step.node,
             nodes: step.nodes,
         })
@@ -319,6 +510,8 @@ struct Instance<'a> {
     system: &'a System,
     program: &'a Program,
     immutables: &'a dyn Immutables,
+    /// The ledger, if there is one, with the value that stands for this instance in it.
+    ledger: Option<(&'a Ledger, Value)>,
     /// A hash of everything besides the two views on which a verdict depends.
     identity: u64,
     node: NodeId,
@@ -337,6 +530,7 @@ impl Instance<'_> {
         let source = &self.erased.specification.source;
         let mut evaluator = self.evaluator(&[view]);
         diagnosis::check_axioms(source, self.program, &mut evaluator)?;
+        self.record_values(&evaluator, Vec::new());
         let search = Search::new(self.program, &mut evaluator, self.node, view.tables());
         let verdict = search.check_initial();
         evaluator.finish()?;
@@ -357,8 +551,7 @@ impl Instance<'_> {
             return Ok(());
         }
         let key = FixedState::default().hash_one((self.identity, before.tables(), after.tables()));
-        let shared = &self.erased.explained;
-        let explained = || shared.lock().unwrap_or_else(PoisonError::into_inner);
+        let explained = || lock(&self.erased.explained);
         if names.is_none() && explained().contains(&key) {
             return Ok(());
         }
@@ -389,27 +582,70 @@ impl Instance<'_> {
         diagnosis::check_axioms(source, self.program, &mut evaluator)?;
         let mut search = Search::new(self.program, &mut evaluator, self.node, after.tables());
         let verdict = search.explain(before.tables(), suggested);
-        let verdict = match (verdict, names) {
-            (Ok(end), Some(names)) => {
-                let actions = search.needed_actions(before.tables(), &end, |_| true);
-                names.extend(
-                    actions
-                        .iter()
-                        .map(|it| self.system.actions[*it].name.clone()),
-                );
-                Ok(())
-            }
-            (Ok(end), None) => {
-                let actions = &self.program.actions;
-                let is_new = |action: usize| !actions[action].is_taken();
-                for action in search.needed_actions(before.tables(), &end, is_new) {
-                    actions[action].mark_taken();
+        let verdict = verdict.map_err(|it| diagnosis::describe(source, &mut search, &it));
+        if let Ok(end) = &verdict {
+            match names {
+                Some(names) => {
+                    let actions = search.needed_actions(before.tables(), end, |_| true);
+                    let name = |action: usize| self.system.actions[action].name.clone();
+                    names.extend(actions.into_iter().map(name));
                 }
-                Ok(())
+                None => self.record_actions(&mut search, before, end),
             }
-            (Err(dead_end), _) => Err(diagnosis::describe(source, &mut search, &dead_end)),
-        };
+        }
         // A name that the abstraction does not know is the cause of any other failure.
-        evaluator.finish().and(verdict)
+        let end = evaluator.finish().and(verdict)?;
+        let further = self.unmentioned_arguments(&evaluator, &end);
+        if !further.is_empty() {
+            let mut wider = self.evaluator(&[before, after]);
+            wider.add_to_domains(&further);
+            diagnosis::check_axioms(source, self.program, &mut wider)?;
+        }
+        self.record_values(&evaluator, further);
+        Ok(())
+    }
+
+    /// The arguments of a step's actions on which the axioms have not been tested, because neither
+    /// view mentions them. Most come from suggestions.
+    fn unmentioned_arguments(
+        &self,
+        evaluator: &Evaluator<'_>,
+        end: &Point,
+    ) -> Vec<(SortId, Value)> {
+        let mut arguments = Vec::new();
+        for call in &end.calls {
+            let parameters = self.system.actions[call.action].parameters.iter();
+            let sorts = parameters.map(|it| self.system.vocabulary.sort_of(*it));
+            arguments.extend(sorts.zip(call.arguments.iter().copied()));
+        }
+        arguments.retain(|(sort, value)| {
+            self.program.sorts_of_axioms().any(|it| it == *sort)
+                && !evaluator.domain(*sort).contains(value)
+        });
+        arguments
+    }
+
+    /// Tells the ledger the values that a step mentions, and these further `values`.
+    fn record_values(&self, evaluator: &Evaluator<'_>, mut values: Vec<(SortId, Value)>) {
+        if let Some((ledger, id)) = self.ledger {
+            for sort in self.program.sorts_of_axioms() {
+                values.extend(evaluator.domain(sort).iter().map(|value| (sort, *value)));
+            }
+            ledger.add_values(id, values);
+        }
+    }
+
+    /// Marks the actions that a step needs as taken, for this check and for the whole process.
+    fn record_actions(&self, search: &mut Search<'_, '_>, before: &View<'_>, end: &Point) {
+        let of_process = &self.program.taken;
+        let of_check = self.ledger.map_or(of_process, |(ledger, _)| &ledger.taken);
+        let needed = search.needed_actions(before.tables(), end, |it| !of_check.has(it));
+        // The steps of a node that lies are not checked, so none could ever need these actions.
+        let actions = self.system.actions.iter().enumerate();
+        let lies = actions.filter(|(_, it)| self.erased.lies.contains(&&*it.name));
+        for action in needed.into_iter().chain(lies.map(|(index, _)| index)) {
+            of_check.mark(action);
+            of_process.mark(action);
+        }
     }
 }

@@ -36,6 +36,7 @@ macro_rules! specification {
 pub struct Specification {
     pub(crate) source: Source,
     system: OnceLock<Result<System, SpecificationError>>,
+    report: OnceLock<Result<Report, SpecificationError>>,
     #[cfg(feature = "refinement")]
     program: OnceLock<Result<Program, SpecificationError>>,
 }
@@ -97,6 +98,7 @@ impl Specification {
         Self {
             source,
             system: OnceLock::new(),
+            report: OnceLock::new(),
             #[cfg(feature = "refinement")]
             program: OnceLock::new(),
         }
@@ -145,6 +147,17 @@ impl Specification {
     /// If the text has a mistake. A proof that fails is no error, but a [`Report`] that says so.
     pub fn prove(&self) -> Result<Report, SpecificationError> {
         Ok(self.prover()?.prove())
+    }
+
+    /// As [`Specification::prove`], but only the first call does the work. Each check of a world
+    /// that refines the specification begins with this.
+    ///
+    /// # Errors
+    ///
+    /// If the text has a mistake.
+    pub fn prove_once(&self) -> Result<&Report, SpecificationError> {
+        let report = self.report.get_or_init(|| self.prove());
+        report.as_ref().map_err(Clone::clone)
     }
 
     /// The runs of small clusters that a proof needs, as far as they are found: one that takes each
@@ -218,19 +231,18 @@ impl Specification {
 
 #[cfg(feature = "refinement")]
 impl Specification {
-    /// The actions that no step has needed so far, in any [`Refinement`](crate::Refinement) of this
-    /// specification in this process. Such an action describes nothing that the code was seen to
-    /// do.
+    /// The actions that no step has needed so far, in any check or simulation of this process. This
+    /// is the test for a [`Refinement`](crate::Refinement) whose actions no single world reaches:
+    /// see [`among_other_worlds`](crate::Refinement::among_other_worlds).
     ///
     /// # Errors
     ///
     /// If the text has a mistake.
     pub fn untaken_actions(&self) -> Result<Vec<&str>, SpecificationError> {
-        let actions = self.actions()?.into_iter().zip(&self.program()?.actions);
-        Ok(actions
-            .filter(|it| !it.1.is_taken())
-            .map(|it| it.0)
-            .collect())
+        let taken = &self.program()?.taken;
+        let actions = self.actions()?.into_iter().enumerate();
+        let untaken = actions.filter(|(index, _)| !taken.has(*index));
+        Ok(untaken.map(|(_, name)| name).collect())
     }
 
     pub(crate) fn program(&self) -> Result<&Program, SpecificationError> {

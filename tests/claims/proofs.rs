@@ -21,8 +21,6 @@ use quorate_proofs::cli::BuiltIn;
 use quorate_proofs::{Verdict, pair};
 use quorate_protocols::consensus::raft::Raft;
 
-/// The actions that only a Byzantine node takes. The steps of such a node are not checked.
-const LIES: [&str; 1] = ["lie"];
 /// The most states of one world in which an action is looked for.
 const STATES_MAX: usize = 100_000;
 /// The most runs of a simulation in which an action is looked for.
@@ -35,11 +33,11 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
         tests.push(Trial::test(
             format!("proofs::{name} is proved"),
             move || {
-                let report = built_in.specification.prove()?;
+                let report = built_in.specification.prove_once()?;
                 if report.verdict() == Verdict::Proved {
                     Ok(())
                 } else {
-                    Err(report.into())
+                    Err(report.to_string().into())
                 }
             },
         ));
@@ -92,7 +90,8 @@ fn every_world_refines(registry: &[Suite]) -> Result<(), Failed> {
 }
 
 /// Searches the worlds of a specification, the smallest first, until each action has been needed.
-/// The simulation has to supply an action that takes too long to reach for any world.
+/// The simulation has to supply an action that takes too long to reach for any world. This is the
+/// test that `Refinement::among_other_worlds` asks for.
 fn each_action_is_taken(registry: &[Suite], built_in: BuiltIn) -> Result<(), Failed> {
     let specification = built_in.specification;
     let protocols = registry
@@ -124,8 +123,7 @@ fn each_action_is_taken(registry: &[Suite], built_in: BuiltIn) -> Result<(), Fai
         .collect();
     let mut runs = (0..SEEDS_MAX).flat_map(|seed| plans.iter().map(move |plan| (plan, seed)));
     loop {
-        let mut untaken = specification.untaken_actions()?;
-        untaken.retain(|action| !LIES.contains(action));
+        let untaken = specification.untaken_actions()?;
         if untaken.is_empty() {
             return Ok(());
         }

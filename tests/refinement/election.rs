@@ -29,7 +29,7 @@ action win(n: node) {
 }
 ";
 
-const PROOF: &str = "
+pub(crate) const PROOF: &str = "
     invariant [remembered] vote(N, C) -> voted(N, C)
     invariant [one_vote] voted(N, C) & voted(N, D) -> C = D
     invariant [counted] elected(N) -> majority M. vote(M, N)";

@@ -1,6 +1,7 @@
 //! Reasons to trust the check that a machine refines a specification.
 //!
 //! - `worlds.rs` checks the small protocol of `election.rs`, and seeded bugs in it.
+//! - `slips.rs` has the mistakes that no single step shows, but a whole check must.
 //! - `steps.rs` checks single steps that are written down as rows, by means of `literal.rs`.
 //! - `enumerations.rs` gives values by their names and by their positions.
 //! - `agreement.rs` compares verdicts on random steps with a brute-force search.
@@ -16,6 +17,7 @@ mod enumerations;
 mod generator;
 mod literal;
 mod quorums;
+mod slips;
 mod steps;
 #[path = "../prover/tree.rs"]
 mod tree;

@@ -5,9 +5,9 @@ use quorate_checker::engine::ignore_progress;
 use quorate_checker::prelude::*;
 use quorate_checker::simulation::{Enlarged, Plan as _};
 use quorate_checker::world::AnyWorld;
-use quorate_proofs::Verdict;
+use quorate_proofs::{Specification, Verdict};
 
-use crate::election::{Election, Message, SPECIFICATION, Slip, TEXT, refinement};
+use crate::election::{Election, Message, PROOF, SPECIFICATION, Slip, TEXT, refinement};
 use crate::{assert_says, leaked};
 
 const BUGS: [Election; 5] = [
@@ -167,17 +167,18 @@ fn a_world_with_a_byzantine_node_must_say_that_it_is_outside_the_specification()
 #[test]
 fn an_action_is_taken_only_if_some_step_needs_it() {
     // `gossip` is possible in most steps, but emits nothing that a step claims.
-    let specification = leaked(&format!(
+    let text = format!(
         "{TEXT}
          fact heard(node)
          local relation tired(node)
          action gossip(n, c: node) {{ require asks(c)  emit heard(c) }}
          action tire(n, c: node) {{ require heard(c)  tired(n) := true }}"
-    ));
+    );
+    let specification = &*Box::leak(Box::new(Specification::from_text("idle", &text, PROOF)));
     let all = specification.actions().unwrap();
     assert_eq!(specification.untaken_actions().unwrap(), all);
-    let report =
-        search(without_refinement(Election::Correct).refines(refinement(specification, None)));
+    let world = without_refinement(Election::Correct).refines(refinement(specification, None));
+    let report = search(world.never_reaches(&["gossip", "tire"]));
     assert_eq!(report.mismatch, None);
     assert_eq!(specification.untaken_actions().unwrap(), ["gossip", "tire"]);
 }
@@ -190,6 +191,11 @@ fn a_step_must_refine_both_of_two_specifications() {
         without_refinement(Election::Correct).refines(usual().and(stricter())),
         without_refinement(Election::Correct).refines(stricter().and(usual())),
     ] {
-        assert_says(&violation(world), "`c = n` (small.spec:14) is false");
+        // The stricter specification has no proof, which only an expected violation can do without.
+        let world = AnyWorld::from(world);
+        let check = Check::violates(REFINES, move || world.clone());
+        let report = check.run("election", &Settings::default(), &mut ignore_progress);
+        let trace = report.unwrap().trace.expect("a violation has a trace");
+        assert_says(&trace, "`c = n` (small.spec:14) is false");
     }
 }

@@ -104,6 +104,9 @@ impl Assertions for AnyWorld {
             report.unique
         );
         println!("bounds: {}", report.bounds.join("; "));
+        for specification in &report.refines {
+            println!("refines: {specification}");
+        }
         if !report.premises.is_empty() {
             println!("rests on: {}", report.premises.join("; "));
         }

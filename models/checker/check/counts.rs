@@ -120,6 +120,7 @@ impl Check {
     ) -> Result<(Report, Counts), CheckError> {
         let world = self.world();
         world.validate()?;
+        let world = world.for_check()?;
         let mut settings = settings.clone();
         settings.options.subsumption = self.counting_search();
         let (mut report, _) = self.search(

@@ -84,7 +84,7 @@ impl Check {
         } else {
             Compared::All
         };
-        let world = unreduced(world);
+        let world = unreduced(world).for_check()?;
         let mut settings = settings.clone();
         settings.options.subsumption = Subsumption::Never;
         let (mut report, ours) = self.search(protocol, &world, compared, &settings, watch)?;

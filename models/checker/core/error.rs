@@ -215,6 +215,12 @@ pub enum Rule {
     /// Two states of a library that `quorate-foreign` checks behave alike if they have the same
     /// digest, which is the text by which the search identifies such a state.
     CompleteDigest,
+    /// The specification that a world refines is proved.
+    ProvedSpecification,
+    /// The abstractions of all steps give one meaning to each state, message and immutable symbol.
+    OneMeaning,
+    /// The axioms of a specification are true of the values that the steps use.
+    TrueAxioms,
 }
 
 impl Rule {
@@ -254,6 +260,19 @@ impl Rule {
             Self::CompleteDigest => {
                 "The search would take two different states for one. Find what the two lists of \
                  inputs leave different in the core, and add it to `Library::digest`."
+            }
+            Self::ProvedSpecification => {
+                "To follow a specification shows nothing unless that is safe. Mend the \
+                 specification or its proof, until the command `prove` accepts them."
+            }
+            Self::OneMeaning => {
+                "Let `state` and `message` depend only on their arguments and on the \
+                 configuration, name a message's nodes by `from` and `to`, and give all nodes the \
+                 same immutable symbols. If there are several instances, tell them apart by \
+                 `Abstraction::instance`. List in `Abstraction::TRUSTED` what has to differ."
+            }
+            Self::TrueAxioms => {
+                "The proof assumes each axiom, so it covers only code for which the axiom is true."
             }
         }
     }

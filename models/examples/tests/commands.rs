@@ -268,6 +268,7 @@ fn the_election_is_proved_and_refinement_sees_a_bug_before_it_does_harm() {
     election.expect("prove --guards", 0, "without it, `grant` breaks `one_vote`");
     election.expect("help prove", 0, "--smtlib");
     election.expect("check --world election", 0, "11,402 states");
+    election.expect("check --world election", 0, "refines: election.spec");
     election.expect("check --world unnoticed", 0, "EXHAUSTED");
     election.expect("trace stale-vote", 0, "is violated; 4 steps");
     election.expect("trace stale-vote", 0, "guard `majority M. vote(M, t, n)`");

@@ -7,7 +7,7 @@ use super::program::{Program, plan_calls};
 use super::search::{DeadEnd, Point, Score, Search};
 use super::values::{Value, show};
 use super::view::Call;
-use crate::logic::{Formula, VariableId};
+use crate::logic::{Formula, System, VariableId};
 use crate::source::Source;
 
 /// The most differences that a message lists.
@@ -21,24 +21,56 @@ pub(super) fn check_axioms(
     program: &Program,
     evaluator: &mut Evaluator<'_>,
 ) -> Result<(), String> {
-    for (axiom, query) in evaluator.system.axioms.iter().zip(&program.refutations) {
-        let is_refuted = query
-            .as_ref()
-            .is_some_and(|it| evaluator.solve(it, &[], &mut |_| true));
-        evaluator.finish()?;
-        if is_refuted {
-            let values = axiom.variables.iter().map(|it| evaluator.values[*it]);
-            let values = bindings(evaluator, &axiom.variables, values);
-            let joint = if values.is_empty() { "" } else { " for " };
+    (0..program.axioms.len()).try_for_each(|it| check_axiom(source, program, it, evaluator))
+}
+
+/// Tests one axiom. An axiom without a plan passes: see [`check_testable`].
+pub(super) fn check_axiom(
+    source: &Source,
+    program: &Program,
+    index: usize,
+    evaluator: &mut Evaluator<'_>,
+) -> Result<(), String> {
+    let query = program.axioms[index].refutation.as_ref();
+    let is_refuted = query.is_ok_and(|it| evaluator.solve(it, &[], &mut |_| true));
+    evaluator.finish()?;
+    if !is_refuted {
+        return Ok(());
+    }
+    let axiom = &evaluator.system.axioms[index];
+    let values = axiom.variables.iter().map(|it| evaluator.values[*it]);
+    let values = bindings(evaluator, &axiom.variables, values);
+    let joint = if values.is_empty() { "" } else { " for " };
+    Err(format!(
+        "the axiom `{}` ({}) is false here{joint}{values}: `{}`",
+        axiom.name,
+        source.place(axiom.span),
+        source.quote(axiom.span)
+    ))
+}
+
+/// Fails if no finite set of values could refute some axiom, unless that one `is_excused`.
+pub(super) fn check_testable(
+    source: &Source,
+    system: &System,
+    program: &Program,
+    is_excused: impl Fn(&str) -> bool,
+) -> Result<(), String> {
+    for (axiom, planned) in system.axioms.iter().zip(&program.axioms) {
+        if let Err(variable) = planned.refutation
+            && !is_excused(&axiom.name)
+        {
             return Err(format!(
-                "the axiom `{}` ({}) is false here{joint}{values}: `{}`",
+                "the axiom `{}` ({}) cannot be tested, since `{}` may be any of infinitely many \
+                 values: name that value by an immutable function or constant, or list the axiom \
+                 in `Abstraction::TRUSTED`",
                 axiom.name,
                 source.place(axiom.span),
-                source.quote(axiom.span)
+                system.vocabulary.variables[variable].name
             ));
         }
     }
-    evaluator.finish()
+    Ok(())
 }
 
 fn bindings(

@@ -53,7 +53,7 @@ pub(super) struct Evaluator<'a> {
     nodes: NodeSet,
     /// The views whose values a query may try.
     mentioned: Vec<&'a [Table]>,
-    samples: &'a [Value],
+    samples: &'a [(SortId, Value)],
     domains: Vec<OnceCell<Rc<[Value]>>>,
     /// The current value of each variable.
     pub(super) values: Vec<Value>,
@@ -83,8 +83,8 @@ impl<'a> Evaluator<'a> {
         }
     }
 
-    /// Lets queries try these values too, in every sort but `node`.
-    pub(super) fn add_to_all_domains(&mut self, samples: &'a [Value]) {
+    /// Lets queries try these values too, each in its sort. The nodes stay the same.
+    pub(super) fn add_to_domains(&mut self, samples: &'a [(SortId, Value)]) {
         self.samples = samples;
     }
 
@@ -111,7 +111,8 @@ impl<'a> Evaluator<'a> {
             if vocabulary.sorts[sort].is_enumeration() {
                 return (0..vocabulary.sorts[sort].values.len() as Value).collect();
             }
-            let mut values = self.samples.to_vec();
+            let samples = self.samples.iter().filter(|it| it.0 == sort);
+            let mut values: Vec<Value> = samples.map(|it| it.1).collect();
             values.extend(vocabulary.sorts[sort].is_ordered.then_some(0));
             for (id, symbol) in vocabulary.symbols.iter().enumerate() {
                 let places = columns(symbol).iter().enumerate();

@@ -5,22 +5,41 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use super::query::{Accuracy, Literal, Operation, Planner, Query, Test, Unbounded};
 use crate::logic::{
-    Action, Assigned, Formula, Kind, Mention, SymbolId, System, Term, Update, VariableId,
+    Action, Assigned, Formula, Kind, Mention, NODE, NamedFormula, SortId, SymbolId, System, Term,
+    Update, VariableId,
 };
 use crate::source::{Mistake, Span};
 
 #[derive(Debug)]
 pub(crate) struct Program {
-    /// For each axiom, the search for values that refute it, if there can be such a search.
-    pub(super) refutations: Vec<Option<Query>>,
+    pub(super) axioms: Vec<PlannedAxiom>,
     pub(super) init: Vec<PlannedUpdate>,
-    pub(crate) actions: Vec<PlannedAction>,
+    pub(super) actions: Vec<PlannedAction>,
     /// The symbols that some guard reads.
     pub(super) guarded: BTreeSet<SymbolId>,
+    /// The facts that some safety property has in a premise. Of code that never claims such a fact,
+    /// the property promises nothing.
+    pub(super) promised: BTreeSet<SymbolId>,
+    /// The actions that some step of this process has needed.
+    pub(crate) taken: Marks,
 }
 
 #[derive(Debug)]
-pub(crate) struct PlannedAction {
+pub(super) struct PlannedAxiom {
+    /// The search for values that refute the axiom, or the variable that rules out such a search.
+    pub(super) refutation: Result<Query, VariableId>,
+    /// The sorts of its variables, other than `node`.
+    pub(super) sorts: BTreeSet<SortId>,
+    /// The names of its symbols and quorums.
+    pub(super) names: BTreeSet<String>,
+}
+
+/// A set of small numbers that all threads add to.
+#[derive(Debug)]
+pub(crate) struct Marks(Vec<AtomicBool>);
+
+#[derive(Debug)]
+pub(super) struct PlannedAction {
     /// Finds the parameters for which all guards hold, given the node.
     pub(super) calls: Query,
     pub(super) guards: Vec<Test>,
@@ -29,7 +48,6 @@ pub(crate) struct PlannedAction {
     /// True if the action only emits facts. More facts never disable an action, so such an action
     /// can be taken whenever it is possible.
     pub(super) only_emits: bool,
-    is_taken: AtomicBool,
 }
 
 #[derive(Debug)]
@@ -56,13 +74,18 @@ pub(super) enum Effect {
     },
 }
 
-impl PlannedAction {
-    pub(crate) fn is_taken(&self) -> bool {
-        self.is_taken.load(Ordering::Relaxed)
+impl Marks {
+    /// An empty set of numbers below `count`.
+    pub(super) fn new(count: usize) -> Self {
+        Self((0..count).map(|_| AtomicBool::new(false)).collect())
     }
 
-    pub(super) fn mark_taken(&self) {
-        self.is_taken.store(true, Ordering::Relaxed);
+    pub(crate) fn has(&self, index: usize) -> bool {
+        self.0[index].load(Ordering::Relaxed)
+    }
+
+    pub(super) fn mark(&self, index: usize) {
+        self.0[index].store(true, Ordering::Relaxed);
     }
 }
 
@@ -71,20 +94,52 @@ impl Program {
     pub(crate) fn new(system: &System) -> Result<Self, Mistake> {
         let actions = system.actions.iter().map(|it| plan_action(system, it));
         let actions: Vec<PlannedAction> = actions.collect::<Result<_, _>>()?;
-        // Axioms are trusted, and this is only a test of them. So it may miss a refutation, and an
-        // axiom that has no plan is left out.
-        let refutations = system.axioms.iter().map(|axiom| {
-            let planner = Planner::new(&system.vocabulary, &[]);
-            planner
-                .query(&[(false, &axiom.body)], &axiom.variables, Accuracy::MayMiss)
-                .ok()
-        });
+        let mut promised = BTreeSet::new();
+        for safety in system.invariants.iter().filter(|it| it.is_safety) {
+            safety.formula.body.mentions(&mut |mention| {
+                promised.extend((!mention.is_positive).then_some(mention.symbol));
+            });
+        }
+        promised.retain(|it| system.vocabulary.symbols[*it].kind == Kind::Fact);
+        let axioms = system.axioms.iter().map(|it| plan_axiom(system, it));
         Ok(Self {
-            refutations: refutations.collect(),
+            axioms: axioms.collect(),
             init: plan_updates(system, &system.init, &[])?,
             guarded: actions.iter().flat_map(|it| it.reads.clone()).collect(),
+            promised,
+            taken: Marks::new(actions.len()),
             actions,
         })
+    }
+
+    /// The sorts of which axioms speak, other than `node`. A sort may occur more than once.
+    pub(super) fn sorts_of_axioms(&self) -> impl Iterator<Item = SortId> {
+        self.axioms.iter().flat_map(|it| &it.sorts).copied()
+    }
+}
+
+fn plan_axiom(system: &System, axiom: &NamedFormula) -> PlannedAxiom {
+    let vocabulary = &system.vocabulary;
+    let mut variables = axiom.variables.clone();
+    let mut names = BTreeSet::new();
+    axiom.body.visit(true, &mut |part, _| {
+        if let Formula::Quantified(binder, bound, _) = part {
+            variables.extend(bound);
+            let quorums = binder.quorums().iter();
+            names.extend(quorums.map(|it| system.quorums[it.kind].name.clone()));
+        }
+    });
+    axiom.body.mentions(&mut |mention| {
+        names.insert(vocabulary.symbols[mention.symbol].name.clone());
+    });
+    let sorts = variables.iter().map(|it| vocabulary.sort_of(*it));
+    // The test tries the values that steps use, and so may miss a refutation among the others.
+    let planner = Planner::new(vocabulary, &[]);
+    let refutation = planner.query(&[(false, &axiom.body)], &axiom.variables, Accuracy::MayMiss);
+    PlannedAxiom {
+        refutation: refutation.map_err(|Unbounded(variable)| variable),
+        sorts: sorts.filter(|sort| *sort != NODE).collect(),
+        names,
     }
 }
 
@@ -112,7 +167,6 @@ fn plan_action(system: &System, action: &Action) -> Result<PlannedAction, Mistak
         reads,
         only_emits: updates.iter().all(|it| matches!(it.effect, Effect::Emit)),
         updates,
-        is_taken: AtomicBool::new(false),
     })
 }
 

@@ -161,6 +161,12 @@ impl Quorum {
         self.thresholds.iter().all(is_reached)
     }
 
+    pub(super) fn describe(&self) -> String {
+        let thresholds = self.thresholds.iter();
+        let thresholds = thresholds.map(|(count, nodes)| format!("{count} of {nodes}"));
+        thresholds.collect::<Vec<_>>().join(" and ")
+    }
+
     /// All nodes that count towards the quorum.
     pub(super) fn voters(&self) -> NodeSet {
         let sets = self.thresholds.iter().map(|threshold| threshold.1);

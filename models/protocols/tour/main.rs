@@ -70,7 +70,7 @@ fn prove() -> Outcome {
         "models/protocols/consensus/raft/raft.spec",
     );
     println!("   Safety: no two servers ever apply different commands at the same log position.");
-    let report = SPECIFICATION.prove()?;
+    let report = SPECIFICATION.prove_once()?;
     if report.verdict() != Verdict::Proved {
         return Err(report.to_string().into());
     }

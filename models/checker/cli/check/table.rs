@@ -145,6 +145,9 @@ pub(super) fn print_row(report: &Report, coverage: bool) {
         };
         print_wrapped(label, &report.bounds.join("; "));
     }
+    for specification in &report.refines {
+        print_wrapped("      refines: ", specification);
+    }
     if !report.premises.is_empty() {
         print_wrapped("      rests on: ", &report.premises.join("; "));
     }

@@ -4,6 +4,9 @@
 //! as the `Refinement` of the crate `quorate-proofs`. A step is checked alone, without the run that
 //! led to it. So refinement adds no states to a world, and all reductions still apply.
 //!
+//! A check of the world also asks the oracle before the search, for the proof of the specification,
+//! and after the search, for a [`Conclusion`] from all steps together.
+//!
 //! The oracle sees a node as the world does, outside all of its wrappers and seeded bugs. The steps
 //! of [quiet suffixes](crate::world::quiet_suffix) are checked too.
 
@@ -15,6 +18,7 @@ use foldhash::fast::FixedState;
 use hashbrown::HashSet;
 use quorate_machine::{Machine, NodeId, NodeSet};
 
+use crate::error::CheckError;
 use crate::rules::guard::quietly;
 use crate::world::ghost::Ghost;
 use crate::world::input::{NodeInput, Outcomes};
@@ -84,6 +88,59 @@ pub trait Oracle<M: Machine>: Send + Sync + 'static {
     fn explain(&self, step: &Step<'_, M>) -> Result<Vec<String>, String> {
         self.check(step).map(|()| Vec::new())
     }
+
+    /// Proves the specification, and returns an oracle for one check of one world. That oracle
+    /// gives the same verdicts, and remembers what it needs to [conclude](Oracle::conclude). By
+    /// default there is none, and the verdict says that nothing is proved.
+    ///
+    /// # Errors
+    ///
+    /// If the specification is not proved, or cannot be tested.
+    fn for_check(&self) -> Result<Option<Arc<dyn Oracle<M>>>, CheckError> {
+        Ok(None)
+    }
+
+    /// Judges together all steps that an oracle from [`Oracle::for_check`] has accepted. Returns a
+    /// conclusion for each specification.
+    ///
+    /// # Errors
+    ///
+    /// If the steps contradict each other, although each alone is allowed.
+    fn conclude(&self) -> Result<Vec<Conclusion>, CheckError> {
+        Ok(Vec::new())
+    }
+}
+
+/// The result of all steps of a check, for one proved specification.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Conclusion {
+    /// The name of the specification.
+    pub specification: String,
+    /// The parts of the specification that no step has reached.
+    pub unreached: Vec<Part>,
+    /// True if other worlds are to reach those parts, so that they do not fail this one.
+    pub is_among_other_worlds: bool,
+    /// The parts of the abstraction that were taken on trust, each as a phrase.
+    pub trusted: Vec<String>,
+}
+
+/// A part of a specification that a world has to reach, by its name.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Part {
+    /// An action, which some step must need.
+    Action(String),
+    /// A fact in the premise of a safety property, which some step must claim.
+    Fact(String),
+    /// An axiom, which must be tested on some values.
+    Axiom(String),
+}
+
+impl Part {
+    /// The name in the specification.
+    pub fn name(&self) -> &str {
+        let (Self::Action(name) | Self::Fact(name) | Self::Axiom(name)) = self;
+        name
+    }
 }
 
 impl<M: Machine> Oracle<M> for Arc<dyn Oracle<M>> {
@@ -97,6 +154,14 @@ impl<M: Machine> Oracle<M> for Arc<dyn Oracle<M>> {
 
     fn explain(&self, step: &Step<'_, M>) -> Result<Vec<String>, String> {
         (**self).explain(step)
+    }
+
+    fn for_check(&self) -> Result<Option<Self>, CheckError> {
+        (**self).for_check()
+    }
+
+    fn conclude(&self) -> Result<Vec<Conclusion>, CheckError> {
+        (**self).conclude()
     }
 }
 
@@ -188,19 +253,42 @@ impl<W: Machine, G: Ghost<W>> World<W, G> {
     ///
     /// The property is violated at the step that makes a mistake, whether or not the world is large
     /// enough for the mistake to do harm. A second call replaces the oracle.
+    ///
+    /// A check of the world proves the specification first. It fails if no step takes some action,
+    /// unless [`World::never_reaches`] declares that.
     #[must_use]
     pub fn refines<M: Machine>(self, oracle: impl Oracle<M>) -> Self
     where
         W: Contains<M>,
     {
-        let oracle = Typed::<W, M> {
-            oracle: Box::new(oracle),
-            crashes: Mutex::default(),
-            wrapper: PhantomData,
-        };
+        let oracle = Typed::<W, M>::erased(Arc::new(oracle));
         self.except(REFINES).with(|world| {
-            world.tie = Some(Tie::Refines(Arc::new(oracle)));
+            let unreached = Vec::new();
+            world.tie = Some(Tie::Refines { oracle, unreached });
             world.forbid_failure(REFINES, |kind| matches!(kind, FailureKind::Refinement(_)));
+        })
+    }
+
+    /// Declares that the world is too small for these [parts](Part) of its specification, which
+    /// are usually actions. The verdict names them, and the check fails if one is reached after
+    /// all. The call must follow [`World::refines`].
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world.never_reaches(&["install_snapshot"])
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn never_reaches(self, names: &[&str]) -> Self {
+        self.with(|world| match &mut world.tie {
+            Some(Tie::Refines { unreached, .. }) => {
+                unreached.extend(names.iter().map(|&name| name.to_owned()));
+            }
+            Some(Tie::Outside(_)) | None => world.note_mistake(
+                "`.never_reaches(..)` speaks of a specification: put it after `.refines(..)`"
+                    .into(),
+            ),
         })
     }
 
@@ -217,7 +305,11 @@ impl<W: Machine, G: Ghost<W>> World<W, G> {
 /// The relation of a world to a specification.
 #[derive(Clone)]
 pub(crate) enum Tie {
-    Refines(Arc<dyn AnyOracle>),
+    Refines {
+        oracle: Arc<dyn AnyOracle>,
+        /// The names that [`World::never_reaches`] has declared.
+        unreached: Vec<String>,
+    },
     /// The world breaks an assumption of the specification, for this reason.
     Outside(String),
 }
@@ -225,6 +317,10 @@ pub(crate) enum Tie {
 /// An [`Oracle`] with the type of its machine erased.
 pub(crate) trait AnyOracle: Send + Sync {
     fn specification(&self) -> &str;
+
+    fn for_check(&self) -> Result<Option<Arc<dyn AnyOracle>>, CheckError>;
+
+    fn conclude(&self) -> Result<Vec<Conclusion>, CheckError>;
 
     /// Returns the names of the step's actions if `explains` is true, and otherwise none.
     fn check(
@@ -240,10 +336,20 @@ pub(crate) trait AnyOracle: Send + Sync {
 
 /// An oracle of `M` in a world of the wrapper `W`.
 struct Typed<W, M: Machine> {
-    oracle: Box<dyn Oracle<M>>,
+    oracle: Arc<dyn Oracle<M>>,
     /// The hashes of the states of nodes in which a crash was checked and accepted.
     crashes: Mutex<HashSet<(NodeId, u64), FixedState>>,
     wrapper: PhantomData<fn(W)>,
+}
+
+impl<W: Contains<M>, M: Machine> Typed<W, M> {
+    fn erased(oracle: Arc<dyn Oracle<M>>) -> Arc<dyn AnyOracle> {
+        Arc::new(Self {
+            oracle,
+            crashes: Mutex::default(),
+            wrapper: PhantomData,
+        })
+    }
 }
 
 fn state_of<W: Contains<M>, M: Machine>(node: &AnyNode) -> Option<StateRef<'_, M>> {
@@ -257,6 +363,14 @@ fn state_of<W: Contains<M>, M: Machine>(node: &AnyNode) -> Option<StateRef<'_, M
 impl<W: Contains<M>, M: Machine> AnyOracle for Typed<W, M> {
     fn specification(&self) -> &str {
         self.oracle.specification()
+    }
+
+    fn for_check(&self) -> Result<Option<Arc<dyn AnyOracle>>, CheckError> {
+        Ok(self.oracle.for_check()?.map(Self::erased))
+    }
+
+    fn conclude(&self) -> Result<Vec<Conclusion>, CheckError> {
+        self.oracle.conclude()
     }
 
     fn check(
@@ -326,14 +440,52 @@ impl AnyWorld {
     pub fn broken_assumption(&self) -> Option<&str> {
         match self.tie.as_ref()? {
             Tie::Outside(reason) => Some(reason),
-            Tie::Refines(_) => None,
+            Tie::Refines { .. } => None,
+        }
+    }
+
+    /// A copy of the world for one check, with an oracle from [`Oracle::for_check`]. Copies of a
+    /// world share their oracle, and one must not count the steps of another.
+    ///
+    /// # Errors
+    ///
+    /// As [`Oracle::for_check`].
+    #[doc(hidden)]
+    pub fn for_check(&self) -> Result<Self, CheckError> {
+        let mut world = self.clone();
+        // A seeded bug passes only with a counterexample, which rests on no proof.
+        if let Some(shared) = self.oracle().filter(|_| !self.expects_violation)
+            && let Some(own) = shared.for_check()?
+            && let Some(Tie::Refines { oracle, .. }) = &mut world.tie
+        {
+            *oracle = own;
+        }
+        Ok(world)
+    }
+
+    /// The conclusions from all steps that a world from [`AnyWorld::for_check`] has computed.
+    ///
+    /// # Errors
+    ///
+    /// As [`Oracle::conclude`].
+    #[doc(hidden)]
+    pub fn conclude(&self) -> Result<Vec<Conclusion>, CheckError> {
+        self.oracle().map_or(Ok(Vec::new()), AnyOracle::conclude)
+    }
+
+    /// The names that [`World::never_reaches`] has declared, if the world still refines.
+    #[doc(hidden)]
+    pub fn declared_unreached(&self) -> &[String] {
+        match &self.tie {
+            Some(Tie::Refines { unreached, .. }) if self.oracle().is_some() => unreached,
+            Some(_) | None => &[],
         }
     }
 
     /// The oracle, unless the world has dropped the property. The world of a seeded bug usually
     /// has, so that its run goes on until the bug does harm.
     fn oracle(&self) -> Option<&dyn AnyOracle> {
-        let Some(Tie::Refines(oracle)) = &self.tie else {
+        let Some(Tie::Refines { oracle, .. }) = &self.tie else {
             return None;
         };
         let is_kept = self.properties.iter().any(|it| it.name == REFINES);
@@ -342,7 +494,7 @@ impl AnyWorld {
 
     /// The oracle that explains the steps of a trace. The world of a seeded bug has one too.
     fn explaining_oracle(&self) -> Option<&dyn AnyOracle> {
-        let Some(Tie::Refines(oracle)) = &self.tie else {
+        let Some(Tie::Refines { oracle, .. }) = &self.tie else {
             return None;
         };
         let mut properties = self.properties.iter().chain(&self.set_aside);

@@ -9,7 +9,8 @@ use quorate_commit::paxos_commit::{
 use quorate_commit::two_phase_commit::{Branch, Call, Event, Outcome, Transaction, Vote};
 use quorate_machine::Quorums;
 use quorate_proofs::{
-    Abstraction, Argument, Quorum, Refinement, Specification, Value, View, pair, specification,
+    Abstraction, Argument, Quorum, Refinement, Specification, Value, View, hashed, pair,
+    specification,
 };
 
 use crate::prelude::*;
@@ -27,7 +28,7 @@ const INCARNATIONS: Value = 1_000_000;
 
 /// Returns the oracle that checks each step of [`PaxosCommit`] against [`SPECIFICATION`].
 pub fn refinement() -> Refinement<OneTransaction> {
-    Refinement::new(&SPECIFICATION, instances)
+    Refinement::new(&SPECIFICATION, instances).among_other_worlds()
 }
 
 /// One transaction, as one node sees it.
@@ -229,6 +230,10 @@ impl OneTransaction {
 
 impl Abstraction for OneTransaction {
     type Machine = PaxosCommit;
+
+    fn instance(&self) -> Value {
+        hashed(&self.transaction)
+    }
 
     fn state(&self, state: &StateRef<'_, PaxosCommit>, view: &mut View<'_>) {
         let id = &self.transaction;

@@ -115,7 +115,8 @@ pub(super) fn stopping(
         } else {
             Vec::new()
         }
-    });
+    })
+    .among_other_worlds();
     world(name, cluster, &[&[Transact("A")]], make)
         .refines(until_stopped)
         .recovers_with(AC5, ROUNDS, survivors_are_settled, |suffix| {

@@ -7,7 +7,7 @@ use quorate_commit::two_phase_commit::{
     Branch, Call, Commit, Event, Message, Outcome, Transaction, Vote,
 };
 use quorate_proofs::{
-    Abstraction, Argument, Refinement, Specification, Value, View, specification,
+    Abstraction, Argument, Refinement, Specification, Value, View, hashed, specification,
 };
 
 use super::transactions::{Ids, changed, mentioned, subject};
@@ -18,7 +18,7 @@ pub static SPECIFICATION: Specification = specification!("two-phase-commit");
 
 /// Returns the oracle that checks each step of [`Commit`] against [`SPECIFICATION`].
 pub fn refinement() -> Refinement<OneTransaction> {
-    Refinement::new(&SPECIFICATION, instances)
+    Refinement::new(&SPECIFICATION, instances).among_other_worlds()
 }
 
 /// One transaction, as one node sees it.
@@ -134,6 +134,10 @@ impl OneTransaction {
 
 impl Abstraction for OneTransaction {
     type Machine = Commit;
+
+    fn instance(&self) -> Value {
+        hashed(&self.transaction)
+    }
 
     fn state(&self, state: &StateRef<'_, Commit>, view: &mut View<'_>) {
         self.coordinator(state, view);

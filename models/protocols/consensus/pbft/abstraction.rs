@@ -11,8 +11,8 @@ use quorate_consensus::pbft::{
 };
 use quorate_machine::{NodeId, NodeSet};
 use quorate_proofs::{
-    Abstraction, Argument as _, Quorum, Refinement, Specification, Suggestions, Value, View,
-    hashed, specification,
+    Abstraction, Argument as _, Quorum, Refinement, Specification, Suggestions, Trusted, Value,
+    View, hashed, specification,
 };
 
 /// PBFT with view changes and checkpoints, and the proof of its safety.
@@ -41,6 +41,7 @@ pub(super) fn refinement_with_keys<K: Keys>(
             reads_new_view: sends_new_view || stores_new_view,
         }]
     })
+    .among_other_worlds()
 }
 
 /// The configuration on which the meaning of one step depends.
@@ -59,7 +60,10 @@ pub struct PbftAbstraction<K> {
 impl<K: Keys> Abstraction for PbftAbstraction<K> {
     type Machine = Pbft<K>;
 
-    const MODELS_LIES: bool = true;
+    const LIES: &'static [&'static str] = &["lie"];
+
+    /// Most steps leave the stored new-view message out of the state.
+    const TRUSTED: &'static [Trusted] = &[Trusted::States];
 
     fn state(&self, state: &StateRef<'_, Pbft<K>>, view: &mut View<'_>) {
         let durable = state.durable;

@@ -21,6 +21,7 @@ pub(super) fn refinement<K: Keys>() -> Refinement<ReadsAbstraction<K>> {
             byzantine: step.byzantine,
         }]
     })
+    .among_other_worlds()
 }
 
 /// The configuration on which the meaning of one step depends.
@@ -49,7 +50,7 @@ fn answered_by(Reading(answer): &Reading) -> Value {
 impl<K: Keys> Abstraction for ReadsAbstraction<K> {
     type Machine = Pbft<K>;
 
-    const MODELS_LIES: bool = true;
+    const LIES: &'static [&'static str] = &["lie"];
 
     fn state(&self, state: &StateRef<'_, Pbft<K>>, view: &mut View<'_>) {
         view.local("low", state.durable.low().0);

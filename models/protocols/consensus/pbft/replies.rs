@@ -8,7 +8,7 @@ use quorate_consensus::pbft::{
     Answer, Client, Event, Keys, Message, Pbft, Reads, Request, Sizes, client,
 };
 use quorate_proofs::{
-    Abstraction, Argument as _, Quorum, Refinement, Specification, Value, View, hashed,
+    Abstraction, Argument as _, Quorum, Refinement, Specification, Trusted, Value, View, hashed,
     specification,
 };
 use quorate_values::kv::{Digest, Operation, Reply};
@@ -40,6 +40,7 @@ pub(super) fn refinement<K: Keys>() -> Refinement<OneClient<K>> {
         };
         concerned(step).into_iter().map(instance).collect()
     })
+    .among_other_worlds()
 }
 
 /// The requests of one client, in one step of one node.
@@ -143,7 +144,14 @@ fn declines(reply: Value) -> bool {
 impl<K: Keys> Abstraction for OneClient<K> {
     type Machine = Pbft<K>;
 
-    const MODELS_LIES: bool = true;
+    const LIES: &'static [&'static str] = &["lie"];
+
+    /// A step knows only the results that it computes, and a transfer of the state is passed over.
+    const TRUSTED: &'static [Trusted] = &[Trusted::Name("gives"), Trusted::UncheckedSteps];
+
+    fn instance(&self) -> Value {
+        hashed(&self.client)
+    }
 
     fn state(&self, state: &StateRef<'_, Pbft<K>>, view: &mut View<'_>) {
         let record = state.durable.service.sessions.get(&self.client);

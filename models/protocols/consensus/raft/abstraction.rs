@@ -46,6 +46,7 @@ pub fn refinement<M: HasRaft>(voters: Voters) -> Refinement<RaftAbstraction<M>> 
     Refinement::new(specification, move |step: &Step<'_, M>| {
         [RaftAbstraction::new(step.machine, voters)]
     })
+    .among_other_worlds()
 }
 
 /// [`Raft`], or the [`Server`] that contains it.

@@ -10,7 +10,8 @@ use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_machine::{CallId, NodeId, NodeSet};
 use quorate_papers::cap::{Call, Cap, Key, Message, Operation, Phase, Record};
 use quorate_proofs::{
-    Abstraction, Quorum, Refinement, Specification, Value, View, hashed, pair, specification,
+    Abstraction, Quorum, Refinement, Specification, Trusted, Value, View, hashed, pair,
+    specification,
 };
 
 type Replica = Member<Cap>;
@@ -25,6 +26,7 @@ pub(super) fn refinement() -> Refinement<OneKey> {
         let keys = keys(step).into_iter();
         keys.map(|key| OneKey::new(key, step)).collect::<Vec<_>>()
     })
+    .among_other_worlds()
 }
 
 /// The register of one key, during one step of one node.
@@ -63,6 +65,17 @@ impl OneKey {
 
 impl Abstraction for OneKey {
     type Machine = Replica;
+
+    /// A step knows only its own call, and leaves out an operation that it gives up.
+    const TRUSTED: &'static [Trusted] = &[
+        Trusted::Name("client_puts"),
+        Trusted::Name("client_gets"),
+        Trusted::States,
+    ];
+
+    fn instance(&self) -> Value {
+        hashed(&self.key)
+    }
 
     fn state(&self, state: &StateRef<'_, Replica>, view: &mut View<'_>) {
         let record = state.durable.record(&self.key);

@@ -25,6 +25,7 @@ pub(super) fn refinement() -> Refinement<PaperAbstraction> {
             byzantine: step.byzantine,
         }]
     })
+    .among_other_worlds()
 }
 
 /// The configuration on which the meaning of a step depends.
@@ -38,7 +39,7 @@ pub(super) struct PaperAbstraction {
 impl Abstraction for PaperAbstraction {
     type Machine = Member<Pbft>;
 
-    const MODELS_LIES: bool = true;
+    const LIES: &'static [&'static str] = &["lie"];
 
     fn state(&self, state: &StateRef<'_, Member<Pbft>>, view: &mut View<'_>) {
         let durable = state.durable;

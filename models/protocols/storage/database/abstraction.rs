@@ -13,8 +13,8 @@ use std::marker::PhantomData;
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::{Machine, NodeId, NodeSet, Seq};
 use quorate_proofs::{
-    Abstraction, Quorum, Refinement, Specification, Suggestions, Value, View, hashed, pair,
-    specification,
+    Abstraction, Quorum, Refinement, Specification, Suggestions, Trusted, Value, View, hashed,
+    pair, specification,
 };
 use quorate_storage::database::{
     Accepted, Call, Cell, Collection, Command, Database, Durable, Event, Key, Level, Lineage,
@@ -33,7 +33,7 @@ pub static SPECIFICATION: Specification = specification!("database");
 /// The oracle for the steps of a [`Database`], or of the `Rebalance` that is served. It checks a
 /// node only until that node learns of a change of the ring.
 pub fn refinement<M: HasDatabase>() -> Refinement<KeyAbstraction<M>> {
-    Refinement::new(&SPECIFICATION, instances::of_step)
+    Refinement::new(&SPECIFICATION, instances::of_step).among_other_worlds()
 }
 
 /// A [`Database`], or a machine that contains one. Each method returns the database's part, if
@@ -642,6 +642,22 @@ impl OneKey {
 
 impl<M: HasDatabase> Abstraction for KeyAbstraction<M> {
     type Machine = M;
+
+    /// A step knows only the versions that occur in it, and takes the plain ones for granted in
+    /// both of its states. The steps after a change of the ring are passed over.
+    const TRUSTED: &'static [Trusted] = &[
+        Trusted::Name("yields"),
+        Trusted::Name("names"),
+        Trusted::Name("admits"),
+        Trusted::Name("horizon"),
+        Trusted::Name("says"),
+        Trusted::States,
+        Trusted::UncheckedSteps,
+    ];
+
+    fn instance(&self) -> Value {
+        hashed(&(&self.key.name, self.key.replicas))
+    }
 
     fn state(&self, state: &StateRef<'_, M>, view: &mut View<'_>) {
         self.key.state(&M::state(state), view);

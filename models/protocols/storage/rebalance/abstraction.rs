@@ -24,6 +24,7 @@ pub(super) fn refinement_after_first_boot() -> Refinement<KeyAbstraction<Rebalan
             _ => instances::of_step(step),
         }
     })
+    .among_other_worlds()
 }
 
 impl HasDatabase for Rebalance {

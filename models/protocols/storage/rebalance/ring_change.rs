@@ -6,8 +6,8 @@
 
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_proofs::{
-    Abstraction, Argument as _, Quorum, Refinement, Specification, Suggestions, Value, View,
-    specification,
+    Abstraction, Argument as _, Quorum, Refinement, Specification, Suggestions, Trusted, Value,
+    View, hashed, specification,
 };
 use quorate_storage::database::{self, Cell, Key, OperationId, Phase, Promise, Task};
 use quorate_storage::rebalance::{self, Log, Message, Proposal, Rebalance, Round, Stage, Stream};
@@ -58,6 +58,7 @@ pub(super) fn refinement(keys: Vec<Key>) -> Refinement<OneField> {
         };
         names.into_iter().flat_map(fields).collect()
     })
+    .among_other_worlds()
 }
 
 /// A stamp that a replica keeps for a key, and that only grows.
@@ -271,6 +272,21 @@ impl OneField {
 
 impl Abstraction for OneField {
     type Machine = Rebalance;
+
+    /// The rings differ from run to run, and a step knows only those of its own stages. The facts
+    /// of a stream, in states and in messages, depend on those rings.
+    const TRUSTED: &'static [Trusted] = &[
+        Trusted::Name("replica"),
+        Trusted::Name("incoming"),
+        Trusted::Name("switches"),
+        Trusted::Name("shows"),
+        Trusted::Name("ready"),
+        Trusted::States,
+    ];
+
+    fn instance(&self) -> Value {
+        hashed(&(&self.key, self.field))
+    }
 
     fn state(&self, state: &StateRef<'_, Rebalance>, view: &mut View<'_>) {
         let durable = state.durable;

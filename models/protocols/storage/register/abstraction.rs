@@ -7,7 +7,9 @@ use std::collections::BTreeSet;
 
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::{CallId, NodeId, NodeSet, Quorums};
-use quorate_proofs::{Abstraction, Quorum, Refinement, Specification, Value, View, hashed, pair};
+use quorate_proofs::{
+    Abstraction, Quorum, Refinement, Specification, Trusted, Value, View, hashed, pair,
+};
 use quorate_storage::register::{
     Call, Event, Goal, Message, Operation, Pending, Phase, Register, Tag, Version, Volatile,
 };
@@ -30,6 +32,7 @@ pub fn refinement() -> Refinement<OneKey> {
         let keys = keys(step).into_iter();
         keys.map(|key| OneKey::new(key, step)).collect::<Vec<_>>()
     })
+    .among_other_worlds()
 }
 
 /// The register of one key, during one step of one node.
@@ -87,6 +90,14 @@ impl OneKey {
 
 impl Abstraction for OneKey {
     type Machine = Register;
+
+    /// A step knows only its own call.
+    const TRUSTED: &'static [Trusted] =
+        &[Trusted::Name("client_puts"), Trusted::Name("client_gets")];
+
+    fn instance(&self) -> Value {
+        hashed(&self.key)
+    }
 
     fn state(&self, state: &StateRef<'_, Register>, view: &mut View<'_>) {
         let version = state.durable.version(&self.key);

@@ -9,8 +9,8 @@ use std::hash::{Hash, Hasher};
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::{CallId, Element, Machine, Map, NodeId, NodeSet};
 use quorate_proofs::{
-    Abstraction, Quorum, Refinement, Specification, Suggestions, Value, View, hashed, pair,
-    specification,
+    Abstraction, Quorum, Refinement, Specification, Suggestions, Trusted, Value, View, hashed,
+    pair, specification,
 };
 use quorate_values::kv::{Operation, Reply};
 
@@ -25,7 +25,7 @@ pub static SPECIFICATION: Specification = specification!("store");
 
 /// The oracle for the steps of a `Store`, or of the `Server` that contains it.
 pub fn refinement<M: KeyPaxos>() -> Refinement<Key<M>> {
-    Refinement::new(&SPECIFICATION, Key::all_of)
+    Refinement::new(&SPECIFICATION, Key::all_of).among_other_worlds()
 }
 
 /// A machine that runs Paxos for each key.
@@ -386,6 +386,13 @@ impl<M: KeyPaxos> Key<M> {
 
 impl<M: KeyPaxos> Abstraction for Key<M> {
     type Machine = M;
+
+    /// A step knows only the commands, values and replies that occur in it.
+    const TRUSTED: &'static [Trusted] = &[Trusted::Name("does")];
+
+    fn instance(&self) -> Value {
+        hashed(&self.name)
+    }
 
     fn state(&self, state: &StateRef<'_, M>, view: &mut View<'_>) {
         let member = self.machine.member(state, &self.name);

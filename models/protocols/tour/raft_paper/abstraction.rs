@@ -20,6 +20,7 @@ pub(super) fn refinement() -> Refinement<Figure2> {
             members: step.machine.members,
         }]
     })
+    .among_other_worlds()
 }
 
 /// The abstraction of one server.

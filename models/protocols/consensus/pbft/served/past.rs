@@ -1,16 +1,17 @@
 //! The run that precedes a served world. It leaves disks, and messages that are still in flight.
 
 use std::collections::VecDeque;
+use std::sync::Arc;
 
+use quorate_checker::error::CheckError;
 use quorate_checker::ghost::Ghost as _;
-use quorate_checker::refinement::{Oracle, StateRef, Step};
+use quorate_checker::refinement::{Conclusion, Oracle, StateRef, Step};
 use quorate_checker::variant::{Modification, Variant};
 use quorate_consensus::pbft::{Call, Durable, Message, Snapshot, Stable, Volatile};
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State, handle};
-use quorate_proofs::Refinement;
 
 use crate::pbft::history::History;
-use crate::pbft::{PbftAbstraction, Replica, Symbolic, refinement};
+use crate::pbft::{Replica, Symbolic, refinement};
 
 /// The number of steps after which a run is abandoned, in case a bug keeps it from ending.
 const STEPS_MAX: usize = 1_000;
@@ -135,7 +136,7 @@ impl Past {
     pub(super) fn oracle(&self) -> impl Oracle<Replica> + use<> {
         AfterPast {
             disks: self.states.iter().map(|it| it.durable.clone()).collect(),
-            refinement: refinement(),
+            refinement: Arc::new(refinement::<Symbolic>()),
         }
     }
 }
@@ -173,12 +174,24 @@ impl Modification<Replica> for Beginning {
 /// checked.
 struct AfterPast {
     disks: Vec<Durable>,
-    refinement: Refinement<PbftAbstraction<Symbolic>>,
+    refinement: Arc<dyn Oracle<Replica>>,
 }
 
 impl Oracle<Replica> for AfterPast {
     fn specification(&self) -> &str {
         self.refinement.specification()
+    }
+
+    fn for_check(&self) -> Result<Option<Arc<dyn Oracle<Replica>>>, CheckError> {
+        let Some(refinement) = self.refinement.for_check()? else {
+            return Ok(None);
+        };
+        let disks = self.disks.clone();
+        Ok(Some(Arc::new(Self { disks, refinement })))
+    }
+
+    fn conclude(&self) -> Result<Vec<Conclusion>, CheckError> {
+        self.refinement.conclude()
     }
 
     fn explain(&self, step: &Step<'_, Replica>) -> Result<Vec<String>, String> {

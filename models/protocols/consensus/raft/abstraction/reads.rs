@@ -12,7 +12,7 @@ use quorate_consensus::raft::{
     Application, Call, Event, Index, Leader, Membership, Message, Raft, Reads, Role, Term, Volatile,
 };
 use quorate_machine::{CallId, Machine, NodeId};
-use quorate_proofs::{Abstraction, Quorum, Refinement, Suggestions, Value, View, hashed};
+use quorate_proofs::{Abstraction, Quorum, Refinement, Suggestions, Trusted, Value, View, hashed};
 
 use super::{HasRaft, READ_INDEX, RaftAbstraction, Voters};
 
@@ -24,6 +24,7 @@ pub fn refinement<M: HasCalls>() -> Refinement<ReadsAbstraction<M>> {
     Refinement::new(&READ_INDEX, |step: &Step<'_, M>| {
         is_described(step).then(|| ReadsAbstraction::new(step))
     })
+    .among_other_worlds()
 }
 
 fn is_described<M: HasCalls>(step: &Step<'_, M>) -> bool {
@@ -230,6 +231,9 @@ impl<M: HasCalls> ReadsAbstraction<M> {
 
 impl<M: HasCalls> Abstraction for ReadsAbstraction<M> {
     type Machine = M;
+
+    /// A step knows only the answers that it gives, and some steps are passed over.
+    const TRUSTED: &'static [Trusted] = &[Trusted::Name("gives"), Trusted::UncheckedSteps];
 
     fn state(&self, state: &StateRef<'_, M>, view: &mut View<'_>) {
         self.raft.state(state, view);

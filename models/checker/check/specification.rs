@@ -1,0 +1,87 @@
+//! The part of a verdict that speaks of the world's [specifications](crate::refinement).
+
+use super::Report;
+use crate::engine::{Verdict, Workers};
+use crate::error::CheckError;
+use crate::refinement::{Conclusion, Part};
+use crate::rules::guard::guarded;
+use crate::world::AnyWorld;
+
+/// Judges all steps of a search together, and adds the result to its report.
+pub(super) fn conclude(
+    world: &AnyWorld,
+    verdict: &Verdict,
+    workers: &Workers,
+    report: &mut Report,
+) -> Result<(), CheckError> {
+    let conclusions = guarded(|| world.conclude())??;
+    // Other processes, or a run before the checkpoint, may have taken the missing actions.
+    let has_seen_all = workers.processes.is_none() && workers.checkpoint.is_none();
+    report.refines = describe(world, &conclusions, has_seen_all);
+    if *verdict == Verdict::Exhausted && has_seen_all && report.mismatch.is_none() {
+        report.mismatch = vacuity(world, &conclusions);
+    }
+    Ok(())
+}
+
+/// Describes each specification that the world refines, with the limits of that claim.
+fn describe(world: &AnyWorld, conclusions: &[Conclusion], has_seen_all: bool) -> Vec<String> {
+    if conclusions.is_empty() {
+        let name = world.refined_specification();
+        return Vec::from_iter(name.map(|name| format!("{name}, whose oracle shows no proof")));
+    }
+    let describe = |conclusion: &Conclusion| {
+        let name = &conclusion.specification;
+        let mut words = format!("{name}.spec, which is proved for any size");
+        if !has_seen_all {
+            words += ", with only the steps of this process compared with each other";
+        } else if !conclusion.unreached.is_empty() {
+            let names = conclusion.unreached.iter().map(Part::name);
+            let names = names.map(|name| format!("`{name}`")).collect::<Vec<_>>();
+            words += &format!(", without reaching {}", names.join(", "));
+        }
+        if !conclusion.trusted.is_empty() {
+            let parts = conclusion.trusted.join(", ");
+            words += &format!(", by an abstraction that is trusted for {parts}");
+        }
+        words
+    };
+    conclusions.iter().map(describe).collect()
+}
+
+/// Describes how the parts that a complete search has not reached differ from those that the world
+/// [declares](crate::world::World::never_reaches), if they do.
+fn vacuity(world: &AnyWorld, conclusions: &[Conclusion]) -> Option<String> {
+    let declared = world.declared_unreached();
+    let is_undeclared = |part: &&Part| declared.iter().all(|name| name != part.name());
+    for conclusion in conclusions.iter().filter(|it| !it.is_among_other_worlds) {
+        let missing: Vec<&Part> = conclusion.unreached.iter().filter(is_undeclared).collect();
+        if !missing.is_empty() {
+            let clauses: Vec<String> = missing.iter().map(|part| clause(part)).collect();
+            let names: Vec<&str> = missing.iter().map(|part| part.name()).collect();
+            return Some(format!(
+                "{}.spec says too little about this world, since {}: map what the abstraction \
+                 leaves out, or add the clients or faults that lead there, or declare \
+                 `.never_reaches(&{names:?})`",
+                conclusion.specification,
+                clauses.join(", and "),
+            ));
+        }
+    }
+    let unreached = || conclusions.iter().flat_map(|it| &it.unreached);
+    let is_wrong = |name: &&String| unreached().all(|part| part.name() != *name);
+    declared.iter().find(is_wrong).map(|name| {
+        format!(
+            "remove {name:?} from `.never_reaches(..)`: the world reaches it, or it is no action, \
+             axiom or promised fact of the specification"
+        )
+    })
+}
+
+fn clause(part: &Part) -> String {
+    match part {
+        Part::Action(name) => format!("no step takes the action `{name}`"),
+        Part::Fact(name) => format!("no step claims the promised fact `{name}`"),
+        Part::Axiom(name) => format!("no step has values on which to test the axiom `{name}`"),
+    }
+}
