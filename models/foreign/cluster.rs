@@ -18,7 +18,7 @@ use quorate_checker::world::World;
 use quorate_machine::{CallId, NodeId, NodeSet};
 
 use crate::bounds::{Bounds, Budget};
-use crate::forgers::{Forge, Forger, typed};
+use crate::forgers::{Forge, Forger};
 use crate::hosted::{Event, Timer};
 use crate::replay::{Cause, ConnectionBroke, Outcome, Replay, Seeded, Step};
 use crate::states::States;
@@ -426,12 +426,27 @@ pub fn views<'a, L: Library, G: Ghost<Hosted<L>>>(
         .filter_map(|(id, node)| Some((id, node.volatile.view?.get())))
 }
 
-/// The messages in flight in a state, in the library's type. On the default network, which can
-/// repeat any message, these are all that were ever sent. Notices of broken connections are left
-/// out, and so are forged messages, which arrive at once. A property that reads messages is
-/// evaluated in every state, which makes the search slower.
+/// A message that has yet to arrive, or the pending notice of a broken connection.
+#[derive(Debug)]
+pub struct InFlight<'a, M> {
+    /// The receiver.
+    pub to: NodeId,
+    /// The sender. For a notice, the other end of the connection.
+    pub from: NodeId,
+    /// The message in the library's type, or `None` for a notice.
+    pub message: Option<&'a M>,
+}
+
+/// The messages in flight in a state, and the pending notices of broken connections. On the default
+/// network, which can repeat any message, these are all that were ever sent. Forged messages are
+/// left out, since they arrive at once. A property that reads messages is evaluated in every state,
+/// which makes the search slower.
 pub fn messages<'a, L: Library, G: Ghost<Hosted<L>>>(
     state: &Snapshot<'a, Hosted<L>, G>,
-) -> impl Iterator<Item = Envelope<'a, L::Message>> + use<'a, L, G> {
-    state.messages().filter_map(typed)
+) -> impl Iterator<Item = InFlight<'a, L::Message>> + use<'a, L, G> {
+    state.messages().map(|sent| InFlight {
+        to: sent.to,
+        from: sent.from,
+        message: sent.message.downcast(),
+    })
 }

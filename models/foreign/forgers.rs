@@ -34,7 +34,7 @@ impl<L: Library> Byzantine<Hosted<L>> for Forger<L> {
 }
 
 /// Unwraps a library's message. Returns `None` for the notice of a broken connection.
-pub(crate) fn typed<M: Plain>(sent: Envelope<'_, Opaque>) -> Option<Envelope<'_, M>> {
+fn typed<M: Plain>(sent: Envelope<'_, Opaque>) -> Option<Envelope<'_, M>> {
     Some(Envelope {
         to: sent.to,
         from: sent.from,

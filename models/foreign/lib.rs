@@ -78,7 +78,7 @@ pub mod replicas;
 mod states;
 
 pub use answers::{Answering, AnsweringWorld, Calls};
-pub use cluster::{Cluster, History, LibraryWorld, Observer, messages, views};
+pub use cluster::{Cluster, History, InFlight, LibraryWorld, Observer, messages, views};
 pub use draw::choose;
 pub use hosted::Hosted;
 pub use library::{ByDebug, Fallible, Input, Io, Library, Plain};

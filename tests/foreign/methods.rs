@@ -153,12 +153,15 @@ fn properties_read_messages_in_the_type_of_the_library() {
             .notices_broken_connections()
             .world("test")
             .network(Network::Ordered { resets: 1 })
-            .always(HONEST, |state| messages(state).all(|it| *it.message == [1]))
-            .sometimes("a proposal is on its way to n1", |state| {
-                messages(state).any(|it| (it.from, it.to) == (NodeId(0), NodeId(1)))
+            .always(HONEST, |state| {
+                messages(state).all(|it| it.message.is_none_or(|value| *value == [1]))
             })
-            .sometimes("a notice is left out", |state| {
-                messages(state).count() < state.messages().count()
+            .sometimes("a proposal is on its way to n1", |state| {
+                messages(state)
+                    .any(|it| (it.from, it.to) == (NodeId(0), NodeId(1)) && it.message.is_some())
+            })
+            .sometimes("a notice is pending", |state| {
+                messages(state).any(|it| it.message.is_none())
             })
     };
     let cluster = || Cluster::new(2, Witnesses(1));

@@ -8,7 +8,11 @@ use crate::{RELIABLE, RESETTING, exhaust};
 state! {
     /// n0 streams the numbers 1 to 3 to n1, one for each call, and starts again from 1 on each new
     /// connection. n1 counts along, and so relies on a connection that has no gaps.
-    struct Stream { sender_listens: bool, receiver_listens: bool }
+    struct Stream { sender_listens: bool, receiver: Receiver }
+
+    /// The event at which n1 starts to count anew.
+    #[derive(Copy)]
+    enum Receiver { Never, AtNotice, AtNumberOne }
 
     enum Message { Number(u8), Broken }
 
@@ -40,12 +44,17 @@ impl Protocol for Stream {
     fn on_message(&self, node: &mut Node<Self>, _: NodeId, message: Message) {
         match message {
             Message::Number(number) => {
+                if number == 1 && self.receiver == Receiver::AtNumberOne {
+                    node.volatile.on_connection = 0;
+                }
                 node.volatile.on_connection += 1;
                 node.volatile.has_gap |= number != node.volatile.on_connection;
                 node.durable = node.durable.max(number);
             }
             Message::Broken if node.id == N0 && self.sender_listens => self.on_start(node),
-            Message::Broken if self.receiver_listens => node.volatile.on_connection = 0,
+            Message::Broken if self.receiver == Receiver::AtNotice => {
+                node.volatile.on_connection = 0;
+            }
             Message::Broken => {}
         }
     }
@@ -54,13 +63,13 @@ impl Protocol for Stream {
 const NO_GAP: &str = "a connection has no gaps";
 const COMPLETE: &str = "the receiver has all numbers";
 
-fn world(sender_listens: bool, receiver_listens: bool) -> WorldOf<Stream> {
+fn world(sender_listens: bool, receiver: Receiver) -> WorldOf<Stream> {
     World::of(
         "stream",
         2,
         Stream {
             sender_listens,
-            receiver_listens,
+            receiver,
         },
     )
     .network(RESETTING)
@@ -78,32 +87,108 @@ fn world(sender_listens: bool, receiver_listens: bool) -> WorldOf<Stream> {
 
 #[test]
 fn a_protocol_that_listens_survives_resets_crashes_and_cuts() {
-    world(true, true).assert_holds();
-    world(true, true)
+    world(true, Receiver::AtNumberOne).assert_holds();
+    world(true, Receiver::AtNumberOne)
         .network(RELIABLE)
         .crashes(0..2, 2)
         .assert_holds();
-    world(true, true)
+    world(true, Receiver::AtNumberOne)
         .cuts(Cut::all(2), 1)
         .crashes(0..2, 1)
         .assert_holds();
 }
 
 #[test]
-fn both_ends_need_their_notice() {
-    world(true, false).assert_violates(NO_GAP);
-    world(false, true).assert_violates(COMPLETE);
-    world(false, true)
+fn both_ends_must_allow_for_a_new_connection() {
+    world(true, Receiver::Never).assert_violates(NO_GAP);
+    world(false, Receiver::AtNumberOne).assert_violates(COMPLETE);
+    world(false, Receiver::AtNumberOne)
         .network(RELIABLE)
         .crashes(1..2, 1)
         .assert_violates(COMPLETE);
 }
 
 #[test]
+fn a_notice_may_come_after_the_messages_of_the_next_connection() {
+    let world = || world(true, Receiver::AtNotice).only(&[NO_GAP]);
+    let trace = world().report().unwrap().trace.unwrap();
+    for words in [
+        "a notice about n0 is pending at n1",
+        "n0 notices that its connection to n1 has broken",
+        "n1 receives from n0, ahead of 1 notice: Number(1)",
+    ] {
+        assert!(trace.contains(words), "{trace}");
+    }
+    world()
+        .sometimes("the notice is pending after the whole stream", |it| {
+            let has_all = it.durable_states().all(|(_, highest)| *highest == 2);
+            let is_new = it.running().any(|(_, node)| node.volatile.has_gap);
+            let mut pending = it.messages();
+            has_all && is_new && pending.any(|sent| *sent.message == Message::Broken)
+        })
+        .except(NO_GAP)
+        .assert_holds();
+}
+
+state! {
+    /// At its start and at a notice, n0 sends these messages to n1, which answers each number
+    /// with itself. Both keep the last number that they have received.
+    struct Echo(Vec<Message>);
+}
+
+impl Protocol for Echo {
+    type Call = ();
+    type Reply = ();
+    type Message = Message;
+    type Timer = ();
+    type Durable = u8;
+    type Volatile = ();
+
+    fn on_start(&self, node: &mut Node<Self>) {
+        if node.id == N0 {
+            self.0.iter().for_each(|it| node.send(N1, it.clone()));
+        }
+    }
+
+    fn on_call(&self, _: &mut Node<Self>, _: CallId, (): ()) {}
+
+    fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: Message) {
+        match message {
+            Message::Number(number) => {
+                node.durable = number;
+                if node.id == N1 {
+                    node.send(from, message);
+                }
+            }
+            Message::Broken => self.on_start(node),
+        }
+    }
+}
+
+fn echo(messages: &[Message], network: Network) -> WorldOf<Echo> {
+    World::of("echo", 2, Echo(messages.to_vec()))
+        .network(network)
+        .notices_broken_connections(Message::Broken)
+        .eventually("n0 has its answer", |it| {
+            it.durable_states().all(|(_, last)| *last == 1)
+        })
+}
+
+#[test]
+fn a_node_answers_on_the_new_connection_before_it_has_its_notice() {
+    echo(&[Message::Number(1)], RESETTING).assert_holds();
+}
+
+#[test]
+fn a_node_that_sends_the_message_of_the_notice_breaks_nothing() {
+    echo(&[Message::Number(1), Message::Broken], RELIABLE).assert_holds();
+}
+
+#[test]
 fn the_states_of_an_idle_connection_are_those_counted_by_hand() {
     let protocol = Stream {
         sender_listens: true,
-        receiver_listens: true,
+        receiver: Receiver::AtNumberOne,
     };
     let idle = World::of("idle", 2, protocol).network(RESETTING);
     // Before the break; and after it, each of the two notices is pending or not.
@@ -115,7 +200,10 @@ fn the_states_of_an_idle_connection_are_those_counted_by_hand() {
 
 #[test]
 fn a_trace_shows_the_break_and_what_it_loses() {
-    let loses = world(false, true).only(&[NO_GAP]).report().unwrap();
+    let loses = world(false, Receiver::AtNotice)
+        .only(&[NO_GAP])
+        .report()
+        .unwrap();
     let trace = loses.trace.unwrap();
     assert!(
         trace.contains("the connection between n0 and n1 breaks"),
@@ -125,7 +213,7 @@ fn a_trace_shows_the_break_and_what_it_loses() {
 
 #[test]
 fn notices_need_ordered_links() {
-    let error = world(true, true)
+    let error = world(true, Receiver::AtNumberOne)
         .network(Network::AtMostOnce)
         .validate()
         .unwrap_err();

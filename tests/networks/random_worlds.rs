@@ -147,7 +147,8 @@ impl Case {
             .crashes(self.nodes, self.crashes)
             .cuts(self.mutings(), self.cuts);
         let world = if self.notices {
-            world.notices_broken_connections(3)
+            // The nodes also send this message themselves.
+            world.notices_broken_connections(2)
         } else {
             world
         };

@@ -53,7 +53,7 @@ use orbits::Orbits;
 use crate::reductions::permutation::Permutation;
 use crate::world::AnyWorld;
 use crate::world::property::NewCall;
-use crate::world::state::{Adversary, Client, Parts, nobody_waits};
+use crate::world::state::{Adversary, Client, Notice, Parts, nobody_waits};
 use crate::world::value::fingerprint;
 
 /// A state vector and its fingerprint.
@@ -108,8 +108,8 @@ pub(crate) struct EnvelopeEntry {
     pub(crate) fingerprint: Fingerprint,
     pub(crate) from: u8,
     pub(crate) to: u8,
-    /// True for the notice of a broken connection.
-    pub(crate) is_notice: bool,
+    /// The kind of notice, if this is the notice of a broken connection.
+    pub(crate) notice: Option<Notice>,
     /// The position in its queue, on a network with queues.
     pub(crate) position: u32,
     /// The value of `Space::clock` when a state with this message was last expanded. If it equals
@@ -256,7 +256,7 @@ pub(crate) struct Space<'w> {
     pub(crate) fired: Vec<u64>,
     /// Maps a message and a position in its queue to the number of the message at that position.
     moved: Memo,
-    /// Maps a link to the number of its notice of a broken connection.
+    /// Maps a link and a kind of notice to the number of that notice of a broken connection.
     notices: Memo,
     after_action: Memo,
     after_observation: Memo,
@@ -407,7 +407,7 @@ impl<'w> Space<'w> {
                 fingerprint: widen(fingerprint),
                 from,
                 to,
-                is_notice: self.interner.world.is_notice(content),
+                notice: content.notice,
                 position: content.position,
                 seen: 0,
             };
@@ -632,17 +632,17 @@ impl<'w> Space<'w> {
     }
 
     /// The number of the notice for the node at `to` that its connection to `from` has broken.
-    pub(crate) fn notice(&mut self, from: usize, to: usize) -> u32 {
+    pub(crate) fn notice(&mut self, from: usize, to: usize, kind: Notice) -> u32 {
         let link = short(from * self.node_count + to);
-        self.notices.get(link, 0).unwrap_or_else(|| {
+        self.notices.get(link, kind as u32).unwrap_or_else(|| {
             let notice = self
                 .interner
                 .world
-                .notice(NodeId(from as u64), NodeId(to as u64));
+                .notice(NodeId(from as u64), NodeId(to as u64), kind);
             let notice = notice.and_then(|notice| self.interner.number_envelope(notice));
             self.register(Origin::Notice);
             self.notices
-                .insert(link, 0, notice.expect("the world has notices"))
+                .insert(link, kind as u32, notice.expect("the world has notices"))
         })
     }
 

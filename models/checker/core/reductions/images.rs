@@ -75,6 +75,7 @@ impl AnyWorld {
             from: permutation.node(envelope.from),
             position: envelope.position,
             message: self.permuter().message(permutation, &envelope.message),
+            notice: envelope.notice,
         })
     }
 

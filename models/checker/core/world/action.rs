@@ -4,7 +4,7 @@ use std::fmt;
 
 use quorate_machine::{NodeId, NodeSet};
 
-use crate::world::input::AnyEnvelope;
+use crate::world::input::{AnyEnvelope, Notice};
 use crate::world::value::{AnyValue, Shared};
 
 /// One step of a world. The adversary chooses among those that are possible.
@@ -297,10 +297,15 @@ impl Action {
             Self::Call { client, node } => format!("client {client} calls {node}"),
             Self::Retry { client, node } => format!("client {client} retries at {node}"),
             Self::Deliver(sent) => {
-                format!(
-                    "{} receives from {}: {:?}",
-                    sent.to, sent.from, sent.message
-                )
+                let AnyEnvelope {
+                    to, from, message, ..
+                } = &**sent;
+                let connection = match sent.notice {
+                    None => return format!("{to} receives from {from}: {message:?}"),
+                    Some(Notice::Queued) => "its connection",
+                    Some(Notice::Overtaken) => "an earlier connection",
+                };
+                format!("{to} notices that {connection} to {from} has broken: {message:?}")
             }
             Self::Fire { node, timer } => format!("{node}'s timer fires: {timer:?}"),
             Self::Crash(node) => format!("{node} crashes"),

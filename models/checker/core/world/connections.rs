@@ -1,13 +1,18 @@
 //! Connections that break, and the notice of that at both ends: see
 //! [`World::notices_broken_connections`](crate::world::World::notices_broken_connections).
 //!
-//! A *notice* is a message in the queue of an ordered link, where it marks the end of a connection.
-//! The messages ahead of it were sent on that connection, and those behind it on a later one:
+//! A *notice* begins as an entry in the queue of an ordered link, where it marks the end of a
+//! connection. The messages ahead of it were sent on that connection, and those behind it on a
+//! later one:
 //!
 //! ```text
 //! from n0 to n1:  A B notice C     n1 may receive A, or A and B, or neither. Then it gets the
-//! from n1 to n0:  (empty)          notice, and then C. n0 has had its notice, and so could send C.
+//! from n1 to n0:  (empty)          notice and C. n0 has had its notice, and so could send C.
 //! ```
+//!
+//! The notice and C may arrive in either order, since a node may accept a new connection before it
+//! learns that the old one is dead. If C comes first, the notice is *overtaken*: it leaves the
+//! queue, and may arrive at any later time. n1 then answers on the new connection.
 //!
 //! The search runs a faster, equivalent implementation, `engine/successors/queues.rs`.
 
@@ -15,8 +20,18 @@ use quorate_machine::{NodeId, NodeSet};
 
 use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::state::{AnyEnvelope, AnyNode, WorldState};
+use crate::world::state::{AnyEnvelope, AnyNode, Notice, WorldState};
 use crate::world::value::Shared;
+
+/// The notices that stand ahead of `envelope` in the queue of its link.
+pub(crate) fn notices_ahead<'a>(
+    state: &'a WorldState,
+    envelope: &'a AnyEnvelope,
+) -> impl Iterator<Item = &'a Shared<AnyEnvelope>> {
+    state.network.iter().filter(|it| {
+        it.ends_connection() && it.link() == envelope.link() && it.position < envelope.position
+    })
+}
 
 impl AnyWorld {
     /// True if the nodes are told of broken connections.
@@ -24,34 +39,47 @@ impl AnyWorld {
         self.faults.notice.is_some()
     }
 
-    /// True if the message tells its receiver that the connection to its sender has broken.
-    pub(crate) fn is_notice(&self, envelope: &AnyEnvelope) -> bool {
-        self.faults.notice.as_ref() == Some(&envelope.message)
-    }
-
     /// The notice for `to` that its connection to `from` has broken, if the world has notices.
-    pub(crate) fn notice(&self, from: NodeId, to: NodeId) -> Option<Shared<AnyEnvelope>> {
-        Some(AnyEnvelope::sent(from, to, self.faults.notice.clone()?))
+    pub(crate) fn notice(
+        &self,
+        from: NodeId,
+        to: NodeId,
+        kind: Notice,
+    ) -> Option<Shared<AnyEnvelope>> {
+        Some(Shared::new(AnyEnvelope {
+            to,
+            from,
+            position: 0,
+            message: self.faults.notice.clone()?,
+            notice: Some(kind),
+        }))
     }
 
-    /// True if the sender of `sent` has yet to get a notice about its receiver, so that it writes
-    /// to a connection that has broken.
+    /// True if the sender of `sent` still writes to a connection that has broken: it has had
+    /// neither the notice of that, nor a message on a later connection.
     pub(crate) fn is_unaware<'a>(
         &self,
         in_flight: impl IntoIterator<Item = &'a Shared<AnyEnvelope>>,
         sent: &AnyEnvelope,
     ) -> bool {
         let is_pending =
-            |it: &Shared<AnyEnvelope>| it.link() == (sent.to, sent.from) && self.is_notice(it);
+            |it: &Shared<AnyEnvelope>| it.link() == (sent.to, sent.from) && it.ends_connection();
         self.has_notices() && in_flight.into_iter().any(is_pending)
     }
 
-    /// True if `envelope` is the first notice on its link, which may overtake the messages ahead.
-    pub(crate) fn is_first_notice(&self, state: &WorldState, envelope: &AnyEnvelope) -> bool {
-        let is_earlier = |it: &Shared<AnyEnvelope>| {
-            it.link() == envelope.link() && it.position < envelope.position && self.is_notice(it)
-        };
-        self.is_notice(envelope) && !state.network.iter().any(is_earlier)
+    /// True if `envelope` may be the next to arrive on its link, unless a cut blocks it. Besides
+    /// the head of a queue, that is so for the first notice, and for the first message of each
+    /// later connection. The messages ahead of these are then lost.
+    pub(crate) fn is_next(state: &WorldState, envelope: &AnyEnvelope) -> bool {
+        if envelope.position == 0 {
+            return true;
+        }
+        let mut ends = notices_ahead(state, envelope);
+        if envelope.ends_connection() {
+            ends.next().is_none()
+        } else {
+            ends.any(|end| end.position + 1 == envelope.position)
+        }
     }
 
     /// All nodes but the Byzantine ones, whose messages are never queued.
@@ -66,7 +94,7 @@ impl AnyWorld {
         for (from, to) in [(one, other), (other, one)] {
             if !state.node(to).is_some_and(AnyNode::is_up) {
                 state.lose_messages(|sent| sent.link() == (from, to));
-            } else if let Some(notice) = self.notice(from, to) {
+            } else if let Some(notice) = self.notice(from, to, Notice::Queued) {
                 let mut messages = state.network.to_vec();
                 self.append(&mut messages, &notice);
                 messages.sort_unstable();
@@ -78,8 +106,8 @@ impl AnyWorld {
     /// True if the newest message from `from` to `to` cannot arrive now, so that its connection
     /// may time out.
     fn is_stuck(&self, state: &WorldState, from: NodeId, to: NodeId) -> bool {
-        let newest = state.network.iter().rfind(|sent| sent.link() == (from, to));
-        newest.is_some_and(|sent| !self.is_notice(sent)) && self.is_broken(state, from, to)
+        let newest = state.network.iter().rfind(|it| it.is_queued_on((from, to)));
+        newest.is_some_and(|sent| sent.notice.is_none()) && self.is_broken(state, from, to)
     }
 
     /// Calls `visit` with a break of each connection.

@@ -32,7 +32,7 @@ pub(crate) fn announce(words: &str) {
 }
 
 /// A number with its noun, as in "1 call" and "2 calls".
-fn counted(count: usize, one: &str, several: &str) -> String {
+pub(super) fn counted(count: usize, one: &str, several: &str) -> String {
     format!("{count} {}", if count == 1 { one } else { several })
 }
 

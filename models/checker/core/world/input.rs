@@ -4,6 +4,7 @@ use std::fmt;
 use std::hash::{Hash, Hasher};
 
 use quorate_machine::{Coins, NodeId};
+use serde::{Deserialize, Serialize};
 
 use crate::world::value::{AnyValue, Shared};
 
@@ -20,15 +21,33 @@ pub struct AnyEnvelope {
     pub position: u32,
     /// A value of the machine's `Message` type.
     pub message: AnyValue,
+    /// The kind of notice, if the network itself reports a broken connection by this envelope.
+    /// `None` for all that a node sends, whatever its content.
+    pub notice: Option<Notice>,
+}
+
+/// A notice of a [broken connection](crate::world::World::notices_broken_connections) that has yet
+/// to arrive.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Notice {
+    /// The notice stands in the queue of its link, where it marks the end of a connection.
+    Queued,
+    /// A message of a later connection has overtaken the notice, which now stands in no queue.
+    Overtaken,
 }
 
 impl Hash for AnyEnvelope {
     fn hash<H: Hasher>(&self, state: &mut H) {
         (self.to, self.from, &self.message).hash(state);
-        // The search breaks ties between equally short traces by hashes. `position` is hashed only
-        // if it is nonzero, so that the stored traces of worlds without queues do not depend on it.
-        if self.position != 0 {
+        // The search breaks ties between equally short traces by hashes. The other fields are
+        // hashed only if they are set, so that the stored traces of worlds without queues do not
+        // depend on them.
+        if self.position != 0 || self.notice.is_some() {
             self.position.hash(state);
+        }
+        // The hasher may ignore trailing zeros, so no kind of notice may be hashed as 0.
+        if let Some(notice) = self.notice {
+            (notice as u8 + 1).hash(state);
         }
     }
 }
@@ -52,6 +71,7 @@ impl AnyEnvelope {
             from,
             position: 0,
             message,
+            notice: None,
         })
     }
 
@@ -66,6 +86,16 @@ impl AnyEnvelope {
     /// The sender and the receiver.
     pub(crate) fn link(&self) -> (NodeId, NodeId) {
         (self.from, self.to)
+    }
+
+    /// True for a notice that marks the end of a connection in the queue of its link.
+    pub(crate) fn ends_connection(&self) -> bool {
+        self.notice == Some(Notice::Queued)
+    }
+
+    /// True if this envelope stands in the queue of the ordered `link`.
+    pub(crate) fn is_queued_on(&self, link: (NodeId, NodeId)) -> bool {
+        self.link() == link && self.notice != Some(Notice::Overtaken)
     }
 
     /// Downcasts the message. Panics unless it has the type `T`.

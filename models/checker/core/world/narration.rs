@@ -4,6 +4,8 @@ use quorate_machine::NodeId;
 
 use crate::world::AnyWorld;
 use crate::world::action::Action;
+use crate::world::connections::notices_ahead;
+use crate::world::extent::counted;
 use crate::world::input::NodeInput;
 use crate::world::node::Effect;
 use crate::world::state::{AnyEnvelope, Failure, FailureKind, WorldState};
@@ -29,12 +31,22 @@ pub fn sentence_in(world: &AnyWorld, last: &WorldState, action: &Action) -> Stri
     {
         return format!("{node} starts") + &action.choosing_clause();
     }
+    if let Action::Deliver(sent) = action.plain()
+        && let overtaken @ 1.. = notices_ahead(last, sent).count()
+    {
+        let AnyEnvelope {
+            to, from, message, ..
+        } = &**sent;
+        let notices = counted(overtaken, "notice", "notices");
+        return format!("{to} receives from {from}, ahead of {notices}: {message:?}")
+            + &action.choosing_clause();
+    }
     action.sentence(&world.faults.cuts)
 }
 
-/// Describes the messages that an action makes the network lose. The default network keeps every
-/// message, so it loses none in a step.
-pub fn losses(
+/// Describes the messages that an action makes the network lose, and the notices of broken
+/// connections that it causes. The default network keeps every message, so it loses none in a step.
+pub fn network_changes(
     world: &AnyWorld,
     last: &WorldState,
     action: &Action,
@@ -45,12 +57,23 @@ pub fn losses(
     }
     let is_lost = |sent: &&Shared<AnyEnvelope>| {
         if let Action::Deliver(received) = action.plain() {
-            sent.link() == received.link() && sent.position < received.position
+            sent.notice.is_none()
+                && sent.link() == received.link()
+                && sent.position < received.position
         } else {
             world.input(last, action).is_none() && !next.network.contains(sent)
         }
     };
-    last.network.iter().filter(is_lost).map(loss).collect()
+    let is_new_notice = |sent: &&Shared<AnyEnvelope>| {
+        // A delivery only moves notices within their queue.
+        sent.ends_connection()
+            && world.input(last, action).is_none()
+            && !last.network.contains(sent)
+    };
+    let notices = next.network.iter().filter(is_new_notice);
+    let notices = notices.map(|it| format!("a notice about {} is pending at {}", it.from, it.to));
+    let losses = last.network.iter().filter(is_lost).map(loss);
+    losses.chain(notices).collect()
 }
 
 fn loss(lost: &Shared<AnyEnvelope>) -> String {

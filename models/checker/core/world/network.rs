@@ -20,7 +20,7 @@ use serde::Serialize;
 use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::input::NodeInput;
-use crate::world::state::{AnyEnvelope, AnyNode, Messages, WorldState};
+use crate::world::state::{AnyEnvelope, AnyNode, Messages, Notice, WorldState};
 use crate::world::value::Shared;
 
 /// The faults that a world's messages may suffer. Every network may delay them for any time.
@@ -62,7 +62,12 @@ impl Network {
     }
 
     fn is_one_queue(self, one: &AnyEnvelope, other: &AnyEnvelope) -> bool {
-        one.link() == other.link() && (self.is_ordered() || one.message == other.message)
+        if self.is_ordered() {
+            // An overtaken notice is alone in a queue of its own.
+            one == other || one.is_queued_on(other.link()) && other.is_queued_on(one.link())
+        } else {
+            one.link() == other.link() && one.message == other.message
+        }
     }
 
     /// Describes a queue of this length.
@@ -141,13 +146,13 @@ impl AnyWorld {
         };
         let mut remaining = last.network.to_vec();
         if let Action::Deliver(received) = action.plain() {
-            remaining.retain(|it| it.link() != received.link() || it.position > received.position);
+            remaining = self.after_arrival(&last.network, received);
         }
         effect.sent.iter().any(|sent| {
             let queue = remaining.iter().filter(|it| it.link() == sent.link());
             !self.faults.byzantine.contains(sent.to)
                 && !self.is_unaware(&remaining, sent)
-                && queue.filter(|it| !self.is_notice(it)).count() >= capacity as usize
+                && queue.filter(|it| it.notice.is_none()).count() >= capacity as usize
         })
     }
 
@@ -185,7 +190,7 @@ impl AnyWorld {
         let position = self.queue_length(messages, sent);
         let is_full = self.faults.network == Network::AtMostOnce
             && self.faults.link_capacity == Some(position);
-        let is_repeated = self.is_notice(sent)
+        let is_repeated = sent.ends_connection()
             && position > 0
             && messages.contains(&sent.at_position(position - 1));
         if !is_full && !is_repeated {
@@ -205,30 +210,39 @@ impl AnyWorld {
         !self.faults.network.has_queues() || queued(one) == queued(other)
     }
 
-    /// Delivers the `first` message of a queue. That is a transition even if the receiver ignores
-    /// the message, since the queue advances. The notice of a broken connection need not be the
-    /// first message, and those ahead of it are then lost.
+    /// The messages that remain when `received` leaves its queue, and takes those ahead of it
+    /// along. If a notice is among those, it is not lost but overtaken.
+    fn after_arrival(&self, before: &Messages, received: &AnyEnvelope) -> Vec<Shared<AnyEnvelope>> {
+        let remaining = before.iter().filter_map(|other| {
+            if !self.faults.network.is_one_queue(received, other) {
+                return Some(other.clone());
+            }
+            if other.ends_connection() && other.position < received.position {
+                return self.notice(other.from, other.to, Notice::Overtaken);
+            }
+            Some(other.at_position(other.position.checked_sub(received.position + 1)?))
+        });
+        let mut messages: Vec<_> = remaining.collect();
+        messages.sort_unstable();
+        // The overtaken notices of a link count as one, which keeps their number finite.
+        messages.dedup();
+        messages
+    }
+
+    /// Delivers a message that [is next](Self::is_next) in its queue. That is a transition even if
+    /// the receiver ignores the message, since the queue advances.
     pub(crate) fn dequeue(
         &self,
         last: &WorldState,
         first: &Shared<AnyEnvelope>,
         outcomes: &[usize],
     ) -> Option<WorldState> {
-        let is_next = first.position == 0 || self.is_first_notice(last, first);
-        if !is_next || !last.node(first.to)?.is_up() {
+        if !Self::is_next(last, first) || !last.node(first.to)?.is_up() {
             return None;
         }
         last.network.binary_search(first).ok()?;
-        let advanced = last.network.iter().filter_map(|other| {
-            if !self.faults.network.is_one_queue(first, other) {
-                return Some(other.clone());
-            }
-            Some(other.at_position(other.position.checked_sub(first.position + 1)?))
-        });
-        let mut messages: Vec<_> = advanced.collect();
-        messages.sort_unstable();
         let mut next = last.clone();
-        next.network = Shared::new(messages);
+        next.network = Shared::new(self.after_arrival(&last.network, first));
         let after = self.happen(&next, first.to, &NodeInput::Message(first), outcomes);
         Some(after.unwrap_or(next))
     }

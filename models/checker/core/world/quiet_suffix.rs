@@ -61,7 +61,7 @@ use crate::world::node::Status;
 use crate::world::property::{Condition, Kind, NewCall, Plan, Property, Steadiness, Within};
 use crate::world::refinement::REFINES;
 use crate::world::rerun::Rerun;
-use crate::world::state::{AnyEnvelope, Client, FailureKind, WorldState};
+use crate::world::state::{AnyEnvelope, Client, FailureKind, Notice, WorldState};
 use crate::world::value::{AnyValue, Shared, fingerprint};
 
 /// After this many deliveries and calls without a timer in between, the exchange of messages is
@@ -159,7 +159,7 @@ pub(crate) fn arriving_in_order<'a>(
         running.difference(failed)
     };
     let arrives = |sent: &&Shared<AnyEnvelope>| {
-        !breaks_link(plan, failed, sent) || world.is_notice(sent) && survivors.contains(sent.to)
+        !breaks_link(plan, failed, sent) || sent.notice.is_some() && survivors.contains(sent.to)
     };
     let mut arriving: Vec<_> = in_flight.filter(arrives).cloned().collect();
     if world.has_notices() {
@@ -168,7 +168,7 @@ pub(crate) fn arriving_in_order<'a>(
             let lost = running
                 .iter()
                 .filter(|from| failed.contains(*from) || is_cut(*from));
-            arriving.extend(lost.filter_map(|from| world.notice(from, to)));
+            arriving.extend(lost.filter_map(|from| world.notice(from, to, Notice::Queued)));
         }
     }
     arriving

@@ -13,7 +13,7 @@ use std::ops::Deref;
 use quorate_machine::{Machine, NodeId, State};
 
 use crate::world::ghost::{AnyGhost, Ghost};
-pub use crate::world::input::{AnyEnvelope, Envelope, Turn};
+pub use crate::world::input::{AnyEnvelope, Envelope, Notice, Turn};
 pub use crate::world::node::{AnyNode, Failure, FailureKind, NodeState};
 use crate::world::value::Shared;
 
@@ -369,7 +369,7 @@ impl<'a, M: Machine, G: Ghost<M>> Snapshot<'a, M, G> {
 
     /// The messages that were sent, sorted by receiver and then by sender. On a
     /// [network](crate::Network) that never delivers a message twice, messages that have already
-    /// arrived are left out.
+    /// arrived are left out. The pending notices of broken connections are among the messages.
     pub fn messages(&self) -> impl Iterator<Item = Envelope<'a, M::Message>> + use<'a, M, G> {
         self.parts.messages().iter().map(|sent| sent.typed())
     }

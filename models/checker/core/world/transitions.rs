@@ -567,7 +567,8 @@ impl AnyWorld {
         let cut = cut.and_then(|cut| self.faults.cuts.get(cut));
         for envelope in last.network.iter() {
             let arrives = cut.is_none_or(|cut| !cut.blocks(envelope.from, envelope.to));
-            let is_next = arrives && envelope.position == 0 || self.is_first_notice(last, envelope);
+            // A notice comes from the receiver's own end of the connection, so no cut blocks it.
+            let is_next = (arrives || envelope.notice.is_some()) && Self::is_next(last, envelope);
             if is_next && running.contains(envelope.to) {
                 visit(Action::Deliver(envelope.clone()));
             }

@@ -7,7 +7,7 @@ use quorate_machine::NodeId;
 use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::input::NodeInput;
-use crate::world::narration::{failure, losses, sentence_in};
+use crate::world::narration::{failure, network_changes, sentence_in};
 use crate::world::node::{AnyNode, Effect};
 use crate::world::quiet_suffix::{Cause, Taken};
 use crate::world::refinement::REFINES;
@@ -35,7 +35,7 @@ impl<'a> Describer<'a> {
             self.compare(world, &mut step, last, (node, &input), action.outcomes());
         }
         let next = world.apply(last, action).unwrap_or_else(|| last.clone());
-        step.remarks = losses(world, last, action, &next);
+        step.remarks = network_changes(world, last, action, &next);
         let ghost = &next.environment.ghost;
         step.history = (*ghost != last.environment.ghost).then(|| format!("{ghost:?}"));
         (step, next)

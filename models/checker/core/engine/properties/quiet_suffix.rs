@@ -34,7 +34,7 @@ use crate::world::AnyWorld;
 use crate::world::property::{Condition, NewCall, Plan, Property, Scope, Steadiness, Within};
 use crate::world::quiet_suffix::{Attempt, Attempts, DELIVERIES_MAX, Watched, arriving_in_order};
 use crate::world::rerun::Rerun;
-use crate::world::state::{Client, Parts};
+use crate::world::state::{Client, Notice, Parts};
 
 /// The state space in which quiet suffixes run. It is separate from the searched space, because
 /// quiet suffixes exceed the bounds of the world.
@@ -976,8 +976,10 @@ impl Schedule<'_> {
     fn send_on_connections(&mut self, space: &Space<'_>, sent: &[u32]) {
         for &envelope in sent {
             let (from, to) = space.ends(envelope);
-            let is_pending =
-                |it: &u32| space.envelopes.get(*it).is_notice && space.ends(*it) == (to, from);
+            let is_pending = |it: &u32| {
+                space.envelopes.get(*it).notice == Some(Notice::Queued)
+                    && space.ends(*it) == (to, from)
+            };
             let is_cut = self.barrier.as_ref().is_some_and(|it| it.blocks(from, to));
             if !is_cut && !self.in_flight[self.delivered..].iter().any(is_pending) {
                 self.in_flight.push(envelope);

@@ -12,6 +12,7 @@ use super::moves::Move;
 use super::{Difference, Successors};
 use crate::engine::space::{RESET, Space};
 use crate::engine::storage::numbers::{Input, NONE, StateVector, places, short};
+use crate::world::state::Notice;
 
 /// A message of the state that is being expanded.
 #[derive(Clone, Copy)]
@@ -56,7 +57,7 @@ impl Space<'_> {
                     envelope,
                     queue: self.queue_of(envelope),
                     position: self.envelopes.get(envelope).position,
-                    is_notice: self.envelopes.get(envelope).is_notice,
+                    is_notice: self.envelopes.get(envelope).notice.is_some(),
                 });
             }
         }
@@ -66,12 +67,14 @@ impl Space<'_> {
         let is_starting = self.is_starting(vector);
         for first in queued.iter().filter(|_| !is_starting) {
             let (from, to) = self.ends(first.envelope);
+            let mut ends = queued.iter().filter(|it| {
+                it.is_notice && it.queue == first.queue && it.position < first.position
+            });
             let is_next = if first.is_notice {
-                let is_earlier =
-                    |it: &Queued| it.queue == first.queue && it.position < first.position;
-                !queued.iter().any(|it| it.is_notice && is_earlier(it))
+                ends.next().is_none()
             } else {
-                first.position == 0 && !self.blocks(cut, from, to)
+                let begins_connection = |end: &Queued| end.position + 1 == first.position;
+                (first.position == 0 || ends.any(begins_connection)) && !self.blocks(cut, from, to)
             };
             if is_next {
                 for step in self.steps(vector[to], Input::Message(first.envelope)) {
@@ -110,11 +113,14 @@ impl Space<'_> {
     }
 
     /// A number that identifies the queue of a message. Ordered links have a queue for each sender
-    /// and receiver. Otherwise each distinct message has a queue, which holds its copies.
+    /// and receiver, and another for its overtaken notice. Otherwise each distinct message has a
+    /// queue, which holds its copies.
     fn queue_of(&mut self, envelope: u32) -> u32 {
         if self.rules.network.is_ordered() {
             let (from, to) = self.ends(envelope);
-            self.link(from, to)
+            let is_overtaken = self.envelopes.get(envelope).notice == Some(Notice::Overtaken);
+            let links = short(self.node_count * self.node_count);
+            self.link(from, to) + if is_overtaken { links } else { 0 }
         } else {
             self.at_position(envelope, 0)
         }
@@ -160,6 +166,14 @@ impl Space<'_> {
                 }
             } else if loses_inbox && self.receiver(message.envelope) == place {
                 change.removed.push(message.envelope);
+            }
+        }
+        // Only the first message of a later connection arrives from behind the head of its queue.
+        if let Some(received) = received.filter(|it| !it.is_notice && it.position > 0) {
+            let (from, to) = self.ends(received.envelope);
+            let overtaken = self.notice(from, to, Notice::Overtaken);
+            if queued.iter().all(|it| it.envelope != overtaken) {
+                change.added.push(overtaken);
             }
         }
         if loses_inbox && self.rules.notice.is_some() {
@@ -211,16 +225,13 @@ impl Space<'_> {
             }
             let own = || extended.iter().filter(|it| it.queue == queue);
             let position = short(ahead().count() + own().count());
-            let is_notice = self.envelopes.get(envelope).is_notice;
-            let last = || own().next_back().or_else(|| newest(remaining(), queue));
-            let is_repeated = is_notice && last().is_some_and(|it| it.is_notice);
             // An unordered link loses the copies that exceed its capacity.
-            if !is_repeated && (is_ordered || position < capacity) {
+            if is_ordered || position < capacity {
                 extended.push(Queued {
                     envelope,
                     queue,
                     position,
-                    is_notice,
+                    is_notice: false,
                 });
                 change.added.push(self.at_position(envelope, position));
             }
@@ -308,7 +319,7 @@ impl Space<'_> {
             let lost = queued.iter().filter(|it| it.queue == queue);
             change.removed.extend(lost.map(|it| it.envelope));
         } else if last.is_none_or(|it| !it.is_notice) {
-            let notice = self.notice(from, to);
+            let notice = self.notice(from, to, Notice::Queued);
             let position = last.map_or(0, |it| it.position + 1);
             change.added.push(self.at_position(notice, position));
         }

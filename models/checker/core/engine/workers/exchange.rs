@@ -15,6 +15,7 @@ use crate::engine::storage::numbers::{
     ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, StateVector, short,
 };
 use crate::error::SearchError;
+use crate::world::state::Notice;
 
 /// States, with the definitions and the hashes of the parts that are new to the receiver.
 #[derive(Clone, Serialize, Deserialize)]
@@ -48,7 +49,11 @@ enum Definition {
         observation: u32,
     },
     /// The notice of a broken connection.
-    Notice { from: usize, to: usize, after: u32 },
+    Notice {
+        link: (usize, usize),
+        kind: Notice,
+        after: u32,
+    },
     /// Messages that a Byzantine node forges after it received others.
     Forged {
         byzantine: u32,
@@ -163,8 +168,9 @@ impl Encoder {
                 }
             }
             Origin::Notice => {
-                let (from, to) = space.ends(part);
-                Definition::Notice { from, to, after }
+                let link = space.ends(part);
+                let kind = space.envelopes.get(part).notice.expect("a notice");
+                Definition::Notice { link, kind, after }
             }
             Origin::Moved(envelope) => {
                 self.part(space, ENVELOPE, envelope);
@@ -309,8 +315,9 @@ impl Decoder {
                 let ours = space.after_action(self.ours(ENVIRONMENT, *environment)?, *action);
                 put(&mut self.parts[ENVIRONMENT], *after, ours);
             }
-            Definition::Notice { from, to, after } => {
-                put(&mut self.parts[ENVELOPE], *after, space.notice(*from, *to));
+            Definition::Notice { link, kind, after } => {
+                let ours = space.notice(link.0, link.1, *kind);
+                put(&mut self.parts[ENVELOPE], *after, ours);
             }
             Definition::Moved {
                 envelope,

@@ -40,9 +40,10 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Two nodes then share one connection for both directions. It breaks when either node crashes,
     /// when one of the network's `resets` is spent on it, or, at no cost, while a message on it
     /// waits for a cut to heal or for a node to restart. The newest messages in each direction may
-    /// be lost, and so is all that a node sends to the other before it gets its notice. What it
-    /// sends afterwards travels on a new connection, and arrives after the other's notice. A
-    /// Byzantine node can cause a notice at any time.
+    /// be lost, and so is all that a node sends to the other while it knows only the old
+    /// connection. What a node sends after its notice travels on a new connection, and may arrive
+    /// **before or after** the other's notice. A Byzantine node can cause a notice at any time. If
+    /// a correct node sends `notice` itself, that is a message like any other.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -297,10 +298,10 @@ impl AnyWorld {
         let forged = forge(from, seen).into_iter();
         let forged = forged.map(|(to, message)| AnyEnvelope::sent(from, to, message));
         // A Byzantine node may also close its connections at any time.
-        let notices = self
-            .correct_nodes()
-            .iter()
-            .filter_map(|to| self.notice(from, to));
+        let notices = self.correct_nodes().iter().filter_map(|to| {
+            let notice = self.faults.notice.clone()?;
+            Some(AnyEnvelope::sent(from, to, notice))
+        });
         forged.chain(notices).collect()
     }
 
