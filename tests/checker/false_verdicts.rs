@@ -30,6 +30,12 @@ state! {
         GivesUp,
         /// n2 gives every call up at once.
         GivesUpAtN2,
+        /// n2 answers a read from its own memory, which no write reaches.
+        StaleAtN2,
+        /// n0 executes the first attempt of each call, but gives it up.
+        GivesUpOnce,
+        /// n0 answers every read after the first with a guess.
+        GuessesLater,
         /// n0 panics at every call.
         Panics,
     }
@@ -66,6 +72,12 @@ impl Register {
                 memory.value = *value;
                 Self::refuse(node, id);
             }
+            (Self::GivesUpOnce, _) if is_first => {
+                apply(&mut memory.value, call);
+                node.give_up(id);
+                node.set_timer(());
+            }
+            (Self::GuessesLater, Call::Get) if memory.seen.len() > 1 => node.reply(id, 7),
             _ => {
                 let value = apply(&mut memory.value, call);
                 node.reply(id, value);
@@ -83,7 +95,7 @@ impl Protocol for Register {
     type Volatile = Memory;
 
     fn on_call(&self, node: &mut Node<Self>, id: CallId, call: Call) {
-        if node.id == N0 {
+        if node.id == N0 || node.id == N2 && *self == Self::StaleAtN2 {
             return self.serve(node, id, call);
         }
         if node.id == N2 && *self == Self::GivesUpAtN2 {
@@ -224,6 +236,57 @@ fn safety_is_checked_under_a_lasting_cut() {
     let report = check(world);
     assert_eq!(report.refuted, Some(LINEARIZABLE));
     assert!(report.trace.unwrap().contains("do not reach each other"));
+}
+
+#[test]
+fn the_history_judges_a_reply_under_a_lasting_cut() {
+    // No script reads, so only the new client can get the stale reply. n0 serves it first.
+    let world = |register| {
+        World::of("register", 3, register)
+            .client_at(N0, [Call::Put(1)])
+            .linearizable(apply)
+            .serves_despite(vec![Cut::Link(N1, N2)], Duration::from_secs(1), Call::Get)
+    };
+    let report = check(world(Register::Correct));
+    assert_eq!(report.mismatch, None);
+    assert!(!report.bounds.concat().contains("new calls"));
+    let report = check(world(Register::StaleAtN2));
+    assert_eq!(report.violated, [LINEARIZABLE]);
+    assert!(report.trace.unwrap().contains("a new client calls n2"));
+    world(Register::StaleAtN2).assert_violates(LINEARIZABLE);
+    let own = world(Register::Correct).always("nobody reads", |state| {
+        let operations = state.ghost.operations();
+        operations.iter().all(|it| *it.call != Call::Get)
+    });
+    assert_eq!(check(own).violated, ["nobody reads"]);
+}
+
+#[test]
+fn the_history_judges_the_replies_that_tolerance_needs() {
+    let world = |register| {
+        World::of("register", 2, register)
+            .client_at(N0, [Call::Get])
+            .linearizable(apply)
+            .tolerates(N1, 1)
+    };
+    assert_eq!(check(world(Register::Correct)).mismatch, None);
+    assert_eq!(
+        check(world(Register::GuessesLater)).violated,
+        [LINEARIZABLE]
+    );
+}
+
+#[test]
+fn an_attempt_that_is_given_up_stays_in_the_history() {
+    // The scripted write is given up, and so is the new client's first attempt. Both may take
+    // effect, beside the attempt that gets the reply.
+    let world = World::of("register", 2, Register::GivesUpOnce)
+        .client_at(N0, [Call::Put(1)])
+        .tolerates(N1, 1)
+        .always("at most two writes", |state| {
+            state.ghost.operations().len() <= 2
+        });
+    assert_eq!(check(world).violated, ["at most two writes"]);
 }
 
 /// Allows every reply but the guess.

@@ -259,6 +259,7 @@ pub(crate) struct Space<'w> {
     /// Maps a link and a kind of notice to the number of that notice of a broken connection.
     notices: Memo,
     after_action: Memo,
+    after_new_call: Memo,
     after_observation: Memo,
     client_observations: Memo,
     /// Maps a node and a set of forged messages to the list of the node's steps on those messages.
@@ -357,6 +358,7 @@ impl<'w> Space<'w> {
             moved: Memo::default(),
             notices: Memo::default(),
             after_action: Memo::default(),
+            after_new_call: Memo::default(),
             after_observation: Memo::default(),
             client_observations: Memo::default(),
             deceptions: Memo::default(),
@@ -893,9 +895,10 @@ impl<'w> Space<'w> {
         self.clients.put(fingerprint(&next), next)
     }
 
-    /// The number of `new_call`, which a quiet suffix makes after it has reached its goal.
-    pub(crate) fn new_call_number(&self, new_call: &NewCall) -> u32 {
-        self.rules.scripts.iter().sum::<u32>() + short(new_call.call)
+    /// The number of `new_call` at the node at `place`. A quiet suffix makes that call after it has
+    /// reached its goal.
+    pub(crate) fn new_call_number(&self, new_call: &NewCall, place: usize) -> u32 {
+        self.rules.scripts.iter().sum::<u32>() + short(new_call.at(NodeId(place as u64)))
     }
 
     /// The number of the call with this index in a [rerun](crate::world::rerun).
@@ -978,6 +981,19 @@ impl<'w> Space<'w> {
         };
         self.register(Origin::AfterAction(environment, action));
         self.after_action.insert(environment, action, after)
+    }
+
+    /// The environment after the new client of a quiet suffix has made the call with this number at
+    /// the node at `place`.
+    pub(crate) fn after_new_call(&mut self, environment: u32, call: u32, place: usize) -> u32 {
+        let key = Self::action(Some(call), place);
+        self.after_new_call
+            .get(environment, key)
+            .unwrap_or_else(|| {
+                let after = self.interner.after_new_call(environment, call, place);
+                self.register(Origin::Initial);
+                self.after_new_call.insert(environment, key, after)
+            })
     }
 
     /// The environment after a crash in a quiet suffix, which is not charged to the budget of

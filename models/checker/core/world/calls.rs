@@ -180,13 +180,21 @@ impl<C: Value, R: Value> CallHistory<C, R> {
     pub fn record_call(&mut self, node: NodeId, id: CallId, call: C) {
         let operation = operation_id(id);
         let before = std::mem::take(&mut self.history);
-        // A refused call is retried under the same id, so remove its earlier attempt from the
-        // history.
-        let others = before
+        // A call is retried under the same id. An earlier attempt that was refused is removed from
+        // the history. One whose outcome is unknown may yet take effect, so it stays under another
+        // id. Only the new client of `tolerates` retries such a call, and no scripted call follows
+        // it, so any id that is free now stays free.
+        let is_unknown = before
             .events()
-            .iter()
-            .filter(|event| event.id() != operation);
-        for event in others.cloned().chain([Event::Called(operation, call)]) {
+            .contains(&Event::Returned(operation, Answer::Unknown));
+        let is_free = |id: &OperationId| before.events().iter().all(|event| event.id() != *id);
+        let spare = is_unknown.then(|| (0..u32::MAX).map(OperationId).find(is_free));
+        let others = before.events().iter().filter_map(|event| match event {
+            _ if event.id() != operation => Some(event.clone()),
+            Event::Called(_, call) => Some(Event::Called(spare??, call.clone())),
+            Event::Returned(_, answer) => Some(Event::Returned(spare??, answer.clone())),
+        });
+        for event in others.chain([Event::Called(operation, call)]) {
             self.history
                 .record(event)
                 .expect("each call has an id of its own");
@@ -361,8 +369,9 @@ impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
     /// permanently down. A client whose contacts are all down makes no further calls.
     ///
     /// A call that meets the failure may be given up. So afterwards a new client makes all scripted
-    /// calls again, in order, and retries each until it gets a real reply. If your calls cannot be
-    /// made twice, state the goal yourself with [`World::recovers_with`].
+    /// calls again, in order, and retries each until it gets a real reply. The history records
+    /// these calls too, so its properties judge their replies. If your calls cannot be made twice,
+    /// state the goal yourself with [`World::recovers_with`].
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -402,7 +411,8 @@ impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
     /// [`Cut::partial`]. From every reachable state, the cut begins, and the nodes run for the time
     /// `to_settle`. Then a new client makes `call` at each node that is still [connected to a
     /// majority](Cut::with_majority), and one of those nodes must reply within a minute. Neither a
-    /// refusal nor an unknown outcome counts as a reply.
+    /// refusal nor an unknown outcome counts as a reply. The history records these calls, so
+    /// [`World::linearizable`] and its other properties judge the replies that have come by then.
     ///
     /// To require other goals, such as a leader that stays the same, use [`World::tolerates_cuts`].
     ///
@@ -426,18 +436,18 @@ impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
             }
         });
         let is_reply =
-            |event: &M::Event| G::finished(event) == Some(NEW_CALL) && G::is_reply(event);
+            |event: &M::Event| G::finished(event) >= Some(NEW_CALL) && G::is_reply(event);
         world.tolerates_cuts(
             SERVES_WHILE_CUT,
             PATIENCE,
             cuts,
             |_, _| true,
             |suffix, cut| {
-                let call = G::input(NEW_CALL, call.clone());
+                let call_at = |node: NodeId| G::input(NEW_CALL + node.0, call.clone());
                 suffix
                     .without_history()
                     .then_keeps(to_settle, |_| ())
-                    .then_serves(cut.with_majority(all), call, is_reply)
+                    .then_serves_on_record(cut.with_majority(all), call_at, is_reply)
             },
         )
     }

@@ -141,10 +141,7 @@ impl AnyWorld {
         if self.withholds_steps() {
             unchecked.push("the messages in flight".to_owned());
         }
-        if self
-            .plans()
-            .any(|plan| plan.new_call.is_some() || plan.rerun.is_some())
-        {
+        if self.plans().any(Plan::hides_calls) {
             unchecked.push("the values that new calls return".to_owned());
         }
         unchecked.extend(

@@ -12,7 +12,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_machine::{Machine, NodeSet};
+use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::reductions::permutation::Permutation;
 use crate::rules::watchdog::{Code, Running};
@@ -354,6 +354,13 @@ pub struct Plan {
     pub(crate) restarts: bool,
 }
 
+impl Plan {
+    /// True if the quiet suffix ends with calls that the ghost does not see.
+    pub(crate) fn hides_calls(&self) -> bool {
+        self.new_call.as_ref().is_some_and(|it| !it.is_recorded())
+    }
+}
+
 impl Default for Plan {
     fn default() -> Self {
         Self {
@@ -396,9 +403,27 @@ impl Steadiness {
 pub(crate) struct NewCall {
     pub(crate) contacts: NodeSet,
     /// The index of the call in the world's list `new_calls`.
-    pub(crate) call: usize,
+    call: usize,
+    /// Set if the ghost records the call. Each contact then gets a copy with an id of its own, and
+    /// these are the indices of the copies, in the order of the contacts.
+    copies: Option<Vec<usize>>,
     pub(crate) serves: Arc<dyn Fn(&AnyValue) -> bool + Send + Sync>,
     pub(crate) until: Option<Condition>,
+}
+
+impl NewCall {
+    /// The index in the world's list `new_calls` of the call that `node` gets.
+    pub(crate) fn at(&self, node: NodeId) -> usize {
+        let place = self.contacts.iter().position(|it| it == node);
+        let copy = self.copies.as_ref().zip(place);
+        copy.map_or(self.call, |(copies, place)| copies[place])
+    }
+
+    /// True if the ghost records the call and its events. The call is then made at every contact,
+    /// even once one has served it, because any of them may be the one whose reply is wrong.
+    pub(crate) fn is_recorded(&self) -> bool {
+        self.copies.is_some()
+    }
 }
 
 /// The options of a [quiet suffix](crate::world::quiet_suffix), for
@@ -495,7 +520,9 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
     ///
     /// The call is made at one running node of `contacts` after another, until a node emits an
     /// event for which `serves` is true. The quiet suffix's bound starts afresh for this call. The
-    /// ghost records neither the call nor its events.
+    /// ghost records neither the call nor its events, so only `serves` judges the reply. To have it
+    /// judged by the properties of the history, use
+    /// [`World::serves_despite`](crate::world::World::serves_despite).
     ///
     /// This method and [`then_reaches`](Self::then_reaches) may be used several times. Each call is
     /// then tried in a quiet suffix of its own, so that the calls do not see each other, and all
@@ -574,6 +601,37 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
         )
     }
 
+    /// As [`QuietSuffix::then_serves`], but the ghost records the calls and their events, so that
+    /// the properties of the history judge them. `call_at` makes the call for each contact, with an
+    /// id that no other call has.
+    pub(crate) fn then_serves_on_record(
+        mut self,
+        contacts: NodeSet,
+        call_at: impl Fn(NodeId) -> M::Call,
+        serves: impl Fn(&M::Event) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        let copies = contacts.iter().map(|node| self.index_of(call_at(node)));
+        let copies: Vec<usize> = copies.collect();
+        self.plan.new_call = Some(NewCall {
+            contacts,
+            call: copies.first().copied().unwrap_or_default(),
+            copies: Some(copies),
+            serves: Arc::new(move |event| serves(event.typed())),
+            until: None,
+        });
+        self
+    }
+
+    /// The index of a call in `new_calls`, to which it is added if it is not there yet.
+    fn index_of(&mut self, call: M::Call) -> usize {
+        let call = AnyValue::new(call);
+        let known = self.new_calls.iter().position(|other| *other == call);
+        known.unwrap_or_else(|| {
+            self.new_calls.push(call);
+            self.new_calls.len() - 1
+        })
+    }
+
     fn new_call(
         mut self,
         contacts: NodeSet,
@@ -581,15 +639,10 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
         serves: Arc<dyn Fn(&AnyValue) -> bool + Send + Sync>,
         until: Option<Condition>,
     ) -> Self {
-        let call = AnyValue::new(call);
-        let known = self.new_calls.iter().position(|other| *other == call);
-        let call = known.unwrap_or_else(|| {
-            self.new_calls.push(call);
-            self.new_calls.len() - 1
-        });
         let new_call = NewCall {
             contacts,
-            call,
+            call: self.index_of(call),
+            copies: None,
             serves,
             until,
         };

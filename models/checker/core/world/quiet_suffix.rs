@@ -34,11 +34,11 @@
 //! A quiet suffix takes steps that the search may withhold, such as those of a timer that is held
 //! back. So every safety property is checked after each step of a quiet suffix, too, and the
 //! verdict names the one that is violated. There are four limits. A property that reads the
-//! messages in flight is skipped. Only properties of the nodes alone are checked during a new call,
-//! which the ghost does not see.
+//! messages in flight is skipped. Only properties of the nodes alone are checked during a new call
+//! of `then_serves` or `then_reaches`, which the ghost does not see.
 //! [`World::only_within_bounds`](crate::world::World::only_within_bounds) exempts a property. And
 //! in a world with an [assumption](crate::world::World::assuming), only refinement is checked from
-//! the first step that breaks the assumption, or from the first new call.
+//! the first step that breaks the assumption, or from the first call that the ghost does not see.
 //!
 //! This is one fair schedule, not all of them. If it succeeds from every state, the goal is always
 //! reachable. If it fails, the cluster misses its goal although no fault remains. stateright's
@@ -263,7 +263,7 @@ pub fn log(world: &AnyWorld, state: &WorldState, property: &Property) -> Option<
         down: start.failed,
         cut: start.case.plan.cut.clone(),
         has_history: schedule.has_history,
-        has_new_client: !schedule.sees_ghost(),
+        has_new_client: schedule.new_call.is_some() || schedule.rerun.is_some(),
         failure: failed.map(failure).or(schedule.violated.map(violation)),
         end: schedule.end,
         steps: schedule.log?,
@@ -472,13 +472,13 @@ impl<'a> Schedule<'a> {
         };
         self.new_call = Some(new_call);
         self.restart_timers();
-        let call = &self.world.new_calls[new_call.call];
+        let calls = &self.world.new_calls;
         for node in new_call
             .contacts
             .intersection(self.state.running().collect())
         {
-            if !self.is_served {
-                self.new_call(node, call);
+            if !self.is_served || new_call.is_recorded() {
+                self.new_call(node, &calls[new_call.at(node)]);
                 if !self.settle() {
                     return false;
                 }
@@ -500,20 +500,25 @@ impl<'a> Schedule<'a> {
     /// Makes a call that belongs to no script.
     fn new_call(&mut self, node: NodeId, call: &AnyValue) {
         self.record(|| Cause::NewCall(node, call.clone()));
+        if self.has_history && self.sees_ghost() {
+            self.world
+                .on_new_call(&mut self.state.environment, node, call);
+        }
         self.step(node, &NodeInput::Call(call));
+        self.test_assumption();
     }
 
     fn has_failed(&self) -> bool {
         self.state.environment.failure.is_some() || self.violated.is_some()
     }
 
-    /// False during the calls of a new client, which the ghost does not see.
+    /// False during a new call that the ghost does not see.
     fn sees_ghost(&self) -> bool {
-        self.new_call.is_none() && self.rerun.is_none()
+        self.new_call.is_none_or(NewCall::is_recorded)
     }
 
-    /// Notes whether the present state breaks the world's assumption. A new client's call counts as
-    /// breaking it, since the ghost cannot tell.
+    /// Notes whether the present state breaks the world's assumption. A call that the ghost does
+    /// not see counts as breaking it, since the ghost cannot tell.
     fn test_assumption(&mut self) {
         if let Some(assumption) = &self.world.assumed_in_quiet_suffixes {
             self.is_beyond_assumption |=
@@ -687,20 +692,19 @@ impl<'a> Schedule<'a> {
             return;
         };
         for event in &effect.events {
-            if let Some((rerun, answers)) = self.rerun.as_mut().zip(self.plan.rerun.as_ref()) {
-                if let Some(is_reply) = answers(event) {
-                    rerun.on_answer(is_reply);
-                }
-                continue;
+            if let Some((rerun, answers)) = self.rerun.as_mut().zip(self.plan.rerun.as_ref())
+                && let Some(is_reply) = answers(event)
+            {
+                rerun.on_answer(is_reply);
             }
+            self.is_served |= self.new_call.is_some_and(|it| (it.serves)(event));
+            let is_recorded = self.has_history && self.sees_ghost();
             let environment = &mut self.state.environment;
-            match self.new_call {
-                Some(new_call) => self.is_served |= (new_call.serves)(event),
-                None if self.has_history => {
-                    self.world
-                        .observe(environment, id, std::slice::from_ref(event), None);
-                }
-                None => self.world.finish(&mut environment.clients, id, event),
+            if is_recorded {
+                self.world
+                    .observe(environment, id, std::slice::from_ref(event), None);
+            } else if self.new_call.is_none() && self.rerun.is_none() {
+                self.world.finish(&mut environment.clients, id, event);
             }
         }
         self.state.environment.failure.clone_from(&effect.failure);
@@ -726,8 +730,11 @@ impl<'a> Schedule<'a> {
     fn fingerprint(&self) -> u64 {
         let due = self.due.iter();
         let due = due.map(|due| (due.when.saturating_sub(self.now), due.node, &due.timer));
+        // Each attempt that is given up lengthens the history, but that does not help the client.
+        let environment = self.rerun.is_none().then_some(&self.state.environment);
         fingerprint(&(
-            &self.state,
+            &self.state.nodes,
+            environment,
             due.collect::<Vec<_>>(),
             self.refused(),
             self.rerun,

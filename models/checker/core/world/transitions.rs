@@ -220,6 +220,14 @@ impl AnyWorld {
         }
     }
 
+    /// Updates the ghost when the new client of a quiet suffix calls. That client has the index
+    /// after those of the scripted ones.
+    pub(crate) fn on_new_call(&self, next: &mut Environment, node: NodeId, call: &AnyValue) {
+        next.ghost = self
+            .memo
+            .on_call(&next.ghost, self.scripts.len(), node, call);
+    }
+
     /// Updates a client that makes a call. The client waits for an answer only if the call has an
     /// id.
     pub(crate) fn wait(&self, clients: &mut [Client], client: usize, node: NodeId) {

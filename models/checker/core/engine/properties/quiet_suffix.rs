@@ -318,6 +318,8 @@ struct Schedule<'w> {
     barrier: Option<Barrier>,
     nodes: Vec<u32>,
     history: History,
+    /// Once a new client has taken over, the environment, if its ghost records that client's calls.
+    recorded: Option<u32>,
     /// The messages in flight, in the order of sending.
     in_flight: Vec<u32>,
     /// The number of messages at the front of `in_flight` that have arrived.
@@ -357,6 +359,7 @@ impl<'w> QuietSuffixes<'w> {
             safety: Safety::new(kept),
             nodes: Vec::new(),
             history: WAITING,
+            recorded: None,
             in_flight: Vec::new(),
             delivered: 0,
             due: Vec::new(),
@@ -671,7 +674,7 @@ impl<'w> QuietSuffixes<'w> {
 
     /// Makes the scripted calls again. Returns true if each gets a reply within the limit.
     fn reruns(&mut self, space: &mut Space<'_>) -> bool {
-        self.schedule.history = History::Rerun(Rerun::default());
+        self.schedule.hand_over(History::Rerun(Rerun::default()));
         self.remembering(self.schedule.hash(), |this| {
             this.schedule.begin(space, NodeSet::first(space.node_count));
             this.follow(space)
@@ -681,16 +684,16 @@ impl<'w> QuietSuffixes<'w> {
     /// Makes the new call at each of its contacts in turn. Returns true if the call succeeds
     /// within the limit.
     fn serves(&mut self, space: &mut Space<'_>, new_call: &NewCall) -> bool {
-        self.schedule.history = WAITING;
+        self.schedule.hand_over(WAITING);
         // The key needs no timers, because `begin` starts them all afresh.
         self.remembering(self.schedule.hash(), |this| {
             let schedule = &mut this.schedule;
-            let call = space.new_call_number(new_call);
             // Naming all nodes crashes none. It only keeps those that are down from restarting.
             schedule.begin(space, NodeSet::first(schedule.nodes.len()));
             for place in places(new_call.contacts, space.node_count) {
-                if schedule.history == WAITING {
-                    schedule.step(space, place, Input::Call(call));
+                let is_wanted = schedule.history == WAITING || new_call.is_recorded();
+                if is_wanted && space.is_up(schedule.nodes[place]) {
+                    schedule.new_call(space, place, space.new_call_number(new_call, place));
                     if !schedule.settle(space) {
                         return false;
                     }
@@ -717,6 +720,7 @@ impl Schedule<'_> {
         } = space.parts(start);
         nodes.clone_into(&mut self.nodes);
         self.down = 0;
+        self.recorded = None;
         self.is_beyond_assumption = false;
         self.history = if self.has_history {
             History::Environment(environment)
@@ -726,6 +730,29 @@ impl Schedule<'_> {
         if self.plan.restarts {
             self.crash(space, NodeSet::first(nodes.len()));
         }
+    }
+
+    /// Ends the scripted calls, and lets a new client take over, whose progress is `client`.
+    fn hand_over(&mut self, client: History) {
+        self.recorded = self.environment().filter(|_| !self.plan.hides_calls());
+        self.history = client;
+    }
+
+    /// The environment, if its ghost has seen all calls and events so far.
+    fn environment(&self) -> Option<u32> {
+        match self.history {
+            History::Environment(environment) => Some(environment),
+            History::Clients(_) | History::NewCall { .. } | History::Rerun(_) => self.recorded,
+        }
+    }
+
+    /// Lets the new client make the call with this number.
+    fn new_call(&mut self, space: &mut Space<'_>, place: usize, call: u32) {
+        self.recorded = self
+            .recorded
+            .map(|it| space.after_new_call(it, call, place));
+        self.step(space, place, Input::Call(call));
+        self.test_assumption(space);
     }
 
     /// Crashes the `failing` nodes that are running.
@@ -804,10 +831,10 @@ impl Schedule<'_> {
     /// whether it may have read nodes that are down.
     fn look<T>(&mut self, space: &Space<'_>, function: impl FnOnce(&Parts<'_>) -> T) -> T {
         let interner = &space.interner;
-        let environment = match self.history {
-            History::Clients(clients) => &interner.without_history(space.clients(clients)),
-            History::Environment(environment) => interner.environment_content(environment),
-            History::NewCall { .. } | History::Rerun(_) => &interner.without_history(&[]),
+        let environment = match (self.environment(), self.history) {
+            (Some(environment), _) => interner.environment_content(environment),
+            (None, History::Clients(clients)) => &interner.without_history(space.clients(clients)),
+            (None, _) => &interner.without_history(&[]),
         };
         let parts = Parts::new(interner.node_contents(&self.nodes), [], environment);
         let result = function(&parts);
@@ -820,7 +847,9 @@ impl Schedule<'_> {
     /// without them no longer match.
     fn hash(&self) -> u64 {
         // The highest bit of the history's word is never set.
-        self.hash_nodes(self.history.word() | u64::from(self.is_beyond_assumption) << 63)
+        let seed = self.history.word() | u64::from(self.is_beyond_assumption) << 63;
+        let hash = self.hash_nodes(seed);
+        self.recorded.map_or(hash, |it| mix(hash, it.into()))
     }
 
     fn hash_nodes(&self, seed: u64) -> u64 {
@@ -865,6 +894,9 @@ impl Schedule<'_> {
         let observation = stepped.observation;
         if observation != NONE {
             self.failed |= space.interner.is_failure(observation);
+            self.recorded = self
+                .recorded
+                .map(|it| space.after_observation(it, observation));
             match &mut self.history {
                 History::Clients(clients) => {
                     *clients = space.clients_after_observation(*clients, observation);
@@ -920,37 +952,31 @@ impl Schedule<'_> {
         }
     }
 
-    /// Notes whether the present state breaks the world's assumption. A new client's call counts as
-    /// breaking it, since the ghost cannot tell.
+    /// Notes whether the present state breaks the world's assumption. A call that the ghost does
+    /// not see counts as breaking it, since the ghost cannot tell.
     #[inline]
     fn test_assumption(&mut self, space: &Space<'_>) {
         let interner = &space.interner;
         if let Some(assumption) = &interner.world.assumed_in_quiet_suffixes {
-            self.is_beyond_assumption |= match self.history {
-                History::Environment(environment) => {
-                    !(assumption.holds)(&interner.environment_content(environment).ghost)
-                }
-                History::Clients(_) | History::NewCall { .. } | History::Rerun(_) => true,
-            };
+            let is_kept = |it| (assumption.holds)(&interner.environment_content(it).ghost);
+            self.is_beyond_assumption |= !self.environment().is_some_and(is_kept);
         }
     }
 
     /// True if the present state keeps the safety properties.
     fn is_safe(&mut self, space: &Space<'_>, safety: &mut Safety<'_>) -> bool {
         let groups = [&safety.of_nodes, &safety.of_history, &safety.of_both];
-        // The ghost does not see the calls of a new client.
-        let count = if self.history.is_of_new_client() {
-            1
-        } else {
-            3
-        };
+        // The history is tracked whenever a property needs it, except during calls that the ghost
+        // does not see.
+        let environment = self.environment();
+        let count = if environment.is_some() { 3 } else { 1 };
         for (index, group) in groups.into_iter().enumerate().take(count) {
             let key = match index {
                 _ if group.is_empty() => continue,
                 0 => self.hash_nodes(u64::MAX),
                 // No history has this seed as its word. With such a seed, the key could equal
                 // that of the last group in a world of one node.
-                1 => mix(mix(0, u64::MAX - 1), self.history.word()),
+                1 => mix(mix(0, u64::MAX - 1), environment.unwrap_or(NONE).into()),
                 _ => self.hash(),
             };
             if safety.safe.get(key).is_none() {
@@ -1018,8 +1044,11 @@ impl Schedule<'_> {
             History::Rerun(mut rerun) => {
                 let (call, node) = rerun.call(space.interner.world, self.running(space))?;
                 self.history = History::Rerun(rerun);
-                let call = Input::Call(space.rerun_number(call));
-                self.step(space, usize::try_from(node.0).ok()?, call);
+                self.new_call(
+                    space,
+                    usize::try_from(node.0).ok()?,
+                    space.rerun_number(call),
+                );
                 return Some(());
             }
         };

@@ -472,6 +472,14 @@ impl<'w> Interner<'w> {
         self.number_environment(next)
     }
 
+    /// The environment after the new client of a quiet suffix has made the call with this number.
+    pub(crate) fn after_new_call(&mut self, environment: u32, call: u32, place: usize) -> u32 {
+        let mut next = self.environment_content(environment).clone();
+        self.world
+            .on_new_call(&mut next, NodeId(place as u64), self.call(call));
+        self.number_environment(next)
+    }
+
     /// The environment after a crash that the budget allows.
     pub(crate) fn after_crash(&mut self, environment: u32, place: usize) -> u32 {
         let mut next = self.environment_content(environment).clone();
