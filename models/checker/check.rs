@@ -206,6 +206,12 @@ pub struct Report {
     pub unknown_receivers: Vec<u64>,
     /// The number of properties checked.
     pub properties: usize,
+    /// True if the world is expected to hold, but has only the built-in promises, such as that no
+    /// node panics.
+    pub is_built_in_only: bool,
+    /// A clause for each goal, filter, attacker and kind of action that never had an effect. Empty
+    /// unless the verdict is EXHAUSTED.
+    pub without_effect: Vec<String>,
     /// EXHAUSTED (all states were visited, and all properties hold), BOUNDED (states were left out)
     /// or REFUTED.
     pub verdict: String,
@@ -235,6 +241,17 @@ pub struct Report {
     pub counterexample: Option<Counterexample>,
     /// The difference from the expected result. The check passes if there is none.
     pub mismatch: Option<String>,
+}
+
+impl Report {
+    /// The remarks that follow a verdict, about what it does not show.
+    pub fn notes(&self) -> impl Iterator<Item = &str> {
+        const BUILT_IN_ONLY: &str = "only built-in promises were checked, such as that no node \
+            panics: add your own with `.always(..)`, `.recovers(..)` or `.linearizable(..)`";
+        let built_in = self.is_built_in_only.then_some(BUILT_IN_ONLY);
+        let without_effect = self.without_effect.iter().map(String::as_str);
+        built_in.into_iter().chain(without_effect)
+    }
 }
 
 /// The settings of a search.
@@ -576,6 +593,8 @@ impl Check {
             seconds: outcome.elapsed.as_secs_f64(),
             collision: collision(outcome.unique, outcome.sizes.hashed()),
             properties: world.properties().len(),
+            is_built_in_only: !world.expects_violation && !world.has_own_promise(),
+            without_effect: self.without_effect(&outcome),
             verdict: outcome.verdict.to_string(),
             refuted,
             violated: others.iter().map(|finding| finding.property).collect(),
@@ -643,6 +662,20 @@ impl Check {
                  searched"
             )),
         }
+    }
+
+    /// Lists what never had an effect in a complete search.
+    fn without_effect(&self, outcome: &Outcome) -> Vec<String> {
+        if outcome.verdict != Verdict::Exhausted {
+            return Vec::new();
+        }
+        // With pinned counts, such a kind of action is either declared or a mismatch.
+        let is_idle = |it: &&TransitionCount| it.times == 0 && self.expected == Expected::Unpinned;
+        let kinds = outcome.coverage.iter().filter(is_idle);
+        let kinds = kinds.map(|it| format!("\"{}\" never changed anything", it.kind));
+        kinds
+            .chain(outcome.without_effect.iter().cloned())
+            .collect()
     }
 
     /// Describes why an EXHAUSTED verdict may be vacuous, such as a kind of action that never

@@ -1,5 +1,6 @@
 //! The limits on timers that make a world finite.
 
+use quorate_checker::bounded::note_filter;
 use quorate_checker::prefix::Pattern;
 use quorate_machine::NodeId;
 
@@ -11,9 +12,15 @@ pub(crate) struct Budget<T> {
     pub(crate) times: u32,
 }
 
+/// A condition under which a timer may fire, with its description.
+pub(crate) struct Condition<L: Library> {
+    pub(crate) words: String,
+    pub(crate) may_fire: Box<dyn Fn(NodeId, &L::View, &L::Timer) -> bool + Send + Sync>,
+}
+
 pub(crate) struct Bounds<L: Library> {
     pub(crate) budgets: Vec<Budget<L::Timer>>,
-    pub(crate) conditions: Vec<Box<dyn Fn(NodeId, &L::View, &L::Timer) -> bool + Send + Sync>>,
+    pub(crate) conditions: Vec<Condition<L>>,
 }
 
 impl<L: Library> Bounds<L> {
@@ -23,10 +30,18 @@ impl<L: Library> Bounds<L> {
     /// Budgets above zero are not enforced here. They count over all nodes, so a single node cannot
     /// tell whether one is used up. The world's history variable, `Observer`, enforces them.
     pub(crate) fn allow(&self, id: NodeId, view: Option<Opaque>, timer: Opaque) -> bool {
-        let mut conditions = self.conditions.iter();
-        self.budgets_of(timer)
-            .all(|index| self.budgets[index].times > 0)
-            && view.is_some_and(|view| conditions.all(|it| it(id, view.get(), timer.get())))
+        let Some(view) = view else {
+            return false;
+        };
+        let mut is_allowed = self
+            .budgets_of(timer)
+            .all(|index| self.budgets[index].times > 0);
+        for condition in &self.conditions {
+            let may_fire = (condition.may_fire)(id, view.get(), timer.get());
+            note_filter(&condition.words, !may_fire);
+            is_allowed &= may_fire;
+        }
+        is_allowed
     }
 
     /// The indices of the budgets against which the timer counts.

@@ -17,7 +17,7 @@ use quorate_checker::symmetry::Permutation;
 use quorate_checker::world::World;
 use quorate_machine::{CallId, NodeId, NodeSet};
 
-use crate::bounds::{Bounds, Budget};
+use crate::bounds::{Bounds, Budget, Condition};
 use crate::forgers::{Forge, Forger};
 use crate::hosted::{Event, Timer};
 use crate::replay::{Cause, ConnectionBroke, Outcome, Replay, Seeded, Step};
@@ -121,8 +121,6 @@ pub struct Cluster<L: Library> {
     prefix: Vec<PrefixStep<L::Message, L::Timer>>,
     /// The description of the prefix.
     beginning: String,
-    /// The description of each call of [`Cluster::timers_fire_if`].
-    timer_bounds: Vec<String>,
     forgers: Vec<(NodeSet, Forge<L::Message>)>,
     notices_broken_connections: bool,
 }
@@ -144,7 +142,6 @@ impl<L: Library> Cluster<L> {
             clients: Vec::new(),
             prefix: Vec::new(),
             beginning: String::new(),
-            timer_bounds: Vec::new(),
             forgers: Vec::new(),
             notices_broken_connections: false,
         }
@@ -211,8 +208,10 @@ impl<L: Library> Cluster<L> {
         words: &str,
         may_fire: impl Fn(NodeId, &L::View, &L::Timer) -> bool + Send + Sync + 'static,
     ) -> Self {
-        self.timer_bounds.push(words.to_owned());
-        self.bounds.conditions.push(Box::new(may_fire));
+        self.bounds.conditions.push(Condition {
+            words: words.to_owned(),
+            may_fire: Box::new(may_fire),
+        });
         self
     }
 
@@ -358,7 +357,7 @@ impl<L: Library> Cluster<L> {
         if !bounds.budgets.is_empty() || !bounds.conditions.is_empty() {
             world = world.quiet_suffix_machines(unbounded);
         }
-        for words in &self.timer_bounds {
+        for Condition { words, .. } in &bounds.conditions {
             world = world.bounded_by(words);
         }
         world = with_budgets(world, &bounds);
@@ -386,13 +385,13 @@ fn with_budgets<L: Library, H: History<L>, C: Ghost<Hosted<L>>>(
     bounds: &Bounds<L>,
 ) -> World<Hosted<L>, Observer<H, C>> {
     if !bounds.budgets.is_empty() {
+        const ASSUMED: &str = "timers keep to their budgets";
+        const NOT_REPLACED: &str = "`assuming` is not called again";
         world = world
-            .assuming("timers keep to their budgets", |observer| {
-                !observer.is_excluded
-            })
-            .always(observed("`assuming` is not called again"), |it| {
-                !it.ghost.is_excluded
-            });
+            .built_in(ASSUMED)
+            .built_in(NOT_REPLACED)
+            .assuming(ASSUMED, |observer| !observer.is_excluded)
+            .always(observed(NOT_REPLACED), |it| !it.ghost.is_excluded);
     }
     for (index, Budget { timers, times }) in bounds.budgets.iter().enumerate() {
         let timers = timers.text();

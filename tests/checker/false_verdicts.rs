@@ -500,6 +500,69 @@ fn a_byzantine_node_that_achieves_nothing_is_reported() {
 }
 
 #[test]
+fn a_verdict_says_when_only_built_in_promises_were_checked() {
+    let bare = || World::of("register", 2, Register::Correct).client([Call::Get]);
+    let is_noted = |world| check(world).notes().any(|it| it.contains("only built-in"));
+    assert!(is_noted(bare()));
+    assert!(is_noted(bare().sometimes("a node runs", |_| true)));
+    assert!(is_noted(bare().linearizable(apply).except(LINEARIZABLE)));
+    assert!(!is_noted(bare().linearizable(apply)));
+}
+
+#[test]
+fn a_verdict_names_each_goal_filter_and_attacker_without_an_effect() {
+    type Change = fn(WorldOf<Register>, bool) -> WorldOf<Register>;
+    // Each change has an effect if its second argument is true.
+    let changes: [(&str, Change); 7] = [
+        ("the goal of \"idle\"", |world, acts| {
+            world.recovers("idle", 9, move |it| {
+                !acts || it.clients[0].waiting.is_none()
+            })
+        }),
+        ("the goal of \"idle\"", |world, acts| {
+            world.eventually("idle", move |it| !acts || it.clients[0].waiting.is_none())
+        }),
+        ("the bound \"few\"", |world, acts| {
+            world.timers_fire_if("few", move |_, ()| !acts)
+        }),
+        ("the held-back timers, \"retries\"", |world, acts| {
+            world.fires_only_in_quiet_suffix("retries", move |()| acts)
+        }),
+        ("the assumption \"no reply\"", |world, acts| {
+            let world = world.only(&[LINEARIZABLE]);
+            world.assuming("no reply", move |calls| !acts || !calls.has_reply(1))
+        }),
+        ("the Byzantine node n2", |world, acts| {
+            let id = CallId::from(acts);
+            world.byzantine_any_of(N2, [Message::Tell(id, 0)])
+        }),
+        ("the cut in which n1 and", |world, acts| {
+            world.cuts(vec![Cut::Link(N1, if acts { N0 } else { N2 })], 1)
+        }),
+    ];
+    for (words, change) in changes {
+        for acts in [false, true] {
+            let report = check(change(remote_read(Register::Correct), acts));
+            assert_eq!(report.verdict, "EXHAUSTED", "{words}");
+            let notes: Vec<&str> = report.notes().collect();
+            let is_named = notes.iter().any(|it| it.contains(words));
+            assert_eq!(is_named, !acts, "{words}: {notes:?}");
+        }
+    }
+    let wide = check(remote_read(Register::Correct).within("all is well", |_| true));
+    assert!(wide.notes().any(|it| it.contains("cuts nothing off")));
+}
+
+#[test]
+fn a_cut_has_an_effect_if_its_symmetric_image_has_one() {
+    let world = remote_read(Register::Correct)
+        .cuts(vec![Cut::Isolate(N1), Cut::Isolate(N2)], 1)
+        .symmetric(NodeSet::from(1..3));
+    let report = world.report().unwrap();
+    assert!(!report.notes().any(|it| it.contains("the cut")));
+}
+
+#[test]
 fn the_verdict_names_every_bound() {
     let world = remote_read(Register::Correct)
         .crashes(1..3, 1)

@@ -110,6 +110,7 @@ impl Assertions for AnyWorld {
         if !report.premises.is_empty() {
             println!("rests on: {}", report.premises.join("; "));
         }
+        report.notes().for_each(|note| println!("note: {note}"));
     }
 
     fn assert_violates(&self, property: &'static str) {

@@ -13,6 +13,8 @@ pub(super) struct Totals {
     /// `maximal_states`, and not in `states`.
     subsumed_worlds: usize,
     maximal_states: usize,
+    /// The number of worlds, of either kind, that have only the built-in promises.
+    built_in_only: usize,
     bugs: usize,
     pub(super) mismatches: usize,
     by_stateright: usize,
@@ -32,6 +34,7 @@ impl Totals {
             }
             Expected::Violates { .. } => self.bugs += 1,
         }
+        self.built_in_only += usize::from(report.is_built_in_only);
         self.by_stateright += usize::from(report.engine == Engine::Stateright);
         self.mismatches += usize::from(report.mismatch.is_some());
         self.collision = self.collision.max(report.collision);
@@ -53,19 +56,30 @@ impl Totals {
             );
             return;
         }
+        let holds = if self.built_in_only == self.worlds + self.subsumed_worlds {
+            "The built-in promises hold"
+        } else {
+            "Every property holds"
+        };
         if self.worlds > 0 {
             println!(
-                "Worlds: {}. Every property holds in every one of {} states, within the bounds.",
+                "Worlds: {}. {holds} in every one of {} states, within the bounds.",
                 self.worlds,
                 thousands(self.states)
             );
         }
         if self.subsumed_worlds > 0 {
             println!(
-                "Worlds searched by subsumption: {}. Every property holds in their {} maximal \
-                 states, within the bounds.",
+                "Worlds searched by subsumption: {}. {holds} in their {} maximal states, within \
+                 the bounds.",
                 self.subsumed_worlds,
                 thousands(self.maximal_states)
+            );
+        }
+        if self.built_in_only > 0 {
+            println!(
+                "Worlds in which only built-in promises were checked: {}.",
+                self.built_in_only
             );
         }
         if self.bugs > 0 {
@@ -158,10 +172,10 @@ pub(super) fn print_row(report: &Report, coverage: bool) {
             println!("\n{}", trace.trim_end());
         }
     }
-    if report.expected == Expected::Unpinned && report.mismatch.is_none() {
-        for idle in report.coverage.iter().filter(|count| count.times == 0) {
-            println!("      note: \"{}\" never changed anything", idle.kind);
-        }
+    if report.mismatch.is_none() {
+        report
+            .notes()
+            .for_each(|note| print_wrapped("      note: ", note));
     }
     // A wrong receiver may also be the cause of a mismatch, so this note is printed in either case.
     if report.expected == Expected::Unpinned {

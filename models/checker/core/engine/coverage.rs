@@ -1,11 +1,13 @@
-//! Coverage: the number of transitions by kind of event.
+//! Coverage: the number of transitions by kind of event, and the [`Influence`] of each goal, filter
+//! and attacker.
 //!
 //! Only transitions that change the state count. A count of zero thus reveals a fault that is
 //! enabled but never has an effect, under which properties would hold vacuously.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use quorate_machine::{NodeId, NodeSet};
 use serde::{Deserialize, Serialize};
 
 use super::space::Space;
@@ -28,6 +30,31 @@ impl fmt::Display for TransitionCount {
     }
 }
 
+/// Whether each goal, filter and attacker of a world has had an effect so far. Each is known by the
+/// clause with which the verdict says that it had none.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Influence(BTreeMap<String, bool>);
+
+impl Influence {
+    /// Records one observation. A single effect, at any worker, is enough.
+    pub(crate) fn note(&mut self, clause: String, has_effect: bool) {
+        *self.0.entry(clause).or_default() |= has_effect;
+    }
+
+    /// Adds the observations of another worker.
+    pub(crate) fn join(&mut self, other: Self) {
+        for (clause, has_effect) in other.0 {
+            self.note(clause, has_effect);
+        }
+    }
+
+    /// The clauses about all that has had no effect.
+    pub(crate) fn without_effect(self) -> Vec<String> {
+        let idle = self.0.into_iter().filter(|(_, has_effect)| !has_effect);
+        idle.map(|(clause, _)| clause).collect()
+    }
+}
+
 /// Adds up the coverage of two workers.
 pub(crate) fn join(one: Vec<TransitionCount>, other: Vec<TransitionCount>) -> Vec<TransitionCount> {
     let mut times = BTreeMap::new();
@@ -45,6 +72,64 @@ fn by_kind(times: BTreeMap<String, u64>) -> Vec<TransitionCount> {
 }
 
 impl Space<'_> {
+    /// Notes which filters have withheld something from this worker's search.
+    pub(crate) fn note_filters(&self, influence: &mut Influence) {
+        let world = self.interner.world;
+        for (words, has_withheld) in &self.interner.filters {
+            let clause = format!("the bound {words:?} never withholds an input");
+            influence.note(clause, *has_withheld);
+        }
+        if let Some(late) = &world.late {
+            let mut timers = (0..short(self.nodes.len())).flat_map(|node| self.timers(node));
+            let clause = format!("the held-back timers, {:?}, are never set", late.words);
+            influence.note(clause, timers.any(|timer| !timer.may_fire));
+        }
+        let assumption = world.assumption.as_ref();
+        if let Some(assumption) = assumption.filter(|it| !world.is_built_in(it.words)) {
+            let excludes = (0..short(self.environments.len())).any(|it| self.is_excluded(it));
+            let clause = format!("the assumption {:?} excludes no step", assumption.words);
+            influence.note(clause, excludes);
+        }
+    }
+
+    /// Notes which Byzantine nodes have changed a state, and which cuts lie in a message's way.
+    pub(crate) fn note_attackers(&self, influence: &mut Influence) {
+        let world = self.interner.world;
+        // The search visits one state of each symmetry class, so what it sees at one node happens
+        // at all the nodes that are interchangeable with it.
+        let alike = |place: usize| -> NodeSet {
+            let node = NodeId(place as u64);
+            let kind = world.symmetric.iter().find(|kind| kind.contains(node));
+            kind.copied().unwrap_or(node.into())
+        };
+        let mut heard = NodeSet::EMPTY;
+        for (input, _) in (0..).zip(&self.fired).filter(|(_, fired)| **fired > 0) {
+            if let Input::Message(envelope) = *self.inputs.get(input) {
+                heard = heard.union(alike(self.ends(envelope).0));
+            }
+        }
+        if !world.never.contains(&TransitionKind::FORGE) {
+            for node in world.faults.byzantine {
+                let clause = format!("no message of the Byzantine node {node} changes anything");
+                influence.note(clause, heard.contains(node));
+            }
+        }
+        if world.faults.cut_budget == 0 {
+            return;
+        }
+        let sent =
+            (0..short(self.envelopes.len())).filter(|it| self.envelopes.get(*it).notice.is_none());
+        let links: BTreeSet<(usize, usize)> = sent.map(|it| self.ends(it)).collect();
+        for cut in &world.faults.cuts {
+            let blocks = |&(from, to): &(usize, usize)| {
+                let blocks_from = |from| alike(to).iter().any(|to| cut.blocks(from, to));
+                from != to && alike(from).iter().any(blocks_from)
+            };
+            let clause = format!("the cut in which {cut} never blocks a message");
+            influence.note(clause, links.iter().any(blocks));
+        }
+    }
+
     /// The transitions by kind of event, with zeros for events that could happen and never changed
     /// the state.
     pub(crate) fn coverage(&self) -> Vec<TransitionCount> {

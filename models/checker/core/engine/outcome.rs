@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::coverage::{self, TransitionCount};
+use super::coverage::{self, Influence, TransitionCount};
 use super::space::Sizes;
 use super::storage::numbers::bits;
 use super::storage::table::BITS;
@@ -236,6 +236,8 @@ pub struct Outcome {
     /// that fuses invisible steps, each worker counts such a step when it computes it, not in every
     /// state.
     pub coverage: Vec<TransitionCount>,
+    /// A clause for each goal, filter and attacker that had no effect in the states of the search.
+    pub without_effect: Vec<String>,
     /// The ids to which messages were sent, although the world has no node with such an id.
     pub unknown_receivers: BTreeSet<u64>,
     /// Size of the set of visited states, in bytes.
@@ -332,6 +334,7 @@ pub(crate) struct Tally {
     pub(crate) is_halted: bool,
     pub(crate) sizes: Sizes,
     pub(crate) coverage: Vec<TransitionCount>,
+    pub(crate) influence: Influence,
     pub(crate) unknown_receivers: BTreeSet<u64>,
     /// For each property, the level of its first counterexample, or of its first example in the
     /// case of a `sometimes`.
@@ -370,6 +373,7 @@ impl Tally {
         self.wants_checkpoint |= other.wants_checkpoint;
         self.sizes = self.sizes.max(other.sizes);
         self.coverage = coverage::join(self.coverage, other.coverage);
+        self.influence.join(other.influence);
         self.unknown_receivers.extend(other.unknown_receivers);
         for (one, other) in self.decided.iter_mut().zip(other.decided) {
             *one = [*one, other].into_iter().flatten().min();
@@ -448,6 +452,7 @@ impl Tally {
             elapsed,
             sizes: self.sizes,
             coverage: self.coverage,
+            without_effect: self.influence.without_effect(),
             unknown_receivers: self.unknown_receivers,
             bytes,
             findings,

@@ -24,6 +24,7 @@ use std::sync::Arc;
 
 use hashbrown::HashTable;
 
+use super::coverage::Influence;
 use super::outcome::{Options, Subsumption, SubsumptionBug, Tally};
 use super::properties::evaluator::Evaluator;
 use super::space::Space;
@@ -346,6 +347,20 @@ impl<'w> Search<'w> {
             self.evaluate(&new);
             new.iter().for_each(|vector| self.next.push(vector));
         }
+    }
+
+    /// The effects that the world's goals, filters and attackers have had at this worker.
+    pub(crate) fn influence(&self) -> Influence {
+        let mut influence = Influence::default();
+        let world = self.space.interner.world;
+        self.space.note_filters(&mut influence);
+        self.space.note_attackers(&mut influence);
+        self.evaluator.note_goals(world, &mut influence);
+        if let Some(words) = &world.boundary_words {
+            let clause = format!("the boundary {words:?} cuts nothing off");
+            influence.note(clause, self.tally.cut_off > 0);
+        }
+        influence
     }
 
     fn evaluate(&mut self, vectors: &[&StateVector]) {

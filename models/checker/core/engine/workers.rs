@@ -566,6 +566,7 @@ impl Worker<'_, '_> {
         own.sizes = own.sizes.max(self.search.space.sizes());
         if is_full {
             own.coverage = coverage::join(own.coverage, self.search.space.coverage());
+            own.influence.join(self.search.influence());
             own.unknown_receivers
                 .extend(&self.search.space.interner.unknown_receivers);
             // Resuming a finished search restores its counts but loads no antichains. The empty

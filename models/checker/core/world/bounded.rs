@@ -7,7 +7,8 @@
 //! [quiet suffixes](crate::world::quiet_suffix), the runs that check progress once faults end.
 
 use std::any::Any;
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::ops::Range;
 use std::sync::Arc;
@@ -64,7 +65,10 @@ impl<M: Machine, F: Fn(&State<M>, &M::Timer) -> bool + Send + Sync + 'static> Bo
 }
 
 #[derive(Debug)]
-struct Bounded<B>(B);
+struct Bounded<B> {
+    bound: B,
+    words: String,
+}
 
 impl<M: Machine, B: Bound<M>> Modification<M> for Bounded<B> {
     fn modifies_outputs(&self) -> bool {
@@ -81,14 +85,16 @@ impl<M: Machine, B: Bound<M>> Modification<M> for Bounded<B> {
         if LIFTED.get() {
             return Some(input);
         }
-        match input {
-            Input::Timer(timer) if self.0.is_beyond(state, &timer) => {
+        let passed = match input {
+            Input::Timer(timer) if self.bound.is_beyond(state, &timer) => {
                 out.set_timer(timer);
                 None
             }
-            Input::Message { from, message } if self.0.is_lost(from, &message) => None,
+            Input::Message { from, message } if self.bound.is_lost(from, &message) => None,
             input @ (Input::Call(_) | Input::Message { .. } | Input::Timer(_)) => Some(input),
-        }
+        };
+        note_filter(&self.words, passed.is_none());
+        passed
     }
 }
 
@@ -120,12 +126,43 @@ impl<M: Machine> Variant<M> {
     /// ```
     #[must_use]
     pub fn within(self, bound: impl Bound<M>) -> Self {
-        self.bounded(&bound.describe(), Bounded(bound))
+        let words = bound.describe();
+        self.bounded(&words.clone(), Bounded { bound, words })
     }
 }
 
 thread_local! {
     static LIFTED: Cell<bool> = const { Cell::new(false) };
+    /// While this is `Some`, each filter of inputs reports here.
+    static FILTERS: RefCell<Option<Filters>> = const { RefCell::new(None) };
+}
+
+/// For the description of each filter of inputs, whether it has withheld any.
+pub(crate) type Filters = BTreeMap<String, bool>;
+
+/// Tells the search that the filter which `words` describe has looked at an input, and whether it
+/// `withholds` that input. The verdict names a filter that never does.
+#[doc(hidden)]
+pub fn note_filter(words: &str, withholds: bool) {
+    FILTERS.with_borrow_mut(|filters| {
+        let Some(filters) = filters else {
+            return;
+        };
+        if let Some(has_withheld) = filters.get_mut(words) {
+            *has_withheld |= withholds;
+        } else {
+            filters.insert(words.to_owned(), withholds);
+        }
+    });
+}
+
+/// Runs `steps`, and adds what the filters do in them to `filters`. A filter may be nested in a
+/// wrapper of any type, where the checker cannot look for it.
+pub(crate) fn watching_filters<T>(filters: &mut Filters, steps: impl FnOnce() -> T) -> T {
+    FILTERS.set(Some(std::mem::take(filters)));
+    let result = steps();
+    *filters = FILTERS.take().unwrap_or_default();
+    result
 }
 
 /// A machine that runs with all its bounds lifted. A thread-local flag lifts them, so that bounds

@@ -59,10 +59,10 @@ pub struct AnyWorld {
     pub(crate) ghost: AnyGhost,
     pub(crate) properties: Vec<Property>,
     pub(crate) boundary: Option<Condition>,
-    pub(super) boundary_words: Option<String>,
+    pub(crate) boundary_words: Option<String>,
     pub(crate) obsolete: Option<Obsolete>,
     pub(crate) steps: Steps,
-    pub(super) late: Option<LateTimers>,
+    pub(crate) late: Option<LateTimers>,
     /// The sets of interchangeable nodes: see [`World::symmetric`].
     #[doc(hidden)]
     pub symmetric: Vec<NodeSet>,
@@ -83,6 +83,8 @@ pub struct AnyWorld {
     pub(crate) reruns: Vec<AnyValue>,
     /// The names of the properties about failures of nodes, such as [`NO_PANIC`].
     pub(super) about_failures: Vec<&'static str>,
+    /// The names of the promises, and the words of the assumptions, that no author has asked for.
+    pub(super) built_in: Vec<&'static str>,
     /// The names of all promises that were ever added, including those that were removed since.
     pub(super) promised: Vec<&'static str>,
     /// The names of [`World::only_within_bounds`].
@@ -158,6 +160,7 @@ impl Clone for AnyWorld {
             new_calls: self.new_calls.clone(),
             reruns: self.reruns.clone(),
             about_failures: self.about_failures.clone(),
+            built_in: self.built_in.clone(),
             promised: self.promised.clone(),
             only_within_bounds: self.only_within_bounds.clone(),
             kept_in_quiet_suffixes: self.kept_in_quiet_suffixes.clone(),
@@ -210,6 +213,7 @@ impl AnyWorld {
             new_calls: Vec::new(),
             reruns: Vec::new(),
             about_failures: Vec::new(),
+            built_in: vec![NO_PANIC, INVARIANTS],
             promised: Vec::new(),
             only_within_bounds: Vec::new(),
             kept_in_quiet_suffixes: Vec::new(),

@@ -10,6 +10,7 @@
 //! checks a `recovers` property from one state.
 
 use super::quiet_suffix::{QuietSuffixes, Start, SuffixSpace};
+use crate::engine::coverage::Influence;
 use crate::engine::outcome::Options;
 use crate::engine::space::Space;
 use crate::engine::space::symmetry::Symmetry;
@@ -40,6 +41,8 @@ pub(crate) struct Evaluator<'w> {
     of_core: u64,
     /// The properties that are evaluated in every state.
     of_state: u64,
+    /// The `eventually` properties whose goals have been true in every state so far.
+    always_met: u64,
     /// The `always_one_value` properties, each with its index.
     of_pairs: Vec<(usize, PairSets<'w>)>,
     /// The properties whose conditions have read the messages of a state, which can rule out a
@@ -92,7 +95,7 @@ impl<'w> Evaluator<'w> {
         for (place, property) in world.properties().iter().enumerate() {
             match (property.kind, &property.condition) {
                 // `eventually` is about runs, not single states, so `cycles.rs` checks it.
-                (Kind::Eventually, _) => {}
+                (Kind::Eventually, _) => new.always_met |= 1 << place,
                 (Kind::Recovers { within }, _) => {
                     for case in property.quiet_suffixes() {
                         let suffixes = QuietSuffixes::new(within, case, world);
@@ -108,6 +111,22 @@ impl<'w> Evaluator<'w> {
         }
         new.suffix_space = (!new.suffixes.is_empty()).then(|| SuffixSpace::new(world));
         new
+    }
+
+    /// Notes which goals have been false at some point. Any protocol meets the others.
+    pub(crate) fn note_goals(&self, world: &AnyWorld, influence: &mut Influence) {
+        for (place, Property { name, kind, .. }) in self.properties.iter().enumerate() {
+            let is_always_met = match kind {
+                Kind::Eventually => self.always_met >> place & 1 != 0,
+                Kind::Recovers { .. } if !world.is_built_in(name) => {
+                    let mut cases = self.suffixes.iter().filter(|(of, _)| *of == place);
+                    cases.all(|(_, suffixes)| suffixes.asks_nothing)
+                }
+                Kind::Recovers { .. } | Kind::Always | Kind::Sometimes => continue,
+            };
+            let clause = format!("the goal of {name:?} is always met from the start");
+            influence.note(clause, !is_always_met);
+        }
     }
 
     /// Restarts the evaluation with the properties in the bit set `open`, and forgets which states
@@ -138,6 +157,7 @@ impl<'w> Evaluator<'w> {
         let open = self.open;
         for (at, hash) in hashes.into_iter().enumerate() {
             if !space.is_starting(vectors[at]) {
+                self.test_goals(space, vectors[at]);
                 self.open &= !self.decide_one(space, symmetry, (at, vectors[at]), hash);
             }
         }
@@ -157,6 +177,16 @@ impl<'w> Evaluator<'w> {
             }
         }
         open & !self.open
+    }
+
+    /// Notes the `eventually` properties whose goals are false for the first time in this state.
+    #[inline]
+    fn test_goals(&mut self, space: &Space<'_>, vector: &StateVector) {
+        for place in bits(self.always_met) {
+            if !self.properties[place].condition.holds(&space.view(vector)) {
+                self.always_met &= !(1 << place);
+            }
+        }
     }
 
     /// Returns the open properties that one state decides, except for its [`Pending`] quiet

@@ -224,6 +224,9 @@ const ARRIVALS: usize = 1 << 14;
 pub(crate) struct QuietSuffixes<'w> {
     limit: Within,
     property: &'w Property,
+    /// True while the goal has been true in every quiet suffix from its start, and the plan asks
+    /// for nothing beyond the goal.
+    pub(crate) asks_nothing: bool,
     /// The hashes of the cases known to succeed: starts, starts with failed nodes, and new calls.
     good: Cache,
     /// Maps the hash of an intermediate state of a quiet suffix to the remaining cost of reaching
@@ -368,9 +371,13 @@ impl<'w> QuietSuffixes<'w> {
             sees_down: false,
             attempts: Attempts::default(),
         };
+        let plan = &property.plan;
         Self {
             limit,
             property,
+            asks_nothing: plan.new_call.is_none()
+                && plan.rerun.is_none()
+                && plan.steadiness.is_none(),
             good: Cache::default(),
             known: Cache::default(),
             reached: Cache::default(),
@@ -569,6 +576,9 @@ impl<'w> QuietSuffixes<'w> {
         let first = self.path.len();
         let budget = self.limit.budget();
         let mut spent = 0;
+        // The loop evaluates the goal only after all messages have arrived, which may be what
+        // makes it true.
+        self.asks_nothing = self.asks_nothing && self.is_reached(space, self.schedule.hash());
         let total = loop {
             let schedule = &mut self.schedule;
             if budget < spent || !schedule.settle(space) {
@@ -616,6 +626,7 @@ impl<'w> QuietSuffixes<'w> {
                 }
                 break spent;
             }
+            self.asks_nothing = false;
             let Some(waited) = self.schedule.fire(space) else {
                 return false;
             };

@@ -23,6 +23,7 @@ use crate::rules::guard::raise;
 use crate::rules::inspector::Inspector;
 pub(crate) use crate::world::Steps;
 use crate::world::action::{Action, Cut};
+use crate::world::bounded::{Filters, watching_filters};
 use crate::world::choices::each_effect;
 use crate::world::input::NodeInput;
 use crate::world::network::Network;
@@ -80,6 +81,8 @@ pub(crate) struct Interner<'w> {
     envelopes: Interned<Sent>,
     /// The receivers of messages that got no number, because the world has no such node.
     pub(crate) unknown_receivers: BTreeSet<u64>,
+    /// The filters of inputs that the steps so far have met.
+    pub(crate) filters: Filters,
     /// The messages, sorted by content. `ranks` maps each message to its index in this list.
     ranked: Vec<u32>,
     ranks: Vec<u32>,
@@ -104,6 +107,7 @@ impl<'w> Interner<'w> {
             nodes: Interned::default(),
             envelopes: Interned::default(),
             unknown_receivers: BTreeSet::new(),
+            filters: Filters::new(),
             ranked: Vec::new(),
             ranks: Vec::new(),
             environments: Interned::default(),
@@ -415,12 +419,13 @@ impl<'w> Interner<'w> {
             },
             Input::Crash => return content.crashed().iter().map(Effect::none).collect(),
         };
-        each_effect(me, &input, |outcomes| match &mut self.inspector {
+        let step = |outcomes: &[usize]| match &mut self.inspector {
             Some(inspector) => inspector.step(me, content, &input, outcomes),
             None => self
                 .world
                 .step(me, content, &input, outcomes, Detail::Quick),
-        })
+        };
+        watching_filters(&mut self.filters, || each_effect(me, &input, step))
     }
 
     /// Numbers the parts of an effect of a step from the node state `before`.

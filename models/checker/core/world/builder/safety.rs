@@ -121,6 +121,14 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         })
     }
 
+    /// Marks the promise or the assumption with this name as one that the world's author has not
+    /// asked for: see [`AnyWorld::has_own_promise`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn built_in(self, name: &'static str) -> Self {
+        self.with(|world| world.built_in.push(name))
+    }
+
     pub(super) fn property(self, kind: Kind, named: NamedCondition) -> Self {
         self.with(|world| world.add_property(named.name, kind, named.condition))
     }
@@ -160,6 +168,17 @@ impl AnyWorld {
     fn preconditions_of(&self, names: &[&str]) -> Vec<String> {
         let named = self.properties.iter().filter(|it| names.contains(&it.name));
         named.flat_map(Property::preconditions).collect()
+    }
+
+    pub(crate) fn is_built_in(&self, name: &str) -> bool {
+        self.built_in.contains(&name)
+    }
+
+    /// True if the world promises more than every world of its kind does, which is that no node
+    /// panics and that calls return. A `sometimes` property is no promise.
+    pub fn has_own_promise(&self) -> bool {
+        let mut properties = self.properties.iter();
+        properties.any(|it| it.kind != Kind::Sometimes && !self.is_built_in(it.name))
     }
 
     /// True if the world has a `recovers` property.
