@@ -24,7 +24,7 @@ use crate::engine::{
     Finding, Obstacle, Options, Outcome, SMALL, Stop, Subsumed, Subsumption, TransitionCount,
     Verdict, Watch, Workers, check_dropped, collision, ignore_progress, search, search_with,
 };
-use crate::error::{CheckError, SoundnessError};
+use crate::error::{CheckError, Rule, SoundnessError};
 use crate::oracles::brute_force;
 use crate::reductions::fusion;
 use crate::reductions::obsolete;
@@ -209,8 +209,8 @@ pub struct Report {
     /// True if the world is expected to hold, but has only the built-in promises, such as that no
     /// node panics.
     pub is_built_in_only: bool,
-    /// A clause for each goal, filter, attacker and kind of action that never had an effect. Empty
-    /// unless the verdict is EXHAUSTED.
+    /// A clause for each goal, filter, attacker and kind of action that never had an effect, if
+    /// the verdict is EXHAUSTED. Also says so if a declared symmetry could not be used.
     pub without_effect: Vec<String>,
     /// EXHAUSTED (all states were visited, and all properties hold), BOUNDED (states were left out)
     /// or REFUTED.
@@ -455,8 +455,22 @@ impl Check {
         let world = self.world();
         world.validate()?;
         let world = world.for_check()?;
-        let (report, _) = self.search(protocol, &world, Compared::All, settings, watch)?;
-        Ok(report)
+        match self.search(protocol, &world, Compared::All, settings, watch) {
+            // Such nodes may well be interchangeable, as when they gossip to a random entry of a
+            // list of peers. Only the reduction cannot see that, and the verdict does not need it.
+            Err(CheckError::Broken {
+                rule: rule @ Rule::UnorderedIds,
+                ..
+            }) if self.expected == Expected::Unpinned => {
+                let world = self.world().without_symmetry().for_check()?;
+                let (mut report, _) =
+                    self.search(protocol, &world, Compared::All, settings, watch)?;
+                let note = format!("`.symmetric(..)` is ignored. {}", rule.advice());
+                report.without_effect.push(note);
+                Ok(report)
+            }
+            result => result.map(|(report, _)| report),
+        }
     }
 
     /// Searches `world`, which is this check's validated world, possibly without some reductions.

@@ -166,3 +166,84 @@ fn a_test_of_a_refuted_world_fails_with_the_trace() {
 fn a_test_of_a_bug_that_does_no_harm_fails() {
     World::of("dice", 1, Dice::Dependent).assert_violates(NO_PANIC);
 }
+
+state! {
+    /// A node passes each rumour that is new to it on to one random peer, and also gossips when it
+    /// starts.
+    struct Rumours { stores_peers: bool }
+}
+
+impl Rumours {
+    fn peers(node: &Node<Self>) -> Vec<NodeId> {
+        node.members.iter().filter(|it| *it != node.id).collect()
+    }
+
+    fn gossip(&self, node: &mut Node<Self>) {
+        let peers = if self.stores_peers {
+            node.volatile.clone()
+        } else {
+            Self::peers(node)
+        };
+        let peer = peers[node.choose(peers.len())];
+        node.send(peer, node.durable);
+    }
+}
+
+impl Protocol for Rumours {
+    type Call = ();
+    type Reply = ();
+    type Message = bool;
+    type Timer = ();
+    /// True once the node knows the rumour.
+    type Durable = bool;
+    type Volatile = Vec<NodeId>;
+
+    fn on_start(&self, node: &mut Node<Self>) {
+        if self.stores_peers {
+            node.volatile = Self::peers(node);
+        }
+        self.gossip(node);
+    }
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
+        node.durable = true;
+        self.gossip(node);
+        node.reply(id, ());
+    }
+
+    fn on_message(&self, node: &mut Node<Self>, _: NodeId, knows: bool) {
+        if knows && !node.durable {
+            node.durable = true;
+            self.gossip(node);
+        }
+    }
+}
+
+fn rumours(stores_peers: bool) -> WorldOf<Rumours> {
+    World::of("rumours", 3, Rumours { stores_peers }).client([()])
+}
+
+#[test]
+fn gossip_to_a_random_peer_gets_a_verdict_in_a_symmetric_world() {
+    for stores_peers in [false, true] {
+        let all = exhaust(&rumours(stores_peers)).unique;
+        let world = rumours(stores_peers).symmetric(NodeSet::first(3));
+        let report = world.report().unwrap();
+        assert_eq!(report.mismatch, None);
+        assert_eq!(report.unique == all, stores_peers);
+        let is_noted = report.notes().any(|it| it.contains("`NodeSet`"));
+        assert_eq!(is_noted, stores_peers);
+    }
+}
+
+#[test]
+fn a_renamed_trace_has_the_outcomes_that_lead_to_its_failing_quiet_suffix() {
+    let world = rumours(false)
+        .network(RELIABLE)
+        .symmetric(NodeSet::first(3))
+        .recovers("all know", 5, |it| {
+            it.durable_states().all(|(_, knows)| *knows)
+        });
+    let counterexample = world.report().unwrap().counterexample.unwrap();
+    assert!(counterexample.quiet_suffix.is_some());
+}

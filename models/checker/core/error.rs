@@ -210,6 +210,9 @@ pub enum Rule {
     IncrementalInvariant,
     /// Nodes that the world declares symmetric behave alike.
     Symmetric,
+    /// Symmetric nodes keep no list whose order depends on node ids, such as a `Vec` of their
+    /// peers. A world without pinned counts that breaks this rule is searched without symmetry.
+    UnorderedIds,
     /// Messages that the world drops as obsolete never have an effect again.
     Obsolete,
     /// Two states of a library that `quorate-foreign` checks behave alike if they have the same
@@ -253,6 +256,10 @@ impl Rule {
             Self::Symmetric => {
                 "Remove the nodes that differ from `.symmetric(..)`, or treat them alike: compare \
                  node ids only for equality, and keep them as `NodeId` or `NodeSet`."
+            }
+            Self::UnorderedIds => {
+                "A list of node ids is in another order once the nodes are renamed. Keep the ids \
+                 in a `NodeSet`, and make the list in the step that needs it."
             }
             Self::Obsolete => {
                 "Narrow the conditions of `.drop_obsolete(..)`, so that this message is kept."

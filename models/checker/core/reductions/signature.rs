@@ -98,9 +98,18 @@ pub(crate) struct Signature<'a> {
     pub(crate) kinds: &'a [NodeSet],
     /// The node from whose viewpoint values are hashed.
     pub(crate) me: NodeId,
+    /// True if lists with the same items in another order get the same signature.
+    pub(crate) ignores_order: bool,
 }
 
 impl Signature<'_> {
+    /// The signature that tells all nodes apart, and ignores only the order of lists.
+    pub(crate) const UNORDERED: Signature<'static> = Signature {
+        kinds: &[],
+        me: NodeId(u64::MAX),
+        ignores_order: true,
+    };
+
     /// The signature of `node`, whose id is `place`.
     fn of_node<M: Machine>(&self, place: NodeId, node: &NodeState<M>) -> u64 {
         let id = self.of_id(place);
@@ -197,6 +206,10 @@ impl Signature<'_> {
             Content::Char(value) => value.hash(into),
             Content::String(value) => value.hash(into),
             Content::Bytes(value) => value.hash(into),
+            Content::Seq(values) if self.ignores_order => {
+                let items = values.iter().map(|value| self.of_content(value));
+                items.fold(0, u64::wrapping_add).hash(into);
+            }
             Content::Seq(values) | Content::Tuple(values) => self.put_all(values, into),
             Content::Map(entries) => {
                 // The order of the entries may depend on node ids, so combine them by a sum.

@@ -129,11 +129,18 @@ fn commutes(
     let world = images.world;
     let image = images.state(state);
     let found = successors(world, &image);
-    if found.len() != transitions.len() {
+    // Several outcomes of a choice may lead to one state, and their number need not be symmetric.
+    let distinct = |transitions: &[(Action, WorldState)]| {
+        let plain = transitions
+            .iter()
+            .map(|(action, next)| (action.plain(), next));
+        plain.collect::<HashSet<_>>().len()
+    };
+    if distinct(&found) != distinct(transitions) {
         return Err(format!(
             "{} actions are possible in {state:?}, and {} in its image",
-            transitions.len(),
-            found.len()
+            distinct(transitions),
+            distinct(&found)
         ));
     }
     for (action, next) in transitions {
@@ -180,35 +187,30 @@ pub fn violating_path(world: &AnyWorld, property: &str, path: &[Action]) -> Vec<
             .iter()
             .try_fold(world.initial(), |state, action| world.apply(&state, action));
         if end.is_some_and(|end| world.is_refuted_in(refuted, &end)) {
-            return as_offered(world, path);
+            return path;
         }
         if seen.insert(path.clone()) {
-            waiting.extend(
-                images
-                    .iter_mut()
-                    .map(|image| path.iter().map(|action| image.action(action)).collect()),
-            );
+            waiting.extend(images.iter_mut().filter_map(|it| image_of_path(it, &path)));
         }
     }
     path.to_vec()
 }
 
-/// Replaces each action of `path` that is not enabled by an enabled action with the same effect.
-/// This is needed because permuting a path can yield a forged message that no Byzantine node would
-/// send.
-fn as_offered(world: &AnyWorld, mut path: Vec<Action>) -> Vec<Action> {
+/// The path that leads through the images of the states of `path`. Renaming its actions would not
+/// be enough: the outcome of a choice may be an index into a list of nodes, and a renamed forgery
+/// may be one that no Byzantine node would send. Returns `None` if the nodes are not symmetric.
+fn image_of_path(images: &mut Images<'_>, path: &[Action]) -> Option<Vec<Action>> {
+    let world = images.world;
     let mut state = world.initial();
-    for action in &mut path {
-        let next = world
-            .apply(&state, action)
-            .expect("the path can be replayed");
-        if !world.actions(&state).contains(action) {
-            let alike = successors(world, &state)
-                .into_iter()
-                .find(|it| it.1 == next);
-            *action = alike.map_or_else(|| action.clone(), |(offered, _)| offered);
-        }
-        state = next;
+    let mut image = Vec::new();
+    for action in path {
+        let mut candidates = successors(world, &images.state(&state));
+        state = world.apply(&state, action)?;
+        let next = images.state(&state);
+        candidates.retain(|(_, after)| *after == next);
+        let renamed = images.action(action);
+        let same = candidates.iter().find(|(it, _)| *it.plain() == renamed);
+        image.push(same.or(candidates.first())?.0.clone());
     }
-    path
+    Some(image)
 }

@@ -30,6 +30,7 @@ use quorate_machine::NodeId;
 
 use crate::error::Rule;
 use crate::reductions::permutation::Permutation;
+use crate::reductions::signature::Signature;
 use crate::rules::guard::{quietly, raise};
 use crate::rules::watchdog::{Code, Running};
 use crate::world::AnyWorld;
@@ -452,14 +453,35 @@ impl<'w> Inspector<'w> {
         let is_image = |found: &Effect| {
             found.is_equivalent(&expected) && world.queues_alike(&found.sent, &expected.sent)
         };
-        if let Some(found) = found.first().filter(|_| !found.iter().any(is_image)) {
+        if let Some(first) = found.first().filter(|_| !found.iter().any(is_image)) {
+            let unordered = |effect: &Effect| {
+                let signature = &Signature::UNORDERED;
+                let sent = effect.sent.iter();
+                let sent: BTreeSet<u64> = sent
+                    .map(|it| world.envelope_signature(signature, it))
+                    .collect();
+                (
+                    world.node_signature(signature, swapped.id, &effect.after),
+                    sent,
+                )
+            };
+            // An effect that is equivalent differs in the order of sending, not in that of a list.
+            let is_reordered = |it: &&Effect| {
+                !it.is_equivalent(&expected)
+                    && unordered(it) == unordered(&expected)
+                    && it.events == expected.events
+            };
+            let (rule, found) = match found.iter().find(is_reordered) {
+                Some(reordered) => (Rule::UnorderedIds, reordered),
+                None => (Rule::Symmetric, first),
+            };
             let evidence = format!(
                 "swap them, so that {}. {}",
                 Cause::new(swapped.id, swapped.input),
                 contrast(swapped.id, ["By symmetry", "but in fact"], &expected, found)
             );
             let fault = format!("{one} and {other} are not symmetric");
-            at.fail(Rule::Symmetric, &fault, &evidence);
+            at.fail(rule, &fault, &evidence);
         }
     }
 

@@ -356,6 +356,7 @@ impl Symmetry {
                             &Signature {
                                 kinds: &self.symmetric,
                                 me: NodeId(*member as u64),
+                                ignores_order: false,
                             },
                         )
                     };
