@@ -19,7 +19,7 @@
 //! Early in the search, the audit also repeats each new step many times, repeats a step that
 //! returns to its own state, and extends other lists by several known steps in a row.
 
-use std::collections::{HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
 
 use quorate_checker::error::{CheckError, Rule};
@@ -27,7 +27,7 @@ use quorate_machine::NodeId;
 
 use crate::alive::Alive;
 use crate::opaque::fingerprint;
-use crate::replay::{Cause, Effect, Outcome, Replay, Step};
+use crate::replay::{Cause, ConnectionBroke, Effect, Outcome, Replay, Step};
 
 /// After this many audited steps of a node, a new list is tested with only one known step instead
 /// of all.
@@ -93,6 +93,35 @@ impl Inputs {
         }
         steps.reverse();
         steps
+    }
+
+    /// Names the kind of input that this list repeats most often, and says what to do about it.
+    fn blame(&self) -> String {
+        let mut times: BTreeMap<String, usize> = BTreeMap::new();
+        for step in self.steps() {
+            let sentences = match step.cause {
+                Cause::Timer(timer) => format!(
+                    "the timer {timer:?}. Give it a budget, and a delay that is not very short"
+                ),
+                Cause::Message(peer, sent) if sent.downcast::<ConnectionBroke>().is_some() => {
+                    format!(
+                        "the notice that the connection to {peer} has broken. While a cut lasts or \
+                         a node is down, each resend may break it again: add a digest that is the \
+                         same after each, or remove those faults"
+                    )
+                }
+                Cause::Message(peer, _) => format!(
+                    "a message from {peer}. Look for messages that cause each other, or choose a \
+                     network that repeats none"
+                ),
+                Cause::Call(_) => "a call. Look for one that is refused without end".to_owned(),
+                Cause::Start(_) => continue,
+            };
+            *times.entry(sentences).or_default() += 1;
+        }
+        let most = times.into_iter().max_by_key(|(_, times)| *times);
+        most.map(|(sentences, _)| format!("The most frequent is {sentences}"))
+            .unwrap_or_default()
     }
 }
 
@@ -225,8 +254,8 @@ impl States {
                 "`digest` returns `Some`, so it must also do so when n0 first starts".to_owned()
             }
             Outcome::Finished(_) if inputs.steps().len() > INPUTS_MAX => format!(
-                "the core has taken over {INPUTS_MAX} inputs without repeating a state. Look for \
-                 a periodic timer that has no budget, or whose delay is zero or very short"
+                "the core has taken over {INPUTS_MAX} inputs without repeating a state. {}",
+                inputs.blame()
             ),
             Outcome::Finished(_) | Outcome::Draws(_) | Outcome::Failed(_) | Outcome::Mistake(_) => {
                 return Ok(());

@@ -3,7 +3,7 @@
 use quorate_checker::calls::{RETURNS_ONCE, TOLERATES};
 use quorate_checker::check::{Counts, Engine, Report, Settings};
 use quorate_checker::engine::ignore_progress;
-use quorate_checker::growth::growing_fields;
+use quorate_checker::growth::growth;
 use quorate_checker::prefix::crash;
 use quorate_checker::prelude::*;
 use quorate_checker::world::{AnyWorld, DiskModel};
@@ -152,17 +152,15 @@ fn a_quiet_suffix_is_bounded_in_timers_or_in_time() {
 
 #[test]
 fn a_field_that_only_grows_is_named_and_can_be_bounded() {
-    assert_eq!(
-        growing_fields(&world(Echo::CountsRetries)),
-        ["volatile.retries"]
-    );
-    assert_eq!(
-        growing_fields(&world(Echo::KeepsRequests)),
-        ["volatile.requests"]
-    );
+    let retries = growth(&world(Echo::CountsRetries)).unwrap();
+    assert_eq!(retries.fields, ["volatile.retries"]);
+    assert!(retries.to_string().contains("timer"), "{retries}");
+    let requests = growth(&world(Echo::KeepsRequests)).unwrap();
+    assert_eq!(requests.fields, ["volatile.requests"]);
+    assert!(!requests.to_string().contains("timer"), "{requests}");
     let bounded = world(Echo::CountsRetries)
         .timers_fire_if("three retries", |state, _| state.volatile.retries < 3);
-    assert!(growing_fields(&bounded).is_empty());
+    assert!(growth(&bounded).is_none());
     assert_eq!(check(bounded).unwrap().verdict, "EXHAUSTED");
 }
 

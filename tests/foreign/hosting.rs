@@ -5,6 +5,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorate_checker::error::Rule;
+use quorate_checker::prefix::crash;
 use quorate_checker::world::NO_PANIC;
 
 use quorate_foreign::prelude::*;
@@ -301,7 +302,7 @@ fn a_periodic_timer_without_a_delay_ends_the_check() {
         .world("test");
     assert_refused(
         world.recovers("never", SECOND, |_| false),
-        "over 2000 inputs",
+        "over 2000 inputs without repeating a state. The most frequent is the timer 0",
     );
 }
 
@@ -513,4 +514,47 @@ fn both_ends_hear_of_a_broken_connection() {
             views(state).all(|(id, it)| it.1 == [NodeId(1 - id.0)])
         })
         .assert_holds();
+}
+
+/// n0 sends a message when it starts, and again after each notice.
+struct Resends;
+
+impl Library for Resends {
+    type Core = ();
+    type Call = ();
+    type Message = ();
+    type Timer = ();
+    type Durable = ();
+    type View = ();
+
+    fn start(&self, _: Option<()>, io: &mut Io<Self>) -> Fallible {
+        self.on_disconnect(&mut (), NodeId(1), io)
+    }
+
+    fn step(&self, (): &mut (), _: Input<Self>, _: &mut Io<Self>) -> Fallible {
+        Ok(())
+    }
+
+    fn on_disconnect(&self, (): &mut (), peer: NodeId, io: &mut Io<Self>) -> Fallible {
+        if io.id() == NodeId(0) {
+            io.send(peer, ());
+        }
+        Ok(())
+    }
+}
+
+#[test]
+fn an_endless_resend_after_each_notice_is_blamed_on_the_notice() {
+    let world = Cluster::new(2, Resends)
+        .notices_broken_connections()
+        .begins_after("n1 crashes", &[crash(NodeId(1))])
+        .world("test")
+        .network(Network::Ordered { resets: 0 })
+        .crashes(1..2, 1)
+        .within("n1 stays down", |state| state.running().count() == 1);
+    let error = world.report().unwrap_err().to_string();
+    assert!(
+        error.contains("the notice that the connection to n1"),
+        "{error}"
+    );
 }

@@ -1,11 +1,12 @@
 //! Helps to explain why a search does not end, by finding the fields that keep growing during a
-//! long random walk.
+//! long random walk, and the input that makes them grow.
 //!
 //! A finite world has no such field, since every long walk in it ends or repeats a state. The
 //! fields are read from the `Debug` text of nodes and messages, so that a protocol has nothing to
 //! implement.
 
 use std::collections::BTreeMap;
+use std::fmt;
 
 use fastrand::Rng;
 
@@ -14,7 +15,9 @@ use crate::world::action::Action;
 use crate::world::state::WorldState;
 use crate::world::value::{fingerprint, variant};
 
-const WALKS: u64 = 12;
+/// The number of ways in which a walk delays messages. Each is tried twice: with faults that end at
+/// random, and with faults that last.
+const DELAYS: u64 = 12;
 /// A field counts as growing if its size increases across all `SAMPLES` samples, which are taken
 /// `STEPS` steps apart.
 const SAMPLES: usize = 6;
@@ -27,14 +30,137 @@ const TEXT_BYTES_MAX: usize = 1 << 22;
 /// messages.
 type Sizes = BTreeMap<String, u128>;
 
-/// Lists the fields of nodes that seem to grow without bound, such as `durable.term`. If there are
-/// none, lists the kinds of messages whose number grows. The list is empty if a few random walks
-/// find neither, which does not prove that the world is finite.
-pub fn growing_fields(world: &AnyWorld) -> Vec<String> {
-    let mut walks = (0..WALKS).filter_map(|seed| walk(world, seed));
-    let Some(sizes) = walks.find(|sizes| !sizes.is_empty()) else {
-        return Vec::new();
+/// A sign that a world has no end.
+#[derive(Debug)]
+pub struct Growth {
+    /// The fields of nodes that seem to grow without bound, such as `durable.term`. If there are
+    /// none, the kinds of messages whose number grows.
+    pub fields: Vec<String>,
+    /// The kind of input that makes them grow most often.
+    input: Repeated,
+}
+
+/// A kind of input that a walk takes again and again.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Repeated {
+    /// A timer fires. The text is the name of its variant, if it has one.
+    Timer(String),
+    /// A message with this variant arrives.
+    Message(String),
+    Notice,
+}
+
+impl Repeated {
+    /// The kind of an action's input. Calls and restarts have none, as their number is limited.
+    fn of(action: &Action) -> Option<Self> {
+        if let Action::Fire { timer, .. } = action {
+            return Some(Self::Timer(variant(timer)));
+        }
+        let (Action::Deliver(sent) | Action::Forge(sent)) = action else {
+            return None;
+        };
+        Some(match sent.notice {
+            Some(_) => Self::Notice,
+            None => Self::Message(variant(&sent.message)),
+        })
+    }
+}
+
+impl fmt::Display for Growth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let named = |noun: &str, name: &str| match name {
+            "" => format!("a {noun}"),
+            name => format!("the {noun} `{name}`"),
+        };
+        let (input, advice) = match &self.input {
+            Repeated::Timer(name) => (
+                named("timer", name) + " fires",
+                "Bound that timer with `.timers_fire_if(..)`",
+            ),
+            Repeated::Message(name) => (
+                named("message", name) + " arrives",
+                "Ignore repeated messages",
+            ),
+            Repeated::Notice => (
+                "a node gets the notice of a broken connection".to_owned(),
+                "While a cut lasts or a node is down, each resend may break the connection again. \
+                 Leave the state the same after each",
+            ),
+        };
+        write!(
+            f,
+            "`{}` only grows, as {input} again and again. {advice}, or limit the search with \
+             `.within(..)`.",
+            self.fields.join("`, `")
+        )
+    }
+}
+
+/// Looks for fields that grow without bound. Returns `None` if a few random walks find none, which
+/// does not prove that the world is finite.
+pub fn growth(world: &AnyWorld) -> Option<Growth> {
+    (0..2 * DELAYS).find_map(|seed| walk(world, seed))
+}
+
+/// Takes one walk, and finds the fields that grew from each sample to the next. Returns `None` if
+/// there are none, or if the walk ends early.
+fn walk(world: &AnyWorld, seed: u64) -> Option<Growth> {
+    let mut rng = Rng::with_seed(seed);
+    let mut state = world.initial();
+    let mut growing: Option<Sizes> = None;
+    let mut last_steps = Vec::new();
+    for step in 1..=SAMPLES * STEPS {
+        let mut actions = world.actions(&state);
+        rng.shuffle(&mut actions);
+        actions.sort_by_cached_key(|action| reluctance(seed, action.plain()));
+        let mut successors = actions
+            .iter()
+            .filter_map(|action| Some((action, world.apply(&state, action)?)));
+        let (action, next) = successors.find(|(_, next)| world.is_within_boundary(next))?;
+        let before = std::mem::replace(&mut state, next);
+        if step > (SAMPLES - 1) * STEPS
+            && let Some(input) = Repeated::of(action.plain())
+        {
+            last_steps.push((input, [before, state.clone()]));
+        }
+        if step % 4 == 0 && TEXT_BYTES_MAX < format!("{state:?}").len() {
+            return None;
+        }
+        if step % STEPS == 0 {
+            let mut sizes = sizes(&state);
+            if let Some(before) = growing {
+                sizes.retain(|path, size| before.get(path).is_some_and(|before| before < size));
+            }
+            growing = Some(sizes);
+        }
+    }
+    let fields = innermost(&growing?);
+    let input = cause(&fields, last_steps)?;
+    Some(Growth { fields, input })
+}
+
+/// Ranks an action in the walk with this seed. A walk takes one of those that rank lowest.
+fn reluctance(seed: u64, action: &Action) -> u8 {
+    // A connection breaks again and again only while a cut lasts or a node is down.
+    let faults_last = seed >= DELAYS;
+    if faults_last && matches!(action, Action::Heal | Action::Restart { .. }) {
+        return 2;
+    }
+    let Action::Deliver(sent) = action else {
+        return 0;
     };
+    // Ballots grow only while nothing is decided, so some walks must starve the protocol of
+    // messages. One delays no messages, one delays all, and every other delays about a third of the
+    // kinds of messages.
+    u8::from(match seed % DELAYS {
+        0 => false,
+        1 => true,
+        _ => fingerprint(&(seed, variant(&sent.message))).is_multiple_of(3),
+    })
+}
+
+/// The fields among `sizes` that enclose no other. Kinds of messages count only if no field does.
+fn innermost(sizes: &Sizes) -> Vec<String> {
     let is_innermost = |path: &&String| {
         !sizes
             .keys()
@@ -48,40 +174,22 @@ pub fn growing_fields(world: &AnyWorld) -> Vec<String> {
     if fields.is_empty() { messages } else { fields }
 }
 
-/// Takes one walk, and returns the fields that grew from each sample to the next. Returns `None` if
-/// the walk ends early.
-fn walk(world: &AnyWorld, seed: u64) -> Option<Sizes> {
-    let mut rng = Rng::with_seed(seed);
-    let mut state = world.initial();
-    let mut growing: Option<Sizes> = None;
-    for step in 1..=SAMPLES * STEPS {
-        let mut actions = world.actions(&state);
-        rng.shuffle(&mut actions);
-        // Ballots grow only while nothing is decided, so some walks must starve the protocol of
-        // messages. Seed 0 delays no messages, seed 1 delays all, and every other seed delays about
-        // a third of the kinds of messages.
-        actions.sort_by_cached_key(|action| {
-            let Action::Deliver(sent) = action.plain() else {
-                return false;
-            };
-            seed == 1 || seed > 1 && fingerprint(&(seed, variant(&sent.message))).is_multiple_of(3)
-        });
-        let mut successors = actions
-            .iter()
-            .filter_map(|action| world.apply(&state, action));
-        state = successors.find(|next| world.is_within_boundary(next))?;
-        if step % 4 == 0 && TEXT_BYTES_MAX < format!("{state:?}").len() {
-            return None;
-        }
-        if step % STEPS == 0 {
-            let mut sizes = sizes(&state);
-            if let Some(before) = growing {
-                sizes.retain(|path, size| before.get(path).is_some_and(|before| before < size));
-            }
-            growing = Some(sizes);
-        }
+/// The kind of input whose steps enlarge the `fields` most often. Each step comes with the states
+/// before and after it.
+fn cause(fields: &[String], steps: Vec<(Repeated, [WorldState; 2])>) -> Option<Repeated> {
+    if fields.is_empty() {
+        return None;
     }
-    growing
+    let size = |state: WorldState| -> u128 {
+        let sizes = sizes(&state);
+        fields.iter().filter_map(|field| sizes.get(field)).sum()
+    };
+    let mut times: BTreeMap<Repeated, usize> = BTreeMap::new();
+    for (input, [before, after]) in steps {
+        *times.entry(input).or_default() += usize::from(size(before) < size(after));
+    }
+    let most = times.into_iter().max_by_key(|(_, times)| *times);
+    most.map(|(input, _)| input)
 }
 
 fn sizes(state: &WorldState) -> Sizes {

@@ -13,7 +13,7 @@ use crate::cli::interrupt::unless;
 use crate::cli::progress;
 use crate::engine::Progress;
 use crate::error::CheckError;
-use crate::report::growth::growing_fields;
+use crate::report::growth::growth;
 use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
 
@@ -105,15 +105,7 @@ fn run_one(
 const LONG: Duration = Duration::from_secs(3);
 
 fn warn_of_growth(world: &AnyWorld, bar: &ProgressBar) {
-    let name = world.name();
-    let fields = growing_fields(world).join("`, `");
-    if !fields.is_empty() {
-        bar.suspend(|| {
-            eprintln!("    {name} may have no end: `{fields}` only grows.");
-            eprintln!(
-                "    Ignore repeated messages, or bound it with `.timers_fire_if(..)` or \
-                 `.within(..)`."
-            );
-        });
+    if let Some(growth) = growth(world) {
+        bar.suspend(|| eprintln!("    {} may have no end: {growth}", world.name()));
     }
 }
