@@ -10,6 +10,7 @@ mod histories;
 mod lasting_cuts;
 mod liveness;
 mod mistakes;
+mod named_faults;
 mod order;
 mod own_protocol;
 mod processes;
