@@ -375,6 +375,9 @@ struct Schedule<'a> {
     now: Duration,
     due: Vec<DueTimer>,
     in_flight: VecDeque<Shared<AnyEnvelope>>,
+    /// The number of messages at the front of `in_flight` that are older than the quiet suffix. No
+    /// connection breaks later, so only these can be notices.
+    inherited: usize,
     /// The new call that must be served after the goal is reached. `None` until that phase begins.
     new_call: Option<&'a NewCall>,
     is_served: bool,
@@ -418,6 +421,7 @@ impl<'a> Schedule<'a> {
             state: state.clone().without_messages(),
             now: Duration::ZERO,
             due: Vec::new(),
+            inherited: in_flight.len(),
             in_flight: in_flight.into(),
             new_call: None,
             is_served: false,
@@ -718,7 +722,10 @@ impl<'a> Schedule<'a> {
         let cut = self.plan.cut.as_ref();
         let passes = |to| !cut.is_some_and(|cut| cut.blocks(id, to));
         for sent in effect.sent.iter().filter(|envelope| passes(envelope.to)) {
-            if !self.world.is_unaware(&self.in_flight, sent) {
+            if !self
+                .world
+                .is_unaware(self.in_flight.range(..self.inherited), sent)
+            {
                 self.in_flight.push_back(sent.clone());
             }
         }
@@ -756,6 +763,7 @@ impl<'a> Schedule<'a> {
                 break;
             }
             let delivery = self.in_flight.pop_front().map(Action::Deliver);
+            self.inherited = self.inherited.saturating_sub(1);
             if let Some(action) = delivery.or_else(|| self.next_call()) {
                 self.act(&action);
             } else if self.call_again().is_none() {

@@ -327,6 +327,9 @@ struct Schedule<'w> {
     in_flight: Vec<u32>,
     /// The number of messages at the front of `in_flight` that have arrived.
     delivered: usize,
+    /// The number of messages at the front of `in_flight` that can be notices, because they are
+    /// older than the quiet suffix.
+    inherited: usize,
     /// The timers that are set, in no particular order.
     due: Vec<DueTimer>,
     failed: bool,
@@ -365,6 +368,7 @@ impl<'w> QuietSuffixes<'w> {
             recorded: None,
             in_flight: Vec::new(),
             delivered: 0,
+            inherited: 0,
             due: Vec::new(),
             failed: false,
             down: 0,
@@ -448,6 +452,7 @@ impl<'w> QuietSuffixes<'w> {
             let arriving: SmallVec<[u32; 32]> = arriving.collect();
             space.register(Origin::Initial);
             // These messages are older than those that the restarted nodes have just sent.
+            self.schedule.inherited = arriving.len();
             self.schedule.in_flight.splice(..0, arriving);
             self.follow(space)
         })
@@ -787,6 +792,7 @@ impl Schedule<'_> {
     fn begin(&mut self, space: &mut Space<'_>, stay_down: NodeSet) {
         self.in_flight.clear();
         self.delivered = 0;
+        self.inherited = 0;
         self.due.clear();
         self.failed = false;
         self.attempts = Attempts::default();
@@ -1018,7 +1024,8 @@ impl Schedule<'_> {
                     && space.ends(*it) == (to, from)
             };
             let is_cut = self.barrier.as_ref().is_some_and(|it| it.blocks(from, to));
-            if !is_cut && !self.in_flight[self.delivered..].iter().any(is_pending) {
+            let inherited = &self.in_flight[self.delivered.min(self.inherited)..self.inherited];
+            if !is_cut && !inherited.iter().any(is_pending) {
                 self.in_flight.push(envelope);
             }
         }
@@ -1040,6 +1047,7 @@ impl Schedule<'_> {
             } else if !self.plan.has_calls || self.call(space).is_none() {
                 self.in_flight.clear();
                 self.delivered = 0;
+                self.inherited = 0;
                 return true;
             }
         }
