@@ -5,7 +5,8 @@ use std::path::Path;
 use std::process::ExitCode;
 use std::time::Instant;
 
-use crate::prover::{Effort, GuardReport, Verdict};
+use crate::prover::Effort;
+use crate::report::{GuardReport, Verdict};
 use crate::source::SpecificationError;
 use crate::specification::{ReadError, Specification};
 
@@ -121,7 +122,8 @@ impl Prove {
         let (obligations, runs) = (report.obligations, report.runs);
         writeln!(
             out,
-            "{name:width$}  {obligations:>4} obligations  {runs:>2} runs  {seconds:>5.2} s  {report}"
+            "{name:width$}  {obligations:>4} obligations  {runs:>2} runs  {seconds:>5.2} s  \
+             {report}"
         )?;
         if self.runs {
             for run in specification.runs()? {

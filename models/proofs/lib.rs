@@ -62,16 +62,17 @@ mod logic;
 mod prover;
 #[cfg(feature = "refinement")]
 mod refinement;
+mod report;
 mod runs;
 mod source;
 mod specification;
 
-pub use prover::{Cause, Counterexample, Effort, Failure, GuardReport, Report, Verdict};
+pub use prover::Effort;
 #[cfg(feature = "refinement")]
 pub use refinement::{
     Abstraction, Argument, Arguments, Quorum, Refinement, Suggestions, Trusted, Value, View,
     hashed, pair,
 };
-pub use runs::Run;
+pub use report::{Cause, Counterexample, Failure, GuardReport, Report, Run, Verdict};
 pub use source::SpecificationError;
 pub use specification::{ReadError, Specification};

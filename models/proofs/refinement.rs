@@ -32,7 +32,7 @@ use quorate_checker_core::refinement::{Conclusion, Oracle, StateRef, Step};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::logic::{SortId, System};
-use crate::prover::Verdict;
+use crate::report::Verdict;
 use crate::specification::Specification;
 use evaluation::{Evaluator, Immutables};
 pub use ledger::Trusted;

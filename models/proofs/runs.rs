@@ -1,7 +1,7 @@
 //! Runs of a specification in small clusters. They tell what an induction cannot.
 //!
-//! - An induction also succeeds if nothing can ever happen. So a proof needs runs as *evidence*: one
-//!   for each action, and one for each premise of a promise.
+//! - An induction also succeeds if nothing can ever happen. So a proof needs runs as *evidence*:
+//!   one for each action, and one for each premise of a promise.
 //! - An induction fails in the same way for a wrong protocol and for a weak invariant. A run that
 //!   breaks a promise or an invariant tells them apart.
 //!
@@ -26,10 +26,8 @@ mod transitions;
 mod wording;
 mod written;
 
-use std::fmt;
-
 use crate::logic::{System, WrittenRun};
-use crate::prover::{Cause, Failure};
+use crate::report::{Cause, Failure, Run};
 use crate::source::Source;
 use goals::Goal;
 use search::{Purpose, Search, Shape};
@@ -62,7 +60,8 @@ const FOR_BUGS: [Shape; 6] = [
     shape(4, 2, 3, true),
 ];
 
-/// Instances in which random runs would get lost. They are tried last, if the proof has written runs.
+/// Instances in which random runs would get lost. They are tried last, if the proof has written
+/// runs.
 const FOR_WRITTEN_RUNS: [Shape; 3] = [
     shape(3, 2, 5, true),
     shape(3, 2, 7, true),
@@ -72,25 +71,6 @@ const FOR_WRITTEN_RUNS: [Shape; 3] = [
 fn shapes(system: &System, first: &[Shape]) -> Vec<Shape> {
     let last = FOR_WRITTEN_RUNS.iter().filter(|_| !system.runs.is_empty());
     first.iter().chain(last).copied().collect()
-}
-
-/// A sequence of actions from the initial state of a small cluster. Prints as the cluster, each step
-/// with its effects, and what holds at the end.
-#[derive(Clone, Debug)]
-pub struct Run {
-    /// The name of the action, the promise or the invariant that the run was sought for.
-    pub about: String,
-    /// The name of each sort, with the number of its members.
-    pub sizes: Vec<(String, usize)>,
-    /// The name of each step's action, with its arguments. The members of a sort count from 0.
-    pub steps: Vec<(String, Vec<usize>)>,
-    text: String,
-}
-
-impl fmt::Display for Run {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
 }
 
 /// True if a small cluster satisfies the axioms, and has a quorum of each kind.
@@ -208,8 +188,8 @@ impl<'a> Evidence<'a> {
                 }
                 None => {
                     "No cluster of two to seven nodes was found that satisfies the axioms and has\n\
-                         nodes of each kind, such as honest and faulty ones. Weaken the axioms that\n\
-                         demand more nodes: the proof then covers more clusters."
+                         nodes of each kind, such as honest and faulty ones. Weaken the axioms\n\
+                         that demand more nodes: the proof then covers more clusters."
                 }
             };
             return vec![Failure::new(
@@ -245,7 +225,8 @@ impl<'a> Evidence<'a> {
 
     fn missing_run(&self, goal: &Goal) -> Option<Failure> {
         let remedy = "If the specification is right, the run is too deep or too large for a \
-                      random search.\nName its steps in the proof: `run [NAME] ACTION, ACTION, ..`.";
+                      random search.\nName its steps in the proof: \
+                      `run [NAME] ACTION, ACTION, ..`.";
         let (step, formula, headline, finding) = match goal {
             Goal::Action(action) => {
                 let name = &self.system.actions[*action].name;

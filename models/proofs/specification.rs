@@ -7,10 +7,11 @@ use std::sync::OnceLock;
 
 use crate::language;
 use crate::logic::System;
-use crate::prover::{Effort, GuardReport, Prover, Report};
+use crate::prover::{Effort, Prover};
 #[cfg(feature = "refinement")]
 use crate::refinement::program::Program;
-use crate::runs::{Evidence, Run};
+use crate::report::{GuardReport, Report, Run};
+use crate::runs::Evidence;
 use crate::source::{Source, SpecificationError};
 
 /// Embeds the files `NAME.spec` and `NAME.proof` as a [`Specification`]. The files must stand in

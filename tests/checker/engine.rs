@@ -103,6 +103,7 @@ pub(crate) fn facts(outcome: &Outcome) -> String {
         elapsed: _,
         sizes: _,
         coverage,
+        without_effect,
         bytes: _,
         findings,
         verdict,
@@ -113,7 +114,9 @@ pub(crate) fn facts(outcome: &Outcome) -> String {
     let coverage: Vec<_> = fired.collect();
     let counts = (unique, generated, depth, cut_off, waiting);
     let results = (coverage, unknown_receivers, findings, verdict, trace);
-    format!("{counts:?} {results:?}")
+    // A search that stops early has seen other states with each number of workers.
+    let idle = (*verdict == Verdict::Exhausted).then_some(without_effect);
+    format!("{counts:?} {results:?} {idle:?}")
 }
 
 fn violated_world() -> AnyWorld {

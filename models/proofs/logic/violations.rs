@@ -11,8 +11,8 @@ pub(crate) struct Violation {
 }
 
 impl Violation {
-    /// One violation for each conclusion. For example, `A -> B & !C` is broken by `A` and `!B`, or by
-    /// `A` and `C`.
+    /// One violation for each conclusion. For example, `A -> B & !C` is broken by `A` and `!B`, or
+    /// by `A` and `C`.
     pub(crate) fn all_of(promise: &Formula) -> Vec<Self> {
         let mut found = Vec::new();
         Self::default().extend(promise, &mut found);
@@ -78,8 +78,8 @@ impl System {
         })
     }
 
-    /// The condition that an action does something: that one of its assignments and `emit`s applies.
-    /// Ghosts and alarms do not count. True for an action that has nothing else.
+    /// The condition that an action does something: that one of its assignments and `emit`s
+    /// applies. Ghosts and alarms do not count. True for an action that has nothing else.
     pub(crate) fn has_effect(&self, action: &Action) -> Formula {
         let is_ghost = |it: &Update| self.vocabulary.symbols[it.symbol].kind == Kind::Ghost;
         let updates = action.updates.iter();

@@ -1,32 +1,17 @@
 //! Shows a counterexample to induction as small tables: one for each node, and three for the rest.
 
 use std::collections::BTreeSet;
-use std::fmt;
 
 use super::flat::Flat;
 use super::lowering::Theory;
 use super::obligations::Obligation;
 use super::structure::Structure;
 use crate::logic::{Kind, NODE, SortId, SymbolId, VariableId};
+use crate::report::Counterexample;
 use crate::source::Source;
 
 /// The width at which a cell of a table is wrapped.
 const CELL_WIDTH: usize = 38;
-
-/// A state that satisfies the invariants, and a step from it that breaks one. The state need not be
-/// reachable. Each sort is as small as the prover could make it.
-#[derive(Clone, Debug)]
-pub struct Counterexample {
-    /// The name of each sort, with the number of its members.
-    pub sizes: Vec<(String, usize)>,
-    text: String,
-}
-
-impl fmt::Display for Counterexample {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
-    }
-}
 
 type Rows = BTreeSet<Vec<usize>>;
 

@@ -7,11 +7,12 @@ use std::rc::Rc;
 
 use super::flat::Flat;
 use super::lowering::Lowering;
-use super::{Cause, Failure, Prover, obligations, solver};
+use super::{Prover, obligations, solver};
 use crate::logic::{
     Action, Binder, Comparison, Formula, Invariant, Kind, NODE, Quorum, SortId, SymbolId, Term,
     Update, Violation,
 };
+use crate::report::{Cause, Failure};
 
 /// A limit that the axioms set on the size of a sort is noticed if it is less than this.
 const MEMBERS_TRIED: usize = 7;
@@ -95,8 +96,8 @@ impl<'a, 'p> Vacuity<'a, 'p> {
         let cause = Cause::Vacuous {
             headline: format!("the axioms allow only one `{name}`"),
             advice: "A second member breaks some axiom, so the proof says nothing about two.\n\
-                     An axiom holds for all values of its variables, also for equal ones: look for a\n\
-                     missing case, such as `A = B`."
+                     An axiom holds for all values of its variables, also for equal ones: look\n\
+                     for a missing case, such as `A = B`."
                 .into(),
         };
         Failure::new("axioms", name, cause)
@@ -170,14 +171,15 @@ impl<'a, 'p> Vacuity<'a, 'p> {
         );
         let binder = Binder::Members(Quorum { kind, arguments });
         let name = &quorum.name;
-        self.is_impossible(&is_absentee.negated().quantified(binder, vec![member])).then(|| {
-            let headline = format!("the axioms make each `{name}` the set of all nodes");
-            let advice = format!(
-                "The proof is only about clusters in which a `{name}` can do without no node. If this \
-                 is\nmeant, write `forall M.` for `{name} M.`, and remove the quorum."
-            );
-            Failure::new("axioms", name, Cause::Vacuous { headline, advice })
-        })
+        self.is_impossible(&is_absentee.negated().quantified(binder, vec![member]))
+            .then(|| {
+                let headline = format!("the axioms make each `{name}` the set of all nodes");
+                let advice = format!(
+                    "The proof is only about clusters in which a `{name}` cannot spare a node.\n\
+                 If this is meant, write `forall M.` for `{name} M.`, and remove the quorum."
+                );
+                Failure::new("axioms", name, Cause::Vacuous { headline, advice })
+            })
     }
 
     fn impossible_action(&mut self, action: &Action) -> Option<Failure> {
@@ -228,8 +230,8 @@ impl<'a, 'p> Vacuity<'a, 'p> {
             (
                 format!("`{name}` speaks of `{symbol}`, which no action changes"),
                 format!(
-                    "Assign or emit `{symbol}` in the action in which it happens. If it is never to \
-                     change,\ndeclare it `immutable`."
+                    "Assign or emit `{symbol}` in the action in which it happens.\n\
+                     If it is never to change, declare it `immutable`."
                 ),
             )
         } else if let Some(case) = cases.find(|it| self.is_impossible(it)) {
@@ -240,8 +242,8 @@ impl<'a, 'p> Vacuity<'a, 'p> {
             };
             let remedy = format!(
                 "It forbids this, but no state that the axioms allow is like that anyway:\n    {}\n\
-                 Look for a variable that stands in the place of another, or for an axiom that says \
-                 too much.",
+                 Look for a variable that stands in the place of another, or for an axiom that \
+                 says too much.",
                 system.text(&case)
             );
             (format!("{what}`{name}` cannot be false"), remedy)

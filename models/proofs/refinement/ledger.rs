@@ -219,7 +219,7 @@ impl Ledger {
             sent.iter().any(|claims| !claims.iter().any(covers))
         })?;
         let sorts = symbols[*id].columns.iter().map(|column| column.sort);
-        Some(show_atom(&symbols[*id].name, sorts, row))
+        Some(self.show_atom(&symbols[*id].name, sorts, row))
     }
 
     /// Notes which facts of the safety properties a step claims.
@@ -284,14 +284,28 @@ impl Ledger {
         columns.map(|column| column.sort).collect()
     }
 
+    fn show_atom(&self, name: &str, sorts: impl Iterator<Item = SortId>, row: &[Value]) -> String {
+        if row.is_empty() {
+            return format!("`{name}`");
+        }
+        let cells = sorts
+            .zip(row)
+            .map(|(sort, value)| show(&self.system.vocabulary, sort, *value));
+        format!("`{name}({})`", cells.collect::<Vec<_>>().join(", "))
+    }
+
     fn describe(&self, answer: &Answer) -> String {
         let sorts = self.sorts_of(answer);
         let meaning = match &answer.meaning {
             Meaning::Quorum(quorum) => quorum.describe(),
             Meaning::Truth(truth) => truth.to_string(),
-            Meaning::Result(result) => show(sorts[answer.arguments.len()], *result),
+            Meaning::Result(result) => show(
+                &self.system.vocabulary,
+                sorts[answer.arguments.len()],
+                *result,
+            ),
         };
-        let atom = show_atom(&answer.name, sorts.into_iter(), &answer.arguments);
+        let atom = self.show_atom(&answer.name, sorts.into_iter(), &answer.arguments);
         format!("{atom} is {meaning} in a step of {}", answer.node)
     }
 
@@ -366,14 +380,6 @@ impl Ledger {
         }
         Ok(())
     }
-}
-
-fn show_atom(name: &str, sorts: impl Iterator<Item = SortId>, row: &[Value]) -> String {
-    if row.is_empty() {
-        return format!("`{name}`");
-    }
-    let cells = sorts.zip(row).map(|(sort, value)| show(sort, *value));
-    format!("`{name}({})`", cells.collect::<Vec<_>>().join(", "))
 }
 
 /// Passes on the answers of an abstraction, and records those that steps must agree on.

@@ -27,8 +27,8 @@ impl Axioms {
         Ok(Self { sat })
     }
 
-    /// For each immutable symbol that sorts the nodes into kinds, such as `honest`, the literal that
-    /// it is *mixed*: that not all nodes are of one kind.
+    /// For each immutable symbol that sorts the nodes into kinds, such as `honest`, the literal
+    /// that it is *mixed*: that not all nodes are of one kind.
     fn mixtures(&mut self, instance: &mut Instance<'_>) -> Vec<Lit> {
         let (vocabulary, circuit) = (&instance.system.vocabulary, &mut instance.circuit);
         let mut mixtures = Vec::new();
@@ -101,8 +101,8 @@ impl Axioms {
 
     /// Draws the truth of the immutable atoms and of the quorums. All other atoms are false.
     ///
-    /// There are as many quorums as the axioms allow, since each one allows further runs. Unless the
-    /// cluster `is_realistic`, a quorum is often a single node, which makes runs short.
+    /// There are as many quorums as the axioms allow, since each one allows further runs. Unless
+    /// the cluster `is_realistic`, a quorum is often a single node, which makes runs short.
     pub(super) fn draw(
         &mut self,
         instance: &mut Instance<'_>,

@@ -38,8 +38,8 @@ impl Goal {
                 .filter(|it| it.condition == Formula::TRUE);
             match certain.find_map(|it| system.broken_by(it)) {
                 None => goals.push(Self::Action(index)),
-                // The action only raises an alarm, and must never happen. But each of its guards must
-                // hold at some time.
+                // The action only raises an alarm, and must never happen. But each of its guards
+                // must hold at some time.
                 Some(promise) => {
                     let guards = action.guards.iter().filter(|_| action.guards.len() > 1);
                     goals.extend(guards.map(|it| Self::premise(promise, vec![it.formula.clone()])));
@@ -99,8 +99,8 @@ impl Goal {
 
 /// The conjunctions that must occur for a violation to be worth forbidding.
 ///
-/// `A & B -> C` has the premise `A & B`, and so has `!A | !B | C`. In `!(A & B)` or `A -> !B`, the two
-/// must never occur together, but each of them must occur. `!A` alone has no premise.
+/// `A & B -> C` has the premise `A & B`, and so has `!A | !B | C`. In `!(A & B)` or `A -> !B`, the
+/// two must never occur together, but each of them must occur. `!A` alone has no premise.
 fn premises(system: &System, violation: &Violation) -> Vec<Vec<Formula>> {
     let parts = violation.parts();
     // Atoms begin as false, so it is the true ones that have to be brought about.

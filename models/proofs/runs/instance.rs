@@ -251,7 +251,8 @@ impl<'a> Instance<'a> {
 
     /// True if any quorums of these kinds share a node for which the `truths` hold.
     fn meet(&mut self, quorums: &[Quorum], truths: &[Bit]) -> Result<Bit, TooLarge> {
-        // For each set of nodes, whether it is the intersection of some quorums of the kinds so far.
+        // For each set of nodes, whether it is the intersection of some quorums of the kinds so
+        // far.
         let mut is_common = self.sets(&quorums[0])?;
         for quorum in &quorums[1..] {
             let is_quorum = self.sets(quorum)?;

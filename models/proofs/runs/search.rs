@@ -129,7 +129,8 @@ impl<'a> Search<'a> {
         Some((model, trace))
     }
 
-    /// Tries instances of these shapes until the search `is_done`. One that is too large is skipped.
+    /// Tries instances of these shapes until the search `is_done`. One that is too large is
+    /// skipped.
     pub(super) fn explore(&mut self, shapes: &[Shape], is_done: &dyn Fn(&Self) -> bool) {
         for shape in shapes {
             if is_done(self) {

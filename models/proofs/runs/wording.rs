@@ -1,12 +1,12 @@
 //! Tells a run: the cluster, the steps with their effects, and what holds at the end.
 
-use super::Run;
 use super::circuit::{Bit, Lanes, in_all_lanes, of_lane};
 use super::goals::Goal;
 use super::instance::{Table, members};
 use super::search::Model;
 use super::transitions::{Move, Trace};
 use crate::logic::{Extent, Formula, Kind, NODE, SortId, Symbol, SymbolId, VariableId};
+use crate::report::Run;
 use crate::source::Source;
 
 /// The width at which a list is wrapped.

@@ -100,7 +100,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// Declares that the world's one node simulates a whole cluster, as a
     /// [`TimedCluster`](crate::world::timed::TimedCluster) does. The verdict then prints `words`,
-    /// which give the cluster's size and faults, instead of those of that node.
+    /// which give the cluster's size and faults, instead of those of that node. A world that
+    /// hands its messages over by itself, as that of a library's replicas does, says so here too.
     #[must_use]
     pub fn simulates(self, words: &str) -> Self {
         self.with(|world| world.simulated = Some(words.to_owned()))

@@ -1,0 +1,246 @@
+//! The verdict on a specification, with the reasons for it.
+
+use std::fmt;
+
+/// The result of a proof.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Verdict {
+    /// Every safety property holds in every reachable state, for sorts of any size that the axioms
+    /// allow. And runs show that each action happens, and that each promise says something.
+    Proved,
+    /// A run breaks a safety property.
+    Unsafe,
+    /// A run breaks another invariant. No run was found that breaks a safety property.
+    FalseInvariant,
+    /// Some step breaks an invariant, but no run was found that does. The step may begin in a state
+    /// that is not reachable, so the specification may be safe all the same.
+    NotProved,
+    /// The promises hold, but perhaps only because the axioms allow too little, an action never
+    /// happens, or a promise says nothing.
+    Vacuous,
+    /// The prover found neither a proof nor a counterexample within its limits.
+    GaveUp,
+}
+
+impl fmt::Display for Verdict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Proved => "PROVED",
+            Self::Unsafe => "UNSAFE",
+            Self::FalseInvariant => "FALSE INVARIANT",
+            Self::NotProved => "NOT PROVED",
+            Self::Vacuous => "VACUOUS",
+            Self::GaveUp => "GAVE UP",
+        })
+    }
+}
+
+/// The result of trying all proof obligations of a specification. Prints as the verdict, a list of
+/// the failures, and the first of them in full.
+#[derive(Clone, Debug)]
+pub struct Report {
+    /// The names of the safety properties.
+    pub safety: Vec<String>,
+    /// The number of obligations: one for each lemma, and one for each invariant and each step that
+    /// could change its truth.
+    pub obligations: usize,
+    /// The number of runs which show that the proof is not vacuous. None are sought unless all
+    /// obligations are proved.
+    pub runs: usize,
+    /// The sorts whose size the axioms limit to six members or fewer, each with that limit.
+    pub limited_sorts: Vec<(String, usize)>,
+    /// The reasons why the verdict is not PROVED. If a run breaks a promise or an invariant, the
+    /// obligations that fail are left out.
+    pub failures: Vec<Failure>,
+}
+
+/// One reason why a specification is not proved.
+#[derive(Clone, Debug)]
+pub struct Failure {
+    /// The name of an action, `init` for the initial state, `axioms`, `promises` or `runs`.
+    pub step: String,
+    /// The name of the invariant or the lemma, or a word for what was to be shown.
+    pub formula: String,
+    /// The reason why there is no proof.
+    pub cause: Cause,
+}
+
+/// The kind of a failure, with what shows it.
+#[derive(Clone, Debug)]
+pub enum Cause {
+    /// A run breaks a safety property.
+    Unsafe(Run),
+    /// A run breaks another invariant.
+    FalseInvariant(Run),
+    /// An obligation is false.
+    Counterexample(Counterexample),
+    /// No structure satisfies the axioms and has a quorum of each kind. Anything would follow.
+    Contradiction,
+    /// Some part of the specification says nothing, or no run shows that it says something.
+    Vacuous {
+        /// The finding, in one clause.
+        headline: String,
+        /// The part of the text that it concerns, and what to do.
+        advice: String,
+    },
+    /// The prover reached one of its limits. The text says what to try.
+    GaveUp(String),
+}
+
+impl Report {
+    /// The verdict. One counterexample outweighs any number of searches that gave up.
+    pub fn verdict(&self) -> Verdict {
+        self.gravest().map_or(Verdict::Proved, Failure::verdict)
+    }
+
+    fn gravest(&self) -> Option<&Failure> {
+        let decided = self.failures.iter().find(|it| !it.is_undecided());
+        decided.or(self.failures.first())
+    }
+}
+
+impl Failure {
+    pub(crate) fn new(step: &str, formula: &str, cause: Cause) -> Self {
+        let (step, formula) = (step.into(), formula.into());
+        Self {
+            step,
+            formula,
+            cause,
+        }
+    }
+
+    fn verdict(&self) -> Verdict {
+        match self.cause {
+            Cause::Unsafe(_) => Verdict::Unsafe,
+            Cause::FalseInvariant(_) => Verdict::FalseInvariant,
+            Cause::Counterexample(_) => Verdict::NotProved,
+            Cause::Contradiction | Cause::Vacuous { .. } => Verdict::Vacuous,
+            Cause::GaveUp(_) => Verdict::GaveUp,
+        }
+    }
+
+    pub(crate) fn is_undecided(&self) -> bool {
+        matches!(self.cause, Cause::GaveUp(_))
+    }
+
+    /// The failure in one clause.
+    pub fn headline(&self) -> String {
+        let Self {
+            step,
+            formula,
+            cause,
+        } = self;
+        match cause {
+            Cause::Unsafe(run) | Cause::FalseInvariant(run) => match run.steps.len() {
+                0 => format!("the initial state breaks `{formula}`"),
+                1 => format!("a run of one step breaks `{formula}`"),
+                count => format!("a run of {count} steps breaks `{formula}`"),
+            },
+            Cause::Vacuous { headline, .. } => headline.clone(),
+            Cause::Counterexample(_) => format!("`{step}` breaks `{formula}`"),
+            Cause::Contradiction => "the axioms contradict each other".into(),
+            Cause::GaveUp(_) if step == "axioms" => "undecided: whether the axioms can hold".into(),
+            Cause::GaveUp(_) if step == "runs" => "undecided: whether anything can happen".into(),
+            Cause::GaveUp(_) => format!("undecided: `{formula}` for `{step}`"),
+        }
+    }
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.cause {
+            Cause::Unsafe(run) => write!(
+                f,
+                "{run}\n\nNo invariant can help. Correct an action, an axiom or the promise."
+            ),
+            Cause::FalseInvariant(run) => write!(
+                f,
+                "{run}\n\nNo run was found that breaks a promise. If this run is as it should be, \
+                 weaken the\ninvariant. If not, correct the action that goes wrong."
+            ),
+            Cause::Counterexample(counterexample) => counterexample.fmt(f),
+            Cause::Contradiction => f.write_str(
+                "No cluster with a quorum of each kind satisfies all axioms, so a proof would say \
+                 nothing. Remove axioms until this message goes away.",
+            ),
+            Cause::Vacuous { advice, .. } | Cause::GaveUp(advice) => f.write_str(advice),
+        }
+    }
+}
+
+impl fmt::Display for Report {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Some(first) = self.gravest() else {
+            let limits = self.limited_sorts.iter();
+            let limits = limits.map(|(sort, limit)| format!("at most {limit} of `{sort}`"));
+            let sizes = match limits.collect::<Vec<_>>().join(" and ").as_str() {
+                "" => "any size".to_owned(),
+                limits => format!("{limits}, as the axioms allow no more"),
+            };
+            return write!(f, "PROVED for {sizes}: {}", self.safety.join(", "));
+        };
+        write!(f, "{}", self.verdict())?;
+        if self.verdict() == Verdict::NotProved {
+            write!(f, ": not inductive, and no run was found")?;
+        }
+        writeln!(f)?;
+        for failure in &self.failures {
+            writeln!(f, "  - {}", failure.headline())?;
+        }
+        write!(f, "\n{first}")
+    }
+}
+
+/// A guard of an action, and whether the proof needs it.
+#[derive(Clone, Debug)]
+pub struct GuardReport {
+    /// The name of the action.
+    pub action: String,
+    /// The text of the guard.
+    pub guard: String,
+    /// The first obligation that fails without the guard, or `None` if the proof still succeeds.
+    pub failure: Option<Failure>,
+    /// The reason that the proof gives by `unneeded`, if it gives one.
+    pub excuse: Option<String>,
+}
+
+impl GuardReport {
+    /// True if the guard is either needed or excused, and not both.
+    pub fn is_accounted_for(&self) -> bool {
+        self.failure.is_some() != self.excuse.is_some()
+    }
+}
+
+/// A state that satisfies the invariants, and a step from it that breaks one. The state need not be
+/// reachable. Each sort is as small as the prover could make it.
+#[derive(Clone, Debug)]
+pub struct Counterexample {
+    /// The name of each sort, with the number of its members.
+    pub sizes: Vec<(String, usize)>,
+    pub(crate) text: String,
+}
+
+impl fmt::Display for Counterexample {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
+
+/// A sequence of actions from the initial state of a small cluster. Prints as the cluster, each
+/// step with its effects, and what holds at the end.
+#[derive(Clone, Debug)]
+pub struct Run {
+    /// The name of the action, the promise or the invariant that the run was sought for.
+    pub about: String,
+    /// The name of each sort, with the number of its members.
+    pub sizes: Vec<(String, usize)>,
+    /// The name of each step's action, with its arguments. The members of a sort count from 0.
+    pub steps: Vec<(String, Vec<usize>)>,
+    pub(crate) text: String,
+}
+
+impl fmt::Display for Run {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.text)
+    }
+}
