@@ -436,7 +436,7 @@ fn each_part_of_a_promise_must_be_able_to_fail() {
 fn an_action_that_raises_an_alarm_need_not_happen_but_each_of_its_guards_must() {
     let with_alarm = |second: &str| {
         format!(
-            "{}fact conflict  safety [calm] !conflict
+            "{}fact conflict  safety [agreed] !conflict
             action notice(n, m: node, t: term) {{
                 require leader(n, t) & {second} & n != m
                 emit conflict
@@ -452,7 +452,7 @@ fn an_action_that_raises_an_alarm_need_not_happen_but_each_of_its_guards_must() 
     is_vacuous(
         &with_alarm("vote(m, 0, n)"),
         &proof,
-        "no run was found with a premise of `calm`",
+        "no run was found with a premise of `agreed`",
     );
 }
 

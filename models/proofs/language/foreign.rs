@@ -1,4 +1,4 @@
-//! What users of Ivy, mypyvy, TLA+ and programming languages try, and what to write instead.
+//! The features of Ivy, mypyvy, TLA+ and programming languages that users try, with remedies.
 //!
 //! The table is consulted only for a text that is refused anyway. So it reserves no word: a
 //! specification may declare its own `max` or `set`.

@@ -2,7 +2,7 @@
 
 use super::{Binder, Comparison, Formula, Quorum, System, Term};
 
-/// How tightly a formula binds, from the loosest to the tightest.
+/// The precedence of a formula, from the loosest to the tightest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Level {
     Quantifier,

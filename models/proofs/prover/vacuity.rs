@@ -122,7 +122,8 @@ impl<'a, 'p> Vacuity<'a, 'p> {
         Some(Failure::new("axioms", name, cause))
     }
 
-    /// What the axioms should allow of an immutable symbol, each with words for its absence.
+    /// The cases of an immutable symbol that the axioms should allow, each with words for its
+    /// absence.
     fn expected_cases(&mut self, id: SymbolId) -> Vec<(Formula, String)> {
         let vocabulary = &self.prover.system.vocabulary;
         let symbol = &vocabulary.symbols[id];

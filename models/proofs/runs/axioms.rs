@@ -229,7 +229,7 @@ fn memberships(system: &System) -> BTreeSet<SymbolId> {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cluster {
     Any,
-    /// It has several nodes, and each symbol such as `honest` can be mixed.
+    /// A cluster of several nodes, in which each symbol such as `honest` can be mixed.
     Varied,
 }
 

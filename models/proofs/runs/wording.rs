@@ -154,7 +154,7 @@ impl Model<'_> {
         least.collect()
     }
 
-    /// What a step has changed. Ghosts are left out, except those that the goal speaks of.
+    /// The changes of a step. Ghosts are left out, except those that the goal speaks of.
     fn effects(&self, before: &[bool], after: &[bool], goal: &Goal) -> Vec<String> {
         let system = self.instance.system;
         let mut mentioned = Vec::new();
