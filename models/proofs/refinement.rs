@@ -205,7 +205,7 @@ impl<A: Abstraction> Refinement<A> {
         }
         self.record_messages(ledger, &instances, step)?;
         for abstraction in instances {
-            ledger.adopt(abstraction.instance(), abstraction, step.nodes);
+            ledger.adopt(abstraction.instance(), abstraction, (step.node, step.nodes));
         }
         Ok(())
     }
@@ -284,6 +284,11 @@ impl<A: Abstraction> Refinement<A> {
         }
         if let Some((ledger, _)) = instance.ledger {
             ledger.add_claims(&after);
+            for event in &step.events {
+                let mut view = View::new(instance.system);
+                abstraction.event(event, step, &mut view);
+                ledger.add_event(&view);
+            }
         }
         instance.check(
             &mut before,

@@ -86,6 +86,10 @@ state! {
         KnowsOwnSet,
         MapsNothing,
         ForgetsReply,
+        /// As the last, but the state of the winner claims the same fact.
+        ClaimsOnlyInState,
+        /// As `WinsAlone`, but each node has an instance of its own.
+        WinsInOwnInstance,
     }
     enum Message { Ask, Vote }
     #[derive(Default)]
@@ -96,7 +100,10 @@ state! {
 
 impl Poll {
     fn wins_alone(self) -> bool {
-        matches!(self, Self::WinsAlone | Self::KnowsOwnSet)
+        matches!(
+            self,
+            Self::WinsAlone | Self::KnowsOwnSet | Self::WinsInOwnInstance
+        )
     }
 
     fn count(self, node: &mut Node<Self>, voter: NodeId) {
@@ -173,6 +180,14 @@ impl<const TRUSTS: bool> Abstraction for Meaning<TRUSTS> {
         &[]
     };
 
+    fn instance(&self) -> Value {
+        if self.poll == Poll::WinsInOwnInstance {
+            self.me.0.into()
+        } else {
+            0
+        }
+    }
+
     fn state(&self, state: &StateRef<'_, Self::Machine>, view: &mut View<'_>) {
         if self.poll == Poll::MapsNothing {
             return;
@@ -182,6 +197,9 @@ impl<const TRUSTS: bool> Abstraction for Meaning<TRUSTS> {
         }
         if state.durable.has_won {
             view.local("won", ());
+            if self.poll == Poll::ClaimsOnlyInState {
+                view.fact("elected", self.me);
+            }
         }
         let mut voters = state.volatile.map_or(NodeSet::EMPTY, |it| it.voters);
         if self.poll == Poll::ReadsVotersOfStep && !voters.is_empty() {
@@ -209,7 +227,10 @@ impl<const TRUSTS: bool> Abstraction for Meaning<TRUSTS> {
         _: &Step<'_, Self::Machine>,
         view: &mut View<'_>,
     ) {
-        let is_mapped = !matches!(self.poll, Poll::MapsNothing | Poll::ForgetsReply);
+        let is_mapped = !matches!(
+            self.poll,
+            Poll::MapsNothing | Poll::ForgetsReply | Poll::ClaimsOnlyInState
+        );
         if *answer == Answer::Reply(()) && is_mapped {
             view.fact("elected", self.me);
         }
@@ -396,7 +417,15 @@ fn an_abstraction_that_leaves_out_an_action_or_a_promised_fact_fails() {
     );
     assert_says(
         &mismatch(Poll::ForgetsReply),
-        "since no step claims the promised fact `elected`:",
+        "since no step claims the promised fact `elected`,",
+    );
+    assert_says(
+        &mismatch(Poll::ClaimsOnlyInState),
+        "since no event claims a fact",
+    );
+    assert_says(
+        &mismatch(Poll::WinsInOwnInstance),
+        "since no two nodes share an instance",
     );
 }
 

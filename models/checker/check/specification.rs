@@ -83,5 +83,11 @@ fn clause(part: &Part) -> String {
         Part::Action(name) => format!("no step takes the action `{name}`"),
         Part::Fact(name) => format!("no step claims the promised fact `{name}`"),
         Part::Axiom(name) => format!("no step has values on which to test the axiom `{name}`"),
+        Part::Events => "no event claims a fact, so nothing is promised of any reply".into(),
+        Part::Instances => {
+            "no two nodes share an instance, although `Abstraction::instance` must be the same at \
+             every node"
+                .into()
+        }
     }
 }

@@ -14,6 +14,7 @@ use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::fmt::Debug;
 use std::hash::Hash;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
 
 use foldhash::quality::FixedState;
@@ -105,6 +106,8 @@ struct Interpretation {
     answers: Answers,
     /// The values that steps have used, in the sorts of which axioms speak.
     values: BTreeSet<(SortId, Value)>,
+    /// The nodes that have taken steps in this instance.
+    actors: NodeSet,
     /// The abstraction of some step, with the nodes. It answers what no step has asked.
     first: Option<(Box<dyn Immutables + Send>, NodeSet)>,
 }
@@ -122,6 +125,8 @@ pub(super) struct Ledger {
     pub(super) taken: Marks,
     /// The symbols that some step has claimed, among the [promised](Program::promised) facts.
     claimed: Marks,
+    has_event: AtomicBool,
+    has_event_with_fact: AtomicBool,
     disagreement: OnceLock<String>,
 }
 
@@ -144,6 +149,8 @@ impl Ledger {
             instances: Mutex::default(),
             taken: Marks::new(system.actions.len()),
             claimed: Marks::new(system.vocabulary.symbols.len()),
+            has_event: AtomicBool::new(false),
+            has_event_with_fact: AtomicBool::new(false),
             disagreement: OnceLock::new(),
         }
     }
@@ -231,6 +238,15 @@ impl Ledger {
         }
     }
 
+    /// Notes whether an event says anything. A message or a state may claim the same facts, so
+    /// [`Ledger::add_claims`] would not show that the replies are forgotten.
+    pub(super) fn add_event(&self, view: &View<'_>) {
+        self.has_event.store(true, Ordering::Relaxed);
+        if view.tables().iter().any(|table| table.len() > 0) {
+            self.has_event_with_fact.store(true, Ordering::Relaxed);
+        }
+    }
+
     /// Notes values that a step has used.
     pub(super) fn add_values(&self, instance: Value, values: Vec<(SortId, Value)>) {
         let mut instances = lock(&self.instances);
@@ -260,10 +276,11 @@ impl Ledger {
         &self,
         instance: Value,
         abstraction: impl Immutables + Send + 'static,
-        nodes: NodeSet,
+        (actor, nodes): (NodeId, NodeSet),
     ) {
         let mut instances = lock(&self.instances);
-        let first = &mut instances.entry(instance).or_default().first;
+        let Interpretation { actors, first, .. } = instances.entry(instance).or_default();
+        actors.insert(actor);
         first.get_or_insert_with(|| (Box::new(abstraction), nodes));
     }
 
@@ -339,6 +356,16 @@ impl Ledger {
             if !tested.has(index) && !is_trusted(self.trusted, &axiom.name) {
                 unreached.push(Part::Axiom(axiom.name.clone()));
             }
+        }
+        let is_set = |flag: &AtomicBool| flag.load(Ordering::Relaxed);
+        if is_set(&self.has_event) && !is_set(&self.has_event_with_fact) {
+            unreached.push(Part::Events);
+        }
+        // Nodes are compared only within an instance, so each could have a quorum of its own.
+        let actors: Vec<NodeSet> = lock(&self.instances).values().map(|it| it.actors).collect();
+        let all: NodeSet = actors.iter().copied().flatten().collect();
+        if all.len() > 1 && actors.iter().all(|it| it.len() < 2) {
+            unreached.push(Part::Instances);
         }
         Ok(unreached)
     }

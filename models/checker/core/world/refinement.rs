@@ -133,13 +133,20 @@ pub enum Part {
     Fact(String),
     /// An axiom, which must be tested on some values.
     Axiom(String),
+    /// The events, such as replies. If there are any, some event must claim a fact.
+    Events,
+    /// The instances. If several nodes take steps, two of them must share one.
+    Instances,
 }
 
 impl Part {
-    /// The name in the specification.
+    /// The name in the specification, or else `events` or `instances`.
     pub fn name(&self) -> &str {
-        let (Self::Action(name) | Self::Fact(name) | Self::Axiom(name)) = self;
-        name
+        match self {
+            Self::Action(name) | Self::Fact(name) | Self::Axiom(name) => name,
+            Self::Events => "events",
+            Self::Instances => "instances",
+        }
     }
 }
 
