@@ -25,7 +25,6 @@ use std::iter::{once, repeat_with};
 use std::time::Duration;
 
 use quorate_checker::ghost::NoGhost;
-use quorate_checker::scope::observed;
 use quorate_checker::state::Snapshot;
 
 use crate::{Cluster, Hosted, Library, LibraryWorld, Observer, views};
@@ -52,9 +51,6 @@ pub const EARLY_CLOSE: &str = "a node closes before its messages have arrived";
 pub const CLOSE_ARRIVES: &str = "a node learns that the other has closed";
 /// In some run, as many messages are received as the clients' scripts send before they close.
 pub const ALL_SENT: &str = "every message of the scripts arrives";
-/// A guard against a mistake in the world. It fails the check unless there are exactly two nodes,
-/// and at least one message to send.
-pub const TWO_ENDS: &str = "the world has two nodes and a message";
 
 /// A world with the properties of a reliable channel.
 pub type ChannelWorld<L> = LibraryWorld<L>;
@@ -261,7 +257,7 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
             .flat_map(|script| script.iter().map_while(|call| call.payload()))
             .count();
         if world.len() != 2 || messages == 0 {
-            return world.sometimes(observed(TWO_ENDS), |_| false);
+            return world.mistaken("a channel needs exactly two nodes, and a client that sends");
         }
         world = world
             .always(INTEGRITY, |state| {

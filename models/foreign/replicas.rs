@@ -207,7 +207,7 @@ impl<R: Replica> Replicas<R> {
         let (count, delivery, authors) = (self.count, self.delivery, self.authors);
         let (edits, merges) = (usize::from(self.edits), usize::from(self.merges));
         let (alphabet, repeats) = (self.alphabet.clone(), self.repeats);
-        let bounds = self.bounds();
+        let (bounds, mistake) = (self.bounds(), self.mistake());
         let mut cluster = Cluster::new(count, self).client_at(authors, vec![Call::Edit; edits]);
         if merges > 0 {
             cluster = cluster.client(vec![Call::SendState; merges]);
@@ -231,6 +231,9 @@ impl<R: Replica> Replicas<R> {
                     |content: &R::Content| views(state).any(|(_, view)| view.content != *content);
                 views(state).any(|(_, view)| differs(&view.content))
             });
+        if let Some(advice) = mistake {
+            world = world.mistaken(advice);
+        }
         // Each fault that the verdict names must occur, also if the network has been replaced.
         world = match delivery {
             Delivery::AnyOrder => world.sometimes(OVERTAKING, |state| {
@@ -253,6 +256,19 @@ impl<R: Replica> Replicas<R> {
             });
         }
         world
+    }
+
+    /// The advice for settings under which nothing could be learned of the library.
+    fn mistake(&self) -> Option<&'static str> {
+        if self.alphabet.is_empty() || self.edits == 0 {
+            Some("no edit can be made: give `Replicas::edits` a count and an alphabet")
+        } else if self.delivery == Delivery::StatesOnly && self.merges == 0 {
+            Some("with `Delivery::StatesOnly`, nothing is sent unless you add `.merges(2)`")
+        } else if self.delivery == Delivery::PerAuthor && self.count < 3 {
+            Some("between two replicas `Delivery::PerAuthor` is causal: add a third replica")
+        } else {
+            None
+        }
     }
 
     /// The size and the faults of the world, for its verdict. Loss is not among them: an operation
@@ -299,9 +315,6 @@ impl<R: Replica> Replicas<R> {
     }
 
     fn make_edit(&self, core: &mut Core<R>, io: &mut Io<Self>) -> Fallible {
-        if self.alphabet.is_empty() {
-            mistake("the alphabet is empty: give `Replicas::edits` at least one kind of edit");
-        }
         let edit = self.alphabet[choose(self.alphabet.len())].clone();
         let causes = core.edits.values().flat_map(|made| &made.after);
         let after: BTreeSet<u64> = core.edits.keys().chain(causes).copied().collect();

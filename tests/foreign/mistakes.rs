@@ -100,7 +100,7 @@ fn settings_that_replicas_cannot_have_are_named() {
     let replicas = || Replicas::<Applies>::new(2, Causal);
     let crashes = replicas().edits(2, [()]).world("crashes").crashes(0..2, 1);
     assert_is_advised(crashes, "remove `crashes`");
-    assert_is_advised(replicas().edits(2, []).world("empty"), "is empty");
+    assert_is_advised(replicas().edits(2, []).world("empty"), "an alphabet");
 }
 
 #[test]

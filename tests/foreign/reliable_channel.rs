@@ -258,9 +258,11 @@ fn a_world_that_tests_too_little_fails_the_check() {
     let silent = ends(Bug::None).timer_budget(pattern!(()), 0);
     assert_eq!(unreached(silent), [channel::ALL_SENT]);
     let no_client = Cluster::new(2, SelectiveRepeat(Bug::None));
-    assert_eq!(unreached(no_client), [channel::TWO_ENDS]);
     let three = Cluster::new(3, SelectiveRepeat(Bug::None)).client([Call::send(1, 1)]);
-    assert_eq!(unreached(three), [channel::TWO_ENDS]);
+    for cluster in [no_client, three] {
+        let advice = world(cluster).report().unwrap_err().to_string();
+        assert!(advice.contains("exactly two nodes"), "{advice}");
+    }
 }
 
 /// The last message comes after the close, and is refused.

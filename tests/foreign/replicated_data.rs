@@ -134,8 +134,14 @@ fn a_merge_undoes_a_removal() {
 fn a_world_that_tests_too_little_fails_the_check() {
     let one_author = careful(Causal).authors(0..1);
     assert_eq!(unreached(one_author.world("one")), [ALL_ARRIVE]);
-    assert_eq!(unreached(careful(StatesOnly).world("none")), [ALL_ARRIVE]);
-    assert_eq!(unreached(careful(PerAuthor).world("two")), [OVERTAKING]);
+    for (replicas, remedy) in [
+        (careful(Causal).edits(0, [Add]), "`Replicas::edits`"),
+        (careful(StatesOnly), "`.merges(2)`"),
+        (careful(PerAuthor), "add a third replica"),
+    ] {
+        let advice = replicas.world("wrong").report().unwrap_err().to_string();
+        assert!(advice.contains(remedy), "{advice}");
+    }
     let empty = careful(Causal).edits(2, [Nothing, RemoveAny]);
     assert_eq!(
         unreached(empty.world("empty")),

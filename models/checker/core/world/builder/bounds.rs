@@ -98,6 +98,13 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.declared_bounds.push(words.to_owned()))
     }
 
+    /// Makes the world invalid, for code that builds worlds from a user's settings and finds them
+    /// wrong. A check then prints `advice`, and gives no verdict.
+    #[must_use]
+    pub fn mistaken(self, advice: &str) -> Self {
+        self.with(|world| world.note_mistake(advice.to_owned()))
+    }
+
     /// Declares that the world's one node simulates a whole cluster, as a
     /// [`TimedCluster`](crate::world::timed::TimedCluster) does. The verdict then prints `words`,
     /// which give the cluster's size and faults, instead of those of that node. A world that
