@@ -262,6 +262,46 @@ fn the_history_judges_a_reply_under_a_lasting_cut() {
 }
 
 #[test]
+fn the_history_judges_a_reply_that_comes_after_the_first() {
+    // n0 and n1 reply at once. n2 cannot reach n0, and answers only when its timer fires.
+    let world = |register| {
+        World::of("register", 3, register)
+            .client_at(N0, [Call::Put(1)])
+            .linearizable(apply)
+            .serves_despite(vec![Cut::Link(N0, N2)], Duration::from_secs(1), Call::Get)
+    };
+    assert_eq!(check(world(Register::Correct)).mismatch, None);
+    assert_eq!(check(world(Register::Guesses)).violated, [LINEARIZABLE]);
+    world(Register::Guesses).assert_violates(LINEARIZABLE);
+}
+
+state! {
+    /// Each node replies with its own id.
+    struct Introduces;
+}
+
+impl Protocol for Introduces {
+    type Call = ();
+    type Reply = NodeId;
+    type Message = ();
+    type Timer = ();
+    type Durable = ();
+    type Volatile = ();
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
+        node.reply(id, node.id);
+    }
+
+    fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
+}
+
+#[test]
+fn a_reply_may_name_a_symmetric_node() {
+    let world = World::of("names", 3, Introduces).client([(), ()]);
+    world.symmetric(NodeSet::first(3)).assert_holds();
+}
+
+#[test]
 fn the_history_judges_the_replies_that_tolerance_needs() {
     let world = |register| {
         World::of("register", 2, register)

@@ -181,6 +181,15 @@ fn a_node_answers_on_the_new_connection_before_it_has_its_notice() {
 }
 
 #[test]
+fn a_verdict_notes_that_no_connection_ever_breaks() {
+    for (network, is_noted) in [(RELIABLE, true), (RESETTING, false)] {
+        let report = echo(&[Message::Number(1)], network).report().unwrap();
+        let mut notes = report.notes();
+        assert_eq!(notes.any(|it| it.contains("no connection")), is_noted);
+    }
+}
+
+#[test]
 fn a_node_that_sends_the_message_of_the_notice_breaks_nothing() {
     echo(&[Message::Number(1), Message::Broken], RELIABLE).assert_holds();
 }

@@ -114,6 +114,11 @@ impl Space<'_> {
                 influence.note(clause, heard.contains(node));
             }
         }
+        if world.has_notices() {
+            let mut envelopes = (0..short(self.envelopes.len())).map(|it| self.envelopes.get(it));
+            let clause = "no connection ever breaks, so no node gets a notice".to_owned();
+            influence.note(clause, envelopes.any(|it| it.notice.is_some()));
+        }
         if world.faults.cut_budget == 0 {
             return;
         }

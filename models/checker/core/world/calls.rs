@@ -262,6 +262,15 @@ impl<M: Answers> Ghost<Variant<M>> for CallHistory<M::Request, M::Reply> {
         for (_, called) in &mut calls.open {
             *called = called.map(|node| permutation.node(node));
         }
+        // A reply may name a node, such as the leader. The calls come from fixed scripts.
+        calls.history = History::default();
+        for mut event in self.history.events().iter().cloned() {
+            if let Event::Returned(_, Answer::Reply(reply)) = &mut event {
+                *reply = permutation.value(reply);
+            }
+            let recorded = calls.history.record(event);
+            recorded.expect("the events were recorded in this order before");
+        }
         calls
     }
 }
@@ -414,7 +423,8 @@ impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
     /// `to_settle`. Then a new client makes `call` at each node that is still [connected to a
     /// majority](Cut::with_majority), and one of those nodes must reply within a minute. Neither a
     /// refusal nor an unknown outcome counts as a reply. The history records these calls, so
-    /// [`World::linearizable`] and its other properties judge the replies that have come by then.
+    /// [`World::linearizable`] and its other properties judge every reply, also one that comes
+    /// up to a minute after the first.
     ///
     /// To require other goals, such as a leader that stays the same, use [`World::tolerates_cuts`].
     ///

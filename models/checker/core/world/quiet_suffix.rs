@@ -381,6 +381,8 @@ struct Schedule<'a> {
     /// The new call that must be served after the goal is reached. `None` until that phase begins.
     new_call: Option<&'a NewCall>,
     is_served: bool,
+    /// The number of contacts that have got the new call, and have not answered it.
+    unanswered: usize,
     /// The client that makes the scripted calls again. `None` until that phase begins.
     rerun: Option<Rerun>,
     has_history: bool,
@@ -425,6 +427,7 @@ impl<'a> Schedule<'a> {
             in_flight: in_flight.into(),
             new_call: None,
             is_served: false,
+            unanswered: 0,
             rerun: None,
             has_history: world.for_quiet_suffixes().tracks_history(plan),
             violated: None,
@@ -482,16 +485,35 @@ impl<'a> Schedule<'a> {
             .intersection(self.state.running().collect())
         {
             if !self.is_served || new_call.is_recorded() {
+                self.unanswered += 1;
                 self.new_call(node, &calls[new_call.at(node)]);
                 if !self.settle() {
                     return false;
                 }
             }
         }
-        self.run(limit, None, |at| {
+        let is_served = self.run(limit, None, |at| {
             let until = new_call.until.as_ref();
             at.is_served || until.is_some_and(|until| until.holds(&at.state.parts()))
-        })
+        });
+        is_served && (!new_call.is_recorded() || self.awaits_late_replies(limit))
+    }
+
+    /// Runs on after the first reply, until all calls are answered or `limit` has passed. A node
+    /// that is cut off often answers only at a timeout, and wrongly. False if safety is violated.
+    fn awaits_late_replies(&mut self, limit: Within) -> bool {
+        let mut spent = 0;
+        while spent < limit.budget() && self.unanswered > 0 {
+            let before = self.now;
+            if !self.fire() {
+                break;
+            }
+            spent += limit.cost(self.now.saturating_sub(before));
+            if !self.settle() {
+                return false;
+            }
+        }
+        true
     }
 
     fn restart_timers(&mut self) {
@@ -702,6 +724,8 @@ impl<'a> Schedule<'a> {
                 rerun.on_answer(is_reply);
             }
             self.is_served |= self.new_call.is_some_and(|it| (it.serves)(event));
+            let answers = usize::from(self.world.answers_new_call(event));
+            self.unanswered = self.unanswered.saturating_sub(answers);
             let is_recorded = self.has_history && self.sees_ghost();
             let environment = &mut self.state.environment;
             if is_recorded {

@@ -228,6 +228,11 @@ impl AnyWorld {
             .on_call(&next.ghost, self.scripts.len(), node, call);
     }
 
+    /// True if an event answers a call of that new client, even by a refusal.
+    pub(crate) fn answers_new_call(&self, event: &AnyValue) -> bool {
+        self.ghost.finished(event) >= Some(super::rerun::NEW_CALL)
+    }
+
     /// Updates a client that makes a call. The client waits for an answer only if the call has an
     /// id.
     pub(crate) fn wait(&self, clients: &mut [Client], client: usize, node: NodeId) {

@@ -323,6 +323,8 @@ struct Schedule<'w> {
     history: History,
     /// Once a new client has taken over, the environment, if its ghost records that client's calls.
     recorded: Option<u32>,
+    /// The number of contacts that have got the new call, and have not answered it.
+    unanswered: usize,
     /// The messages in flight, in the order of sending.
     in_flight: Vec<u32>,
     /// The number of messages at the front of `in_flight` that have arrived.
@@ -366,6 +368,7 @@ impl<'w> QuietSuffixes<'w> {
             nodes: Vec::new(),
             history: WAITING,
             recorded: None,
+            unanswered: 0,
             in_flight: Vec::new(),
             delivered: 0,
             inherited: 0,
@@ -609,6 +612,9 @@ impl<'w> QuietSuffixes<'w> {
             self.path.push((spent, hash));
             if refused.is_empty() && self.is_reached(space, state) {
                 if self.schedule.history.is_of_new_client() {
+                    if !self.awaits_late_replies(space) {
+                        return false;
+                    }
                     break spent;
                 }
                 if let Some(steadiness) = &self.plan().steadiness {
@@ -643,6 +649,27 @@ impl<'w> QuietSuffixes<'w> {
             self.known.insert(hash, total - spent);
         }
         total <= budget
+    }
+
+    /// Runs on after the first reply to a recorded call, until all its contacts have answered or
+    /// the limit has passed once more. Returns false if safety is violated meanwhile.
+    fn awaits_late_replies(&mut self, space: &mut Space<'_>) -> bool {
+        let is_recorded = self
+            .plan()
+            .new_call
+            .as_ref()
+            .is_some_and(NewCall::is_recorded);
+        let mut spent = 0;
+        while is_recorded && spent < self.limit.budget() && self.schedule.unanswered > 0 {
+            let Some(waited) = self.schedule.fire(space) else {
+                break;
+            };
+            spent += self.limit.cost(Duration::from_nanos(waited));
+            if !self.schedule.settle(space) {
+                return false;
+            }
+        }
+        true
     }
 
     /// True if the goal holds now. `state` is the [hash](Schedule::hash) of the schedule.
@@ -709,6 +736,7 @@ impl<'w> QuietSuffixes<'w> {
             for place in places(new_call.contacts, space.node_count) {
                 let is_wanted = schedule.history == WAITING || new_call.is_recorded();
                 if is_wanted && space.is_up(schedule.nodes[place]) {
+                    schedule.unanswered += 1;
                     schedule.new_call(space, place, space.new_call_number(new_call, place));
                     if !schedule.settle(space) {
                         return false;
@@ -752,6 +780,7 @@ impl Schedule<'_> {
     fn hand_over(&mut self, client: History) {
         self.recorded = self.environment().filter(|_| !self.plan.hides_calls());
         self.history = client;
+        self.unanswered = 0;
     }
 
     /// The environment, if its ghost has seen all calls and events so far.
@@ -925,6 +954,9 @@ impl Schedule<'_> {
                     let mut events = space.interner.events(observation).iter();
                     let new_call = self.plan.new_call.as_ref();
                     *is_served |= new_call.is_some_and(|new_call| events.any(&*new_call.serves));
+                    let events = space.interner.events(observation).iter();
+                    let answers = events.filter(|it| space.interner.world.answers_new_call(it));
+                    self.unanswered = self.unanswered.saturating_sub(answers.count());
                 }
                 History::Rerun(rerun) => {
                     let events = space.interner.events(observation).iter();
