@@ -84,7 +84,8 @@ impl Cluster {
     }
 }
 
-/// The reports, without the figures that measure work.
+/// The reports, without the figures that measure work, and without the limits of refinement. Those
+/// differ, since each process compares only its own steps with each other.
 fn facts(output: &Output) -> Vec<Value> {
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(!errors.contains("panicked"), "{errors}");
@@ -92,6 +93,9 @@ fn facts(output: &Output) -> Vec<Value> {
     for report in reports.iter_mut().map(|it| it.as_object_mut().unwrap()) {
         report.remove("seconds");
         report.remove("collision");
+        for words in report["refines"].as_array_mut().unwrap() {
+            *words = words.as_str().unwrap().split(',').next().into();
+        }
         if !report["cores"].is_null() {
             report.retain(|name, _| !["generated", "depth", "coverage"].contains(&name.as_str()));
         } else if let Some(coverage) = report["coverage"].as_array_mut() {
@@ -121,6 +125,8 @@ fn verdicts_counts_and_traces_equal_those_of_one_process() {
         for output in cluster.run(&format!("small --workers {workers}")) {
             assert_eq!(facts(&output), alone);
             assert!(output.status.success());
+            let printed = String::from_utf8_lossy(&output.stdout);
+            assert!(printed.contains("only the steps of this process"));
         }
     }
 }
