@@ -314,7 +314,10 @@ fn the_verdict_on_correct_code_names_the_proved_specification() {
     for specification in [&MAJORITIES, named_sets()] {
         let report = exhausted(&world(Poll::Correct, specification).crashes(0..3, 1));
         assert_eq!(report.mismatch, None);
-        assert_eq!(report.refines, ["poll.spec, which is proved for any size"]);
+        assert_eq!(
+            report.refines,
+            ["poll.spec, which is proved for any size that its axioms allow"]
+        );
     }
 }
 

@@ -32,7 +32,7 @@ fn describe(world: &AnyWorld, conclusions: &[Conclusion], has_seen_all: bool) ->
     }
     let describe = |conclusion: &Conclusion| {
         let name = &conclusion.specification;
-        let mut words = format!("{name}.spec, which is proved for any size");
+        let mut words = format!("{name}.spec, which is proved for any size that its axioms allow");
         if !has_seen_all {
             words += ", with only the steps of this process compared with each other";
         } else if !conclusion.unreached.is_empty() {
