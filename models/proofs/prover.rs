@@ -213,11 +213,8 @@ impl<'a> Prover<'a> {
                 Cause::GaveUp(advice(cycle.as_deref(), limit))
             }
         };
-        Some(Failure {
-            step: obligation.step_name().into(),
-            formula: obligation.formula.name.clone(),
-            cause,
-        })
+        let name = &obligation.formula.name;
+        Some(Failure::new(obligation.step_name(), name, cause))
     }
 }
 

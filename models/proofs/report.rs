@@ -88,7 +88,7 @@ pub enum Cause {
 }
 
 impl Report {
-    /// The verdict. One counterexample outweighs any number of searches that gave up.
+    /// The verdict. It is GAVE UP only if every failure is a search that gave up.
     pub fn verdict(&self) -> Verdict {
         self.gravest().map_or(Verdict::Proved, Failure::verdict)
     }

@@ -9,8 +9,9 @@
 //! `axioms.rs` chooses the quorums and the immutable symbols. `search.rs` then looks for the
 //! `goals.rs`, by the random runs of `simulation.rs` and by the hand-written ones of `written.rs`.
 //!
-//! No proof rests on any of this: a run can only withhold PROVED. The random numbers have a fixed
-//! seed, and the limits count work and not time, so a verdict does not depend on the machine.
+//! The induction trusts none of this. A mistake here could hide that a proof is vacuous, but could
+//! not prove a false promise. The random numbers have a fixed seed, and the limits count work and
+//! not time, so a verdict does not depend on the machine.
 //!
 //! Refinement has an evaluator of its own. That one reads the state of one real node, and knows
 //! neither the ghosts nor which quorums the axioms would allow.
@@ -144,7 +145,7 @@ impl<'a> Evidence<'a> {
         };
         let mut search = Search::new(system, Purpose::Evidence);
         search.add_goals(needed.iter().cloned());
-        // The runs share no code with the prover, so a broken promise here would show its bug.
+        // The induction has succeeded, so a broken promise here would show a bug of the prover.
         search.add_goals(broken_promises(system));
         search.explore(&shapes(system, &FOR_EVIDENCE), &is_complete);
         // A second try follows each guard of the missing actions. That leads the runs towards them,

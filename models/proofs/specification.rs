@@ -147,7 +147,7 @@ impl Specification {
     ///
     /// If the text has a mistake. A proof that fails is no error, but a [`Report`] that says so.
     pub fn prove(&self) -> Result<Report, SpecificationError> {
-        Ok(self.prover()?.prove())
+        self.prove_with(Effort::FULL)
     }
 
     /// As [`Specification::prove`], but only the first call does the work. Each check of a world
@@ -171,15 +171,15 @@ impl Specification {
         Ok(Evidence::seek(&self.source, self.system()?).runs())
     }
 
-    /// The induction alone, and with much lower limits. Public for this repository's tests,
-    /// which try thousands of random specifications.
+    /// As [`Specification::prove`], but seeks no runs, and gives up much sooner. Public for this
+    /// repository's tests, which try thousands of random specifications.
     ///
     /// # Errors
     ///
     /// If the text has a mistake.
     #[doc(hidden)]
     pub fn prove_briefly(&self) -> Result<Report, SpecificationError> {
-        Ok(Prover::new(&self.source, self.system()?, Effort::BRIEF).induction_alone())
+        Ok(self.prover(Effort::BRIEF)?.induction_alone())
     }
 
     /// Removes each guard in turn, and reports whether the proof then fails. Each conjunct of a
@@ -189,7 +189,7 @@ impl Specification {
     ///
     /// If the text has a mistake.
     pub fn guards(&self) -> Result<Vec<GuardReport>, SpecificationError> {
-        Ok(self.prover()?.guards())
+        self.guards_with(Effort::FULL)
     }
 
     /// As [`Specification::prove`], with a limit of work or with notices of slow obligations.
@@ -198,7 +198,7 @@ impl Specification {
     ///
     /// If the text has a mistake.
     pub fn prove_with(&self, effort: Effort) -> Result<Report, SpecificationError> {
-        Ok(Prover::new(&self.source, self.system()?, effort).prove())
+        Ok(self.prover(effort)?.prove())
     }
 
     /// As [`Specification::guards`], with a limit of work or with notices of slow obligations.
@@ -207,7 +207,7 @@ impl Specification {
     ///
     /// If the text has a mistake.
     pub fn guards_with(&self, effort: Effort) -> Result<Vec<GuardReport>, SpecificationError> {
-        Ok(Prover::new(&self.source, self.system()?, effort).guards())
+        Ok(self.prover(effort)?.guards())
     }
 
     /// The proof obligations as one SMT-LIB script. For each obligation, a solver prints a line
@@ -217,11 +217,11 @@ impl Specification {
     ///
     /// If the text has a mistake.
     pub fn smtlib(&self) -> Result<String, SpecificationError> {
-        Ok(self.prover()?.smtlib())
+        Ok(self.prover(Effort::FULL)?.smtlib())
     }
 
-    fn prover(&self) -> Result<Prover<'_>, SpecificationError> {
-        Ok(Prover::new(&self.source, self.system()?, Effort::FULL))
+    fn prover(&self, effort: Effort) -> Result<Prover<'_>, SpecificationError> {
+        Ok(Prover::new(&self.source, self.system()?, effort))
     }
 
     pub(crate) fn system(&self) -> Result<&System, SpecificationError> {

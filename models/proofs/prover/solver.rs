@@ -125,13 +125,7 @@ pub(super) fn decide_counting(
             return Answer::Model(model);
         }
         let elements_max = ELEMENTS_PER_TURN * (size - 1);
-        if is_model
-            && size < effort.small
-            && matches!(
-                search(theory, &total, elements_max, work),
-                Answer::Contradiction
-            )
-        {
+        if is_model && size < effort.small && is_contradictory(theory, &total, elements_max, work) {
             return Answer::Contradiction;
         }
     }
@@ -142,26 +136,28 @@ pub(super) fn decide_counting(
     }
 }
 
+fn is_contradictory(
+    theory: &Theory,
+    formulas: &[Rc<Flat>],
+    elements_max: usize,
+    work: &Work<'_>,
+) -> bool {
+    let answer = search(theory, formulas, elements_max, work);
+    matches!(answer, Answer::Contradiction)
+}
+
 /// True if a short search finds a contradiction, in which every function may be taken as total.
 pub(super) fn is_plainly_contradictory(theory: &Theory, formulas: &[Rc<Flat>]) -> bool {
     let total = [formulas, &theory.totality].concat();
     let work = Work::new(1, None);
-    let refutes = |formulas, elements_max| {
-        matches!(
-            search(theory, formulas, elements_max, &work),
-            Answer::Contradiction
-        )
-    };
-    refutes(formulas, ELEMENTS_PER_TURN)
-        || !theory.totality.is_empty() && refutes(&total, ELEMENTS_PER_TURN / 2)
+    is_contradictory(theory, formulas, ELEMENTS_PER_TURN, &work)
+        || !theory.totality.is_empty()
+            && is_contradictory(theory, &total, ELEMENTS_PER_TURN / 2, &work)
 }
 
 pub(super) fn is_contradictory_without_totality(theory: &Theory, formulas: &[Rc<Flat>]) -> bool {
     let work = Work::new(Effort::DEFAULT_LIMIT, None);
-    matches!(
-        search(theory, formulas, ELEMENTS_MAX, &work),
-        Answer::Contradiction
-    )
+    is_contradictory(theory, formulas, ELEMENTS_MAX, &work)
 }
 
 /// Makes each sort of a model as small as it can be, one sort after the other.

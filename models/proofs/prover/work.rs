@@ -1,4 +1,5 @@
-//! Counts the work for one obligation, and says when to give up.
+//! Counts the prover's work on one obligation, such as that an action keeps an invariant, and says
+//! when to give up.
 //!
 //! The limit is one of work and not of time, so that a verdict is the same on every machine,
 //! however busy it is.

@@ -91,7 +91,7 @@ pub(super) struct Search<'a> {
     rng: Rng,
     pub(super) goals: Vec<Goal>,
     found: Vec<Option<Found>>,
-    /// For each written run, how many of its first steps have been found to be possible.
+    /// For each `run` line of the proof, the most of its steps that some instance can take in turn.
     pub(super) possible_steps: Vec<usize>,
     pub(super) models: Vec<Model<'a>>,
 }
@@ -260,12 +260,16 @@ impl<'a> Search<'a> {
 }
 
 impl Model<'_> {
+    /// The truth of every wire in one state, the same in all lanes.
+    pub(super) fn wires(&self, state: &[bool]) -> Vec<Lanes> {
+        let (circuit, mut wires) = (&self.instance.circuit, Vec::new());
+        circuit.evaluate(&in_all_lanes(state), &mut wires);
+        wires
+    }
+
     /// The run without a step, for some truths of the immutable atoms.
     fn begin(&self, immutable: &[bool]) -> Trace {
-        let mut wires = Vec::new();
-        self.instance
-            .circuit
-            .evaluate(&in_all_lanes(immutable), &mut wires);
+        let wires = self.wires(immutable);
         let initial = self.transitions.initial.iter();
         Trace {
             start: initial.map(|it| it.read(&wires) != 0).collect(),

@@ -1,6 +1,6 @@
 //! Tells a run: the cluster, the steps with their effects, and what holds at the end.
 
-use super::circuit::{Bit, Lanes, in_all_lanes, of_lane};
+use super::circuit::{Bit, of_lane};
 use super::goals::Goal;
 use super::instance::{Table, members};
 use super::search::Model;
@@ -68,14 +68,6 @@ pub(super) fn tell(source: &Source, model: &mut Model<'_>, mut trace: Trace, goa
 }
 
 impl Model<'_> {
-    fn wires(&self, state: &[bool]) -> Vec<Lanes> {
-        let mut wires = Vec::new();
-        self.instance
-            .circuit
-            .evaluate(&in_all_lanes(state), &mut wires);
-        wires
-    }
-
     /// Words such as " for N = n0", with values for which a formula holds in a state.
     fn witnesses(&mut self, variables: &[VariableId], formula: &Formula, state: &[bool]) -> String {
         self.instance.renew_budget();
