@@ -10,7 +10,8 @@
 //! are in the crate `quorate-models`. With the feature `checker`, `prelude` has what you need to
 //! check a protocol of your own. With the feature `deploy`, the same program also serves it.
 //! With the feature `proofs`, it also proves a specification of the protocol for any number of
-//! nodes, and checks that your code follows that specification.
+//! nodes, and checks that your code follows that specification. With the feature `inference`, it
+//! searches for the invariants that the proof needs.
 //!
 //! A machine is a plain value that holds the configuration of one node, and does no I/O:
 //!

@@ -49,7 +49,8 @@ pub trait Main: Sized {
     /// [network](quorate_checker::Network), because the real network guarantees no more than that
     /// one does.
     ///
-    /// With the feature `proofs`, the command `prove NAME.spec` proves a specification.
+    /// With the feature `proofs`, the command `prove NAME.spec` proves a specification. With the
+    /// feature `inference`, it also searches for the invariants that the proof lacks.
     fn main(self) -> ExitCode {
         self.main_with([])
     }
@@ -131,7 +132,11 @@ fn prove_if_asked(specifications: &[&'static Specification]) -> Option<ExitCode>
         specification,
         protocols: &[],
     });
-    Some(prove.run(&built_in.collect::<Vec<_>>()))
+    #[cfg(feature = "inference")]
+    let search: Option<quorate_proofs::Search> = Some(quorate_inference::search);
+    #[cfg(not(feature = "inference"))]
+    let search = None;
+    Some(prove.run(&built_in.collect::<Vec<_>>(), search))
 }
 
 /// Runs the checker's command line, and answers each of [`DEPLOY_COMMANDS`] with advice.

@@ -1,16 +1,19 @@
 //! The command `prove`, for a program that has specifications of its own or reads them from files.
 
+use std::fs::OpenOptions;
 use std::io::{self, Write};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use crate::finding::{Finding, Search, SearchOptions};
 use crate::prover::Effort;
 use crate::report::{GuardReport, Verdict};
 use crate::source::SpecificationError;
-use crate::specification::{ReadError, Specification};
+use crate::specification::{ReadError, Specification, separator, stem};
 
-/// Prove that specifications are safe for any number of nodes, by their inductive invariants.
+/// Prove that specifications are safe for any number of nodes, and search for the invariants that a
+/// proof lacks.
 #[derive(clap::Args, Debug)]
 #[command(after_help = "\
 The exit status is 0 if everything is PROVED; 1 for UNSAFE, FALSE INVARIANT, NOT PROVED or VACUOUS;
@@ -37,6 +40,36 @@ pub struct Prove {
     #[arg(long, value_name = "UNITS", default_value_t = Effort::DEFAULT_LIMIT)]
     #[arg(value_parser = clap::value_parser!(u32).range(1..))]
     limit: u32,
+    #[command(flatten)]
+    searching: Searching,
+}
+
+#[derive(clap::Args, Debug)]
+#[command(next_help_heading = "The search for invariants")]
+struct Searching {
+    /// Search for missing invariants for this long, for each specification. With 0, only check the
+    /// proof as it is.
+    #[arg(long, default_value_t = SearchOptions::DEFAULT_SECONDS)]
+    seconds: u64,
+    /// Add the invariants that the search has proved to the end of NAME.proof. The file NAME.spec
+    /// is never changed.
+    #[arg(long, conflicts_with = "smtlib")]
+    write: bool,
+    /// The seed of the search's random runs. Another seed may find another proof.
+    #[arg(long, default_value_t = SearchOptions::default().seed)]
+    seed: u64,
+}
+
+const HOW_TO_GET_SEARCH: &str = "This program was built without the search for invariants. To get \
+    it, add `inference` to the\nfeatures of quorate in Cargo.toml.";
+
+const IF_OUT_OF_DATE: &str = "If `--write` wrote it for an earlier specification, delete the lines \
+    that it wrote, and try again.";
+
+/// A specification to prove, and the file of its proof unless it is built in.
+struct Target<'a> {
+    specification: &'a Specification,
+    proof: Option<&'a Path>,
 }
 
 /// A specification that a program has built in.
@@ -56,14 +89,16 @@ enum Error {
     Read(#[from] ReadError),
     #[error("error: cannot write the result: {0}")]
     Write(#[from] io::Error),
+    #[error("error: cannot write {}: {error}. Copy the invariants from above.", path.display())]
+    Save { path: PathBuf, error: io::Error },
     #[error("error: {0}")]
-    Target(String),
+    Usage(String),
 }
 
 impl Prove {
-    /// Runs the command, and returns its exit status.
-    pub fn run(&self, built_in: &[BuiltIn]) -> ExitCode {
-        let verdicts = self.prove_all(built_in, &mut io::stdout().lock());
+    /// Runs the command, and returns its exit status. Without a `search`, proofs are only checked.
+    pub fn run(&self, built_in: &[BuiltIn], search: Option<Search>) -> ExitCode {
+        let verdicts = self.prove_all(built_in, search, &mut io::stdout().lock());
         let is_failure = |it: &Verdict| !matches!(it, Verdict::Proved | Verdict::GaveUp);
         ExitCode::from(match verdicts {
             Ok(verdicts) if verdicts.iter().any(is_failure) => 1,
@@ -79,45 +114,106 @@ impl Prove {
     }
 
     fn effort(&self) -> Effort {
-        // A notice that cannot be written is no reason to stop the proof.
-        let on_slow = |notice: &str| _ = writeln!(io::stderr(), "{notice}");
-        Effort::default().limit(self.limit).on_slow(on_slow)
+        Effort::default().limit(self.limit).on_slow(notify)
     }
 
-    fn prove_all(&self, built_in: &[BuiltIn], out: &mut dyn Write) -> Result<Vec<Verdict>, Error> {
+    fn prove_all(
+        &self,
+        built_in: &[BuiltIn],
+        search: Option<Search>,
+        out: &mut dyn Write,
+    ) -> Result<Vec<Verdict>, Error> {
         let mut files = Vec::new();
-        let mut chosen: Vec<&Specification> = Vec::new();
+        let mut chosen: Vec<&BuiltIn> = Vec::new();
         for target in &self.targets {
             let is_named = |it: &&BuiltIn| names(it).any(|name| name == target);
             let found = built_in.iter().filter(is_named).collect::<Vec<_>>();
             if found.is_empty() {
-                files.push(read(target, built_in)?);
+                let proof = PathBuf::from(stem(Path::new(target)) + ".proof");
+                // To write a proof twice would declare its invariants twice.
+                let place = |it: &Path| {
+                    let folder = Path::new(".").join(it).parent()?.canonicalize().ok()?;
+                    Some(folder.join(it.file_name()?))
+                };
+                let specification = read(target, built_in)?;
+                if files
+                    .iter()
+                    .all(|(_, known): &(_, PathBuf)| place(known) != place(&proof))
+                {
+                    files.push((specification, proof));
+                }
             }
-            chosen.extend(found.iter().map(|it| it.specification));
+            chosen.extend(found);
         }
         if self.targets.is_empty() {
-            chosen.extend(built_in.iter().map(|it| it.specification));
+            chosen.extend(built_in);
         }
-        chosen.extend(&files);
-        if chosen.is_empty() {
-            return Err(Error::Target("name a file, such as lock.spec".into()));
+        if chosen.is_empty() && files.is_empty() {
+            return Err(Error::Usage("name a file, such as lock.spec".into()));
         }
-        let width = chosen.iter().map(|it| it.name().len()).max().unwrap_or(0);
-        chosen.iter().map(|it| self.prove(it, width, out)).collect()
+        if self.searching.write && search.is_none() {
+            return Err(Error::Usage(format!(
+                "`--write` has nothing to write.\n{HOW_TO_GET_SEARCH}"
+            )));
+        }
+        if let Some(first) = chosen.first().filter(|_| self.searching.write) {
+            return Err(Error::Usage(format!(
+                "`--write` cannot change a proof that is built in: name its file, such as {}.spec",
+                first.specification.name()
+            )));
+        }
+        let chosen = chosen.iter().map(|it| Target {
+            specification: it.specification,
+            proof: None,
+        });
+        let files = files.iter().map(|(specification, proof)| Target {
+            specification,
+            proof: Some(proof),
+        });
+        let targets: Vec<Target<'_>> = chosen.chain(files).collect();
+        let widths = targets.iter().map(|it| it.specification.name().len());
+        let width = widths.max().unwrap_or(0);
+        targets
+            .iter()
+            .map(|it| self.prove(it, search, width, out))
+            .collect()
+    }
+
+    /// Checks a proof, and completes it if it is too weak and a search is allowed.
+    fn find(
+        &self,
+        specification: &Specification,
+        search: Option<Search>,
+    ) -> Result<Finding, SpecificationError> {
+        let options = SearchOptions {
+            time: Duration::from_secs(self.searching.seconds),
+            seed: self.searching.seed,
+            effort: self.effort(),
+            on_progress: notify,
+        };
+        match search.filter(|_| self.searching.seconds > 0) {
+            Some(search) => search(specification, &options),
+            None => specification.prove_with(options.effort).map(Finding::from),
+        }
     }
 
     fn prove(
         &self,
-        specification: &Specification,
+        target: &Target<'_>,
+        search: Option<Search>,
         width: usize,
         out: &mut dyn Write,
     ) -> Result<Verdict, Error> {
         if self.smtlib {
-            out.write_all(specification.smtlib()?.as_bytes())?;
+            out.write_all(target.specification.smtlib()?.as_bytes())?;
             return Ok(Verdict::Proved);
         }
         let started = Instant::now();
-        let report = specification.prove_with(self.effort())?;
+        let finding = self.find(target.specification, search)?;
+        let (specification, report) = (
+            target.specification.extended(&finding.addition),
+            &finding.report,
+        );
         let (name, seconds) = (specification.name(), started.elapsed().as_secs_f64());
         let (obligations, runs) = (report.obligations, report.runs);
         writeln!(
@@ -125,6 +221,12 @@ impl Prove {
             "{name:width$}  {obligations:>4} obligations  {runs:>2} runs  {seconds:>5.2} s  \
              {report}"
         )?;
+        match (search, report.verdict()) {
+            (None, Verdict::NotProved) => writeln!(out, "\n{HOW_TO_GET_SEARCH}")?,
+            (Some(_), Verdict::FalseInvariant) => writeln!(out, "{IF_OUT_OF_DATE}")?,
+            _ => {}
+        }
+        self.deliver(target, &finding, out)?;
         if self.runs {
             for run in specification.runs()? {
                 writeln!(out, "\nA run for `{}`\n{run}", run.about)?;
@@ -150,6 +252,57 @@ impl Prove {
             Verdict::NotProved
         })
     }
+
+    /// Prints what a search has found, and saves it if that is asked for.
+    fn deliver(
+        &self,
+        target: &Target<'_>,
+        finding: &Finding,
+        out: &mut dyn Write,
+    ) -> Result<(), Error> {
+        let path = target
+            .proof
+            .filter(|_| self.searching.write && !finding.addition.is_empty());
+        // The file comes first, so that a reader who closes the output early does not lose it.
+        let saved = path.map(|path| (path, append(path, &finding.addition)));
+        write!(out, "{finding}")?;
+        match saved {
+            Some((path, Ok(()))) => {
+                writeln!(out, "\nThese lines were added to {}.", path.display())?;
+            }
+            Some((path, Err(error))) => {
+                return Err(Error::Save {
+                    path: path.into(),
+                    error,
+                });
+            }
+            None if finding.addition.is_empty() => {}
+            None => writeln!(
+                out,
+                "\nNothing was saved. `prove {0}.spec --write` adds these lines to {0}.proof.",
+                target
+                    .proof
+                    .map_or(target.specification.name().into(), stem)
+            )?,
+        }
+        Ok(())
+    }
+}
+
+/// Prints a line on standard error. A line that cannot be written is no reason to stop a proof.
+fn notify(notice: &str) {
+    _ = writeln!(io::stderr(), "{notice}");
+}
+
+/// Adds lines to a proof. To append keeps whatever its author has written during the search.
+fn append(path: &Path, addition: &str) -> io::Result<()> {
+    let mut file = OpenOptions::new()
+        .read(true)
+        .append(true)
+        .create(true)
+        .open(path)?;
+    let proof = io::read_to_string(&file)?;
+    file.write_all([separator(&proof), addition].concat().as_bytes())
 }
 
 fn names(built_in: &BuiltIn) -> impl Iterator<Item = &'static str> {
@@ -166,7 +319,7 @@ fn read(target: &str, built_in: &[BuiltIn]) -> Result<Specification, Error> {
         let mut known: Vec<&str> = built_in.iter().flat_map(names).collect();
         known.sort_unstable();
         known.dedup();
-        Error::Target(format!(
+        Error::Usage(format!(
             "{target:?} has no specification: name a file NAME.spec, or one of {}",
             known.join(", ")
         ))

@@ -57,16 +57,21 @@
 #![cfg_attr(not(feature = "refinement"), allow(dead_code))]
 
 pub mod cli;
+mod finding;
 mod language;
-mod logic;
+#[doc(hidden)]
+pub mod logic;
 mod prover;
 #[cfg(feature = "refinement")]
 mod refinement;
 mod report;
-mod runs;
-mod source;
+#[doc(hidden)]
+pub mod runs;
+#[doc(hidden)]
+pub mod source;
 mod specification;
 
+pub use finding::{Finding, Search, SearchOptions, Unfinished};
 pub use prover::Effort;
 #[cfg(feature = "refinement")]
 pub use refinement::{

@@ -10,63 +10,82 @@ mod violations;
 use std::collections::BTreeSet;
 
 use crate::source::Span;
-pub(crate) use violations::Violation;
+pub use violations::Violation;
 
 /// An index into [`Vocabulary::sorts`].
-pub(crate) type SortId = usize;
+pub type SortId = usize;
 /// An index into [`Vocabulary::symbols`].
-pub(crate) type SymbolId = usize;
+pub type SymbolId = usize;
 /// An index into [`Vocabulary::variables`].
-pub(crate) type VariableId = usize;
+pub type VariableId = usize;
 
 /// The sort `node`, which every specification declares first.
-pub(crate) const NODE: SortId = 0;
+pub const NODE: SortId = 0;
 /// The most arguments of a symbol, including the result of a function.
-pub(crate) const COLUMNS_MAX: usize = 7;
+pub const COLUMNS_MAX: usize = 7;
 
 /// A specification together with its proof.
 #[derive(Debug, Default)]
-pub(crate) struct System {
-    pub(crate) vocabulary: Vocabulary,
-    pub(crate) quorums: Vec<QuorumKind>,
-    pub(crate) axioms: Vec<NamedFormula>,
+pub struct System {
+    pub vocabulary: Vocabulary,
+    pub quorums: Vec<QuorumKind>,
+    pub axioms: Vec<NamedFormula>,
+    /// The abbreviations. No other formula refers to them, since they have been expanded.
+    pub definitions: Vec<Definition>,
     /// The updates that lead to the initial state from the state in which every relation is false
     /// and every function is 0.
-    pub(crate) init: Vec<Update>,
-    pub(crate) actions: Vec<Action>,
+    pub init: Vec<Update>,
+    pub actions: Vec<Action>,
     /// The safety properties and the other invariants.
-    pub(crate) invariants: Vec<Invariant>,
-    pub(crate) runs: Vec<WrittenRun>,
+    pub invariants: Vec<Invariant>,
+    pub runs: Vec<WrittenRun>,
+}
+
+#[derive(Debug)]
+pub struct Definition {
+    pub name: String,
+    pub parameters: Vec<VariableId>,
+    pub body: Formula,
 }
 
 /// A run of which a proof names the actions, because a random search would not find it.
 #[derive(Debug)]
-pub(crate) struct WrittenRun {
-    pub(crate) name: String,
+pub struct WrittenRun {
+    pub name: String,
     /// Indices into [`System::actions`], each with its place in the text.
-    pub(crate) steps: Vec<(usize, Span)>,
+    pub steps: Vec<(usize, Span)>,
 }
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Vocabulary {
-    pub(crate) sorts: Vec<Sort>,
-    pub(crate) symbols: Vec<Symbol>,
-    pub(crate) variables: Vec<Variable>,
+pub struct Vocabulary {
+    pub sorts: Vec<Sort>,
+    pub symbols: Vec<Symbol>,
+    pub variables: Vec<Variable>,
 }
 
 impl Vocabulary {
-    pub(crate) fn new_variable(&mut self, name: &str, sort: SortId) -> VariableId {
+    pub fn new_variable(&mut self, name: &str, sort: SortId) -> VariableId {
         let name = name.into();
         self.variables.push(Variable { name, sort });
         self.variables.len() - 1
     }
 
-    pub(crate) fn sort_of(&self, variable: VariableId) -> SortId {
+    pub fn sort_of(&self, variable: VariableId) -> SortId {
         self.variables[variable].sort
     }
 
+    /// The sort of a term, or `None` for 0, which has the sort that its place demands.
+    pub fn sort_of_term(&self, term: &Term) -> Option<SortId> {
+        match term {
+            Term::Variable(variable) => Some(self.sort_of(*variable)),
+            Term::Zero => None,
+            Term::Value(sort, _) => Some(*sort),
+            Term::Apply(symbol, row) => Some(self.symbols[*symbol].columns[row.len()].sort),
+        }
+    }
+
     /// The name by which a counterexample or a run calls a member of a sort.
-    pub(crate) fn member(&self, sort: SortId, number: usize) -> String {
+    pub fn member(&self, sort: SortId, number: usize) -> String {
         match &self.sorts[sort] {
             _ if sort == NODE => format!("n{number}"),
             sort if sort.is_enumeration() => sort.values[number].clone(),
@@ -77,30 +96,30 @@ impl Vocabulary {
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Sort {
-    pub(crate) name: String,
+pub struct Sort {
+    pub name: String,
     /// True if the sort is well-ordered, as the natural numbers are. Its least element is 0.
-    pub(crate) is_ordered: bool,
+    pub is_ordered: bool,
     /// The names of all members of an enumeration, and empty for any other sort. An enumeration is
     /// ordered as it is written, so its first value is its 0.
-    pub(crate) values: Vec<String>,
+    pub values: Vec<String>,
 }
 
 impl Sort {
-    pub(crate) fn is_enumeration(&self) -> bool {
+    pub fn is_enumeration(&self) -> bool {
         !self.values.is_empty()
     }
 }
 
 #[derive(Clone, Debug)]
-pub(crate) struct Variable {
-    pub(crate) name: String,
-    pub(crate) sort: SortId,
+pub struct Variable {
+    pub name: String,
+    pub sort: SortId,
 }
 
 /// The part of the state to which a symbol belongs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub enum Kind {
     /// The state of one node, which is the first argument.
     Local,
     /// Something that a message has said. A fact never becomes false.
@@ -113,23 +132,23 @@ pub(crate) enum Kind {
 
 /// A relation or a function.
 #[derive(Clone, Debug)]
-pub(crate) struct Symbol {
-    pub(crate) name: String,
-    pub(crate) kind: Kind,
+pub struct Symbol {
+    pub name: String,
+    pub kind: Kind,
     /// The arguments and, for a function, the result as the last column.
-    pub(crate) columns: Vec<Column>,
-    pub(crate) is_function: bool,
+    pub columns: Vec<Column>,
+    pub is_function: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Column {
-    pub(crate) sort: SortId,
-    pub(crate) extent: Extent,
+pub struct Column {
+    pub sort: SortId,
+    pub extent: Extent,
 }
 
 /// The values of one argument for which a fact holds, once it was emitted with some value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Extent {
+pub enum Extent {
     /// The value alone.
     Exact,
     /// The value and all smaller ones: `..index`.
@@ -140,13 +159,13 @@ pub(crate) enum Extent {
 
 /// A family of sets of nodes, such as the majorities of some members.
 #[derive(Debug)]
-pub(crate) struct QuorumKind {
-    pub(crate) name: String,
-    pub(crate) parameters: Vec<SortId>,
+pub struct QuorumKind {
+    pub name: String,
+    pub parameters: Vec<SortId>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Term {
+pub enum Term {
     Variable(VariableId),
     /// The least element of the sort that the context demands.
     Zero,
@@ -157,14 +176,14 @@ pub(crate) enum Term {
 
 /// A kind of quorum with its arguments.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Quorum {
+pub struct Quorum {
     /// An index into [`System::quorums`].
-    pub(crate) kind: usize,
-    pub(crate) arguments: Vec<Term>,
+    pub kind: usize,
+    pub arguments: Vec<Term>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Comparison {
+pub enum Comparison {
     Equal,
     AtMost,
     /// The right side is the successor of the left side.
@@ -173,7 +192,7 @@ pub(crate) enum Comparison {
 
 /// The range of a quantifier.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Binder {
+pub enum Binder {
     Forall,
     Exists,
     /// All members of some quorum.
@@ -183,7 +202,7 @@ pub(crate) enum Binder {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Formula {
+pub enum Formula {
     Atom(SymbolId, Vec<Term>),
     Compare(Comparison, Term, Term),
     Not(Box<Formula>),
@@ -197,76 +216,76 @@ pub(crate) enum Formula {
 
 /// A formula with a name: an axiom, an invariant or a lemma.
 #[derive(Debug)]
-pub(crate) struct NamedFormula {
-    pub(crate) name: String,
-    pub(crate) span: Span,
+pub struct NamedFormula {
+    pub name: String,
+    pub span: Span,
     /// The formula holds for all values of these variables.
-    pub(crate) variables: Vec<VariableId>,
-    pub(crate) body: Formula,
+    pub variables: Vec<VariableId>,
+    pub body: Formula,
 }
 
 #[derive(Debug)]
-pub(crate) struct Invariant {
-    pub(crate) formula: NamedFormula,
-    pub(crate) is_safety: bool,
+pub struct Invariant {
+    pub formula: NamedFormula,
+    pub is_safety: bool,
     /// True if other proofs may use the invariant only by naming it. This keeps an invariant that
     /// asks for many new elements out of the proofs that do not need it.
-    pub(crate) is_hidden: bool,
-    pub(crate) uses: Uses,
+    pub is_hidden: bool,
+    pub uses: Uses,
 }
 
 /// The invariants that the proof of an invariant or of a lemma may assume.
 #[derive(Debug, Default)]
-pub(crate) struct Uses {
+pub struct Uses {
     /// True if the proof assumes no other invariants than the named ones.
-    pub(crate) is_exclusive: bool,
-    pub(crate) names: Vec<String>,
+    pub is_exclusive: bool,
+    pub names: Vec<String>,
 }
 
 /// A formula that is true whenever its action is possible. The proofs after it may assume it.
 #[derive(Debug)]
-pub(crate) struct Lemma {
-    pub(crate) formula: NamedFormula,
+pub struct Lemma {
+    pub formula: NamedFormula,
     /// An instance of the axiom that every nonempty subset of an ordered sort has a least element.
-    pub(crate) induction: Formula,
-    pub(crate) uses: Uses,
+    pub induction: Formula,
+    pub uses: Uses,
 }
 
 #[derive(Debug)]
-pub(crate) struct Action {
-    pub(crate) name: String,
+pub struct Action {
+    pub name: String,
     /// The first parameter is the node that acts.
-    pub(crate) parameters: Vec<VariableId>,
-    pub(crate) guards: Vec<Guard>,
+    pub parameters: Vec<VariableId>,
+    pub guards: Vec<Guard>,
     /// All updates read the state before the action.
-    pub(crate) updates: Vec<Update>,
-    pub(crate) lemmas: Vec<Lemma>,
+    pub updates: Vec<Update>,
+    pub lemmas: Vec<Lemma>,
 }
 
 /// One conjunct of a `require`.
 #[derive(Debug)]
-pub(crate) struct Guard {
-    pub(crate) span: Span,
-    pub(crate) formula: Formula,
+pub struct Guard {
+    pub span: Span,
+    pub formula: Formula,
     /// The reason why the guard stays, if the proof says that it does not need the guard.
-    pub(crate) excuse: Option<String>,
+    pub excuse: Option<String>,
 }
 
 /// Sets `symbol(arguments)` to `value` for all values of `patterns`, if `condition` holds.
 #[derive(Debug)]
-pub(crate) struct Update {
-    pub(crate) span: Span,
-    pub(crate) symbol: SymbolId,
+pub struct Update {
+    pub span: Span,
+    pub symbol: SymbolId,
     /// Each argument is either one of the patterns, or contains none. No pattern occurs twice.
-    pub(crate) arguments: Vec<Term>,
-    pub(crate) patterns: Vec<VariableId>,
-    pub(crate) value: Assigned,
+    pub arguments: Vec<Term>,
+    pub patterns: Vec<VariableId>,
+    pub value: Assigned,
     /// Contains no pattern.
-    pub(crate) condition: Formula,
+    pub condition: Formula,
 }
 
 #[derive(Debug)]
-pub(crate) enum Assigned {
+pub enum Assigned {
     /// The new result of a function.
     Term(Term),
     /// The new truth of a relation. For a fact, this is always [`Formula::TRUE`].
@@ -275,14 +294,14 @@ pub(crate) enum Assigned {
 
 impl Term {
     /// Calls `visit` for this term and for all terms within it.
-    pub(crate) fn visit(&self, visit: &mut dyn FnMut(&Self)) {
+    pub fn visit(&self, visit: &mut dyn FnMut(&Self)) {
         visit(self);
         if let Self::Apply(_, arguments) = self {
             arguments.iter().for_each(|argument| argument.visit(visit));
         }
     }
 
-    pub(crate) fn variables(&self) -> BTreeSet<VariableId> {
+    pub fn variables(&self) -> BTreeSet<VariableId> {
         let mut found = BTreeSet::new();
         self.visit(&mut |term| {
             if let Self::Variable(variable) = term {
@@ -294,7 +313,7 @@ impl Term {
 }
 
 impl Binder {
-    pub(crate) fn quorums(&self) -> &[Quorum] {
+    pub fn quorums(&self) -> &[Quorum] {
         match self {
             Self::Forall | Self::Exists => &[],
             Self::Members(quorum) => std::slice::from_ref(quorum),
@@ -304,15 +323,15 @@ impl Binder {
 }
 
 /// One occurrence of a symbol in a formula or in a term.
-pub(crate) struct Mention<'a> {
-    pub(crate) symbol: SymbolId,
-    pub(crate) arguments: &'a [Term],
+pub struct Mention<'a> {
+    pub symbol: SymbolId,
+    pub arguments: &'a [Term],
     /// False if the occurrence is under an odd number of negations.
-    pub(crate) is_positive: bool,
+    pub is_positive: bool,
 }
 
 impl Term {
-    pub(crate) fn mentions(&self, visit: &mut dyn FnMut(Mention<'_>)) {
+    pub fn mentions(&self, visit: &mut dyn FnMut(Mention<'_>)) {
         self.visit(&mut |term| {
             if let Self::Apply(symbol, arguments) = term {
                 visit(Mention {
@@ -326,19 +345,21 @@ impl Term {
 }
 
 impl Formula {
-    pub(crate) const TRUE: Self = Self::And(Vec::new());
-    pub(crate) const FALSE: Self = Self::Or(Vec::new());
+    pub const TRUE: Self = Self::And(Vec::new());
+    pub const FALSE: Self = Self::Or(Vec::new());
 
-    pub(crate) fn negated(self) -> Self {
+    #[must_use]
+    pub fn negated(self) -> Self {
         Self::Not(Box::new(self))
     }
 
-    pub(crate) fn implies(self, conclusion: Self) -> Self {
+    #[must_use]
+    pub fn implies(self, conclusion: Self) -> Self {
         Self::Or(vec![self.negated(), conclusion])
     }
 
     /// The premise and the conclusion, if this is an implication.
-    pub(crate) fn as_implication(&self) -> Option<(&Self, &Self)> {
+    pub fn as_implication(&self) -> Option<(&Self, &Self)> {
         let Self::Or(parts) = self else {
             return None;
         };
@@ -350,7 +371,8 @@ impl Formula {
         }
     }
 
-    pub(crate) fn quantified(self, binder: Binder, variables: Vec<VariableId>) -> Self {
+    #[must_use]
+    pub fn quantified(self, binder: Binder, variables: Vec<VariableId>) -> Self {
         if variables.is_empty() {
             return self;
         }
@@ -359,7 +381,7 @@ impl Formula {
 
     /// Calls `visit` for this formula and for all formulas within it. The flag is false under an
     /// odd number of negations.
-    pub(crate) fn visit(&self, is_positive: bool, visit: &mut dyn FnMut(&Self, bool)) {
+    pub fn visit(&self, is_positive: bool, visit: &mut dyn FnMut(&Self, bool)) {
         visit(self, is_positive);
         match self {
             Self::Atom(..) | Self::Compare(..) => {}
@@ -374,7 +396,7 @@ impl Formula {
     }
 
     /// The terms that stand directly in this formula, and not in a formula within it.
-    pub(crate) fn own_terms(&self) -> Vec<&Term> {
+    pub fn own_terms(&self) -> Vec<&Term> {
         match self {
             Self::Atom(_, terms) => terms.iter().collect(),
             Self::Compare(_, left, right) => vec![left, right],
@@ -386,7 +408,7 @@ impl Formula {
         }
     }
 
-    pub(crate) fn free_variables(&self) -> BTreeSet<VariableId> {
+    pub fn free_variables(&self) -> BTreeSet<VariableId> {
         let (mut used, mut bound) = (BTreeSet::new(), BTreeSet::new());
         self.visit(true, &mut |formula, _| {
             used.extend(formula.own_terms().into_iter().flat_map(Term::variables));
@@ -398,7 +420,7 @@ impl Formula {
         &used - &bound
     }
 
-    pub(crate) fn mentions(&self, visit: &mut dyn FnMut(Mention<'_>)) {
+    pub fn mentions(&self, visit: &mut dyn FnMut(Mention<'_>)) {
         self.visit(true, &mut |formula, is_positive| {
             if let Self::Atom(symbol, arguments) = formula {
                 visit(Mention {
@@ -415,7 +437,7 @@ impl Formula {
 
 impl Update {
     /// Calls `visit` for each symbol that the update reads.
-    pub(crate) fn mentions(&self, visit: &mut dyn FnMut(Mention<'_>)) {
+    pub fn mentions(&self, visit: &mut dyn FnMut(Mention<'_>)) {
         self.arguments.iter().for_each(|term| term.mentions(visit));
         self.condition.mentions(visit);
         match &self.value {

@@ -40,7 +40,6 @@ use solver::Answer;
 pub use solver::Effort;
 use structure::Structure;
 use vacuity::Vacuity;
-use work::Work;
 
 /// The obligations of a specification, and the means to try them.
 pub(crate) struct Prover<'a> {
@@ -63,7 +62,19 @@ impl<'a> Prover<'a> {
 
     /// Tries the induction, and then either shows that it says something, or looks for a run that
     /// explains why it fails.
-    pub(crate) fn prove(mut self) -> Report {
+    pub(crate) fn prove(self) -> Report {
+        let (source, system) = (self.source, self.system);
+        self.prove_or(|_| runs::refute(source, system))
+    }
+
+    /// As [`Prover::prove`], but reports only the first obligation that fails, and looks for no
+    /// run that breaks a promise.
+    pub(crate) fn prove_up_to_failure(self) -> Report {
+        self.prove_or(|first| vec![first.clone()])
+    }
+
+    /// If an obligation fails, `explain` may return the failures to report in place of all others.
+    fn prove_or(mut self, explain: impl Fn(&Failure) -> Vec<Failure>) -> Report {
         let (source, system) = (self.source, self.system);
         if !runs::has_cluster(system) {
             let report = self.induction_alone();
@@ -71,7 +82,7 @@ impl<'a> Prover<'a> {
                 return report;
             }
         }
-        let mut report = self.try_induction(|| runs::refute(source, system));
+        let mut report = self.try_induction(explain);
         if !report.failures.is_empty() {
             return report;
         }
@@ -91,28 +102,34 @@ impl<'a> Prover<'a> {
         report
     }
 
+    /// The first obligation of one invariant that fails.
+    pub(crate) fn try_invariant(mut self, name: &str) -> Option<Failure> {
+        let obligations = obligations::all(self.system, &mut self.theory);
+        let mut own = obligations.iter().filter(|it| it.formula.name == name);
+        own.find_map(|it| self.attempt_and_shrink(it))
+    }
+
     pub(crate) fn induction_alone(&mut self) -> Report {
-        let mut report = self.try_induction(Vec::new);
+        let mut report = self.try_induction(|_| Vec::new());
         // Contradictory axioms would make every obligation contradictory too, and so "proved".
         report.failures.splice(..0, self.try_axioms());
         report
     }
 
-    /// Tries the obligations, and calls `refute` at the first that fails. If that returns failures,
-    /// they are all that is reported, since the other obligations could take long to no purpose.
-    fn try_induction(&mut self, refute: impl Fn() -> Vec<Failure>) -> Report {
+    /// Tries the obligations, and calls `explain` at the first that fails. If that returns
+    /// failures, they are all that is reported, since the other obligations could take long to no
+    /// purpose.
+    fn try_induction(&mut self, explain: impl Fn(&Failure) -> Vec<Failure>) -> Report {
         let obligations = obligations::all(self.system, &mut self.theory);
         let mut failures = Vec::new();
         // The invariants are proved by one joint induction, in which each may assume the others
         // before the step. So none is reported as proved unless all are.
         for obligation in &obligations {
-            let shrink =
-                |model| solver::shrink(&self.theory, &obligation.formulas, model, self.effort);
-            let Some(failure) = self.attempt(obligation, shrink) else {
+            let Some(failure) = self.attempt_and_shrink(obligation) else {
                 continue;
             };
             if failures.is_empty() {
-                failures = refute();
+                failures = explain(&failure);
                 if !failures.is_empty() {
                     break;
                 }
@@ -184,6 +201,11 @@ impl<'a> Prover<'a> {
         Some(Failure::new("axioms", "satisfiable", cause))
     }
 
+    fn attempt_and_shrink(&self, obligation: &Obligation<'_>) -> Option<Failure> {
+        let shrink = |model| solver::shrink(&self.theory, &obligation.formulas, model, self.effort);
+        self.attempt(obligation, shrink)
+    }
+
     /// Tries one obligation. `prepare` may replace a counterexample by one that is easier to read.
     fn attempt(
         &self,
@@ -198,7 +220,7 @@ impl<'a> Prover<'a> {
                 obligation.step_name()
             ));
         };
-        let work = Work::new(self.effort.limit, Some(&on_slow));
+        let work = self.effort.work(Some(&on_slow));
         let answer =
             solver::decide_counting(&self.theory, &obligation.formulas, self.effort, &work);
         let cause = match answer {
@@ -209,7 +231,7 @@ impl<'a> Prover<'a> {
                 Cause::Counterexample(shown)
             }
             Answer::GaveUp(cycle) => {
-                let limit = work.was_cut_short().then_some(self.effort.limit);
+                let limit = work.was_cut_short().then_some(self.effort.units());
                 Cause::GaveUp(advice(cycle.as_deref(), limit))
             }
         };
@@ -219,7 +241,7 @@ impl<'a> Prover<'a> {
 }
 
 /// Says what to try. `limit` is the limit of work, if that has ended a search.
-fn advice(cycle: Option<&str>, limit: Option<u32>) -> String {
+fn advice(cycle: Option<&str>, limit: Option<u64>) -> String {
     let reason = match cycle {
         Some(cycle) => format!("The search need not end, because {cycle}."),
         None => "The search would end, but it is too large.".to_owned(),

@@ -109,6 +109,19 @@ impl Failure {
         }
     }
 
+    /// The failure that a run breaks a promise, or else another invariant.
+    #[doc(hidden)]
+    pub fn of_run(run: Run, breaks_promise: bool) -> Self {
+        let step = run.steps.last().map_or("init", |it| &it.0).to_owned();
+        let formula = run.about.clone();
+        let cause = if breaks_promise {
+            Cause::Unsafe
+        } else {
+            Cause::FalseInvariant
+        };
+        Self::new(&step, &formula, cause(run))
+    }
+
     fn verdict(&self) -> Verdict {
         match self.cause {
             Cause::Unsafe(_) => Verdict::Unsafe,
@@ -117,6 +130,17 @@ impl Failure {
             Cause::Contradiction | Cause::Vacuous { .. } => Verdict::Vacuous,
             Cause::GaveUp(_) => Verdict::GaveUp,
         }
+    }
+
+    /// True if an obligation is false or undecided, so that other invariants might help.
+    #[doc(hidden)]
+    pub fn is_about_induction(&self) -> bool {
+        let is_open = matches!(self.cause, Cause::Counterexample(_) | Cause::GaveUp(_));
+        is_open
+            && !matches!(
+                (&*self.step, &*self.formula),
+                ("axioms", "satisfiable") | ("runs", "possible")
+            )
     }
 
     pub(crate) fn is_undecided(&self) -> bool {

@@ -16,16 +16,16 @@
 //! Refinement has an evaluator of its own. That one reads the state of one real node, and knows
 //! neither the ghosts nor which quorums the axioms would allow.
 
-mod axioms;
-mod circuit;
-mod goals;
-mod instance;
-mod sat;
-mod search;
-mod simulation;
-mod transitions;
-mod wording;
-mod written;
+pub mod axioms;
+pub mod circuit;
+pub mod goals;
+pub mod instance;
+pub mod sat;
+pub mod search;
+pub mod simulation;
+pub mod transitions;
+pub mod wording;
+pub mod written;
 
 use crate::logic::{System, WrittenRun};
 use crate::report::{Cause, Failure, Run};
@@ -80,7 +80,7 @@ pub(crate) fn has_cluster(system: &System) -> bool {
 }
 
 /// Looks for runs that break a promise or, failing that, another invariant.
-pub(crate) fn refute(source: &Source, system: &System) -> Vec<Failure> {
+pub fn refute(source: &Source, system: &System) -> Vec<Failure> {
     let mut search = Search::new(system, Purpose::Refutation);
     // The other goals draw the runs to where something happens. So does a false invariant, which is
     // often the first half of a broken promise.
@@ -109,16 +109,9 @@ fn broken(source: &Source, system: &System, search: &mut Search<'_>) -> Vec<Fail
         }
     }
     runs.sort_by_key(|run| run.steps.len());
-    let failures = runs.into_iter().map(|run| {
-        let step = run.steps.last().map_or("init", |it| &it.0).to_owned();
-        let name = run.about.clone();
-        if is_unsafe {
-            Failure::new(&step, &name, Cause::Unsafe(run))
-        } else {
-            Failure::new(&step, &name, Cause::FalseInvariant(run))
-        }
-    });
-    failures.collect()
+    runs.into_iter()
+        .map(|run| Failure::of_run(run, is_unsafe))
+        .collect()
 }
 
 fn run_to(source: &Source, search: &mut Search<'_>, goal: &Goal) -> Option<Run> {

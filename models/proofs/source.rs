@@ -7,7 +7,7 @@ use annotate_snippets::{AnnotationKind, Level, Renderer, Snippet};
 
 /// One of the two files of a specification.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum File {
+pub enum File {
     /// `NAME.spec`, which says what the protocol does and promises. A reader has to trust it.
     Specification,
     /// `NAME.proof`, which says why the promises hold. The prover checks all of it.
@@ -16,14 +16,14 @@ pub(crate) enum File {
 
 /// A range of bytes in a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Span {
-    pub(crate) file: File,
-    pub(crate) start: usize,
-    pub(crate) end: usize,
+pub struct Span {
+    pub file: File,
+    pub start: usize,
+    pub end: usize,
 }
 
 impl Span {
-    pub(crate) fn mistake(self, message: impl Into<String>) -> Mistake {
+    pub fn mistake(self, message: impl Into<String>) -> Mistake {
         Mistake {
             span: self,
             message: message.into(),
@@ -37,21 +37,21 @@ impl Span {
 
 /// A mistake in a specification. The message says what to change.
 #[derive(Clone, Debug)]
-pub(crate) struct Mistake {
+pub struct Mistake {
     span: Span,
     message: String,
 }
 
 /// The name and the two files of a specification.
 #[derive(Debug)]
-pub(crate) struct Source {
-    pub(crate) name: Cow<'static, str>,
-    pub(crate) specification: Cow<'static, str>,
-    pub(crate) proof: Cow<'static, str>,
+pub struct Source {
+    pub name: Cow<'static, str>,
+    pub specification: Cow<'static, str>,
+    pub proof: Cow<'static, str>,
 }
 
 impl Source {
-    pub(crate) fn text(&self, file: File) -> &str {
+    pub fn text(&self, file: File) -> &str {
         match file {
             File::Specification => &self.specification,
             File::Proof => &self.proof,
@@ -66,7 +66,7 @@ impl Source {
     }
 
     /// The text of a span, on one line and without comments.
-    pub(crate) fn quote(&self, span: Span) -> String {
+    pub fn quote(&self, span: Span) -> String {
         let lines = self.text(span.file)[span.range()].lines();
         let code = lines.filter_map(|line| line.split('#').next());
         let words: Vec<&str> = code.flat_map(str::split_whitespace).collect();
@@ -74,12 +74,12 @@ impl Source {
     }
 
     /// The file and the line of a span, such as `raft.spec:12`.
-    pub(crate) fn place(&self, span: Span) -> String {
+    pub fn place(&self, span: Span) -> String {
         let line = self.text(span.file)[..span.start].matches('\n').count() + 1;
         format!("{}:{line}", self.file_name(span.file))
     }
 
-    pub(crate) fn error(&self, Mistake { span, message }: Mistake) -> SpecificationError {
+    pub fn error(&self, Mistake { span, message }: Mistake) -> SpecificationError {
         let snippet = Snippet::source(self.text(span.file))
             .path(self.file_name(span.file))
             .annotation(AnnotationKind::Primary.span(span.range()));

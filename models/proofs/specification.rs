@@ -10,7 +10,7 @@ use crate::logic::System;
 use crate::prover::{Effort, Prover};
 #[cfg(feature = "refinement")]
 use crate::refinement::program::Program;
-use crate::report::{GuardReport, Report, Run};
+use crate::report::{Failure, GuardReport, Report, Run};
 use crate::runs::Evidence;
 use crate::source::{Source, SpecificationError};
 
@@ -52,6 +52,24 @@ pub struct ReadError {
     pub error: io::Error,
 }
 
+/// The path of the two files of a specification, without their extensions.
+pub(crate) fn stem(path: &Path) -> String {
+    let path = path.to_string_lossy();
+    let mut stems = [".spec", ".proof"]
+        .into_iter()
+        .filter_map(|it| path.strip_suffix(it));
+    stems.next().unwrap_or(&path).into()
+}
+
+/// The line breaks that leave one empty line between a proof and an addition to it.
+pub(crate) fn separator(proof: &str) -> &'static str {
+    match proof.bytes().last() {
+        None => "",
+        Some(b'\n') => "\n",
+        Some(_) => "\n\n",
+    }
+}
+
 impl Specification {
     /// A specification for a `static`. Messages call its two texts `NAME.spec` and `NAME.proof`.
     pub const fn new(name: &'static str, specification: &'static str, proof: &'static str) -> Self {
@@ -77,11 +95,7 @@ impl Specification {
     ///
     /// If the first file is missing, or if either cannot be read.
     pub fn read(path: &Path) -> Result<Self, ReadError> {
-        let path = path.to_string_lossy();
-        let stem = [".spec", ".proof"]
-            .iter()
-            .find_map(|it| path.strip_suffix(it));
-        let stem = stem.unwrap_or(&path);
+        let stem = stem(path);
         let read = |extension: &str| {
             let path = PathBuf::from(format!("{stem}.{extension}"));
             std::fs::read_to_string(&path).map_err(|error| ReadError { path, error })
@@ -91,7 +105,7 @@ impl Specification {
             Err(missing) if missing.error.kind() == io::ErrorKind::NotFound => String::new(),
             proof => proof?,
         };
-        let name = stem.rsplit(std::path::is_separator).next().unwrap_or(stem);
+        let name = stem.rsplit(std::path::is_separator).next().unwrap_or(&stem);
         Ok(Self::from_text(name, &specification, &proof))
     }
 
@@ -103,6 +117,13 @@ impl Specification {
             #[cfg(feature = "refinement")]
             program: OnceLock::new(),
         }
+    }
+
+    /// The same specification, with some more lines at the end of its proof.
+    #[must_use]
+    pub fn extended(&self, addition: &str) -> Self {
+        let proof = [self.proof(), separator(self.proof()), addition].concat();
+        Self::from_text(self.name(), self.text(), &proof)
     }
 
     /// The name of the two files, without their extensions.
@@ -225,8 +246,34 @@ impl Specification {
     }
 
     pub(crate) fn system(&self) -> Result<&System, SpecificationError> {
-        let read = || language::read(&self.source).map_err(|it| self.source.error(it));
-        self.system.get_or_init(read).as_ref().map_err(Clone::clone)
+        let system = self.system.get_or_init(|| self.read_again());
+        system.as_ref().map_err(Clone::clone)
+    }
+}
+
+/// The parts that `quorate-inference` builds on. They are no stable interface.
+#[doc(hidden)]
+impl Specification {
+    /// The two texts.
+    pub fn source(&self) -> &Source {
+        &self.source
+    }
+
+    /// The meaning of the text, as a copy that the caller may extend.
+    pub fn read_again(&self) -> Result<System, SpecificationError> {
+        language::read(&self.source).map_err(|it| self.source.error(it))
+    }
+
+    /// As [`Specification::prove_with`], but stops at the first obligation that fails, and does not
+    /// ask why it does.
+    pub fn prove_up_to_failure(&self, effort: Effort) -> Result<Report, SpecificationError> {
+        Ok(self.prover(effort)?.prove_up_to_failure())
+    }
+
+    /// The first obligation of the invariant with this name that fails, in a `system` that was read
+    /// from this text. The invariants and the lemmas that it assumes are not proved.
+    pub fn try_invariant(&self, system: &System, name: &str, effort: Effort) -> Option<Failure> {
+        Prover::new(&self.source, system, effort).try_invariant(name)
     }
 }
 

@@ -341,8 +341,6 @@ fn a_proof_cannot_assume_anything_or_change_the_protocol() {
             did you mean `safe`?
         safety [safe] using missing
             `missing` is unknown
-        safety [safe] using safe  safety [safe] using only safe
-            `safe` has a `using` already
         ";
     assert_messages(cases, "wrong.proof:1", |line| mistake(OPENING, line));
 }

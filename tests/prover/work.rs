@@ -6,10 +6,10 @@ use quorate_proofs::{Effort, Report, Specification, Verdict};
 
 use crate::edited;
 
-const PAXOS: &str = include_str!("natural/paxos.spec");
+const PAXOS: &str = include_str!("../inference/specifications/paxos.spec");
 const PAXOS_JOINED: &str = include_str!("natural/paxos-joined.proof");
 const PAXOS_WITHOUT_GHOSTS: &str = include_str!("natural/paxos-without-ghosts.proof");
-const NUMBERS: &str = include_str!("natural/numbers.spec");
+const NUMBERS: &str = include_str!("../inference/specifications/unique-numbers.spec");
 const NUMBERS_JOINED: &str = include_str!("natural/numbers-joined.proof");
 
 /// Proves a text within a limit. Returns the report, and the notices of slow obligations.

@@ -275,7 +275,7 @@ fn the_election_is_proved_and_refinement_sees_a_bug_before_it_does_harm() {
     election.expect("trace two-leaders", 0, "is violated; 7 steps");
 }
 
-/// The tutorial adds the invariants in the order of the file.
+/// Without the search, an author adds the invariants one by one.
 #[test]
 fn each_invariant_of_the_election_answers_one_counterexample() {
     let election = Shell::new(ELECTION);
@@ -291,7 +291,7 @@ fn each_invariant_of_the_election_answers_one_counterexample() {
     ];
     for (count, (status, words)) in verdicts.into_iter().enumerate() {
         write("mine.proof", &invariants[..count].join("\n"));
-        election.expect("prove mine.spec", status, words);
+        election.expect("prove mine.spec --seconds 0", status, words);
     }
     // A program without a specification of its own has the command too.
     Shell::new(LOCK).expect("prove", 2, "name a file");

@@ -2,7 +2,7 @@
 
 use super::foreign;
 use super::syntax::Name;
-use crate::logic::{Formula, SortId, SymbolId, System, Term, VariableId};
+use crate::logic::{SortId, SymbolId, System, Term, VariableId};
 use crate::source::{File, Mistake, Source, Span};
 
 /// The sort of a variable until its uses have shown it.
@@ -11,7 +11,6 @@ const UNKNOWN: SortId = SortId::MAX;
 pub(super) struct Context<'a> {
     pub(super) source: &'a Source,
     pub(super) system: System,
-    pub(super) definitions: Vec<Definition>,
     /// Every relation, function, quorum, definition and value, with the place of its declaration.
     meanings: Vec<(String, Meaning, Span)>,
     /// The parameters and the variables that are in scope, the innermost last.
@@ -27,17 +26,12 @@ pub(super) struct Context<'a> {
     pub(super) used: Vec<(String, Span)>,
 }
 
-pub(super) struct Definition {
-    pub(super) parameters: Vec<VariableId>,
-    pub(super) body: Formula,
-}
-
 #[derive(Clone, Copy)]
 pub(super) enum Meaning {
     Symbol(SymbolId),
     /// An index into [`System::quorums`].
     Quorum(usize),
-    /// An index into [`Context::definitions`].
+    /// An index into [`System::definitions`].
     Definition(usize),
     /// The member of an enumeration at this position.
     Value(SortId, usize),
@@ -54,7 +48,6 @@ impl<'a> Context<'a> {
         Self {
             source,
             system: System::default(),
-            definitions: Vec::new(),
             meanings: Vec::new(),
             scope: Vec::new(),
             implicit: None,

@@ -3,13 +3,13 @@
 use std::collections::BTreeSet;
 use std::mem::take;
 
-use super::context::{Context, Definition, Meaning, unknown};
+use super::context::{Context, Meaning, unknown};
 use super::rules::{Reader, check_meets, check_reads};
 use super::statements::{Block, Place};
 use super::syntax::{self, At, Declaration, Name, Parameter, Statement};
 use crate::logic::{
-    Action, COLUMNS_MAX, Column, Extent, Invariant, Kind, NODE, QuorumKind, Sort, Symbol, System,
-    VariableId, WrittenRun,
+    Action, COLUMNS_MAX, Column, Definition, Extent, Invariant, Kind, NODE, QuorumKind, Sort,
+    Symbol, System, VariableId, WrittenRun,
 };
 use crate::source::{File, Mistake, Span};
 
@@ -40,8 +40,12 @@ impl Context<'_> {
             } => {
                 let parameters = self.parameters(parameters)?;
                 let body = self.closed_formula(body)?;
-                self.definitions.push(Definition { parameters, body });
-                self.define(name, Meaning::Definition(self.definitions.len() - 1))
+                self.system.definitions.push(Definition {
+                    name: name.it.into(),
+                    parameters,
+                    body,
+                });
+                self.define(name, Meaning::Definition(self.system.definitions.len() - 1))
             }
             Declaration::Axiom(formula) => self.declare_axiom(formula),
             Declaration::Safety(formula, uses) => {
@@ -52,7 +56,7 @@ impl Context<'_> {
                 self.system.invariants.push(invariant);
                 Ok(())
             }
-            Declaration::SafetyUses(name, uses) => self.declare_safety_uses(name, uses),
+            Declaration::FurtherUses(name, uses) => self.declare_further_uses(name, uses),
             Declaration::Invariant {
                 formula,
                 is_hidden,
@@ -96,7 +100,7 @@ impl Context<'_> {
             | Declaration::Safety(..)
             | Declaration::Action { .. } => true,
             Declaration::Definition { .. }
-            | Declaration::SafetyUses(..)
+            | Declaration::FurtherUses(..)
             | Declaration::Invariant { .. }
             | Declaration::Init(_)
             | Declaration::Before { .. }
@@ -234,24 +238,23 @@ impl Context<'_> {
         })
     }
 
-    fn declare_safety_uses(
+    fn declare_further_uses(
         &mut self,
         name: &Name<'_>,
         uses: &syntax::Uses<'_>,
     ) -> Result<(), Mistake> {
         let uses = self.uses(uses);
         let invariants = &mut self.system.invariants;
-        let is_named = |it: &Invariant| it.is_safety && it.formula.name == name.it;
-        let Some(place) = invariants.iter().position(is_named) else {
-            let promises = invariants.iter().filter(|it| it.is_safety);
-            let names = promises.map(|it| it.formula.name.as_str());
-            return Err(unknown(name, names, "name a `safety` above this line"));
+        let Some(place) = invariants.iter().position(|it| it.formula.name == name.it) else {
+            let names = invariants.iter().map(|it| it.formula.name.as_str());
+            return Err(unknown(
+                name,
+                names,
+                "name a `safety` or an `invariant` above this line",
+            ));
         };
-        if !invariants[place].uses.names.is_empty() {
-            let message = format!("`{}` has a `using` already: keep one of the two", name.it);
-            return Err(name.span.mistake(message));
-        }
-        invariants[place].uses = uses;
+        invariants[place].uses.is_exclusive |= uses.is_exclusive;
+        invariants[place].uses.names.extend(uses.names);
         Ok(())
     }
 

@@ -164,12 +164,12 @@ impl Context<'_> {
                 Ok(Formula::Atom(symbol, arguments))
             }
             Meaning::Definition(index) => {
-                let parameters = self.definitions[index].parameters.clone();
+                let parameters = self.system.definitions[index].parameters.clone();
                 let sorts = parameters
                     .iter()
                     .map(|it| self.system.vocabulary.sort_of(*it));
                 let arguments = self.arguments(application, &sorts.collect::<Vec<_>>())?;
-                let body = self.definitions[index].body.clone();
+                let body = self.system.definitions[index].body.clone();
                 Ok(self.substitute(&body, &mut parameters.into_iter().zip(arguments).collect()))
             }
             Meaning::Quorum(_) => Err(name.span.mistake(format!(

@@ -49,8 +49,8 @@ pub(super) enum Declaration<'a> {
     },
     Axiom(NamedFormula<'a>),
     Safety(NamedFormula<'a>, Uses<'a>),
-    /// The invariants that the proof of an earlier safety property may assume.
-    SafetyUses(Name<'a>, Uses<'a>),
+    /// Further invariants that the proof of an earlier promise or invariant may assume.
+    FurtherUses(Name<'a>, Uses<'a>),
     Invariant {
         formula: NamedFormula<'a>,
         is_hidden: bool,
@@ -265,10 +265,11 @@ peg::parser! {
             / word("axiom") formula:named_formula() { Declaration::Axiom(formula) }
             / word("safety") formula:named_formula() uses:uses()
                 { Declaration::Safety(formula, uses) }
-            / word("safety") mark("[") name:name() mark("]") &quiet!{word("using")} uses:uses()
-                { Declaration::SafetyUses(name, uses) }
             / is_hidden:word("hidden")? word("invariant") formula:named_formula() uses:uses()
                 { Declaration::Invariant { formula, is_hidden: is_hidden.is_some(), uses } }
+            / (word("safety") / word("invariant")) mark("[") name:name() mark("]")
+                &quiet!{word("using")} uses:uses()
+                { Declaration::FurtherUses(name, uses) }
             / word("init") body:block() { Declaration::Init(body) }
             / word("action") name:name() parameters:parameters() body:block()
                 { Declaration::Action { name, parameters, body } }

@@ -1,6 +1,6 @@
 //! Writes formulas in the language of specifications, for those that stand nowhere in its text.
 
-use super::{Binder, Comparison, Formula, Quorum, System, Term};
+use super::{Binder, Comparison, Formula, Quorum, System, Term, VariableId};
 
 /// The precedence of a formula, from the loosest to the tightest.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -15,10 +15,22 @@ enum Level {
 
 impl System {
     /// The text of a formula, with its definitions expanded.
-    pub(crate) fn text(&self, formula: &Formula) -> String {
-        self.text_and_level(formula).0
+    pub fn text(&self, formula: &Formula) -> String {
+        self.text_with(formula, &|it| self.vocabulary.variables[it].name.clone())
     }
 
+    /// As [`System::text`], with other names for the variables.
+    pub fn text_with(&self, formula: &Formula, name: &dyn Fn(VariableId) -> String) -> String {
+        Writer { system: self, name }.text_and_level(formula).0
+    }
+}
+
+struct Writer<'a> {
+    system: &'a System,
+    name: &'a dyn Fn(VariableId) -> String,
+}
+
+impl Writer<'_> {
     /// The text of a formula, in parentheses if it binds less tightly than its place demands.
     fn operand(&self, formula: &Formula, demanded: Level) -> String {
         match self.text_and_level(formula) {
@@ -43,7 +55,7 @@ impl System {
         }
         match formula {
             Formula::Atom(symbol, terms) => {
-                let name = &self.vocabulary.symbols[*symbol].name;
+                let name = &self.system.vocabulary.symbols[*symbol].name;
                 (self.application(name, terms), Level::Atom)
             }
             Formula::Compare(Comparison::Equal, left, right) => compare(left, "=", right),
@@ -72,18 +84,21 @@ impl System {
             Formula::And(parts) => join(parts, " & ", Level::Conjunction),
             Formula::Or(parts) => join(parts, " | ", Level::Disjunction),
             Formula::Quantified(binder, variables, body) => {
-                let names = variables
-                    .iter()
-                    .map(|it| &*self.vocabulary.variables[*it].name);
+                let names = variables.iter().map(|it| (self.name)(*it));
                 let names = names.collect::<Vec<_>>().join(", ");
-                let text = format!("{} {names}. {}", self.binder(binder), self.text(body));
+                let text = format!(
+                    "{} {names}. {}",
+                    self.binder(binder),
+                    self.text_and_level(body).0
+                );
                 (text, Level::Quantifier)
             }
         }
     }
 
     fn binder(&self, binder: &Binder) -> String {
-        let quorum = |it: &Quorum| self.application(&self.quorums[it.kind].name, &it.arguments);
+        let quorum =
+            |it: &Quorum| self.application(&self.system.quorums[it.kind].name, &it.arguments);
         match binder {
             Binder::Forall => "forall".into(),
             Binder::Exists => "exists".into(),
@@ -97,11 +112,11 @@ impl System {
 
     fn term(&self, term: &Term) -> String {
         match term {
-            Term::Variable(variable) => self.vocabulary.variables[*variable].name.clone(),
+            Term::Variable(variable) => (self.name)(*variable),
             Term::Zero => "0".into(),
-            Term::Value(sort, position) => self.vocabulary.member(*sort, *position),
+            Term::Value(sort, position) => self.system.vocabulary.member(*sort, *position),
             Term::Apply(symbol, terms) => {
-                self.application(&self.vocabulary.symbols[*symbol].name, terms)
+                self.application(&self.system.vocabulary.symbols[*symbol].name, terms)
             }
         }
     }

@@ -4,16 +4,16 @@ use super::{Action, Assigned, Binder, Formula, Kind, System, Term, Update};
 
 /// Formulas that break a promise if all of them hold, for some values of their free variables.
 #[derive(Clone, Default)]
-pub(crate) struct Violation {
+pub struct Violation {
     /// The parts that stand before a `->`.
-    pub(crate) premises: Vec<Formula>,
-    pub(crate) others: Vec<Formula>,
+    pub premises: Vec<Formula>,
+    pub others: Vec<Formula>,
 }
 
 impl Violation {
     /// One violation for each conclusion. For example, `A -> B & !C` is broken by `A` and `!B`, or
     /// by `A` and `C`.
-    pub(crate) fn all_of(promise: &Formula) -> Vec<Self> {
+    pub fn all_of(promise: &Formula) -> Vec<Self> {
         let mut found = Vec::new();
         Self::default().extend(promise, &mut found);
         found
@@ -39,7 +39,7 @@ impl Violation {
         }
     }
 
-    pub(crate) fn parts(&self) -> Vec<Formula> {
+    pub fn parts(&self) -> Vec<Formula> {
         [self.premises.as_slice(), &self.others].concat()
     }
 }
@@ -65,7 +65,7 @@ fn add_conjuncts(formula: &Formula, truth: bool, found: &mut Vec<Formula>) {
 impl System {
     /// The index of the promise that an update breaks at once, if there is one. `emit conflict` is
     /// such an *alarm* if a promise says `!conflict`.
-    pub(crate) fn broken_by(&self, update: &Update) -> Option<usize> {
+    pub fn broken_by(&self, update: &Update) -> Option<usize> {
         let is_alarm = |violation: &Violation| match violation.parts().as_slice() {
             [Formula::Atom(symbol, row)] => {
                 *symbol == update.symbol && row.iter().all(|it| matches!(it, Term::Variable(_)))
@@ -80,7 +80,7 @@ impl System {
 
     /// The condition that an action does something: that one of its assignments and `emit`s
     /// applies. Ghosts and alarms do not count. True for an action that has nothing else.
-    pub(crate) fn has_effect(&self, action: &Action) -> Formula {
+    pub fn has_effect(&self, action: &Action) -> Formula {
         let is_ghost = |it: &Update| self.vocabulary.symbols[it.symbol].kind == Kind::Ghost;
         let updates = action.updates.iter();
         let effects = updates.filter(|it| !is_ghost(it) && self.broken_by(it).is_none());
@@ -92,7 +92,7 @@ impl System {
     }
 
     /// True if a formula reads something that can change.
-    pub(crate) fn reads_state(&self, formula: &Formula) -> bool {
+    pub fn reads_state(&self, formula: &Formula) -> bool {
         let mut reads = false;
         formula.mentions(&mut |it| {
             reads |= self.vocabulary.symbols[it.symbol].kind != Kind::Immutable;

@@ -302,12 +302,7 @@ impl<'a> Lowering<'a> {
 
     fn compare(&mut self, comparison: Comparison, terms: [&Term; 2]) -> Flat {
         let vocabulary = &self.theory.vocabulary;
-        let sort = terms.iter().find_map(|term| match term {
-            Term::Variable(variable) => Some(vocabulary.sort_of(*variable)),
-            Term::Zero => None,
-            Term::Value(sort, _) => Some(*sort),
-            Term::Apply(symbol, row) => Some(vocabulary.symbols[*symbol].columns[row.len()].sort),
-        });
+        let sort = terms.iter().find_map(|term| vocabulary.sort_of_term(term));
         // The arguments of a definition can make both sides 0.
         let Some(sort) = sort else {
             return match comparison {

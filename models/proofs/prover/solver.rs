@@ -7,6 +7,7 @@
 
 use std::collections::HashSet;
 use std::rc::Rc;
+use std::time::Instant;
 
 use foldhash::fast::FixedState;
 
@@ -16,7 +17,7 @@ use super::instances::Candidate;
 use super::lowering::Theory;
 use super::normal_form::Problem;
 use super::structure::Structure;
-use super::work::Work;
+use super::work::{UNIT, Work};
 use crate::logic::{SortId, VariableId};
 
 /// More instances in a round mean fewer rounds, and more clauses that no proof needs.
@@ -40,7 +41,8 @@ const CLAUSES_MAX: u64 = 500_000;
 /// ```
 #[derive(Clone, Copy, Debug)]
 pub struct Effort {
-    pub(super) limit: u32,
+    steps_max: u64,
+    deadline: Option<Instant>,
     pub(super) on_slow: fn(&str),
     /// A search gives up once it has more elements than this.
     elements_max: usize,
@@ -53,7 +55,8 @@ impl Effort {
     pub const DEFAULT_LIMIT: u32 = 30;
 
     pub(crate) const FULL: Self = Self {
-        limit: Self::DEFAULT_LIMIT,
+        steps_max: Self::DEFAULT_LIMIT as u64 * UNIT,
+        deadline: None,
         on_slow: |_| {},
         elements_max: ELEMENTS_MAX,
         small: 5,
@@ -68,7 +71,31 @@ impl Effort {
     /// counts steps, so a verdict does not depend on the machine. With 0, nothing is decided.
     #[must_use]
     pub const fn limit(self, limit: u32) -> Self {
-        Self { limit, ..self }
+        let steps_max = limit as u64 * UNIT;
+        Self { steps_max, ..self }
+    }
+
+    /// Lowers the limit to some hundredths of a unit, unless it is lower already.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn at_most_hundredths(self, hundredths: u64) -> Self {
+        let steps_max = self.steps_max.min(hundredths * UNIT / 100);
+        Self { steps_max, ..self }
+    }
+
+    /// Also gives up at this time, if there is one. The verdict then depends on the machine.
+    #[doc(hidden)]
+    #[must_use]
+    pub const fn until(self, deadline: Option<Instant>) -> Self {
+        Self { deadline, ..self }
+    }
+
+    pub(super) fn work(self, on_slow: Option<&dyn Fn()>) -> Work<'_> {
+        Work::new(self.steps_max, on_slow).until(self.deadline)
+    }
+
+    pub(super) fn units(self) -> u64 {
+        self.steps_max / UNIT
     }
 
     /// Calls `on_slow` with a line that names an obligation, as soon as that has taken one unit of
@@ -95,7 +122,7 @@ pub(super) enum Answer {
 
 /// Decides whether the formulas have a model in which every function is total.
 pub(super) fn decide(theory: &Theory, formulas: &[Rc<Flat>], effort: Effort) -> Answer {
-    decide_counting(theory, formulas, effort, &Work::new(effort.limit, None))
+    decide_counting(theory, formulas, effort, &effort.work(None))
 }
 
 /// As [`decide`], for a caller that wants to know about the work.
@@ -149,14 +176,14 @@ fn is_contradictory(
 /// True if a short search finds a contradiction, in which every function may be taken as total.
 pub(super) fn is_plainly_contradictory(theory: &Theory, formulas: &[Rc<Flat>]) -> bool {
     let total = [formulas, &theory.totality].concat();
-    let work = Work::new(1, None);
+    let work = Work::new(UNIT, None);
     is_contradictory(theory, formulas, ELEMENTS_PER_TURN, &work)
         || !theory.totality.is_empty()
             && is_contradictory(theory, &total, ELEMENTS_PER_TURN / 2, &work)
 }
 
 pub(super) fn is_contradictory_without_totality(theory: &Theory, formulas: &[Rc<Flat>]) -> bool {
-    let work = Work::new(Effort::DEFAULT_LIMIT, None);
+    let work = Work::new(Effort::FULL.steps_max, None);
     is_contradictory(theory, formulas, ELEMENTS_MAX, &work)
 }
 
@@ -167,7 +194,7 @@ pub(super) fn shrink(
     mut model: Structure,
     effort: Effort,
 ) -> Structure {
-    let work = Work::new(effort.limit, None);
+    let work = effort.work(None);
     for sort in 0..model.sizes.len() {
         if theory.vocabulary.sorts[sort].is_enumeration() {
             continue;

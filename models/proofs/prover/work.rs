@@ -2,13 +2,18 @@
 //! when to give up.
 //!
 //! The limit is one of work and not of time, so that a verdict is the same on every machine,
-//! however busy it is.
+//! however busy it is. Only the search for invariants sets a deadline too, for proofs that it tries
+//! out.
 
 use std::cell::Cell;
+use std::time::Instant;
 
 /// The steps in one unit of work. A step is about as long as giving one value to a variable, and a
 /// unit takes about a second.
-const UNIT: u64 = 10_000_000;
+pub(super) const UNIT: u64 = 10_000_000;
+
+/// The clock is read once in this many steps.
+const STEPS_PER_READING: u64 = 10_000;
 
 /// The work that has been done for one obligation, by all of its searches.
 pub(super) struct Work<'a> {
@@ -17,20 +22,26 @@ pub(super) struct Work<'a> {
     /// The count of steps at which the current search has to stop.
     share_ends: Cell<u64>,
     was_cut_short: Cell<bool>,
+    deadline: Option<Instant>,
     on_slow: Option<&'a dyn Fn()>,
 }
 
 impl<'a> Work<'a> {
-    /// Allows `limit` units of work. `on_slow` is called once, when the first unit is used up.
-    pub(super) fn new(limit: u32, on_slow: Option<&'a dyn Fn()>) -> Self {
-        let steps_max = u64::from(limit) * UNIT;
+    /// Allows `steps_max` steps. `on_slow` is called once, when the first unit is used up.
+    pub(super) fn new(steps_max: u64, on_slow: Option<&'a dyn Fn()>) -> Self {
         Self {
             steps: Cell::new(0),
             steps_max,
             share_ends: Cell::new(steps_max),
             was_cut_short: Cell::new(false),
+            deadline: None,
             on_slow,
         }
+    }
+
+    /// Counts all steps as spent once this time has passed.
+    pub(super) fn until(self, deadline: Option<Instant>) -> Self {
+        Self { deadline, ..self }
     }
 
     /// Gives the next search half of the steps that are left. So a search that never ends still
@@ -47,6 +58,12 @@ impl<'a> Work<'a> {
             && let Some(on_slow) = self.on_slow
         {
             on_slow();
+        }
+        if let Some(deadline) = self.deadline
+            && before / STEPS_PER_READING != self.steps.get() / STEPS_PER_READING
+            && Instant::now() > deadline
+        {
+            self.steps.set(self.steps.get().max(self.steps_max));
         }
     }
 

@@ -6,7 +6,7 @@ use super::transitions::Transitions;
 use crate::logic::{Formula, System, VariableId, Violation};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Goal {
+pub enum Goal {
     /// The action with this index is possible, and has some effect.
     Action(usize),
     /// The first `count` guards of an action hold.
@@ -19,17 +19,17 @@ pub(super) enum Goal {
 
 /// A condition under which a part of a promise demands something.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Premise {
+pub struct Premise {
     /// An index into [`System::invariants`].
-    pub(super) promise: usize,
+    pub promise: usize,
     /// The premise occurs if the formula holds for some values of these variables.
-    pub(super) variables: Vec<VariableId>,
-    pub(super) formula: Formula,
+    pub variables: Vec<VariableId>,
+    pub formula: Formula,
 }
 
 impl Goal {
     /// The goals that a proof needs runs for.
-    pub(super) fn evidence(system: &System) -> Vec<Self> {
+    pub fn evidence(system: &System) -> Vec<Self> {
         let mut goals = Vec::new();
         for (index, action) in system.actions.iter().enumerate() {
             let mut certain = action
@@ -70,7 +70,7 @@ impl Goal {
     }
 
     /// True in the states that reach the goal.
-    pub(super) fn bit(
+    pub fn bit(
         &self,
         instance: &mut Instance<'_>,
         transitions: &Transitions,

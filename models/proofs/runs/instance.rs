@@ -8,8 +8,8 @@ use std::ops::Range;
 
 use super::circuit::{Bit, Circuit};
 use crate::logic::{
-    Binder, Comparison, Formula, Kind, NODE, NamedFormula, Quorum, SymbolId, System, Term,
-    VariableId,
+    Binder, Comparison, Extent, Formula, Kind, NODE, NamedFormula, Quorum, Symbol, SymbolId,
+    System, Term, VariableId,
 };
 
 /// The most atoms of a state.
@@ -19,34 +19,34 @@ const WORK_MAX: usize = 6_000_000;
 
 /// The instance has too many atoms, or its formulas have too many variables.
 #[derive(Debug)]
-pub(super) struct TooLarge;
+pub struct TooLarge;
 
 /// The atoms of a symbol, or of a kind of quorum.
 #[derive(Clone)]
-pub(super) struct Table {
+pub struct Table {
     first: usize,
     /// The size of each column. The last column of a quorum is a set of nodes, as a mask of bits.
-    pub(super) shape: Vec<usize>,
+    pub shape: Vec<usize>,
 }
 
 impl Table {
-    pub(super) fn atoms(&self) -> Range<usize> {
+    pub fn atoms(&self) -> Range<usize> {
         self.first..self.first + self.shape.iter().product::<usize>()
     }
 
-    pub(super) fn atom(&self, row: &[usize]) -> usize {
+    pub fn atom(&self, row: &[usize]) -> usize {
         let columns = self.shape.iter().zip(row);
         self.first + columns.fold(0, |sum, (size, value)| sum * size + value)
     }
 
     /// Each row with its atom. The atoms of one function's results are adjacent.
-    pub(super) fn rows(&self) -> impl Iterator<Item = (Vec<usize>, usize)> + use<> {
+    pub fn rows(&self) -> impl Iterator<Item = (Vec<usize>, usize)> + use<> {
         rows(self.shape.clone()).zip(self.atoms())
     }
 }
 
 /// All rows of numbers below these sizes, in lexicographic order.
-pub(super) fn rows(sizes: Vec<usize>) -> impl Iterator<Item = Vec<usize>> {
+pub fn rows(sizes: Vec<usize>) -> impl Iterator<Item = Vec<usize>> {
     std::iter::successors(Some(vec![0; sizes.len()]), move |row| {
         let column = (0..row.len()).rfind(|it| row[*it] + 1 < sizes[*it])?;
         let mut next = row.clone();
@@ -57,28 +57,28 @@ pub(super) fn rows(sizes: Vec<usize>) -> impl Iterator<Item = Vec<usize>> {
 }
 
 /// The members of a set of nodes.
-pub(super) fn members(set: usize) -> impl Iterator<Item = usize> {
+pub fn members(set: usize) -> impl Iterator<Item = usize> {
     super::circuit::each_lane(set as u64)
 }
 
 /// The rows that some terms may have as their values, each with the condition for that.
-pub(super) type Cases = Vec<(Vec<usize>, Bit)>;
+pub type Cases = Vec<(Vec<usize>, Bit)>;
 
-pub(super) struct Instance<'a> {
-    pub(super) system: &'a System,
+pub struct Instance<'a> {
+    pub system: &'a System,
     /// The size of each sort.
-    pub(super) sizes: Vec<usize>,
-    pub(super) circuit: Circuit,
-    pub(super) symbols: Vec<Table>,
-    pub(super) quorums: Vec<Table>,
-    pub(super) atoms: usize,
+    pub sizes: Vec<usize>,
+    pub circuit: Circuit,
+    pub symbols: Vec<Table>,
+    pub quorums: Vec<Table>,
+    pub atoms: usize,
     /// The present value of each variable.
     values: Vec<usize>,
     work: usize,
 }
 
 impl<'a> Instance<'a> {
-    pub(super) fn new(system: &'a System, sizes: &[usize]) -> Result<Self, TooLarge> {
+    pub fn new(system: &'a System, sizes: &[usize]) -> Result<Self, TooLarge> {
         let mut atoms = 0_usize;
         let mut table = |shape: Vec<usize>| {
             let first = atoms;
@@ -109,7 +109,7 @@ impl<'a> Instance<'a> {
         })
     }
 
-    pub(super) fn spend(&mut self, work: usize) -> Result<(), TooLarge> {
+    pub fn spend(&mut self, work: usize) -> Result<(), TooLarge> {
         self.work += work;
         if self.work > WORK_MAX {
             return Err(TooLarge);
@@ -118,15 +118,20 @@ impl<'a> Instance<'a> {
     }
 
     /// Allows as much work again, to tell a run that has been found.
-    pub(super) fn renew_budget(&mut self) {
+    pub fn renew_budget(&mut self) {
         self.work = 0;
     }
 
     /// True in the states that satisfy the axioms, and have a quorum of each kind and a result for
     /// each immutable function.
-    pub(super) fn assumptions(&mut self) -> Result<Bit, TooLarge> {
-        let mut parts = vec![self.functions_have_results()];
-        for table in &self.quorums {
+    pub fn assumptions(&mut self) -> Result<Bit, TooLarge> {
+        self.assumptions_with(&self.quorums.clone())
+    }
+
+    /// As [`Instance::assumptions`], but only some kinds must have a quorum.
+    pub fn assumptions_with(&mut self, quorums: &[Table]) -> Result<Bit, TooLarge> {
+        let mut parts = vec![self.functions_have_results(|kind| kind == Kind::Immutable)];
+        for table in quorums {
             parts.push(self.circuit.any(table.atoms().map(Bit::input)));
         }
         for axiom in &self.system.axioms {
@@ -137,10 +142,10 @@ impl<'a> Instance<'a> {
 
     /// True if each immutable function has exactly one result. The others begin with one, and every
     /// update keeps that so.
-    fn functions_have_results(&mut self) -> Bit {
+    pub fn functions_have_results(&mut self, is_included: impl Fn(Kind) -> bool) -> Bit {
         let (circuit, mut rules) = (&mut self.circuit, Vec::new());
         let symbols = self.system.vocabulary.symbols.iter().zip(&self.symbols);
-        for (_, table) in symbols.filter(|(it, _)| it.is_function && it.kind == Kind::Immutable) {
+        for (_, table) in symbols.filter(|(it, _)| it.is_function && is_included(it.kind)) {
             let results = table.shape[table.shape.len() - 1];
             for first in table.atoms().step_by(results) {
                 let mut has_result = Bit::FALSE;
@@ -155,24 +160,24 @@ impl<'a> Instance<'a> {
     }
 
     /// All rows of values for some variables.
-    pub(super) fn rows(&self, of: &[VariableId]) -> impl Iterator<Item = Vec<usize>> + use<> {
+    pub fn rows(&self, of: &[VariableId]) -> impl Iterator<Item = Vec<usize>> + use<> {
         let size = |variable: &VariableId| self.sizes[self.system.vocabulary.sort_of(*variable)];
         rows(of.iter().map(size).collect())
     }
 
-    pub(super) fn bind(&mut self, variables: &[VariableId], row: &[usize]) {
+    pub fn bind(&mut self, variables: &[VariableId], row: &[usize]) {
         for (variable, value) in variables.iter().zip(row) {
             self.values[*variable] = *value;
         }
     }
 
-    pub(super) fn holds(&mut self, formula: &NamedFormula) -> Result<Bit, TooLarge> {
+    pub fn holds(&mut self, formula: &NamedFormula) -> Result<Bit, TooLarge> {
         let truths = self.truths(&formula.variables, &formula.body)?;
         Ok(self.circuit.all(truths))
     }
 
     /// The truth of a formula for each of the [`Instance::rows`] of some variables.
-    pub(super) fn truths(
+    pub fn truths(
         &mut self,
         variables: &[VariableId],
         formula: &Formula,
@@ -186,7 +191,7 @@ impl<'a> Instance<'a> {
     }
 
     /// The truth of a formula whose free variables are bound.
-    pub(super) fn truth(&mut self, formula: &Formula) -> Result<Bit, TooLarge> {
+    pub fn truth(&mut self, formula: &Formula) -> Result<Bit, TooLarge> {
         self.spend(1)?;
         Ok(match formula {
             Formula::Atom(symbol, terms) => self.atom(*symbol, terms)?,
@@ -207,7 +212,7 @@ impl<'a> Instance<'a> {
     }
 
     /// True if all these formulas have the truth `wanted`.
-    pub(super) fn have_truth<'f>(
+    pub fn have_truth<'f>(
         &mut self,
         formulas: impl IntoIterator<Item = &'f Formula>,
         wanted: bool,
@@ -286,7 +291,7 @@ impl<'a> Instance<'a> {
             .collect())
     }
 
-    pub(super) fn cases<'t>(
+    pub fn cases<'t>(
         &mut self,
         terms: impl IntoIterator<Item = &'t Term>,
     ) -> Result<Cases, TooLarge> {
@@ -340,4 +345,18 @@ fn look_up(circuit: &mut Circuit, table: &Table, cases: &Cases, last: usize) -> 
         truth = circuit.or(truth, selected);
     }
     truth
+}
+
+/// The neighbours of a fact's row that are true whenever it is, because a column has `..`.
+pub fn implied_atoms(symbol: &Symbol, table: &Table, row: &[usize]) -> Vec<usize> {
+    let columns = symbol.columns.iter().enumerate();
+    let implied = columns.filter_map(|(place, column)| {
+        let value = match column.extent {
+            Extent::Exact => None,
+            Extent::UpTo => row[place].checked_sub(1),
+            Extent::From => Some(row[place] + 1).filter(|it| *it < table.shape[place]),
+        };
+        Some(table.atom(&[&row[..place], &[value?], &row[place + 1..]].concat()))
+    });
+    implied.collect()
 }

@@ -1,27 +1,34 @@
 //! Asks the SAT solver about the bits of a circuit.
 
+use std::time::Instant;
+
 use batsat::{Callbacks, ClauseKind, Lit, Solver, SolverInterface, SolverOpts, lbool};
 
 use super::circuit::{Bit, Circuit};
 
-/// The solver leaves a question open after this many conflicts.
-const CONFLICTS_MAX: u64 = 5_000;
-
-#[derive(Default)]
-struct Conflicts(u64);
+/// The conflicts of the present question.
+struct Conflicts {
+    count: u64,
+    max: u64,
+    deadline: Option<Instant>,
+}
 
 impl Callbacks for Conflicts {
     fn on_new_clause(&mut self, _: &[Lit], kind: ClauseKind) {
-        self.0 += u64::from(matches!(kind, ClauseKind::Learnt));
+        self.count += u64::from(matches!(kind, ClauseKind::Learnt));
     }
 
     fn stop(&self) -> bool {
-        self.0 > CONFLICTS_MAX
+        self.count > self.max
+            || self.count > 0 && self.deadline.is_some_and(|it| Instant::now() > it)
     }
 }
 
+/// The literals of the wires of a circuit for one state, as far as they have been needed.
+pub struct CircuitCopy(Vec<Option<Lit>>);
+
 /// A solver that is told about a gate when a question first needs it.
-pub(super) struct Sat {
+pub struct Sat {
     solver: Solver<Conflicts>,
     truth: Lit,
     /// The literal of each wire, in the present copy of the circuit.
@@ -29,8 +36,14 @@ pub(super) struct Sat {
 }
 
 impl Sat {
-    pub(super) fn new() -> Self {
-        let mut solver = Solver::new(SolverOpts::default(), Conflicts::default());
+    /// A solver that leaves a question open after `conflicts_max` conflicts.
+    pub fn new(conflicts_max: u64) -> Self {
+        let conflicts = Conflicts {
+            count: 0,
+            max: conflicts_max,
+            deadline: None,
+        };
+        let mut solver = Solver::new(SolverOpts::default(), conflicts);
         let truth = Lit::new(solver.new_var_default(), true);
         solver.add_clause_reuse(&mut vec![truth]);
         Self {
@@ -40,31 +53,49 @@ impl Sat {
         }
     }
 
-    pub(super) fn fresh(&mut self) -> Lit {
+    /// From this time on, the solver leaves every question open that has a conflict.
+    pub fn set_deadline(&mut self, deadline: Option<Instant>) {
+        self.solver.cb_mut().deadline = deadline;
+    }
+
+    pub fn fresh(&mut self) -> Lit {
         Lit::new(self.solver.new_var_default(), true)
     }
 
-    pub(super) fn falsity(&self) -> Lit {
+    pub fn falsity(&self) -> Lit {
         !self.truth
     }
 
-    pub(super) fn add_clause(&mut self, literals: impl Into<Vec<Lit>>) {
+    pub fn add_clause(&mut self, literals: impl Into<Vec<Lit>>) {
         self.solver.add_clause_reuse(&mut literals.into());
     }
 
     /// Begins another copy of the circuit, which reads these inputs. A run has one for each state.
-    pub(super) fn begin_copy(&mut self, inputs: &[Lit]) {
+    pub fn begin_copy(&mut self, inputs: &[Lit]) {
         self.literals.truncate(1);
         self.literals.extend(inputs.iter().copied().map(Some));
     }
 
+    /// Sets the present copy of the circuit aside, so that it can be taken up again later.
+    pub fn clone_copy(&self) -> CircuitCopy {
+        CircuitCopy(self.literals.clone())
+    }
+
+    /// The literal of a bit in a copy that was set aside.
+    pub fn literal_in(&mut self, copy: &mut CircuitCopy, circuit: &Circuit, bit: Bit) -> Lit {
+        std::mem::swap(&mut self.literals, &mut copy.0);
+        let literal = self.literal(circuit, bit);
+        std::mem::swap(&mut self.literals, &mut copy.0);
+        literal
+    }
+
     /// The literal of a bit, if some earlier question has needed it.
-    pub(super) fn known(&self, bit: Bit) -> Option<Lit> {
+    pub fn known(&self, bit: Bit) -> Option<Lit> {
         let literal = (*self.literals.get(bit.wire())?)?;
         Some(literal ^ bit.is_negated())
     }
 
-    pub(super) fn literal(&mut self, circuit: &Circuit, bit: Bit) -> Lit {
+    pub fn literal(&mut self, circuit: &Circuit, bit: Bit) -> Lit {
         self.literals.resize(circuit.wires(), None);
         // A chain of gates can be as long as the circuit, which is too deep for recursion.
         let mut pending = vec![bit];
@@ -105,15 +136,15 @@ impl Sat {
     }
 
     /// Whether all these literals can be true, or `None` if that is too hard to tell.
-    pub(super) fn solve(&mut self, assumed: &[Lit]) -> Option<bool> {
-        self.solver.cb_mut().0 = 0;
+    pub fn solve(&mut self, assumed: &[Lit]) -> Option<bool> {
+        self.solver.cb_mut().count = 0;
         let answer = self.solver.solve_limited(assumed);
         (answer != lbool::UNDEF).then_some(answer == lbool::TRUE)
     }
 
     /// Finds a solution that grants many wishes, above all the first ones, and leaves only those in
     /// `wishes`. Returns false if there is no solution.
-    pub(super) fn solve_granting(&mut self, wishes: &mut Vec<Lit>) -> bool {
+    pub fn solve_granting(&mut self, wishes: &mut Vec<Lit>) -> bool {
         while let Some(is_solved) = self.solve(wishes) {
             if is_solved {
                 return true;
@@ -128,8 +159,34 @@ impl Sat {
         false
     }
 
+    /// Given that `assumed` was just solved, also grants each wish that still can be, in their
+    /// order.
+    pub fn solve_preferring(&mut self, mut assumed: Vec<Lit>, wishes: &[Lit]) {
+        let truths =
+            |sat: &Self| -> Vec<bool> { wishes.iter().map(|it| sat.is_true(*it)).collect() };
+        let mut is_granted = truths(self);
+        for (place, wish) in wishes.iter().enumerate() {
+            assumed.push(*wish);
+            if is_granted[place] {
+                continue;
+            }
+            if self.solve(&assumed) == Some(true) {
+                is_granted = truths(self);
+            } else {
+                assumed.pop();
+                assumed.push(!*wish);
+            }
+        }
+        self.solve(&assumed);
+    }
+
+    /// True if the last question had no solution, and this assumption was among the reasons.
+    pub fn is_in_core(&self, assumed: Lit) -> bool {
+        self.solver.unsat_core_contains_lit(!assumed)
+    }
+
     /// The truth of a literal in the last solution.
-    pub(super) fn is_true(&self, literal: Lit) -> bool {
+    pub fn is_true(&self, literal: Lit) -> bool {
         self.solver.value_lit(literal) == lbool::TRUE
     }
 }

@@ -22,21 +22,21 @@ const DRAWS_PER_BATCH: usize = 4;
 
 /// The sizes that are wanted of an instance. The axioms may force others.
 #[derive(Clone, Copy)]
-pub(super) struct Shape {
-    pub(super) nodes: usize,
+pub struct Shape {
+    pub nodes: usize,
     /// The size of each sort without an order, such as values.
-    pub(super) values: usize,
+    pub values: usize,
     /// The size of each ordered sort, such as terms.
-    pub(super) numbers: usize,
+    pub numbers: usize,
     /// True if each quorum has more than half of the nodes, as far as the axioms allow.
-    pub(super) is_realistic: bool,
+    pub is_realistic: bool,
 }
 
 /// An instance with its moves, and with a bit for each goal.
-pub(super) struct Model<'a> {
-    pub(super) instance: Instance<'a>,
-    pub(super) transitions: Transitions,
-    goals: Vec<Bit>,
+pub struct Model<'a> {
+    pub instance: Instance<'a>,
+    pub transitions: Transitions,
+    pub goals: Vec<Bit>,
 }
 
 /// A run that ends in a goal.
@@ -56,7 +56,7 @@ impl Found {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Purpose {
+pub enum Purpose {
     /// To show that a proof says something. Only the runs of realistic clusters count, which have
     /// faulty nodes and real majorities.
     Evidence,
@@ -83,21 +83,21 @@ impl Purpose {
     }
 }
 
-pub(super) struct Search<'a> {
+pub struct Search<'a> {
     system: &'a System,
     /// The smallest sizes that serve the purpose, if any were found.
-    pub(super) least: Option<Vec<usize>>,
+    pub least: Option<Vec<usize>>,
     purpose: Purpose,
     rng: Rng,
-    pub(super) goals: Vec<Goal>,
+    pub goals: Vec<Goal>,
     found: Vec<Option<Found>>,
     /// For each `run` line of the proof, the most of its steps that some instance can take in turn.
-    pub(super) possible_steps: Vec<usize>,
-    pub(super) models: Vec<Model<'a>>,
+    pub possible_steps: Vec<usize>,
+    pub models: Vec<Model<'a>>,
 }
 
 impl<'a> Search<'a> {
-    pub(super) fn new(system: &'a System, purpose: Purpose) -> Self {
+    pub fn new(system: &'a System, purpose: Purpose) -> Self {
         Self {
             system,
             least: axioms::least(system, purpose.cluster()),
@@ -110,18 +110,18 @@ impl<'a> Search<'a> {
         }
     }
 
-    pub(super) fn add_goals(&mut self, goals: impl IntoIterator<Item = Goal>) {
+    pub fn add_goals(&mut self, goals: impl IntoIterator<Item = Goal>) {
         self.goals.extend(goals);
         self.found.resize(self.goals.len(), None);
     }
 
-    pub(super) fn has_reached(&self, goal: &Goal) -> bool {
+    pub fn has_reached(&self, goal: &Goal) -> bool {
         let mut goals = self.goals.iter().zip(&self.found);
         goals.any(|(known, found)| known == goal && found.is_some())
     }
 
     /// A run that ends in a goal, and from which no step can be dropped.
-    pub(super) fn run_to(&mut self, goal: &Goal) -> Option<(&mut Model<'a>, Trace)> {
+    pub fn run_to(&mut self, goal: &Goal) -> Option<(&mut Model<'a>, Trace)> {
         let index = self.goals.iter().position(|known| known == goal)?;
         let Found { model, trace } = self.found[index].clone()?;
         let model = &mut self.models[model];
@@ -131,7 +131,7 @@ impl<'a> Search<'a> {
 
     /// Tries instances of these shapes until the search `is_done`. One that is too large is
     /// skipped.
-    pub(super) fn explore(&mut self, shapes: &[Shape], is_done: &dyn Fn(&Self) -> bool) {
+    pub fn explore(&mut self, shapes: &[Shape], is_done: &dyn Fn(&Self) -> bool) {
         for shape in shapes {
             if is_done(self) {
                 return;
@@ -169,20 +169,7 @@ impl<'a> Search<'a> {
         });
         let wanted: Vec<usize> = wanted.collect();
         let sizes = axioms::fit(self.system, least, &wanted, self.purpose.cluster());
-        let mut instance = Instance::new(self.system, &sizes)?;
-        let axioms = Axioms::new(&mut instance)?;
-        let transitions = Transitions::new(&mut instance)?;
-        let goals = self
-            .goals
-            .iter()
-            .map(|it| it.bit(&mut instance, &transitions));
-        let goals = goals.collect::<Result<_, _>>()?;
-        let model = Model {
-            instance,
-            transitions,
-            goals,
-        };
-        Ok(Some((model, axioms)))
+        Model::new(self.system, &sizes, &self.goals).map(Some)
     }
 
     /// Looks for each written run in the latest instance, and for the goals that it can end in.
@@ -250,16 +237,34 @@ impl<'a> Search<'a> {
                     .get_or_insert_with(|| Found::new(latest, trace, trace.moves.len()));
             };
             simulation.run_batch(
-                &model.instance,
-                &model.transitions,
-                &model.goals,
+                (&model.instance, &model.transitions, &model.goals),
+                None,
                 &mut reached,
+                &mut |_, _| {},
             );
         }
     }
 }
 
-impl Model<'_> {
+impl<'a> Model<'a> {
+    pub fn new(
+        system: &'a System,
+        sizes: &[usize],
+        goals: &[Goal],
+    ) -> Result<(Self, Axioms), TooLarge> {
+        let mut instance = Instance::new(system, sizes)?;
+        let axioms = Axioms::new(&mut instance)?;
+        let transitions = Transitions::new(&mut instance)?;
+        let goals = goals.iter().map(|it| it.bit(&mut instance, &transitions));
+        let goals = goals.collect::<Result<_, _>>()?;
+        let model = Model {
+            instance,
+            transitions,
+            goals,
+        };
+        Ok((model, axioms))
+    }
+
     /// The truth of every wire in one state, the same in all lanes.
     pub(super) fn wires(&self, state: &[bool]) -> Vec<Lanes> {
         let (circuit, mut wires) = (&self.instance.circuit, Vec::new());
@@ -268,7 +273,7 @@ impl Model<'_> {
     }
 
     /// The run without a step, for some truths of the immutable atoms.
-    fn begin(&self, immutable: &[bool]) -> Trace {
+    pub fn begin(&self, immutable: &[bool]) -> Trace {
         let wires = self.wires(immutable);
         let initial = self.transitions.initial.iter();
         Trace {
@@ -279,11 +284,7 @@ impl Model<'_> {
 
     /// Shows `visit` each state of a run: the number of steps so far, and the wires, which are the
     /// same in all lanes. Returns the last state.
-    pub(super) fn replay(
-        &self,
-        trace: &Trace,
-        visit: &mut dyn FnMut(usize, &[Lanes]),
-    ) -> Vec<bool> {
+    pub fn replay(&self, trace: &Trace, visit: &mut dyn FnMut(usize, &[Lanes])) -> Vec<bool> {
         let (mut states, mut wires) = (in_all_lanes(&trace.start), Vec::new());
         for steps in 0..=trace.moves.len() {
             self.instance.circuit.evaluate(&states, &mut wires);
@@ -297,7 +298,7 @@ impl Model<'_> {
     }
 
     /// Drops ever smaller parts of a run, as long as the rest still reaches the goal.
-    fn shorten(&self, mut trace: Trace, goal: Bit) -> Trace {
+    pub fn shorten(&self, mut trace: Trace, goal: Bit) -> Trace {
         let mut width = trace.moves.len().div_ceil(2);
         while width > 0 {
             let mut offsets = (0..trace.moves.len()).step_by(width * LANES);

@@ -9,13 +9,13 @@ use std::rc::Rc;
 
 use fastrand::Rng;
 
-use super::circuit::{Bit, LANES, Lanes, each_lane, of_lane};
+use super::circuit::{Bit, LANES, Lanes, each_lane, in_all_lanes, of_lane};
 use super::instance::Instance;
 use super::transitions::{Move, Trace, Transitions};
 use crate::logic::{Kind, NODE};
 
 /// The steps of a batch of runs.
-pub(super) const STEPS: usize = 48;
+pub const STEPS: usize = 48;
 /// A run draws new tastes after this many steps.
 const STEPS_PER_TASTE: usize = 16;
 
@@ -32,7 +32,7 @@ struct Landmark {
     checkpoint: Option<Rc<Checkpoint>>,
 }
 
-pub(super) struct Simulation {
+pub struct Simulation {
     rng: Rng,
     /// The runs with which a batch can begin, whatever has been seen so far.
     origins: Vec<Rc<Checkpoint>>,
@@ -43,6 +43,14 @@ pub(super) struct Simulation {
     /// For each action, whether its guards ask for a fact.
     is_reaction: Vec<bool>,
     wires: Vec<Lanes>,
+}
+
+/// A direction for the runs of a batch.
+pub struct Heading {
+    /// The run without a step, with which all of them begin.
+    pub start: Trace,
+    /// For each atom, whether to make it true would lead away.
+    pub is_astray: Vec<bool>,
 }
 
 /// The 64 runs of a batch.
@@ -56,12 +64,7 @@ struct Batch {
 }
 
 impl Simulation {
-    pub(super) fn new(
-        instance: &Instance<'_>,
-        transitions: &Transitions,
-        goals: usize,
-        rng: Rng,
-    ) -> Self {
+    pub fn new(instance: &Instance<'_>, transitions: &Transitions, goals: usize, rng: Rng) -> Self {
         let vocabulary = &instance.system.vocabulary;
         let is_reaction = instance.system.actions.iter().map(|action| {
             let mut reads_fact = false;
@@ -85,19 +88,19 @@ impl Simulation {
     }
 
     /// Adds a run, which ends in `state`, to those from which others go on.
-    pub(super) fn add_origin(&mut self, trace: Trace, state: Vec<bool>) {
+    pub fn add_origin(&mut self, trace: Trace, state: Vec<bool>) {
         self.origins.push(Rc::new(Checkpoint { trace, state }));
     }
 
     /// Makes 64 runs. Calls `reached` with the index of a goal and a run that ends in it.
-    pub(super) fn run_batch(
+    pub fn run_batch(
         &mut self,
-        instance: &Instance<'_>,
-        transitions: &Transitions,
-        goals: &[Bit],
+        (instance, transitions, goals): (&Instance<'_>, &Transitions, &[Bit]),
+        heading: Option<&Heading>,
         reached: &mut dyn FnMut(usize, &Trace),
+        visit: &mut dyn FnMut(usize, &[Lanes]),
     ) {
-        let Some(mut batch) = self.begin(instance) else {
+        let Some(mut batch) = self.begin(instance, heading) else {
             return;
         };
         let mut held = vec![0; goals.len()];
@@ -106,6 +109,7 @@ impl Simulation {
                 self.draw_tastes(&mut batch);
             }
             instance.circuit.evaluate(&batch.states, &mut self.wires);
+            visit(step, &batch.states);
             for (index, goal) in goals.iter().enumerate() {
                 let holds = goal.read(&self.wires);
                 for lane in each_lane(holds & !held[index]) {
@@ -114,11 +118,11 @@ impl Simulation {
                 }
                 held[index] = holds;
             }
-            for (lane, chosen) in self.choose_moves(transitions, &batch) {
+            for (lane, chosen) in self.choose_moves(transitions, &batch, heading) {
                 let changes = &transitions.moves[chosen].changes;
                 transitions.moves[chosen].apply(1 << lane, &self.wires, &mut batch.states);
                 batch.traces[lane].moves.push(chosen);
-                for (atom, _) in changes {
+                for (atom, _) in changes.iter().filter(|_| heading.is_none()) {
                     let is_new = batch.states[*atom] & !Bit::input(*atom).read(&self.wires);
                     if is_new >> lane & 1 == 1 {
                         self.visit(*atom, &batch, lane);
@@ -128,7 +132,7 @@ impl Simulation {
         }
     }
 
-    fn begin(&mut self, instance: &Instance<'_>) -> Option<Batch> {
+    fn begin(&mut self, instance: &Instance<'_>, heading: Option<&Heading>) -> Option<Batch> {
         let seen = self.landmarks.iter().filter(|it| it.checkpoint.is_some());
         let seen: Vec<&Landmark> = seen.collect();
         let mut batch = Batch {
@@ -137,6 +141,11 @@ impl Simulation {
             weights: vec![[0; LANES]; self.is_reaction.len()],
             awake: vec![0; instance.sizes[NODE]],
         };
+        if let Some(Heading { start, .. }) = heading {
+            batch.traces = vec![start.clone(); LANES];
+            batch.states = in_all_lanes(&start.start);
+            return Some(batch);
+        }
         for lane in 0..LANES {
             let draws = if lane < LANES / 3 { 0 } else { 1 + lane % 8 };
             let drawn = (0..draws).filter_map(|_| self.rng.choice(&seen));
@@ -166,8 +175,28 @@ impl Simulation {
 
     /// Draws a useful move for each lane that has one. First the action is drawn, since otherwise
     /// those with many parameters would crowd out the rest.
-    fn choose_moves(&mut self, transitions: &Transitions, batch: &Batch) -> Vec<(usize, usize)> {
-        let useful = |it: &Move| it.is_useful.read(&self.wires) & batch.awake[it.arguments[0]];
+    fn choose_moves(
+        &mut self,
+        transitions: &Transitions,
+        batch: &Batch,
+        heading: Option<&Heading>,
+    ) -> Vec<(usize, usize)> {
+        // Some lanes may stray now and then, since the state that they head for may be unreachable.
+        let may_stray = self.rng.u64(..) & self.rng.u64(..) & self.rng.u64(..) << 32;
+        let useful = |it: &Move| {
+            let lanes = it.is_useful.read(&self.wires) & batch.awake[it.arguments[0]];
+            let Some(heading) = heading.filter(|_| lanes != 0) else {
+                return lanes;
+            };
+            let astray = it
+                .changes
+                .iter()
+                .filter(|(atom, _)| heading.is_astray[*atom]);
+            let strays = astray.fold(0, |all, (atom, truth)| {
+                all | truth.read(&self.wires) & !batch.states[*atom]
+            });
+            lanes & (!strays | may_stray)
+        };
         let mut actions = Lottery::new();
         for (action, moves) in transitions.of_action.iter().enumerate() {
             let moves = transitions.moves[moves.clone()].iter();

@@ -9,22 +9,35 @@ use super::instance::{Instance, TooLarge, rows};
 use crate::logic::{Action, Assigned, Extent, Formula, Kind, Update};
 
 /// An action with a value for each parameter.
-pub(super) struct Move {
-    pub(super) action: usize,
-    pub(super) arguments: Vec<usize>,
+pub struct Move {
+    pub action: usize,
+    pub arguments: Vec<usize>,
     /// The guards hold.
-    pub(super) is_enabled: Bit,
+    pub is_enabled: Bit,
     /// The guards hold, and some statement applies, though it may write what is there already.
-    pub(super) has_effect: Bit,
+    pub has_effect: Bit,
     /// The guards hold, and the move changes the state.
-    pub(super) is_useful: Bit,
+    pub is_useful: Bit,
     /// The atoms that the move may change, each with its new truth.
-    pub(super) changes: Vec<(usize, Bit)>,
+    pub changes: Vec<(usize, Bit)>,
 }
 
 impl Move {
+    /// A move that is always possible, belongs to no action, and leads to this state.
+    pub fn to_state(state: &[Bit]) -> Self {
+        let changes = state.iter().copied().enumerate();
+        Self {
+            action: usize::MAX,
+            arguments: Vec::new(),
+            is_enabled: Bit::TRUE,
+            has_effect: Bit::TRUE,
+            is_useful: Bit::TRUE,
+            changes: changes.filter(|it| it.1 != Bit::input(it.0)).collect(),
+        }
+    }
+
     /// Makes the move in some lanes. `wires` are those of the states before any lane has moved.
-    pub(super) fn apply(&self, lanes: Lanes, wires: &[Lanes], states: &mut [Lanes]) {
+    pub fn apply(&self, lanes: Lanes, wires: &[Lanes], states: &mut [Lanes]) {
         for (atom, truth) in &self.changes {
             states[*atom] = states[*atom] & !lanes | truth.read(wires) & lanes;
         }
@@ -33,24 +46,24 @@ impl Move {
 
 /// A run of an instance.
 #[derive(Clone)]
-pub(super) struct Trace {
+pub struct Trace {
     /// The initial state, which includes the immutable symbols and the quorums.
-    pub(super) start: Rc<[bool]>,
+    pub start: Rc<[bool]>,
     /// Indices into [`Transitions::moves`].
-    pub(super) moves: Vec<usize>,
+    pub moves: Vec<usize>,
 }
 
-pub(super) struct Transitions {
+pub struct Transitions {
     /// The truth of each atom in the initial state. These bits read only what is immutable.
-    pub(super) initial: Vec<Bit>,
+    pub initial: Vec<Bit>,
     /// The moves, except those whose guards are false whatever the state.
-    pub(super) moves: Vec<Move>,
+    pub moves: Vec<Move>,
     /// The moves of each action.
-    pub(super) of_action: Vec<Range<usize>>,
+    pub of_action: Vec<Range<usize>>,
 }
 
 impl Transitions {
-    pub(super) fn new(instance: &mut Instance<'_>) -> Result<Self, TooLarge> {
+    pub fn new(instance: &mut Instance<'_>) -> Result<Self, TooLarge> {
         let mut transitions = Self {
             initial: initial_state(instance)?,
             moves: Vec::new(),

@@ -2,10 +2,10 @@
 
 use super::circuit::{Bit, of_lane};
 use super::goals::Goal;
-use super::instance::{Table, members};
+use super::instance::{Table, implied_atoms, members};
 use super::search::Model;
 use super::transitions::{Move, Trace};
-use crate::logic::{Extent, Formula, Kind, NODE, SortId, Symbol, SymbolId, VariableId};
+use crate::logic::{Formula, Kind, NODE, SortId, SymbolId, VariableId};
 use crate::report::Run;
 use crate::source::Source;
 
@@ -13,7 +13,7 @@ use crate::source::Source;
 const WIDTH: usize = 96;
 
 /// Tells a run that ends in a goal. A run for an action ends with a step of that action.
-pub(super) fn tell(source: &Source, model: &mut Model<'_>, mut trace: Trace, goal: &Goal) -> Run {
+pub fn tell(source: &Source, model: &mut Model<'_>, mut trace: Trace, goal: &Goal) -> Run {
     let system = model.instance.system;
     let state = model.replay(&trace, &mut |_, _| {});
     let (about, ending) = match goal {
@@ -207,18 +207,4 @@ fn wrap(heading: &str, items: &[String]) -> String {
         }
     }
     lines.join("\n")
-}
-
-/// The neighbours of a fact's row that are true whenever it is, because a column has `..`.
-fn implied_atoms(symbol: &Symbol, table: &Table, row: &[usize]) -> Vec<usize> {
-    let columns = symbol.columns.iter().enumerate();
-    let implied = columns.filter_map(|(place, column)| {
-        let value = match column.extent {
-            Extent::Exact => None,
-            Extent::UpTo => row[place].checked_sub(1),
-            Extent::From => Some(row[place] + 1).filter(|it| *it < table.shape[place]),
-        };
-        Some(table.atom(&[&row[..place], &[value?], &row[place + 1..]].concat()))
-    });
-    implied.collect()
 }

@@ -6,10 +6,10 @@ use batsat::Lit;
 
 use super::circuit::{Bit, Circuit};
 use super::sat::Sat;
-use super::transitions::{Trace, Transitions};
+use super::transitions::{Move, Trace, Transitions};
 
 /// All runs of an instance that take certain actions, in a solver.
-pub(super) struct Unrolling<'a> {
+pub struct Unrolling<'a> {
     sat: Sat,
     circuit: &'a Circuit,
     transitions: &'a Transitions,
@@ -21,7 +21,7 @@ pub(super) struct Unrolling<'a> {
 
 impl<'a> Unrolling<'a> {
     /// The runs without a step. `sat` holds what is assumed about the immutable atoms.
-    pub(super) fn new(mut sat: Sat, circuit: &'a Circuit, transitions: &'a Transitions) -> Self {
+    pub fn new(mut sat: Sat, circuit: &'a Circuit, transitions: &'a Transitions) -> Self {
         let initial = transitions.initial.iter();
         let start: Vec<Lit> = initial.map(|it| sat.literal(circuit, *it)).collect();
         sat.begin_copy(&start);
@@ -37,10 +37,7 @@ impl<'a> Unrolling<'a> {
 
     /// Extends the runs by these actions. Returns how many of them can be taken in turn and, if all
     /// can, a run that does so.
-    pub(super) fn follow(
-        &mut self,
-        actions: impl Iterator<Item = usize>,
-    ) -> (usize, Option<Trace>) {
+    pub fn follow(&mut self, actions: impl Iterator<Item = usize>) -> (usize, Option<Trace>) {
         let (mut steps, mut trace) = (0, None);
         for action in actions {
             self.take(action);
@@ -54,45 +51,18 @@ impl<'a> Unrolling<'a> {
     }
 
     fn take(&mut self, action: usize) {
-        let sat = &mut self.sat;
-        // For each atom that the step may change, its new literal and the moves that write it.
-        let mut written: BTreeMap<usize, (Lit, Vec<Lit>)> = BTreeMap::new();
-        let (mut choices, mut has_chosen) = (Vec::new(), sat.falsity());
-        for index in self.transitions.of_action[action].clone() {
-            let step = &self.transitions.moves[index];
-            let is_enabled = sat.literal(self.circuit, step.is_enabled);
-            if is_enabled == sat.falsity() {
-                continue;
-            }
-            let choice = sat.fresh();
-            sat.add_clause([!choice, is_enabled]);
-            // At most one move is taken: none after one that was.
-            let had_chosen = std::mem::replace(&mut has_chosen, sat.fresh());
-            sat.add_clause([!choice, !had_chosen]);
-            sat.add_clause([!choice, has_chosen]);
-            sat.add_clause([!had_chosen, has_chosen]);
-            for (atom, truth) in &step.changes {
-                let truth = sat.literal(self.circuit, *truth);
-                let entry = written.entry(*atom);
-                let (new, writers) = entry.or_insert_with(|| (sat.fresh(), Vec::new()));
-                sat.add_clause([!choice, !truth, *new]);
-                sat.add_clause([!choice, truth, !*new]);
-                writers.push(choice);
-            }
-            choices.push(choice);
-            self.choices.push((index, choice));
-        }
-        sat.add_clause(choices);
-        for (atom, (new, writers)) in written {
-            let old = std::mem::replace(&mut self.state[atom], new);
-            sat.add_clause([writers.as_slice(), &[old, !new]].concat());
-            sat.add_clause([writers.as_slice(), &[!old, new]].concat());
-        }
-        sat.begin_copy(&self.state);
+        let moves = self.transitions.of_action[action].clone();
+        let moves = moves.map(|index| (index, &self.transitions.moves[index]));
+        self.choices.extend(take_one(
+            &mut self.sat,
+            self.circuit,
+            moves,
+            &mut self.state,
+        ));
     }
 
     /// One of the runs in whose last state some of these bits is true.
-    pub(super) fn ending_in_any(&mut self, goals: impl Iterator<Item = Bit>) -> Option<Trace> {
+    pub fn ending_in_any(&mut self, goals: impl Iterator<Item = Bit>) -> Option<Trace> {
         let is_asked = self.sat.fresh();
         let goals = goals.map(|goal| self.sat.literal(self.circuit, goal));
         let clause: Vec<Lit> = goals.chain([!is_asked]).collect();
@@ -109,4 +79,47 @@ impl<'a> Unrolling<'a> {
             }
         })
     }
+}
+
+/// Tells the solver that exactly one of some numbered moves is taken, and replaces `state` by the
+/// state after it. Returns the literal that each move is taken.
+pub fn take_one<'m>(
+    sat: &mut Sat,
+    circuit: &Circuit,
+    moves: impl Iterator<Item = (usize, &'m Move)>,
+    state: &mut [Lit],
+) -> Vec<(usize, Lit)> {
+    // For each atom that the step may change, its new literal and the moves that write it.
+    let mut written: BTreeMap<usize, (Lit, Vec<Lit>)> = BTreeMap::new();
+    let (mut choices, mut has_chosen) = (Vec::new(), sat.falsity());
+    for (index, step) in moves {
+        let is_enabled = sat.literal(circuit, step.is_enabled);
+        if is_enabled == sat.falsity() {
+            continue;
+        }
+        let choice = sat.fresh();
+        sat.add_clause([!choice, is_enabled]);
+        // At most one move is taken: none after one that was.
+        let had_chosen = std::mem::replace(&mut has_chosen, sat.fresh());
+        sat.add_clause([!choice, !had_chosen]);
+        sat.add_clause([!choice, has_chosen]);
+        sat.add_clause([!had_chosen, has_chosen]);
+        for (atom, truth) in &step.changes {
+            let truth = sat.literal(circuit, *truth);
+            let entry = written.entry(*atom);
+            let (new, writers) = entry.or_insert_with(|| (sat.fresh(), Vec::new()));
+            sat.add_clause([!choice, !truth, *new]);
+            sat.add_clause([!choice, truth, !*new]);
+            writers.push(choice);
+        }
+        choices.push((index, choice));
+    }
+    sat.add_clause(choices.iter().map(|it| it.1).collect::<Vec<_>>());
+    for (atom, (new, writers)) in written {
+        let old = std::mem::replace(&mut state[atom], new);
+        sat.add_clause([writers.as_slice(), &[old, !new]].concat());
+        sat.add_clause([writers.as_slice(), &[!old, new]].concat());
+    }
+    sat.begin_copy(state);
+    choices
 }

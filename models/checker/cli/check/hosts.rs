@@ -26,8 +26,8 @@ pub(super) fn processes(
     };
     let network = NETWORK.get().ok_or(
         "--hosts needs the cargo feature `distributed-search`. In quorate's repository, run \
-         `cargo build --bin model --features quorate-models/distributed-search`. In a package of \
-         your own, turn on that feature of quorate, or call \
+         `cargo build --bin model --features quorate-model-command/distributed-search`. In a \
+         package of your own, turn on that feature of quorate, or call \
          `quorate_distributed_search::install()` first in `main`.",
     )?;
     let list = std::fs::read_to_string(path)

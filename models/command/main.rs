@@ -26,7 +26,10 @@ fn main() -> ExitCode {
     let matches = parser.get_matches();
     if let Some(("prove", matches)) = matches.subcommand() {
         let prove = Prove::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
-        return prove.run(&quorate_models::specifications());
+        return prove.run(
+            &quorate_models::specifications(),
+            Some(quorate_inference::search),
+        );
     }
     let extras = Extras {
         atlas: Some(atlas),

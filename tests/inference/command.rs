@@ -1,12 +1,14 @@
 //! The output and the exit status of `quorate-prove`.
 
 use std::fs;
+use std::path::Path;
 use std::process::Command;
+
+use tempfile::TempDir;
 
 use crate::{ELECTION, ELECTION_PROOF, ENDLESS, edited};
 
-/// Runs the program in a folder of examples. Returns its exit status, and all that it printed.
-fn run(arguments: &str) -> (i32, String) {
+fn examples() -> TempDir {
     let folder = tempfile::tempdir().unwrap();
     let polite = edited(ELECTION, "require majority", "require voted(n) & majority");
     let unguarded = edited(ELECTION, "require !voted(n)", "");
@@ -33,9 +35,18 @@ fn run(arguments: &str) -> (i32, String) {
         fs::write(folder.path().join(name), text).unwrap();
     }
     fs::write(folder.path().join("binary.spec"), [0xff, 0xfe]).unwrap();
+    folder
+}
+
+fn run(arguments: &str) -> (i32, String) {
+    run_in(examples().path(), arguments)
+}
+
+/// Runs the program. Returns its exit status, and all that it printed.
+fn run_in(folder: &Path, arguments: &str) -> (i32, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_quorate-prove"))
         .args(arguments.split_whitespace())
-        .current_dir(&folder)
+        .current_dir(folder)
         .output()
         .unwrap();
     let printed = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
@@ -55,8 +66,12 @@ fn the_exit_status_tells_the_verdicts_apart() {
         ("idle", 1, "VACUOUS"),
         ("polite", 0, "PROVED"),
         ("polite --guards", 1, "before win { unneeded \"voted(n)\""),
-        ("unproved", 1, "NOT PROVED"),
-        ("unproved election", 1, "PROVED for any size"),
+        ("unproved", 0, "`prove unproved.spec --write` adds"),
+        ("unproved --guards", 0, "without it, `grant` breaks"),
+        ("unproved --seconds 0", 1, "NOT PROVED"),
+        ("unproved --seconds soon", 2, "invalid value"),
+        ("unproved --seconds 18446744073709551615", 0, "PROVED"),
+        ("unproved election --seconds 0", 1, "PROVED for any size"),
         ("wrong", 2, "--> wrong.spec:2:6"),
         ("wrong --smtlib", 2, "--> wrong.spec:2:6"),
         ("missing", 2, "cannot read missing.spec"),
@@ -75,5 +90,47 @@ fn the_exit_status_tells_the_verdicts_apart() {
 
 #[test]
 fn only_the_first_counterexample_is_printed() {
-    assert_eq!(run("half").1.matches(") is false").count(), 1);
+    assert_eq!(run("half --seconds 0").1.matches(") is false").count(), 1);
+}
+
+#[test]
+fn a_proof_is_written_only_on_request_and_then_only_checked() {
+    let folder = examples();
+    let (run, read) = (
+        |it| run_in(folder.path(), it),
+        |it| fs::read_to_string(folder.path().join(it)),
+    );
+    assert_eq!(run("unproved.spec").0, 0);
+    assert!(read("unproved.proof").is_err());
+
+    assert_eq!(run("unproved.spec unproved.proof ./unproved --write").0, 0);
+    let written = read("unproved.proof").unwrap();
+    assert_eq!(run("unproved.spec --seconds 0").0, 0);
+    let (status, printed) = run("unproved.spec --write");
+    assert_eq!((status, printed.lines().count()), (0, 1), "{printed}");
+    assert_eq!(read("unproved.proof").unwrap(), written);
+    assert_eq!(read("unproved.spec").unwrap(), ELECTION);
+}
+
+#[test]
+fn writing_keeps_what_the_author_wrote() {
+    let folder = examples();
+    let read = |name| fs::read_to_string(folder.path().join(name)).unwrap();
+    let half = read("half.proof");
+    assert_eq!(run_in(folder.path(), "half careless --write").0, 1);
+    assert!(read("half.proof").starts_with(&format!("{half}\n\n#")));
+    assert_eq!(run_in(folder.path(), "half --seconds 0").0, 0);
+    assert_eq!(read("careless.proof"), ELECTION_PROOF);
+}
+
+#[cfg(unix)]
+#[test]
+fn a_proof_that_cannot_be_written_is_still_printed() {
+    let folder = examples();
+    std::os::unix::fs::symlink("missing/folder", folder.path().join("unproved.proof")).unwrap();
+    let (status, printed) = run_in(folder.path(), "unproved --write");
+    assert_eq!(status, 2, "{printed}");
+    assert!(
+        printed.contains("invariant [one_vote]") && printed.contains("cannot write unproved.proof")
+    );
 }

@@ -1,0 +1,202 @@
+//! Small rewritings of formulas, from which the features are derived.
+
+use quorate_proofs::logic::{Binder, Comparison, Formula, Term, VariableId};
+
+/// Replaces each term for which `change` has a replacement. Terms within such a term are not asked.
+pub(crate) fn map_terms(
+    formula: &Formula,
+    change: &mut dyn FnMut(&Term) -> Option<Term>,
+) -> Formula {
+    let mut each = |parts: &[Formula]| parts.iter().map(|it| map_terms(it, change)).collect();
+    match formula {
+        Formula::And(parts) => Formula::And(each(parts)),
+        Formula::Or(parts) => Formula::Or(each(parts)),
+        Formula::Not(body) => map_terms(body, change).negated(),
+        Formula::Atom(symbol, terms) => Formula::Atom(*symbol, map_each(terms, change)),
+        Formula::Compare(by, left, right) => {
+            Formula::Compare(*by, map_term(left, change), map_term(right, change))
+        }
+        Formula::Quantified(binder, variables, body) => {
+            let mut binder = binder.clone();
+            if let Binder::Members(quorum) = &mut binder {
+                quorum.arguments = map_each(&quorum.arguments, change);
+            }
+            map_terms(body, change).quantified(binder, variables.clone())
+        }
+    }
+}
+
+pub(crate) fn map_term(term: &Term, change: &mut dyn FnMut(&Term) -> Option<Term>) -> Term {
+    change(term).unwrap_or_else(|| match term {
+        Term::Apply(symbol, terms) => Term::Apply(*symbol, map_each(terms, change)),
+        Term::Variable(_) | Term::Zero | Term::Value(..) => term.clone(),
+    })
+}
+
+fn map_each(terms: &[Term], change: &mut dyn FnMut(&Term) -> Option<Term>) -> Vec<Term> {
+    terms.iter().map(|term| map_term(term, change)).collect()
+}
+
+/// Weakens the claim that a formula has the truth `truth`. `weaken` gets each atom and comparison
+/// with the truth that the claim asks of it, and returns something that follows from that.
+pub(crate) fn weakened(
+    formula: &Formula,
+    truth: bool,
+    weaken: &mut dyn FnMut(&Formula, bool) -> Formula,
+) -> Formula {
+    match formula {
+        Formula::Atom(..) | Formula::Compare(..) => weaken(formula, truth),
+        Formula::Not(body) => weakened(body, !truth, weaken),
+        Formula::And(parts) | Formula::Or(parts) => {
+            let parts = parts.iter().map(|part| weakened(part, truth, weaken));
+            let is_conjunction = matches!(formula, Formula::And(_)) == truth;
+            if is_conjunction {
+                all(parts)
+            } else {
+                any(parts)
+            }
+        }
+        Formula::Quantified(binder, variables, body) => {
+            let binder = match (binder, truth) {
+                (_, true) => binder.clone(),
+                (Binder::Forall, false) => Binder::Exists,
+                (Binder::Exists, false) => Binder::Forall,
+                // No binder says "no quorum has only such members".
+                (Binder::Members(_) | Binder::Shared(_), false) => return Formula::TRUE,
+            };
+            let body = weakened(body, truth, weaken);
+            let free = body.free_variables();
+            let used = variables.iter().copied().filter(|it| free.contains(it));
+            body.quantified(binder, used.collect())
+        }
+    }
+}
+
+/// Weakens a formula by dropping what it says about each atom and comparison that `is_kept`
+/// refuses.
+pub(crate) fn kept_if(formula: &Formula, is_kept: impl Fn(&Formula, bool) -> bool) -> Formula {
+    weakened(formula, true, &mut |leaf, truth| {
+        if is_kept(leaf, truth) {
+            with_truth(leaf, truth)
+        } else {
+            Formula::TRUE
+        }
+    })
+}
+
+/// A conjunction, without nesting, constants or repeated parts.
+pub(crate) fn all(parts: impl IntoIterator<Item = Formula>) -> Formula {
+    let flat = parts.into_iter().flat_map(conjuncts);
+    joined(flat, Formula::FALSE, Formula::And)
+}
+
+/// A disjunction, without nesting, constants or repeated parts.
+pub(crate) fn any(parts: impl IntoIterator<Item = Formula>) -> Formula {
+    let flat = parts.into_iter().flat_map(|part| {
+        if let Formula::Or(inner) = part {
+            inner
+        } else {
+            vec![part]
+        }
+    });
+    joined(flat, Formula::TRUE, Formula::Or)
+}
+
+/// Joins parts, unless one of them is the constant that decides the whole.
+fn joined(
+    parts: impl Iterator<Item = Formula>,
+    decisive: Formula,
+    join: fn(Vec<Formula>) -> Formula,
+) -> Formula {
+    let mut distinct = Vec::new();
+    for part in parts {
+        if !distinct.contains(&part) {
+            distinct.push(part);
+        }
+    }
+    match distinct.len() {
+        _ if distinct.contains(&decisive) => decisive,
+        1 => distinct.remove(0),
+        _ => join(distinct),
+    }
+}
+
+pub(crate) fn with_truth(formula: &Formula, truth: bool) -> Formula {
+    if truth {
+        formula.clone()
+    } else {
+        negation(formula.clone())
+    }
+}
+
+pub(crate) fn at_most(left: &Term, right: &Term) -> Formula {
+    Formula::Compare(Comparison::AtMost, left.clone(), right.clone())
+}
+
+/// An equation, or its truth if both sides are values of an enumeration.
+pub(crate) fn equal(left: &Term, right: &Term) -> Formula {
+    match (left, right) {
+        (Term::Value(..), Term::Value(..)) if left == right => Formula::TRUE,
+        (Term::Value(..), Term::Value(..)) => Formula::FALSE,
+        _ => Formula::Compare(Comparison::Equal, left.clone(), right.clone()),
+    }
+}
+
+/// The negation of a formula, without a double one.
+pub(crate) fn negation(formula: Formula) -> Formula {
+    if let Formula::Not(body) = formula {
+        *body
+    } else {
+        formula.negated()
+    }
+}
+
+pub(crate) fn substituted(formula: &Formula, old: &Term, new: &Term) -> Formula {
+    map_terms(formula, &mut |it| (it == old).then(|| new.clone()))
+}
+
+pub(crate) fn variable_of(term: &Term) -> Option<VariableId> {
+    if let Term::Variable(variable) = term {
+        Some(*variable)
+    } else {
+        None
+    }
+}
+
+/// The variables of a formula, bound or free, in the order in which they first occur.
+pub(crate) fn variables_in_order(formula: &Formula) -> Vec<VariableId> {
+    let mut order = Vec::new();
+    map_terms(formula, &mut |term| {
+        order.extend(variable_of(term).filter(|it| !order.contains(it)));
+        None
+    });
+    order
+}
+
+/// The parts of a conjunction. Any other formula is its only part.
+pub(crate) fn conjuncts(formula: Formula) -> Vec<Formula> {
+    if let Formula::And(parts) = formula {
+        parts
+    } else {
+        vec![formula]
+    }
+}
+
+/// Replaces each atom and each comparison for which `change` has a replacement.
+pub(crate) fn map_leaves(
+    formula: &Formula,
+    change: &dyn Fn(&Formula) -> Option<Formula>,
+) -> Formula {
+    let each = |parts: &[Formula]| parts.iter().map(|it| map_leaves(it, change)).collect();
+    match formula {
+        Formula::Atom(..) | Formula::Compare(..) => {
+            change(formula).unwrap_or_else(|| formula.clone())
+        }
+        Formula::Not(body) => negation(map_leaves(body, change)),
+        Formula::And(parts) => Formula::And(each(parts)),
+        Formula::Or(parts) => Formula::Or(each(parts)),
+        Formula::Quantified(binder, variables, body) => {
+            map_leaves(body, change).quantified(binder.clone(), variables.clone())
+        }
+    }
+}
