@@ -126,7 +126,7 @@ fn new_ghosts_and_definitions_suit_any_specification() {
     );
 }
 
-/// A guard that asks only for a kind of node makes no liar of it.
+/// A guard that asks only for a kind of node does not make that node Byzantine.
 #[test]
 fn what_a_server_says_can_be_a_premise() {
     assert_proved(

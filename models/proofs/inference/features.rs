@@ -348,8 +348,8 @@ impl<'a> Builder<'a> {
         }
     }
 
-    /// That a value or the result of a function is 0. In a small instance this often stands for
-    /// "is less than", which would say more.
+    /// Adds that a value or the result of a function is 0. In a small instance this often stands
+    /// for "is less than", which would say more.
     fn add_zeros(&mut self) {
         let vocabulary = &self.system.vocabulary;
         let mut terms: Vec<(Term, SortId)> = (0..vocabulary.sorts.len())
@@ -403,8 +403,8 @@ impl<'a> Builder<'a> {
         let Some(is_correct) = self.correctness_of_speaker(symbol, &row) else {
             return self.add(Formula::Atom(symbol, row), Side::Either);
         };
-        // Nothing follows from what a liar has said. And with "an honest node has said this" as one
-        // feature, an invariant is no longer than it would be without faults.
+        // Nothing follows from the words of a Byzantine node. And with "an honest node has said
+        // this" as one feature, an invariant is no longer than it would be without faults.
         let atom = Formula::Atom(symbol, row);
         self.add(all([is_correct, atom.clone()]), Side::Premise);
         self.add(atom, Side::Conclusion);

@@ -59,7 +59,7 @@ pub(crate) struct Induction {
     is_init: Lit,
     /// The literal that each move is taken, with its action.
     choices: Vec<(Lit, usize)>,
-    /// That each atom is as in an empty state. The earlier ones matter more to a reader.
+    /// The literals that each atom is as in an empty state, the most telling ones first.
     blanks: Vec<Lit>,
 }
 

@@ -54,7 +54,7 @@ pub(crate) struct Sampler<'a> {
     axioms: Axioms,
     simulation: Simulation,
     observer: Observer<'a>,
-    /// That each given invariant is false.
+    /// For each given invariant, the goal that it is false.
     goals: Vec<Goal>,
     rng: Rng,
 }
