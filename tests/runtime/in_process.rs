@@ -160,7 +160,8 @@ fn a_reload_corrects_the_address_of_another_member() {
         ..settings(0, &wrong, directory.path())
     };
     let first = start(Registry::built_in(), misled, options(Start::Bootstrap)).unwrap();
-    let second = settings(1, &right, directory.path());
+    // Either member can open the session, so neither may know the other's address.
+    let second = settings(1, &[addresses[3], addresses[1]], directory.path());
     let _second = start(Registry::built_in(), second, options(Start::Bootstrap)).unwrap();
     assert!(http(admin, "GET /readyz").contains("503"));
 
