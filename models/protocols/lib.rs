@@ -24,7 +24,7 @@ pub use quorate_clients_models::{backoff, batch, cache, service};
 pub use quorate_commit_models::{paxos_commit, two_phase_commit};
 pub use quorate_consensus_models::{keyspace, pbft, raft, vsr};
 pub use quorate_membership_models::{detector, lease, membership, singleton, split_brain, swim};
-pub use quorate_papers_models::{cap, epidemics_paper, matrix, pbft_paper};
+pub use quorate_papers_models::{cap, epidemics_paper, matrix, paxos_paper, pbft_paper};
 use quorate_proofs::cli::BuiltIn;
 use quorate_simulation::Simulated;
 pub use quorate_storage_models::{
@@ -73,6 +73,7 @@ pub fn registry() -> Vec<Suite> {
 pub fn unpinned_registry() -> Vec<Suite> {
     vec![
         register::protocol(),
+        paxos_paper::protocol(),
         raft_paper::protocol(),
         raft::protocol(),
         vsr::protocol(),
@@ -115,6 +116,7 @@ pub fn specifications() -> Vec<BuiltIn> {
     vec![
         of(&register::SPECIFICATION, &["register", "cap"]),
         of(&two_phase_commit::SPECIFICATION, &["commit"]),
+        of(&paxos_paper::SPECIFICATION, &["paxos_paper"]),
         of(&paxos_commit::SPECIFICATION, &["paxos_commit"]),
         of(&database::SPECIFICATION, &["database", "rebalance"]),
         of(&rebalance::RING_CHANGE, &["database", "rebalance"]),

@@ -1,9 +1,9 @@
-//! The algorithms of three papers, each in one file, with the paper's own names, and the CAP store
+//! The algorithms of four papers, each in one file, with the paper's own names, and the CAP store
 //! of the textbook's chapter.
 //!
-//! These are the middle one of three layers. Above Raft, PBFT and the consistent mode of the CAP
-//! store are their specifications, which are proved for any size; epidemics have none. Below them
-//! all are the served protocols of `quorate-protocols`, with every extension.
+//! These are the middle one of three layers. Above Paxos, Raft, PBFT and the consistent mode of the
+//! CAP store are their specifications, which are proved for any size; epidemics have none. Below
+//! them all are the served protocols of `quorate-protocols`, with every extension.
 //!
 //! A file here has no options and no extensions, but it is no sketch: it is checked like the served
 //! protocol, and it runs over UDP.
@@ -14,5 +14,6 @@ extern crate alloc;
 
 pub mod cap;
 pub mod epidemics;
+pub mod paxos;
 pub mod pbft;
 pub mod raft;

@@ -23,6 +23,7 @@ mod matrix;
 mod membership;
 mod merkle;
 mod paxos_commit;
+mod paxos_paper;
 mod pbft;
 mod pbft_paper;
 mod raft;

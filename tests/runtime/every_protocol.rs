@@ -7,7 +7,7 @@ use quorate_server::command::Registry;
 use crate::members::{Members, eventually, quorate, run};
 
 /// Each protocol, the member to ask, a command, and a part of its reply.
-const CALLS: [(&str, usize, &str, &str); 25] = [
+const CALLS: [(&str, usize, &str, &str); 26] = [
     ("register", 0, "SET x a", "OK"),
     ("raft", 0, "SET x a", "OK"),
     ("pbft", 0, "SET x a", "OK"),
@@ -18,6 +18,7 @@ const CALLS: [(&str, usize, &str, &str); 25] = [
     ("database", 0, "SET x a", "OK"),
     ("cache", 1, "GET x", "(nothing)"),
     ("log", 1, "RPUSH log a", "1"),
+    ("paxos_paper", 0, "Propose a", r#""a""#),
     ("raft_paper", ANY, "Set x 1", ""),
     ("vsr", ANY, "Increment x 1", r#"{"Value":"1"}"#),
     ("pbft_paper", ANY, "Add 2", "2"),

@@ -5,4 +5,5 @@
 pub mod cap;
 pub mod epidemics_paper;
 pub mod matrix;
+pub mod paxos_paper;
 pub mod pbft_paper;

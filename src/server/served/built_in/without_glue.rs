@@ -4,7 +4,7 @@
 use std::convert::identity;
 
 use quorate_machine::Quorums;
-use quorate_papers::{cap::Cap, epidemics::Epidemics, pbft::Pbft, raft::Raft};
+use quorate_papers::{cap::Cap, epidemics::Epidemics, paxos::Paxos, pbft::Pbft, raft::Raft};
 use quorate_protocols::clients::{backoff::Backoff, service::Service};
 use quorate_protocols::commit::{paxos_commit, two_phase_commit};
 use quorate_protocols::consensus::vsr::Vsr;
@@ -16,8 +16,9 @@ use quorate_protocols::values::merkle::Sha256;
 use crate::served::Factory;
 use crate::served::own::{AnyMachine, machine, protocol};
 
-pub(crate) fn factories() -> [Factory<AnyMachine>; 15] {
+pub(crate) fn factories() -> [Factory<AnyMachine>; 16] {
     [
+        protocol("paxos_paper", 1..=64, Paxos, identity),
         protocol("raft_paper", 1..=64, Raft, identity),
         protocol("vsr", 3..=64, Vsr::default(), identity),
         protocol("pbft_paper", 4..=64, Pbft, identity),
