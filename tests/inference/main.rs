@@ -23,7 +23,7 @@ use texts::{ELECTION, ELECTION_PROOF, ENDLESS, edited};
 
 /// The limit of a search that is to succeed. Time decides nothing else, so a busy machine finds the
 /// same proofs.
-const NO_HURRY: u64 = 3_600;
+const NO_HURRY: u64 = 600;
 
 fn text_of(name: &str) -> &'static str {
     suite::all().find(|it| it.name == name).expect(name).text
