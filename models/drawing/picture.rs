@@ -15,6 +15,8 @@ const COLOURS: u64 = 8;
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[must_use]
 pub struct Picture {
+    /// The kind of the node, such as "client" or "coordinator". Empty if all nodes are of one kind.
+    kind: String,
     /// A few words, such as the node's role and term.
     caption: String,
     /// The rows, from top to bottom.
@@ -52,8 +54,15 @@ impl Picture {
     pub fn new(caption: impl Display) -> Self {
         Self {
             caption: caption.to_string(),
-            rows: Vec::new(),
+            ..Self::default()
         }
+    }
+
+    /// Names the kind of the node, such as "client" or "coordinator", in a protocol that has
+    /// several. The kind stands beside the node's name, and must not change during a run.
+    pub fn of_kind(self, kind: &str) -> Self {
+        let kind = kind.to_owned();
+        Self { kind, ..self }
     }
 
     /// Adds a row. About six tiles fit on a line, and further ones wrap.
@@ -65,7 +74,13 @@ impl Picture {
         self
     }
 
-    pub(crate) fn html(&self) -> String {
+    /// The kind of the node. Empty if the protocol has only one.
+    pub fn kind(&self) -> &str {
+        &self.kind
+    }
+
+    /// Draws the picture as the content of an element of the class `picture`.
+    pub fn html(&self) -> String {
         let mut html = format!("<em>{}</em>", escape(&self.caption));
         for Row { label, tiles } in &self.rows {
             let tiles: String = tiles.iter().map(Tile::html).collect();
