@@ -18,10 +18,12 @@ use super::root;
 const TOLERATE_LIES: [&str; 3] = ["pbft_paper", "pbft", "merkle"];
 
 /// The specifications that the book shows on the page of another.
-const SHARED_PAGES: [(&str, &str); 3] = [
+const SHARED_PAGES: [(&str, &str); 5] = [
     ("raft-members", "raft.md"),
+    ("raft-reads", "raft.md#reads"),
     ("pbft-reads", "pbft.md#reads"),
     ("pbft-replies", "pbft.md#replies"),
+    ("ring-change", "database.md#a-change-of-the-ring"),
 ];
 
 /// The limits of a specification that the names of its promises do not show.
