@@ -33,15 +33,18 @@ use crate::report::export::{ExportError, export, render, schema};
 use crate::report::origin::{quoted, set_program};
 use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
-use arguments::{Arguments, CheckArguments, Command, ReplayArguments, Target, with_examples};
+use arguments::{
+    Arguments, CheckArguments, Command, ReplayArguments, Target, refuse_naming_options,
+    with_examples, with_naming_options,
+};
 #[doc(hidden)]
 pub use check::{hosts::set_network, order::cheapest_first};
 #[doc(hidden)]
 pub use printing::thousands;
 #[doc(hidden)]
 pub use saved::{is_trace, replay};
+use selection::require_distinct_names;
 pub use selection::{SelectError, UnknownName, find, find_check, select};
-use selection::{chosen, require_distinct_names};
 
 /// Runs the command line on these protocols.
 ///
@@ -69,7 +72,7 @@ pub fn parser(registry: &[Suite]) -> clap::Command {
 #[doc(hidden)]
 pub fn parser_without_replay(registry: &[Suite]) -> clap::Command {
     let parser = Arguments::command().name(program()).bin_name(program());
-    let parser = with_examples(parser, program(), registry);
+    let parser = with_naming_options(with_examples(parser, program(), registry));
     let [only] = registry else {
         return parser;
     };
@@ -114,6 +117,7 @@ pub fn execute(registry: &[Suite], matches: &ArgMatches, extras: Extras<'_>) -> 
                 &arguments.unwrap_or_else(|error| error.exit()).files,
             );
         }
+        refuse_naming_options(matches, program(), registry)?;
         let arguments = Arguments::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
         run(
             registry,
@@ -150,7 +154,7 @@ impl<W: Into<AnyWorld>> Main for W {}
 
 fn run(registry: &[Suite], command: Command, extras: Extras<'_>) -> Result<ExitCode, String> {
     registry.iter().try_for_each(require_distinct_names)?;
-    let selected = |target: Target| select(registry, &target.protocol, target.world.or(target.bug));
+    let selected = |target: Target| select(registry, &target.protocol, target.world);
     match command {
         Command::Atlas { out } => extras.atlas.unwrap_or(atlas_by_program)(registry, &out)
             .map(|()| ExitCode::SUCCESS)
@@ -175,13 +179,9 @@ fn run(registry: &[Suite], command: Command, extras: Extras<'_>) -> Result<ExitC
         }
         Command::Explore { target, address } => explore::explore(selected(target)?, address),
         Command::Simulate(simulate) => simulate.run(registry, extras.subjects),
-        Command::Reductions { protocols, states } => {
-            reductions::reductions(&chosen(registry, &protocols)?, states)
+        Command::Reductions { selection, states } => {
+            reductions::reductions(registry, &selection, states)
         }
-        Command::Audit {
-            protocols,
-            world,
-            states,
-        } => audit::audit(&chosen(registry, &protocols)?, world.as_deref(), states),
+        Command::Audit { selection, states } => audit::audit(registry, &selection, states),
     }
 }

@@ -23,10 +23,7 @@ fn printed(arguments: &str, status: i32) -> String {
 fn a_saved_counterexample_is_printed_and_replayed() {
     let folder = tempfile::tempdir().unwrap();
     let save = folder.path().display();
-    printed(
-        &format!("check register --bug no-write-back --save {save}"),
-        0,
-    );
+    printed(&format!("check register no-write-back --save {save}"), 0);
     let file = format!("{save}/register/no-write-back.txt");
     let saved = fs::read_to_string(&file).unwrap();
     let steps = |trace: &str| trace.split_once("\n 1  ").unwrap().1.to_owned();
@@ -112,7 +109,7 @@ fn a_record_needs_a_commit_that_holds_the_code() {
     let folder = checkout();
     let root = folder.path();
     let assert_refused = |reason: &str| {
-        let output = record_in(root, "--world pre-vote");
+        let output = record_in(root, "pre-vote");
         let errors = String::from_utf8(output.stderr).unwrap();
         assert!(errors.contains(reason), "{errors}");
         assert_eq!(output.status.code(), Some(2));
@@ -137,10 +134,10 @@ fn a_record_keeps_the_last_successful_run_of_each_world() {
     // Neither this file nor the changes to the record count as uncommitted code.
     fs::write(folder.path().join("search.log"), "").unwrap();
     let check = |arguments: &str| record_in(folder.path(), arguments).status.code();
-    assert_eq!(check("--world pre-vote"), Some(0));
-    assert_eq!(check("--world half-elects"), Some(0));
-    assert_eq!(check("--world pre-vote"), Some(0));
-    assert_eq!(check("--world sessions --states 100"), Some(1));
+    assert_eq!(check("pre-vote"), Some(0));
+    assert_eq!(check("half-elects"), Some(0));
+    assert_eq!(check("pre-vote"), Some(0));
+    assert_eq!(check("sessions --states 100"), Some(1));
     let runs = record::read(&file).unwrap();
     let names: Vec<&str> = runs.iter().map(|run| run.world.as_str()).collect();
     assert_eq!(names, ["half-elects", "pre-vote"]);
@@ -150,14 +147,14 @@ fn a_record_keeps_the_last_successful_run_of_each_world() {
     assert_eq!(runs[1].commit, commit.trim());
 
     fs::write(&file, "notes").unwrap();
-    assert_eq!(check("--world pre-vote"), Some(2));
+    assert_eq!(check("pre-vote"), Some(2));
     assert_eq!(fs::read_to_string(&file).unwrap(), "notes");
 }
 
 #[test]
 fn a_verdict_names_its_engine_and_what_it_rests_on() {
     let printed = |arguments: &str| {
-        let output = model(&format!("check raft --world pre-vote {arguments}"));
+        let output = model(&format!("check raft pre-vote {arguments}"));
         assert!(output.status.success());
         String::from_utf8(output.stdout).unwrap()
     };
@@ -167,10 +164,30 @@ fn a_verdict_names_its_engine_and_what_it_rests_on() {
     assert!(theirs.contains("stateright searched 1 of these 1") && !theirs.contains("symmetry"));
 }
 
+#[test]
+fn an_option_that_names_a_world_is_answered_with_the_right_command() {
+    for command in [
+        "check",
+        "trace",
+        "explore",
+        "audit",
+        "simulate",
+        "reductions",
+    ] {
+        for option in ["--world", "--bug"] {
+            let output = model(&format!("{command} raft {option} crash"));
+            let errors = String::from_utf8(output.stderr).unwrap();
+            let advice = format!("    cargo model {command} raft crash\n");
+            assert!(errors.ends_with(&advice), "{errors}");
+            assert_eq!(output.status.code(), Some(2));
+        }
+    }
+}
+
 /// Members of SWIM report changes in the order of node ids, and are symmetric all the same.
 #[test]
 fn the_order_of_the_events_of_one_step_breaks_no_symmetry() {
-    let output = model("check swim --world two");
+    let output = model("check swim two");
     assert!(output.status.success(), "{output:?}");
 }
 

@@ -44,16 +44,16 @@ fn explore(arguments: &str, script: &str) -> Value {
 #[ignore = "needs Chromium"]
 fn properties_are_evaluated_off_the_path_of_the_search_in_a_browser() {
     let script = include_str!("explorer/other_order.js");
-    explore("pbft --bug votes-without-digest", script);
+    explore("pbft votes-without-digest", script);
 }
 
 #[test]
 #[ignore = "needs Chromium"]
 fn a_failing_schedule_is_drawn_folded_up_to_its_end_in_a_browser() {
     let script = include_str!("explorer/schedule.js");
-    explore("pbft --bug no-view-change", script);
+    explore("pbft no-view-change", script);
     let script = include_str!("explorer/cycle.js");
-    explore("backoff --bug fair-but-not-random", script);
+    explore("backoff fair-but-not-random", script);
 }
 
 #[test]

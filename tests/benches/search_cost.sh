@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
-# usage: search_cost.sh check PROTOCOL --world WORLD [OPTION...]
+# usage: search_cost.sh check PROTOCOL WORLD [OPTION...]
 # Prints the CPU time of one process, of two processes with one worker each, and of two threads.
 # The three run at the same time, so that a busy machine slows them alike. The bytes are those of a
 # loopback device of their own. Needs Linux, iproute2, util-linux and GNU time.
 set -euo pipefail
 export LC_NUMERIC=C
 if [[ ${1-} != check ]]; then
-    echo "usage: search_cost.sh check PROTOCOL --world WORLD [OPTION...]" >&2
+    echo "usage: search_cost.sh check PROTOCOL WORLD [OPTION...]" >&2
     exit 2
 fi
 tree=$(realpath "${BENCH_TREE:-$(dirname "$0")/../..}")

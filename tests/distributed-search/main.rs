@@ -135,8 +135,8 @@ fn verdicts_counts_and_traces_equal_those_of_one_process() {
 fn both_kinds_of_search_resume_with_any_number_of_workers() {
     for world in ["clients-apart", "five"] {
         let cluster = Cluster::of(2);
-        let alone = facts(&cluster.alone(&format!("small --world {world}")));
-        let check = format!("small --world {world} --checkpoint kept");
+        let alone = facts(&cluster.alone(&format!("small {world}")));
+        let check = format!("small {world} --checkpoint kept");
         let unique = |options: &str| {
             let report = facts(&cluster.run(&format!("{check} {options}"))[0]).remove(0);
             assert_eq!(report["verdict"], "BOUNDED");
@@ -156,7 +156,7 @@ fn both_kinds_of_search_resume_with_any_number_of_workers() {
     }
 }
 
-const KEPT: &str = "small --world clients-apart --workers 1 --checkpoint kept";
+const KEPT: &str = "small clients-apart --workers 1 --checkpoint kept";
 
 #[test]
 fn a_process_that_was_killed_before_its_commit_resumes_with_the_others() {
@@ -229,12 +229,12 @@ fn processes_that_disagree_say_on_what() {
     let cluster = Cluster::of(2);
     let program = Path::new(PROGRAM);
     let other = cluster.other_build();
-    let usual = "small --world clients-apart --workers 1";
+    let usual = "small clients-apart --workers 1";
     let differences = [
         ((&*other, usual), "build"),
-        ((program, "small --world no-retries --workers 1"), "world"),
+        ((program, "small no-retries --workers 1"), "world"),
         (
-            (program, "small --world clients-apart --workers 2"),
+            (program, "small clients-apart --workers 2"),
             "number of workers",
         ),
         ((program, KEPT), "set of options"),

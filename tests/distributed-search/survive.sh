@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# usage: survive.sh PROGRAM check PROTOCOL --world WORLD [OPTION...]
+# usage: survive.sh PROGRAM check PROTOCOL WORLD [OPTION...]
 # Searches a pinned world by three processes in separate network namespaces, each limited to half
 # of the memory that one process needs, or to MEMORY_PERCENT of it. On the way one is killed and one
 # is cut off, and the same commands resume both times. Needs Linux, iproute2, util-linux and GNU time.

@@ -140,7 +140,7 @@ fn every_protocol_keeps_its_properties_in_an_enlarged_world() {
         let plan = Enlarged::new(&check.world(), None, None).unwrap();
         if let Err(failure) = plan.search(0..10) {
             panic!(
-                "cargo model simulate {} --world {}: {failure}",
+                "cargo model simulate {} {}: {failure}",
                 protocol.name,
                 check.name()
             );

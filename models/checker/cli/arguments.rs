@@ -4,8 +4,9 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::builder::RangedU64ValueParser;
-use clap::{Args, Parser, Subcommand, ValueEnum};
+use clap::{Arg, ArgMatches, Args, Parser, Subcommand, ValueEnum};
 
+use super::selection::Selection;
 use super::simulate::Simulate;
 use crate::check::{Check, Engine, Suite};
 use crate::report::origin::quoted;
@@ -73,8 +74,8 @@ pub(super) enum Command {
     /// by subsumption, which keeps only the states with the largest sets of messages. For such a
     /// world, the gains of symmetry and of dropping obsolete messages are measured in those states.
     Reductions {
-        /// The protocols [default: all]
-        protocols: Vec<String>,
+        #[command(flatten)]
+        selection: Selection,
         /// Stop each count at this many states.
         #[arg(long, default_value_t = 2_000_000)]
         states: usize,
@@ -82,11 +83,8 @@ pub(super) enum Command {
     /// Test that steps are deterministic and that reductions are sound, more thoroughly than
     /// `check` does.
     Audit {
-        /// The protocols [default: all]
-        protocols: Vec<String>,
-        /// Check this world only.
-        #[arg(long, requires = "protocols")]
-        world: Option<String>,
+        #[command(flatten)]
+        selection: Selection,
         /// Switch from breadth-first search to random walks after this many states. Each state
         /// takes about 700 bytes.
         #[arg(long, default_value_t = 200_000)]
@@ -109,22 +107,15 @@ pub(super) struct ReplayArguments {
 pub(super) struct Target {
     /// The name of a protocol, as `list` prints it.
     pub(super) protocol: String,
-    /// The world [default: the first]
-    #[arg(long, conflicts_with = "bug")]
+    /// The world or the seeded bug [default: the first world]
     pub(super) world: Option<String>,
-    /// The seeded bug.
-    #[arg(long)]
-    pub(super) bug: Option<String>,
 }
 
 #[derive(Parser)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag")]
 pub(super) struct CheckArguments {
-    /// The protocols [default: all]
-    pub(super) protocols: Vec<String>,
-    /// Check this world or seeded bug only.
-    #[arg(long, visible_alias = "bug")]
-    pub(super) world: Option<String>,
+    #[command(flatten)]
+    pub(super) selection: Selection,
     /// Check the deep worlds too, which take minutes each.
     #[arg(long)]
     pub(super) deep: bool,
@@ -201,21 +192,58 @@ pub(super) fn with_examples(
     };
     let check = first.bugs.first().or(first.worlds.first());
     let check = quoted(&check.map(Check::name).unwrap_or_default());
-    let flag = if first.bugs.is_empty() {
-        "--world"
-    } else {
-        "--bug"
-    };
     parser.mut_subcommands(|command| {
         let name = command.get_name().to_owned();
         let protocol = quoted(first.name);
         let rest = match name.as_str() {
             "atlas" | "schema" => return command,
-            "trace" => format!(" {check}"),
-            "explore" => format!(" {flag} {check}"),
+            "trace" | "explore" => format!(" {check}"),
             "simulate" => " --nodes 9".to_owned(),
             _ => String::new(),
         };
         command.after_help(format!("Example: {program} {name} {protocol}{rest}"))
     })
+}
+
+/// The id of the hidden options `--world` and `--bug`.
+const NAMING_OPTION: &str = "naming-option";
+
+/// Lets each command that takes a world parse `--world` and `--bug`, so that
+/// [`refuse_naming_options`] can show the right form. clap would only call them unexpected.
+pub(super) fn with_naming_options(parser: clap::Command) -> clap::Command {
+    parser.mut_subcommands(|command| {
+        if command.get_positionals().all(|it| it.get_id() != "world") {
+            return command;
+        }
+        command.arg(
+            Arg::new(NAMING_OPTION)
+                .long("world")
+                .alias("bug")
+                .hide(true),
+        )
+    })
+}
+
+/// Fails if the command line names a world with `--world` or `--bug`.
+pub(super) fn refuse_naming_options(
+    matches: &ArgMatches,
+    program: &str,
+    registry: &[Suite],
+) -> Result<(), String> {
+    let Some((command, matches)) = matches.subcommand() else {
+        return Ok(());
+    };
+    let value = |id| matches.try_get_one::<String>(id).ok().flatten();
+    let Some(world) = value(NAMING_OPTION) else {
+        return Ok(());
+    };
+    let mut words = vec![program.to_owned(), command.to_owned()];
+    if registry.len() > 1 {
+        words.push(value("protocol").map_or("PROTOCOL".to_owned(), |it| quoted(it)));
+    }
+    words.push(quoted(world));
+    Err(format!(
+        "a world or a seeded bug is named without --world or --bug:\n\n    {}",
+        words.join(" ")
+    ))
 }

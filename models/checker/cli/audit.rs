@@ -2,17 +2,18 @@
 
 use std::process::ExitCode;
 
-use super::selection::named_or;
-use crate::check::Suite;
+use super::selection::Selection;
+use crate::check::{Check, Expected, Suite};
 
 pub(super) fn audit(
-    protocols: &[&Suite],
-    only: Option<&str>,
+    registry: &[Suite],
+    selection: &Selection,
     states_max: usize,
 ) -> Result<ExitCode, String> {
     let mut code = ExitCode::SUCCESS;
-    for protocol in protocols {
-        for check in named_or(protocol, only, protocol.worlds.iter())? {
+    let is_world = |check: &Check| !matches!(check.expected, Expected::Violates { .. });
+    for (protocol, checks) in selection.checks(registry, is_world)? {
+        for check in checks {
             check.world().validate()?;
             let done = match check.audit(states_max) {
                 Ok(premises) if premises.is_empty() => "no rule is broken".to_owned(),

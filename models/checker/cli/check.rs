@@ -13,7 +13,6 @@ use super::arguments::{CheckArguments, Format};
 use super::interrupt::stop_on_interrupt;
 use super::printing::no_verdict;
 use super::saved::{print_next_commands, save};
-use super::selection::{chosen, named_or};
 use crate::check::{Check, Depth, Engine, Expected, Settings, Suite};
 use crate::engine::{Options, Subsumption, Workers};
 use crate::report::export::json;
@@ -88,9 +87,9 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
     }
     if is_text {
         totals.print(stopped.load(Ordering::Relaxed));
-        let chosen = chosen(registry, &arguments.protocols)?;
-        let skipped = chosen.into_iter().flat_map(Suite::checks).count() - jobs.len();
-        if skipped > 0 && arguments.world.is_none() {
+        let all = arguments.selection.checks(registry, |_| true)?;
+        let skipped = all.iter().flat_map(|(_, checks)| checks).count() - jobs.len();
+        if skipped > 0 {
             println!("Deep checks that were not run: {skipped}. --deep adds them.");
         }
     } else {
@@ -103,13 +102,8 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
 
 /// The checks that the arguments ask for, in the order in which they run.
 fn jobs<'a>(registry: &'a [Suite], arguments: &CheckArguments) -> Result<Vec<Job<'a>>, String> {
-    let mut protocols = Vec::new();
-    for protocol in chosen(registry, &arguments.protocols)? {
-        let is_wanted = |check: &&Check| check.depth == Depth::Default || arguments.deep;
-        let wanted = protocol.checks().filter(is_wanted);
-        let checks = named_or(protocol, arguments.world.as_deref(), wanted)?;
-        protocols.push((protocol, checks));
-    }
+    let is_wanted = |check: &Check| check.depth == Depth::Default || arguments.deep;
+    let protocols = arguments.selection.checks(registry, is_wanted)?;
     Ok(cheapest_first(protocols))
 }
 

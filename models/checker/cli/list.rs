@@ -14,7 +14,7 @@ pub(super) fn list(
     format: Format,
 ) -> Result<ExitCode, String> {
     if format == Format::Json {
-        let protocols = chosen(registry, protocol.as_slice())?.into_iter();
+        let protocols = chosen(registry, protocol.as_deref())?.into_iter();
         println!("{}", json(&protocols.map(Listed::new).collect::<Vec<_>>()));
         return Ok(ExitCode::SUCCESS);
     }

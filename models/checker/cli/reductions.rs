@@ -2,10 +2,18 @@
 
 use std::process::ExitCode;
 
-use crate::check::{Count, Depth, Reductions, Suite};
+use super::selection::Selection;
+use crate::check::{Check, Count, Depth, Expected, Reductions, Suite};
 
-pub(super) fn reductions(protocols: &[&Suite], states_max: usize) -> Result<ExitCode, String> {
-    for protocol in protocols {
+pub(super) fn reductions(
+    registry: &[Suite],
+    selection: &Selection,
+    states_max: usize,
+) -> Result<ExitCode, String> {
+    let is_wanted = |check: &Check| {
+        check.depth == Depth::Default && !matches!(check.expected, Expected::Violates { .. })
+    };
+    for (protocol, checks) in selection.checks(registry, is_wanted)? {
         println!("\n{}", protocol.name);
         let titles = [
             "",
@@ -17,10 +25,7 @@ pub(super) fn reductions(protocols: &[&Suite], states_max: usize) -> Result<Exit
             "fused steps",
         ];
         print_reductions(titles.map(String::from));
-        for check in &protocol.worlds {
-            if check.depth == Depth::Deep {
-                continue;
-            }
+        for check in checks {
             check.world().validate()?;
             print_reductions(cells(&check.reductions(states_max)));
         }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use clap::Args;
+
 use crate::check::{Check, Suite};
 use crate::error::CheckError;
 
@@ -80,14 +82,14 @@ pub fn find<'a>(registry: &'a [Suite], name: &str) -> Result<&'a Suite, UnknownN
         })
 }
 
-/// The protocols with these names, or all protocols if there are no names.
+/// The protocol with this name, or all protocols if there is no name.
 pub(super) fn chosen<'a>(
     registry: &'a [Suite],
-    names: &[String],
+    name: Option<&str>,
 ) -> Result<Vec<&'a Suite>, UnknownName> {
-    match names {
-        [] => Ok(registry.iter().collect()),
-        names => names.iter().map(|name| find(registry, name)).collect(),
+    match name {
+        None => Ok(registry.iter().collect()),
+        Some(name) => Ok(vec![find(registry, name)?]),
     }
 }
 
@@ -104,15 +106,46 @@ pub fn find_check<'a>(protocol: &'a Suite, name: &str) -> Result<&'a Check, Unkn
     })
 }
 
-/// The check called `name`, or without a name, all checks of the protocol that are `wanted`.
-pub(super) fn named_or<'a>(
-    protocol: &'a Suite,
-    name: Option<&str>,
-    wanted: impl Iterator<Item = &'a Check>,
-) -> Result<Vec<&'a Check>, UnknownName> {
-    match name {
-        Some(name) => Ok(vec![find_check(protocol, name)?]),
-        None => Ok(wanted.collect()),
+/// All protocols, one protocol, or one of its worlds and seeded bugs.
+#[derive(Args)]
+pub(super) struct Selection {
+    /// The name of a protocol, as `list` prints it. A program with one protocol needs none
+    /// [default: all protocols]
+    protocol: Option<String>,
+    /// Only this world or seeded bug.
+    world: Option<String>,
+}
+
+impl Selection {
+    /// The names of the protocol and of the world, as far as they are given.
+    fn names<'a>(&'a self, registry: &[Suite]) -> (Option<&'a str>, Option<&'a str>) {
+        let first = self.protocol.as_deref();
+        match (registry, first, &self.world) {
+            // The only protocol is often named after its first world. The name then means that
+            // world, since no name is needed to select all.
+            ([only], Some(name), None) if name != only.name || only.check(name).is_some() => {
+                (None, first)
+            }
+            _ => (first, self.world.as_deref()),
+        }
+    }
+
+    /// Each selected protocol, with the check that is named, or else with those that are wanted.
+    pub(super) fn checks<'a>(
+        &self,
+        registry: &'a [Suite],
+        is_wanted: impl Fn(&Check) -> bool,
+    ) -> Result<Vec<(&'a Suite, Vec<&'a Check>)>, UnknownName> {
+        let (protocol, world) = self.names(registry);
+        let with_checks = |protocol: &'a Suite| {
+            let checks = match world {
+                Some(name) => vec![find_check(protocol, name)?],
+                None => protocol.checks().filter(|it| is_wanted(it)).collect(),
+            };
+            Ok((protocol, checks))
+        };
+        let protocols = chosen(registry, protocol)?;
+        protocols.into_iter().map(with_checks).collect()
     }
 }
 

@@ -21,15 +21,12 @@ const RUNS_MIN: u64 = 50;
 
 #[derive(Args, Debug)]
 pub(super) struct Simulate {
-    /// The protocols [default: those that have a simulation of their own, or else all]
-    protocols: Vec<String>,
-    /// Enlarge this world. For a protocol without a simulation of its own, the default is its first
-    /// world.
-    #[arg(long, conflicts_with = "bug")]
+    /// The name of a protocol. A program with one protocol needs none [default: the protocols that
+    /// have a simulation of their own, or else all]
+    protocol: Option<String>,
+    /// A world to enlarge, or a seeded bug [default: the protocol's own simulation, or else its
+    /// first world]
     world: Option<String>,
-    /// Run this seeded bug.
-    #[arg(long)]
-    bug: Option<String>,
     /// The number of members; PBFT gets at least four [default: that of the world, or one that each
     /// seed draws]
     #[arg(long, value_parser = RangedU64ValueParser::<usize>::new().range(1..=63))]
@@ -79,7 +76,7 @@ impl Simulate {
         registry: &[Suite],
         subjects: &[&dyn Simulated],
     ) -> Result<ExitCode, String> {
-        let names = self.names(registry, subjects)?.into_iter();
+        let names = self.names(registry, subjects).into_iter();
         let chosen = names.map(|name| self.choose(name, registry, subjects));
         let chosen: Vec<Chosen<'_>> = chosen.collect::<Result<_, _>>()?;
         let mut is_all_well = true;
@@ -90,31 +87,18 @@ impl Simulate {
     }
 
     /// The names of the protocols to simulate.
-    fn names(&self, registry: &[Suite], subjects: &[&dyn Simulated]) -> Result<Vec<&str>, String> {
-        if !self.protocols.is_empty() {
-            return Ok(self.protocols.iter().map(String::as_str).collect());
-        } else if subjects.is_empty() {
-            return Ok(registry.iter().map(|it| it.name).collect());
-        } else if self.world.is_some() {
-            return Err("name the protocol of that world".into());
+    fn names(&self, registry: &[Suite], subjects: &[&dyn Simulated]) -> Vec<&str> {
+        match &self.protocol {
+            Some(name) => vec![name],
+            None if subjects.is_empty() => registry.iter().map(|it| it.name).collect(),
+            None => subjects.iter().map(|it| it.name()).collect(),
         }
-        let chosen = subjects.iter().filter(|it| self.suits(**it));
-        let names: Vec<&str> = chosen.map(|it| it.name()).collect();
-        if names.is_empty() {
-            let bugs = subjects.iter().flat_map(|it| it.bug_names());
-            let list = bugs.map(|(name, about)| format!("\n  {name}: {about}"));
-            return Err(format!(
-                "name the protocol of that bug, or one of these bugs{}",
-                list.collect::<String>()
-            ));
-        }
-        Ok(names)
     }
 
-    /// True if the subject has the seeded bug that is asked for, or if none is.
+    /// True if the subject has the seeded bug that is named, or if nothing is named.
     fn suits(&self, subject: &dyn Simulated) -> bool {
         let has = |bug: &String| subject.bug_names().iter().any(|(name, _)| name == bug);
-        self.bug.as_ref().is_none_or(has)
+        self.world.as_ref().is_none_or(has)
     }
 
     fn choose<'a>(
@@ -124,15 +108,15 @@ impl Simulate {
         subjects: &[&'a dyn Simulated],
     ) -> Result<Chosen<'a>, String> {
         let subject = subjects.iter().copied().find(|it| it.name() == name);
-        if let Some(subject) = subject.filter(|it| self.world.is_none() && self.suits(*it)) {
+        if let Some(subject) = subject.filter(|it| self.suits(*it)) {
             if self.rounds.is_some() {
                 return Err(format!(
-                    "{name} draws its own calls: leave out --rounds, or name a --world"
+                    "{name} draws its own calls: leave out --rounds, or name a world"
                 ));
             }
             let options = Options {
                 members: self.nodes,
-                bug: self.bug.as_deref(),
+                bug: self.world.as_deref(),
             };
             return Ok(Chosen {
                 protocol: subject.name(),
@@ -141,7 +125,12 @@ impl Simulate {
                 plan: subject.plan(options),
             });
         }
-        let (protocol, check) = select(registry, name, self.world.clone().or(self.bug.clone()))?;
+        let (protocol, check) = select(registry, name, self.world.clone()).map_err(|error| {
+            // `list` does not print the seeded bugs that only a simulation has.
+            let bugs = subject.into_iter().flat_map(Simulated::bug_names);
+            let lines = bugs.map(|(bug, about)| format!("\nIts simulation has {bug}: {about}"));
+            format!("{error}{}", lines.collect::<String>())
+        })?;
         let plan = Enlarged::new(&check.world(), self.nodes, self.rounds)?;
         Ok(Chosen {
             protocol: protocol.name,

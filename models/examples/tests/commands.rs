@@ -208,9 +208,9 @@ fn the_chain_is_exhausted() {
 #[test]
 fn reliable_broadcast_holds_with_four_nodes_and_fails_with_three() {
     let bracha = Shell::new(BRACHA);
-    bracha.expect("check --world bracha", 0, "652,657 states");
-    bracha.expect("check --world correct-sender", 0, "75,714 states");
-    bracha.expect("check --world symmetric", 0, "110,525 states");
+    bracha.expect("check bracha", 0, "652,657 states");
+    bracha.expect("check correct-sender", 0, "75,714 states");
+    bracha.expect("check symmetric", 0, "110,525 states");
     bracha.expect("trace three-nodes", 0, "is violated; 6 steps");
     bracha.expect("simulate-cluster", 2, "add some with `.client([..])`");
 }
@@ -218,9 +218,9 @@ fn reliable_broadcast_holds_with_four_nodes_and_fails_with_three() {
 #[test]
 fn ben_or_agrees_whatever_the_coins_show() {
     let ben_or = Shell::new(BEN_OR);
-    ben_or.expect("check --world ben-or", 0, "89,655 states");
-    ben_or.expect("check --world unanimous", 0, "EXHAUSTED");
-    ben_or.expect("check --world crash", 0, "EXHAUSTED");
+    ben_or.expect("check ben-or", 0, "89,655 states");
+    ben_or.expect("check unanimous", 0, "EXHAUSTED");
+    ben_or.expect("check crash", 0, "EXHAUSTED");
     ben_or.expect("trace always-tosses", 0, "`choose` returns");
     ben_or.expect("replay --live always-tosses", 0, "processes did the same");
 }
@@ -267,9 +267,9 @@ fn the_election_is_proved_and_refinement_sees_a_bug_before_it_does_harm() {
     election.expect("prove", 0, "PROVED for any size: one_leader");
     election.expect("prove --guards", 0, "without it, `grant` breaks `one_vote`");
     election.expect("help prove", 0, "--smtlib");
-    election.expect("check --world election", 0, "11,402 states");
-    election.expect("check --world election", 0, "refines: election.spec");
-    election.expect("check --world unnoticed", 0, "EXHAUSTED");
+    election.expect("check election", 0, "11,402 states");
+    election.expect("check election", 0, "refines: election.spec");
+    election.expect("check unnoticed", 0, "EXHAUSTED");
     election.expect("trace stale-vote", 0, "is violated; 4 steps");
     election.expect("trace stale-vote", 0, "guard `majority M. vote(M, t, n)`");
     election.expect("trace two-leaders", 0, "is violated; 7 steps");
@@ -335,9 +335,9 @@ fn the_chain_serves_and_keeps_its_value_when_all_members_are_killed() {
 fn zyzzyva_loses_agreement_after_two_view_changes_until_it_is_mended() {
     let zyzzyva = Shell::new(ZYZZYVA);
     zyzzyva.expect("trace paper", 0, "is violated; 16 steps");
-    zyzzyva.expect("check --world mended", 0, "14,326 states");
-    zyzzyva.expect("check --world first-view", 0, "3,901 states");
-    zyzzyva.expect("check --world zyzzyva", 0, "743 states");
+    zyzzyva.expect("check mended", 0, "14,326 states");
+    zyzzyva.expect("check first-view", 0, "3,901 states");
+    zyzzyva.expect("check zyzzyva", 0, "743 states");
 }
 
 #[test]
