@@ -644,9 +644,7 @@ impl Check {
                 Expected::Unpinned | Expected::Holds { .. },
                 Verdict::Bounded { cut_off, waiting },
             ) => Some(if *waiting > 0 {
-                format!(
-                    "the check is incomplete: the search was stopped while {waiting} states waited"
-                )
+                format!("the search was stopped while {waiting} states waited")
             } else {
                 format!(
                     "nothing is checked beyond the boundary, which cut {cut_off} transitions off"
@@ -654,7 +652,7 @@ impl Check {
             }),
             (Expected::Unpinned | Expected::Holds { .. }, Verdict::Refuted { property }) => {
                 Some(match found_steps {
-                    Some(_) => format!("expected to hold, but {property:?} is violated"),
+                    Some(_) => format!("{property:?} is violated"),
                     None => format!(
                         "{property:?} never happens: add the clients or faults that lead to it, \
                          or mend the protocol if it should happen already"

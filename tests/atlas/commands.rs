@@ -159,8 +159,17 @@ fn a_verdict_names_its_engine_and_what_it_rests_on() {
         String::from_utf8(output.stdout).unwrap()
     };
     let ours = printed("--workers 1");
-    assert!(ours.contains("872 states") && ours.contains("rests on: {n0, n1} are interchangeable"));
-    let theirs = printed("--workers 2 --engine stateright");
+    assert!(
+        ours.contains("every property holds in all 872 states"),
+        "{ours}"
+    );
+    assert!(
+        ours.contains("within the bounds: ") && !ours.contains("rests on"),
+        "{ours}"
+    );
+    let detailed = printed("--workers 1 --details");
+    assert!(detailed.contains("rests on: {n0, n1} are interchangeable"));
+    let theirs = printed("--workers 2 --engine stateright --details");
     assert!(theirs.contains("stateright searched 1 of these 1") && !theirs.contains("symmetry"));
 }
 

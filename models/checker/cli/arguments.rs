@@ -165,6 +165,10 @@ pub(super) struct CheckArguments {
     /// target/counterexamples]
     #[arg(long, value_name = "DIR")]
     pub(super) save: Option<PathBuf>,
+    /// Print also what each verdict assumes, such as that a reduction is sound, and the figures of
+    /// its search: transitions, time, and the chance of a hash collision. JSON always has them.
+    #[arg(long)]
+    pub(super) details: bool,
     /// Print how often each kind of action changed something.
     #[arg(long)]
     pub(super) coverage: bool,

@@ -66,7 +66,7 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
                 let report = report.map_err(|error| no_verdict(protocol, check, &error))?;
                 if is_text {
                     print_heading(protocol, report.expected, &mut heading);
-                    print_row(&report, arguments.coverage);
+                    print_row(check, &report, arguments);
                 }
                 if let Some(trace) = &report.trace {
                     let file = save(
@@ -86,7 +86,7 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
         )?;
     }
     if is_text {
-        totals.print(stopped.load(Ordering::Relaxed));
+        totals.print(stopped.load(Ordering::Relaxed), arguments.details);
         let all = arguments.selection.checks(registry, |_| true)?;
         let skipped = all.iter().flat_map(|(_, checks)| checks).count() - jobs.len();
         if skipped > 0 {
@@ -96,7 +96,7 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
         println!("{}", json(&reports));
     }
     Ok(ExitCode::from(u8::from(
-        0 < totals.mismatches || reports.len() < jobs.len(),
+        !totals.failed.is_empty() || reports.len() < jobs.len(),
     )))
 }
 

@@ -460,7 +460,7 @@ fn the_raft_of_the_paper_is_exhausted() {
 
 #[test]
 fn the_bank_is_exhausted() {
-    Shell::new(BANK).expect("", 0, "370,521 maximal states");
+    Shell::new(BANK).expect("", 0, "370,521 states");
 }
 
 #[test]

@@ -1,6 +1,9 @@
-//! The text that `check` prints: headings, a row for each check, and the totals.
+//! The text that `check` prints: headings, the verdict of each check, and the totals.
 
-use crate::check::{Engine, Expected, Report, Suite};
+use quorate_drawing::text::wrap;
+
+use crate::check::{Check, Engine, Expected, Report, Suite};
+use crate::cli::arguments::CheckArguments;
 use crate::cli::printing::{print_wrapped, thousands};
 use crate::report::origin::{Source, command};
 
@@ -8,39 +11,29 @@ use crate::report::origin::{Source, command};
 #[derive(Default)]
 pub(super) struct Totals {
     worlds: usize,
-    states: usize,
-    /// The number of worlds that were searched by subsumption. Their states are counted in
-    /// `maximal_states`, and not in `states`.
-    subsumed_worlds: usize,
-    maximal_states: usize,
-    /// The number of worlds, of either kind, that have only the built-in promises.
+    /// The number of worlds that have only the built-in promises.
     built_in_only: usize,
     bugs: usize,
-    pub(super) mismatches: usize,
+    /// The names of the checks whose result is not the expected one.
+    pub(super) failed: Vec<String>,
     by_stateright: usize,
-    collision: f64,
 }
 
 impl Totals {
     pub(super) fn add(&mut self, report: &Report) {
         match report.expected {
-            Expected::Unpinned | Expected::Holds { .. } if report.cores.is_some() => {
-                self.subsumed_worlds += 1;
-                self.maximal_states += report.unique;
-            }
-            Expected::Unpinned | Expected::Holds { .. } => {
-                self.worlds += 1;
-                self.states += report.unique;
-            }
+            Expected::Unpinned | Expected::Holds { .. } => self.worlds += 1,
             Expected::Violates { .. } => self.bugs += 1,
         }
         self.built_in_only += usize::from(report.is_built_in_only);
         self.by_stateright += usize::from(report.engine == Engine::Stateright);
-        self.mismatches += usize::from(report.mismatch.is_some());
-        self.collision = self.collision.max(report.collision);
+        if report.mismatch.is_some() {
+            self.failed
+                .push(format!("{}/{}", report.protocol, report.world));
+        }
     }
 
-    pub(super) fn print(&self, is_stopped: bool) {
+    pub(super) fn print(&self, is_stopped: bool, has_details: bool) {
         println!();
         if is_stopped {
             println!(
@@ -48,33 +41,23 @@ impl Totals {
                  can be resumed."
             );
         }
-        let all = self.worlds + self.subsumed_worlds + self.bugs;
-        if self.mismatches > 0 {
-            println!(
-                "Checks that FAILED: {} of {all}. See MISMATCH above.",
-                self.mismatches
+        let all = self.worlds + self.bugs;
+        if !self.failed.is_empty() {
+            let count = self.failed.len();
+            let names = self.failed.join(", ");
+            print_wrapped(
+                "",
+                &format!("Checks that FAILED: {count} of {all} ({names})."),
             );
             return;
         }
-        let holds = if self.built_in_only == self.worlds + self.subsumed_worlds {
-            "The built-in promises hold"
-        } else {
-            "Every property holds"
-        };
         if self.worlds > 0 {
-            println!(
-                "Worlds: {}. {holds} in every one of {} states, within the bounds.",
-                self.worlds,
-                thousands(self.states)
-            );
-        }
-        if self.subsumed_worlds > 0 {
-            println!(
-                "Worlds searched by subsumption: {}. {holds} in their {} maximal states, within \
-                 the bounds.",
-                self.subsumed_worlds,
-                thousands(self.maximal_states)
-            );
+            let holds = if self.built_in_only == self.worlds {
+                "The built-in promises hold"
+            } else {
+                "Every property holds"
+            };
+            println!("Worlds: {}. {holds}, within the bounds.", self.worlds);
         }
         if self.built_in_only > 0 {
             println!(
@@ -92,12 +75,8 @@ impl Totals {
                 self.by_stateright
             );
         }
-        if self.collision > 0.0 {
-            println!(
-                "States are compared by hashes: the chance of a missed one is at most {:.1e} per \
-                 world.",
-                self.collision
-            );
+        if self.worlds > 0 && !has_details {
+            println!("--details adds what a verdict assumes, and the figures of its search.");
         }
     }
 }
@@ -119,54 +98,28 @@ pub(super) fn print_heading(protocol: &Suite, expected: Expected, last: &mut (&s
     *last = (protocol.name, title);
 }
 
-pub(super) fn print_row(report: &Report, coverage: bool) {
-    let seconds = report.seconds;
-    let row = match (report.expected, &report.counterexample) {
-        (Expected::Violates { property, .. }, Some(counterexample)) => {
-            let steps = counterexample.steps.len();
-            let plural = if steps == 1 { "" } else { "s" };
-            format!("{steps:2} step{plural:1}  violates \"{property}\"")
-        }
-        (Expected::Unpinned | Expected::Holds { .. } | Expected::Violates { .. }, _) => format!(
-            "{:>11} states {seconds:>7.2} s  {:2} properties  {}",
-            thousands(report.unique),
-            report.properties,
-            report.verdict
-        ),
-    };
-    print_wrapped(&format!("    {:32} ", report.world), &row);
-    if let Some(cores) = report.cores.filter(|_| report.counterexample.is_none()) {
-        let so_far = if report.verdict == "EXHAUSTED" {
-            ""
-        } else {
-            " so far"
-        };
-        let text = format!(
-            "the nodes and clients have {} combinations of states, and each is counted only with \
-             its largest sets of messages{so_far}, which cover the smaller ones",
-            thousands(cores)
-        );
-        print_wrapped("      by subsumption: ", &text);
-    }
-    if let Some(reason) = &report.no_subsumption {
-        print_wrapped("      no subsumption: ", reason);
-    }
+pub(super) fn print_row(check: &Check, report: &Report, arguments: &CheckArguments) {
+    let is_bug = matches!(report.expected, Expected::Violates { .. });
+    // The verdict of a refuted world says why its check fails.
+    let refutation = report
+        .mismatch
+        .as_deref()
+        .filter(|_| !is_bug && report.verdict == "REFUTED");
+    let verdict = refutation.map_or_else(|| verdict(report), |why| format!("REFUTED: {why}"));
+    print_wrapped(&format!("    {:24} ", report.world), &verdict);
     if report.refuted.is_none() {
-        let label = if report.is_scenario {
-            "      scenario: "
-        } else {
-            "      bounds: "
-        };
-        print_wrapped(label, &report.bounds.join("; "));
+        print_bounds(check, report);
     }
     for specification in &report.refines {
         print_wrapped("      refines: ", specification);
     }
-    if !report.premises.is_empty() {
-        print_wrapped("      rests on: ", &report.premises.join("; "));
+    if arguments.details {
+        print_details(report);
     }
     if let Some(mismatch) = &report.mismatch {
-        print_wrapped("      MISMATCH: ", mismatch);
+        if refutation.is_none() {
+            print_wrapped("      the check fails: ", mismatch);
+        }
         print_further_failures(report);
         if let Some(trace) = &report.trace {
             println!("\n{}", trace.trim_end());
@@ -183,9 +136,85 @@ pub(super) fn print_row(report: &Report, coverage: bool) {
             println!("      note: messages to n{receiver} are lost, as the world has no such node");
         }
     }
-    if coverage {
+    if arguments.coverage {
         let fired = report.coverage.iter().map(ToString::to_string);
         print_wrapped("      ", &fired.collect::<Vec<_>>().join(", "));
+    }
+}
+
+/// The verdict of a seeded bug, or of a world in which no property has failed.
+fn verdict(report: &Report) -> String {
+    let states = thousands(report.unique);
+    match (report.expected, &report.counterexample) {
+        (Expected::Violates { property, .. }, Some(counterexample)) => {
+            let steps = counterexample.steps.len();
+            let plural = if steps == 1 { "" } else { "s" };
+            format!("violates \"{property}\" in {steps} step{plural}")
+        }
+        (Expected::Violates { property, .. }, None) if report.refuted.is_some() => {
+            format!("violates \"{property}\"")
+        }
+        (Expected::Violates { .. }, None) => format!("NOT CAUGHT in {states} states"),
+        (Expected::Unpinned | Expected::Holds { .. }, _) if report.verdict != "EXHAUSTED" => {
+            format!(
+                "{}: no violation in {states} states, but there are more",
+                report.verdict
+            )
+        }
+        (Expected::Unpinned | Expected::Holds { .. }, _) if report.cores.is_some() => {
+            format!("EXHAUSTED: every property holds in {states} states, which cover all others")
+        }
+        (Expected::Unpinned | Expected::Holds { .. }, _) => {
+            format!("EXHAUSTED: every property holds in all {states} states")
+        }
+    }
+}
+
+fn print_bounds(check: &Check, report: &Report) {
+    let label = if report.is_scenario {
+        "      in one scenario: "
+    } else {
+        "      within the bounds: "
+    };
+    // A report has a kinder network among its premises, but the capacity of its links is a bound.
+    let mut bounds = report.bounds.clone();
+    bounds.extend(check.world().describe_network());
+    print!("{}", wrap(label, "        ", &bounds.join("; "), 100));
+}
+
+/// Prints the assumptions of a verdict, and the figures of its search.
+fn print_details(report: &Report) {
+    if !report.premises.is_empty() {
+        print_wrapped("      rests on: ", &report.premises.join("; "));
+    }
+    println!(
+        "      search: {} states, {} transitions, {} properties, {:.2} s",
+        thousands(report.unique),
+        thousands(report.generated),
+        report.properties,
+        report.seconds
+    );
+    if let Some(cores) = report.cores.filter(|_| report.counterexample.is_none()) {
+        let so_far = if report.verdict == "EXHAUSTED" {
+            ""
+        } else {
+            " so far"
+        };
+        let text = format!(
+            "the nodes and clients have {} combinations of states, and each is counted only with \
+             its largest sets of messages{so_far}, which cover the smaller ones",
+            thousands(cores)
+        );
+        print_wrapped("      by subsumption: ", &text);
+    }
+    if let Some(reason) = &report.no_subsumption {
+        print_wrapped("      no subsumption: ", reason);
+    }
+    if report.collision > 0.0 && report.refuted.is_none() {
+        println!(
+            "      hashes: the chance that a collision hid a state is at most {:.1e}",
+            report.collision
+        );
     }
 }
 
