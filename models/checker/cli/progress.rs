@@ -60,6 +60,10 @@ impl<'a> Display<'a> {
     }
 
     /// Says at once that a property is violated, since the search for a trace may take minutes.
+    ///
+    /// The property is not named, because the verdict may name another. The search for a shortest
+    /// trace may meet another violation first. And a quiet suffix that violates safety counts
+    /// against its progress property, until a later search finds the safety property to blame.
     pub(super) fn announce(&mut self, progress: &Progress) {
         let is_news = |it: &Violation| {
             self.announced
@@ -78,8 +82,7 @@ impl<'a> Display<'a> {
             "Looking for a trace"
         };
         let Self { world, bar, .. } = self;
-        let property = violation.property;
-        bar.suspend(|| eprintln!("    {world}: {property:?} is violated. {next}."));
+        bar.suspend(|| eprintln!("    {world}: a property is violated. {next}."));
     }
 
     pub(super) fn update(&mut self, progress: &Progress) {
