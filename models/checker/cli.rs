@@ -42,6 +42,8 @@ pub use check::{hosts::set_network, order::cheapest_first};
 #[doc(hidden)]
 pub use printing::thousands;
 #[doc(hidden)]
+pub use progress::advise_if_slow;
+#[doc(hidden)]
 pub use saved::{is_trace, replay};
 use selection::require_distinct_names;
 pub use selection::{SelectError, UnknownName, find, find_check, select};

@@ -14,7 +14,7 @@ pub use serde;
 pub use crate::check::{Assertions, Check};
 pub use crate::cli::Main;
 pub use crate::world::action::Cut;
-pub use crate::world::calls::{LINEARIZABLE, MachineOf, RETURNS, WorldOf};
+pub use crate::world::calls::{LINEARIZABLE, MachineOf, RETURNS, TOLERATES, WorldOf};
 pub use crate::world::ghost::{Ghost, NoGhost};
 pub use crate::world::network::Network;
 pub use crate::world::picture::{Picture, Tile};

@@ -20,7 +20,7 @@ pub(super) fn list(
     }
     let Some(name) = protocol else {
         for protocol in registry {
-            print_wrapped(&format!("{:14} ", protocol.name), protocol.summary);
+            print_wrapped(&format!("{:15} ", protocol.name), protocol.summary);
         }
         return Ok(ExitCode::SUCCESS);
     };

@@ -1,9 +1,11 @@
 //! Shows the progress of a search on standard error.
 
 use std::sync::atomic::Ordering;
-use std::time::Duration;
+use std::sync::{Once, OnceLock};
+use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use quorate_drawing::text::wrap;
 
 use super::interrupt::{stop_on_interrupt, unless};
 use super::printing::thousands;
@@ -17,6 +19,25 @@ const FIRST_LINE: Duration = Duration::from_secs(3);
 const PAUSE_MAX: Duration = Duration::from_secs(60);
 /// The time between two updates on a terminal.
 const REFRESH: Duration = Duration::from_millis(100);
+/// The time after which a command that is still searching counts as slow.
+const SLOW: Duration = Duration::from_secs(10);
+
+/// The advice for a slow command, and the moment from which it is due.
+static ADVICE: OnceLock<(&str, Instant)> = OnceLock::new();
+
+/// Sets a text that is printed once, if this program is still searching in ten seconds.
+pub fn advise_if_slow(advice: &'static str) {
+    ADVICE.get_or_init(|| (advice, Instant::now() + SLOW));
+}
+
+fn print_advice_if_due(bar: &ProgressBar) {
+    static PRINTED: Once = Once::new();
+    if let Some((advice, due)) = ADVICE.get()
+        && *due <= Instant::now()
+    {
+        PRINTED.call_once(|| bar.suspend(|| eprint!("{}", wrap("    ", "    ", advice, 100))));
+    }
+}
 
 fn style(template: &str) -> ProgressStyle {
     let style = ProgressStyle::with_template(template).expect("the template is valid");
@@ -86,6 +107,7 @@ impl<'a> Display<'a> {
     }
 
     pub(super) fn update(&mut self, progress: &Progress) {
+        print_advice_if_due(self.bar);
         let now = progress.elapsed;
         // A check may run several searches, and each counts its elapsed time from zero.
         if self.last.replace(now).is_none_or(|last| now < last) {

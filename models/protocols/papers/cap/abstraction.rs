@@ -18,7 +18,7 @@ type Replica = Member<Cap>;
 
 /// The specification that the served register refines, too. The two files in this folder are
 /// symbolic links to those of that model.
-static SPECIFICATION: Specification = specification!("register");
+pub static SPECIFICATION: Specification = specification!("register");
 
 /// The checker of each node's steps.
 pub(super) fn refinement() -> Refinement<OneKey> {

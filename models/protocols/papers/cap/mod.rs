@@ -21,6 +21,7 @@ use quorate_checker::world::{AnyWorld, DiskModel, World, kind};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_papers::cap::{Call, Cap, Level, Phase, Timer};
 
+pub use abstraction::SPECIFICATION;
 use bugs::Bug;
 use during_faults::all_answer;
 use properties::{

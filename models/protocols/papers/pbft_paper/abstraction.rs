@@ -14,7 +14,8 @@ use quorate_proofs::{
     hashed, specification,
 };
 
-static SPECIFICATION: Specification = specification!("pbft");
+/// The specification that the served PBFT refines, too.
+pub static SPECIFICATION: Specification = specification!("pbft");
 
 /// Ties the replica to `pbft.spec`.
 pub(super) fn refinement() -> Refinement<PaperAbstraction> {

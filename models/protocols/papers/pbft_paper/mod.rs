@@ -23,6 +23,7 @@ mod byzantine;
 mod picture;
 mod properties;
 
+pub use abstraction::SPECIFICATION;
 use bounds::{Bounds, Timeouts, Votes};
 use bugs::Bug;
 use byzantine::{messages, with_complete_certificates};
