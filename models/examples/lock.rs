@@ -64,14 +64,15 @@ impl Protocol for Lock {
     }
 }
 
+fn world(name: &str, expires: bool) -> WorldOf<Lock> {
+    World::of(name, 3, Lock { expires })
+        .client_at(NodeId(1), [Call::Acquire, Call::Acquire])
+        .client([Call::Acquire, Call::Acquire])
+        .crashes(0..3, 1)
+        .linearizable(|token: &mut usize, _| std::mem::replace(token, *token + 1))
+}
+
 fn main() -> ExitCode {
-    let world = |name, expires| {
-        World::of(name, 3, Lock { expires })
-            .client_at(NodeId(1), [Call::Acquire, Call::Acquire])
-            .client([Call::Acquire, Call::Acquire])
-            .crashes(0..3, 1)
-            .linearizable(|token: &mut usize, _| std::mem::replace(token, *token + 1))
-    };
-    let bug = Check::violates(RETURNS, move || world("no-expiry", false));
+    let bug = Check::violates(RETURNS, || world("no-expiry", false));
     world("lock", true).main_with([bug])
 }

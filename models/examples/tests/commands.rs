@@ -1,4 +1,5 @@
-//! Runs the commands of the tutorial, with real processes.
+//! Runs the example programs as real processes. `tutorial.rs` runs the commands that the pages of
+//! the tutorial show after a prompt.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -6,7 +7,7 @@ use std::fs;
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::ops::Range;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
@@ -110,26 +111,8 @@ impl Drop for Running {
     }
 }
 
-/// The commands of `chain` and `lock` in the `sh` blocks and the indented blocks of a page.
-fn commands_of(page: &str) -> Vec<&str> {
-    let mut commands = Vec::new();
-    let mut is_in_shell_block = false;
-    for line in page.lines() {
-        if line.starts_with("```") {
-            is_in_shell_block = line == "```sh";
-        }
-        let indent = if is_in_shell_block { "" } else { "    " };
-        let code = line.strip_prefix(indent).unwrap_or_default();
-        let command = code.trim_start_matches("$ ");
-        if matches!(command.split(' ').next(), Some("chain" | "lock")) {
-            commands.push(command);
-        }
-    }
-    commands
-}
-
-/// The folder with `chain` and `lock` as `cargo build` makes them. The programs that `cargo test`
-/// makes always have the feature `deploy`.
+/// The folder with `chain` and `lock` as `cargo build` makes them. The programs of these tests
+/// always have the feature `deploy`.
 fn without_deploy() -> PathBuf {
     env::var_os("WITHOUT_DEPLOY").unwrap().into()
 }
@@ -164,41 +147,9 @@ fn the_list_of_commands_that_need_the_feature_deploy_is_exact() {
     assert_eq!(added, DEPLOY_COMMANDS.iter().copied().collect());
 }
 
-/// A copy of this package has no book beside it, so the page cannot be included by a relative path.
-#[test]
-#[ignore = "needs the path of the book's own-protocol.md in TUTORIAL, and WITHOUT_DEPLOY"]
-fn the_commands_on_the_page_of_the_tutorial_succeed() {
-    let page = fs::read_to_string(env::var("TUTORIAL").unwrap()).unwrap();
-    // The section on deployment needs fixed ports and several terminals. Another test covers it.
-    let (before, deployment) = page.split_once("## Deploy it").unwrap();
-    let (_, after) = deployment.split_once("\n## ").unwrap();
-    let checking = commands_of(before);
-    let testing = commands_of(after);
-    assert!(checking.len() >= 5, "commands are missing: {checking:?}");
-    assert!(testing.len() >= 2, "commands are missing: {testing:?}");
-    assert_all_succeed(&checking, &without_deploy());
-    assert_all_succeed(&testing, Path::new(CHAIN).parent().unwrap());
-}
-
-/// Runs shell commands that find their programs in the folder `programs`.
-fn assert_all_succeed(commands: &[&str], programs: &Path) {
-    let folder = tempfile::tempdir().unwrap();
-    let path = format!("{}:{}", programs.display(), env::var("PATH").unwrap());
-    for command in commands {
-        let shortened = command.replace("--minutes 1 ", "--minutes 0.1 ");
-        let mut shell = Command::new("sh");
-        shell.args(["-c", &shortened]);
-        shell.current_dir(&folder).env("PATH", &path);
-        let output = shell.output().unwrap();
-        let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
-        assert!(output.status.success(), "{command}\n{text}");
-    }
-}
-
 #[test]
 fn the_chain_is_exhausted() {
     let chain = Shell::new(CHAIN);
-    chain.expect("", 0, "39,816 states");
     chain.expect("simulate --nodes 9 --seeds 50", 0, "0 with a violation");
     chain.expect("trace", 0, "\"all calls return\" is reached");
     chain.expect("trace --property linearizable", 2, "there is no trace");
@@ -206,22 +157,16 @@ fn the_chain_is_exhausted() {
 }
 
 #[test]
-fn reliable_broadcast_holds_with_four_nodes_and_fails_with_three() {
+fn a_world_without_clients_cannot_be_simulated_as_a_cluster() {
     let bracha = Shell::new(BRACHA);
-    bracha.expect("check bracha", 0, "652,657 states");
-    bracha.expect("check correct-sender", 0, "75,714 states");
-    bracha.expect("check symmetric", 0, "110,525 states");
-    bracha.expect("trace three-nodes", 0, "is violated; 6 steps");
     bracha.expect("simulate-cluster", 2, "add some with `.client([..])`");
 }
 
 #[test]
 fn ben_or_agrees_whatever_the_coins_show() {
     let ben_or = Shell::new(BEN_OR);
-    ben_or.expect("check ben-or", 0, "89,655 states");
     ben_or.expect("check unanimous", 0, "EXHAUSTED");
     ben_or.expect("check crash", 0, "EXHAUSTED");
-    ben_or.expect("trace always-tosses", 0, "`choose` returns");
     ben_or.expect("replay --live always-tosses", 0, "processes did the same");
 }
 
@@ -252,27 +197,15 @@ fn ben_or_breaks_a_tie_when_served_and_its_recordings_replay() {
 fn a_lease_that_never_expires_is_found_with_its_schedule() {
     let lock = Shell::new(LOCK);
     lock.expect("check", 0, "223,792 states");
-    lock.expect(
-        "trace no-expiry",
-        0,
-        "The steps from r11 on repeat forever.",
-    );
     lock.expect("trace no-expirx", 2, "the nearest are no-expiry");
     lock.expect("replay --live no-expiry", 0, "processes did the same");
 }
 
 #[test]
-fn the_election_is_proved_and_refinement_sees_a_bug_before_it_does_harm() {
+fn the_election_is_proved() {
     let election = Shell::new(ELECTION);
     election.expect("prove", 0, "PROVED for any size: one_leader");
-    election.expect("prove --guards", 0, "without it, `grant` breaks `one_vote`");
     election.expect("help prove", 0, "--smtlib");
-    election.expect("check election", 0, "11,402 states");
-    election.expect("check election", 0, "refines: election.spec");
-    election.expect("check unnoticed", 0, "EXHAUSTED");
-    election.expect("trace stale-vote", 0, "is violated; 4 steps");
-    election.expect("trace stale-vote", 0, "guard `majority M. vote(M, t, n)`");
-    election.expect("trace two-leaders", 0, "is violated; 7 steps");
 }
 
 /// Without the search, an author adds the invariants one by one.
@@ -332,9 +265,8 @@ fn the_chain_serves_and_keeps_its_value_when_all_members_are_killed() {
 }
 
 #[test]
-fn zyzzyva_loses_agreement_after_two_view_changes_until_it_is_mended() {
+fn zyzzyva_keeps_agreement_once_it_is_mended() {
     let zyzzyva = Shell::new(ZYZZYVA);
-    zyzzyva.expect("trace paper", 0, "is violated; 16 steps");
     zyzzyva.expect("check mended", 0, "14,326 states");
     zyzzyva.expect("check first-view", 0, "3,901 states");
     zyzzyva.expect("check zyzzyva", 0, "743 states");

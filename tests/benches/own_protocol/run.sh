@@ -14,7 +14,7 @@ states() { "$@" | tr -d , | grep -oE '[0-9]+ states' | sed -n 1p; }
 build() {
     cd "$root"
     cargo package -q --no-verify --allow-dirty --exclude-lockfile --target-dir "$folder" \
-        -pquorate{,-machine,-papers,-protocols,-runtime,-server,-checker,-checker-core,-distributed-search,-drawing,-histories,-check-history,-proofs,-simulation,-simulator,-tour} \
+        -pquorate{,-machine,-papers,-protocols,-runtime,-server,-checker,-checker-core,-distributed-search,-drawing,-histories,-check-history,-inference,-proofs,-simulation,-simulator,-tour} \
         -pquorate-{clients,commit,consensus,membership,storage,values}{,-models} -pquorate-{,common-,papers-}models
     mkdir "$folder/ours"
     cd "$folder/ours"
@@ -44,9 +44,9 @@ build() {
     cargo build -q --bin chain --bin lock
     mkdir ../without-deploy
     cp target/debug/{chain,lock} ../without-deploy
-    needless=$(cargo tree -q -e normal,build --prefix none |
+    needless=$(cargo tree -q -e normal,build,dev --prefix none |
         grep -E '^(quorate-(protocols|runtime|server|simulator|check-history|proofs)|quinn|rustls|tokio) ' || true)
-    [[ -z $needless ]] || { echo "checking alone compiles: $needless"; exit 1; }
+    [[ -z $needless ]] || { echo "checking and testing alone compile: $needless"; exit 1; }
 
     measure "quorate: adding the feature proofs" cargo build -q --bin election --features quorate/proofs
     sed -i.old 's/\["checker"\]/["checker", "deploy"]/' Cargo.toml
@@ -56,9 +56,9 @@ build() {
 
 run_tests() {
     cd "$folder/ours"
-    cargo test --features teller
-    TUTORIAL=$root/models/book/tutorial/own-protocol.md WITHOUT_DEPLOY=$folder/without-deploy \
-        cargo test --features teller --test commands -- --ignored
+    cargo test --features all-tests
+    TUTORIAL=$root/models/book/tutorial WITHOUT_DEPLOY=$folder/without-deploy \
+        cargo test --features all-tests --test commands --test tutorial -- --ignored
 }
 
 compare() {
@@ -78,8 +78,8 @@ case ${1-} in
 --build)
     folder=$(realpath "${2:?--build needs a folder}")
     build
-    "$root/.ci/clippy-after-build" --features teller
-    cargo test -q --no-run --features teller
+    "$root/.ci/clippy-after-build" --features all-tests
+    cargo test -q --no-run --features all-tests
     ;;
 --test)
     folder=$(realpath "${2:?--test needs the folder of --build}")
