@@ -24,7 +24,7 @@ pub(super) const ENDS_WHILE_CUT: &str = "every operation ends while a cut lasts"
 
 /// Every call is answered in the step that receives it.
 pub(super) const LOCALLY: &str = "answers locally";
-/// The record in each reply, or a newer one, is on the disk of the node that has replied.
+/// The record in each reply, or a newer one, is on the disk of the replying node.
 pub(super) const STAYS: &str = "acknowledged writes stay";
 /// A get returns what its client has written before, or something newer.
 pub(crate) const READ_YOUR_WRITES: &str = "read your writes";

@@ -8,10 +8,15 @@ use quorate_checker::state::Snapshot;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_papers::epidemics::{Call, Epidemics, Key, ValueOf};
 
+/// A site keeps its client's last update of a key, unless another site's update replaces it.
 pub(super) const STAYS: &str = "an update stays until another replaces it";
+/// Once a client has seen a value replaced or deleted, its site never has that value again.
 pub(super) const NEVER_RETURNS: &str = "a replaced value never returns";
+/// Once updates and faults end, all running sites have the same database.
 pub(super) const CONVERGE: &str = "all sites converge";
+/// While a cut lasts, any two sites whose link works come to have the same database.
 pub(super) const CONVERGE_WHILE_CUT: &str = "connected sites converge while a cut lasts";
+/// Once updates and faults end, every site stops spreading rumors.
 pub(super) const DIE_OUT: &str = "rumors die out";
 
 /// About twenty cycles of anti-entropy. With random partners no time is certain to suffice, so this

@@ -31,7 +31,7 @@ use quorate_checker::scope::observed;
 use quorate_papers::cap::{Call, Cap, Level};
 
 use crate::cap::during_faults::all_answer;
-use crate::cap::properties::{ONE_VALUE, PATIENCE, READ_YOUR_WRITES, all_are_equal, linearizable};
+use crate::cap::properties::{ONE_VALUE, PATIENCE, all_are_equal, linearizable};
 use crate::cap::{self, Store, get, isolations, put, without_timeouts};
 
 mod refuted;
@@ -40,6 +40,15 @@ mod sequential;
 pub use crate::cap::properties::Sessions;
 pub use refuted::{REFUTED, Refutation};
 pub use sequential::is_sequential;
+
+/// All calls take effect in one order, which keeps each client's own order.
+const SEQUENTIAL: &str = "sequential";
+/// A client reads what it wrote, or a later version.
+const READ_YOUR_WRITES: &str = "read your writes";
+/// Every live node answers, though the fault persists.
+const AVAILABLE: &str = "available";
+/// Once faults have ended, all copies become equal.
+const CONVERGENT: &str = "convergent";
 
 /// A fault besides those of the network, which loses and delays messages in every cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,10 +88,10 @@ impl Property {
     fn name(self) -> &'static str {
         match self {
             Self::Linearizable => LINEARIZABLE,
-            Self::Sequential => "sequential",
+            Self::Sequential => SEQUENTIAL,
             Self::ReadYourWrites => READ_YOUR_WRITES,
-            Self::Available => "available",
-            Self::Convergent => "convergent",
+            Self::Available => AVAILABLE,
+            Self::Convergent => CONVERGENT,
         }
     }
 

@@ -69,11 +69,10 @@ pub const MONOTONIC_WRITES: &str = "monotonic writes";
 pub const WRITES_FOLLOW_READS: &str = "writes follow reads";
 /// The histories of clients are causally consistent, with one order of concurrent puts.
 pub const CONVERGENT: &str = "causal convergence";
-/// While a cut lasts, the members that are still connected by a path deliver the same updates, and
-/// also deliver a new update.
+/// While a cut lasts, members that a path still connects deliver the same updates, and a new one.
 const SERVES: &str = "serves while a cut lasts";
-/// While a cut lasts, all logs become empty, provided that a path of working links still joins any
-/// two members.
+/// While a cut lasts, all logs still become empty. This requires that a path of working links joins
+/// any two members.
 const FREED: &str = "logs are freed";
 
 type Model = World<Member, History>;

@@ -22,8 +22,7 @@ pub(super) const CALLS_RETURN: &str = "calls return";
 pub(super) const RETURN_ON_FAIR_RUNS: &str = "calls return on every fair run";
 /// Once faults end a new call succeeds, even if a minority of the replicas fails permanently.
 pub(crate) const SERVED: &str = "new calls are served";
-/// While a cut lasts, the calls in progress end at every node that reaches a majority, and a new
-/// call succeeds there.
+/// While a cut lasts, every node that reaches a majority ends its calls and serves a new one.
 pub(crate) const SERVES_UNDER_CUTS: &str = "serves while a cut lasts";
 /// Once faults end, all replicas become equal.
 pub(crate) const CONVERGE: &str = "replicas converge";
@@ -35,7 +34,8 @@ pub(super) const WHOLE: &str = "batches are whole in the end";
 pub(super) const CONCURRENT_STAY: &str = "concurrent writes are kept";
 /// A read returns no value that was deleted before the read began.
 pub(crate) const DELETED_STAYS: &str = "deleted keys stay deleted";
-/// A replica stores no value that a tombstone which it has collected had deleted.
+/// Once a replica has collected a tombstone, it never stores a value that the tombstone had
+/// deleted.
 pub(super) const SWEPT_STAYS: &str = "no resurrection at a replica";
 /// A write supersedes every write that returned before it began. The database does not guarantee
 /// this, because that would need synchronized clocks.
@@ -43,16 +43,16 @@ pub(super) const NEWER_WINS: &str = "later writes win";
 
 /// Transactions take effect at one moment between call and return.
 pub(crate) const LINEARIZABLE: &str = "linearizable";
-/// A transaction that timed out either is seen by every transaction that begins later, or never
-/// takes effect.
+/// A transaction that timed out is either seen by every later transaction, or never takes effect. A
+/// transaction is later if it begins after the timeout.
 pub(crate) const SETTLED: &str = "strictly linearizable";
-/// A command and its retries all get the same reply, unless a reply says that the command's request
-/// id has expired.
+/// A command and its retries all get the same reply, unless its request id has expired. A reply
+/// then says so.
 pub(super) const ONCE: &str = "a command has one result";
 /// The completion records (stored replies) of all replicas agree on when a command took effect.
 pub(super) const ONE_MOMENT: &str = "a command takes effect at one moment";
-/// A command whose request id is used for the first time is never told that the id has expired.
-/// That holds for an id of any age at a replica that has stored every version of the key.
+/// A request id that is used for the first time is never refused as expired. That holds for an id
+/// of any age at a replica that has stored every version of the key.
 pub(super) const NEW: &str = "fresh request ids do not expire";
 /// No replica accepts a proposal of a value that is older than the tombstone that it has collected.
 /// Such a proposal could bring a deleted value back.

@@ -22,27 +22,26 @@ use crate::prelude::joined;
 pub(super) const SAME_STATE: &str = "same writes, same state";
 /// A node returns every write that it has received, unless it is superseded.
 pub(super) const NOTHING_LOST: &str = "nothing is lost";
-/// A node never returns a value that is superseded or deleted by a write that it has received.
+/// A node never returns a value that a write which it has received supersedes or deletes.
 pub(super) const NO_RESURRECTION: &str = "no resurrection";
 /// A node answers each call at once, without waiting for another node.
 pub(super) const AT_ONCE: &str = "answers at once";
-/// Once faults have ended, all nodes have seen the same writes and store the same values, without
+/// Once faults end, all nodes have seen the same writes and store the same values, without
 /// tombstones.
 pub(super) const CONVERGENCE: &str = "convergence";
 
-/// Even without anti-entropy, a new write reaches all running nodes, together with the earlier
-/// writes of the node that made it.
+/// Even without anti-entropy, a new write and its node's earlier writes reach all running nodes.
 pub(super) const REPAIRS: &str = "the tree repairs itself";
 
-/// A node that knows only a partial view of the members bypasses no more unresponsive children in
-/// the push trees than its limit allows.
+/// A node bypasses no more unresponsive children in the push trees than its limit allows. This
+/// holds for a node that knows only a partial view of the members.
 pub(super) const BOUNDED_VIEWS: &str = "views are bounded";
 
-/// While a cut lasts, the members that are still connected by a path agree, and a new write at one
-/// of them reaches the others.
+/// While a cut lasts, members that a path still connects agree. A new write at one of them reaches
+/// the others.
 pub(super) const SERVES: &str = "serves while a cut lasts";
-/// While a cut lasts that leaves a path between any two members, all members drop their tombstones,
-/// and the tallies in which they tracked who has seen the deletes.
+/// While a cut lasts that leaves a path between any two members, all members drop their tombstones.
+/// They also drop the tallies in which they tracked who has seen the deletes.
 pub(super) const FREED: &str = "tombstones are freed";
 
 pub(super) const SPREADS: &str = "a write reaches another node";

@@ -26,6 +26,8 @@ use super::script::Script;
 use super::{Model, call, late_exchanges};
 use crate::prelude::*;
 
+/// A node considers a time stable or closed only if the writes up to it have arrived.
+///
 /// If some node considers a time stable, every member has indeed seen all writes up to that time.
 ///
 /// Also, a node may consider the members behind one of its neighbours in the sweep tree *closed* up

@@ -6,9 +6,8 @@ use quorate_checker::engine::{Options, Stop, Verdict, ignore_progress, search};
 use super::bugs::Bug;
 pub use super::bugs::{Ablation, Rule};
 use super::worlds::{WRITE_AND_READ_TWICE, buggy};
-use super::{Change, Model, Scenario, scenario};
+use super::{Change, MONOTONIC, Model, REGULAR, Scenario, scenario};
 use crate::database::History;
-use crate::database::properties::{MONOTONIC, REGULAR};
 
 /// The effect of an ablation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

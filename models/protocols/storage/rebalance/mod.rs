@@ -61,11 +61,21 @@ pub use simulation::{SimulatedDatabase, SimulatedLastWriteWins};
 
 /// Every node learns the steps in their order, even across crashes.
 const IN_ORDER: &str = "steps are learned in order";
-/// Once faults end, all nodes learn that the ring is settled, and no node keeps a key that it does
-/// not replicate.
+/// Once faults end, the ring settles everywhere, and no node keeps a key that it does not
+/// replicate.
 const ENDS: &str = "a change ends";
 /// Once faults end, every call at a live node returns.
 const CALLS_RETURN: &str = "calls return";
+/// A read returns nothing older than any write that returned before the read began.
+const REGULAR: &str = "regular";
+/// A read returns nothing older than an earlier read returned.
+const MONOTONIC: &str = "reads do not go back";
+/// Every read quorum includes a replica that has the newest acknowledged write, or a newer write.
+const VISIBLE: &str = "acknowledged writes are visible";
+/// Once faults end, every write that began reaches all replicas of its key.
+const HINTED: &str = "begun writes arrive";
+/// Once faults end, all replicas of a key become equal.
+const CONVERGE: &str = "replicas converge";
 
 /// A world of ring changes. `G` is the history variable that records the calls to the database.
 type Model<G> = World<Variant<Rebalance>, History<G>>;

@@ -20,11 +20,11 @@ use quorate_storage::rebalance::{Call, Durable, Event, Rebalance};
 use super::abstraction::refinement_after_first_boot;
 use super::history::History;
 use super::log::logged;
-use super::{IN_ORDER, is_quiet, new_call, ring_change, stage_on};
+use super::{CONVERGE, IN_ORDER, VISIBLE, is_quiet, new_call, ring_change, stage_on};
 use crate::database::KEY;
 use crate::database::is_served;
 use crate::database::picture::of_rebalance;
-use crate::database::properties::{CONVERGE, SERVED, SERVES_UNDER_CUTS, VISIBLE};
+use crate::database::properties::{SERVED, SERVES_UNDER_CUTS};
 use crate::prelude::*;
 
 mod bugs;

@@ -7,10 +7,9 @@ use super::bugs::{Ablation, Bug, Rule};
 use super::script::Op::{Read, Write};
 use super::script::Script;
 use super::{
-    CALLS_RETURN, Change, ENDS, IN_ORDER, Model, ROUNDS, Scenario, State, changing, scenario,
-    stages,
+    CALLS_RETURN, CONVERGE, Change, ENDS, HINTED, IN_ORDER, MONOTONIC, Model, REGULAR, ROUNDS,
+    Scenario, State, changing, scenario, stages,
 };
-use crate::database::properties::{CONVERGE, HINTED, MONOTONIC, REGULAR};
 use crate::database::{History, KEY};
 use crate::prelude::*;
 

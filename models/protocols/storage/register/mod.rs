@@ -28,15 +28,14 @@ use script::Script;
 
 /// Each put and get takes effect at one moment between call and return.
 pub const LINEARIZABLE: &str = "linearizable";
-/// A get returns the value of the last put that finished before the get began, or of a put that
-/// overlaps the get.
+/// A get returns the value of the last finished put, or of a put that overlaps it. The last
+/// finished put is the last that finished before the get began.
 pub const REGULAR: &str = "regular";
 /// Versions with equal tags have equal values, on every disk and in every message.
 pub const ONE_VALUE: &str = "a tag names one value";
 /// No call returns twice.
 pub const RETURN_ONCE: &str = "calls return at most once";
-/// Once faults end, every call returns and a new put succeeds, even if only a quorum of replicas is
-/// left.
+/// Once faults end, every call returns and a new put succeeds, even with only a quorum left.
 pub const CALLS_RETURN: &str = "calls return";
 /// The calls in progress return, in whatever order messages arrive and timers fire.
 pub const FAIR_RUNS: &str = "calls return on every fair run";

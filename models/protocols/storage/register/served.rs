@@ -9,8 +9,8 @@ use super::{Bug, Cluster, FAIR_RUNS, Model, world};
 use crate::prelude::*;
 use crate::probes::{self, PROMPT};
 
-/// Under every cut of one node or one link, each node that is connected to a majority completes its
-/// operations, and serves a new put.
+/// While a cut lasts, each node that reaches a majority completes its operations and serves a new
+/// put. This holds under every cut of one node or one link.
 const UNDER_CUTS: &str = "serves while a cut lasts";
 /// Once faults have ended, no operation stays pending, even if a minority stays down.
 const FREED: &str = "pending operations are freed";

@@ -46,7 +46,7 @@ const CONVERGE: &str = "replicas converge";
 
 /// No two nodes are ever elected in the same term.
 const ONE_LEADER: &str = "one leader per term";
-/// No two nodes record different changes of the ring at the same point in the ring's history.
+/// No two nodes record different changes of the ring at the same point in its history.
 const AGREE: &str = "nodes learn the same steps";
 
 const TREE: Shape = Shape {

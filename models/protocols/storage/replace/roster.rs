@@ -18,8 +18,7 @@ use serde::{Deserialize, Serialize};
 
 /// No report is rejected before a report of a swapped journal has arrived.
 pub(super) const ADMITTED: &str = "an intact journal is admitted";
-/// Once a report shows a different journal number or too few commits, no report of that journal is
-/// admitted.
+/// Once a report shows another journal number or too few commits, that journal is never admitted.
 pub(super) const REJECTED: &str = "a journal that lost commits is rejected";
 
 /// The correct rule of the roster, or a seeded bug in it.

@@ -10,8 +10,8 @@ use crate::prelude::*;
 pub(super) const LINEARIZABLE: &str = "linearizable";
 /// At most one member is elected in a term, and at most one member leads that term.
 pub(super) const ONE_LEADER: &str = "one leader per term";
-/// A leader never serves a call that was made after a majority had promised (adopted) a later term
-/// than the leader's.
+/// A leader never serves a call that was made after a majority had promised a later term. To
+/// promise a term is to adopt it.
 pub(super) const FENCED: &str = "no acknowledgement under a fenced term";
 /// A majority of disks has each decided record, or a later version that builds on it.
 pub(super) const SURVIVES: &str = "acknowledged writes survive";

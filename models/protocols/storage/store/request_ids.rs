@@ -12,8 +12,8 @@ use super::{Cluster, Model, THREE, TWO, correct, reduced, world};
 use crate::kv::{CONFLICT, FORGOTTEN, RETRIED, without_expiry};
 use crate::prelude::*;
 
-/// Under one leader, a new command is executed, however many others have written its key since its
-/// request id was chosen.
+/// Under one leader, a new command is executed, and is not refused as expired. This holds however
+/// many others have written its key since its request id was chosen.
 pub(super) const STAYS_NEW: &str = "a new command is not forgotten";
 const OUTLASTED: &str = "a command is executed after the records of its time have expired";
 const GROUPED: &str = "two increments become one version";

@@ -27,8 +27,8 @@ use crate::prelude::*;
 
 /// If one event happened before another, it has the smaller timestamp.
 pub const CLOCK_CONDITION: &str = "clock condition";
-/// Two timestamps are ordered if and only if their events are ordered, and equal if and only if
-/// they belong to the same event.
+/// Two timestamps are ordered, equal or concurrent exactly as their events are. They are equal if
+/// and only if they belong to the same event.
 pub const STRONG_CLOCK_CONDITION: &str = "strong clock condition";
 /// No two events have the same timestamp, so timestamps order all events totally.
 pub const UNIQUE: &str = "no two events share a stamp";
@@ -38,8 +38,7 @@ pub const NOTHING_LOST: &str = "nothing concurrent is lost";
 pub const NOTHING_KEPT: &str = "nothing overwritten is kept";
 /// No hybrid clock is ahead of the fastest physical one.
 pub const BOUNDED: &str = "bounded by the physical clocks";
-/// The counter in an event's hybrid timestamp is at most the number of the event's causes whose
-/// timestamps have the same physical part.
+/// A hybrid timestamp's counter is at most the number of its causes with the same physical part.
 pub const COUNTED: &str = "the counter is bounded by causes";
 /// No hybrid clock is ahead of its physical one by more than the allowed drift.
 pub const WITHIN_DRIFT: &str = "within the drift";

@@ -29,26 +29,22 @@ use symbolic_hash::Term;
 
 use crate::prelude::*;
 
-/// If a client accepted two heads, the list of the first head is a prefix of the list of the
-/// second.
+/// Each head that a client accepts extends the list of the head that it accepted before.
 pub const APPEND_ONLY: &str = "accepted heads are append-only";
-/// If two clients found their heads consistent, then the list of one is a prefix of the other's
-/// list.
+/// If two clients found their heads consistent, one's list is a prefix of the other's.
 pub const AGREEMENT: &str = "clients that agree share a history";
-/// After two clients have compared heads from different branches of a fork, one of them accuses the
-/// log or waits for a consistency proof that does not exist.
+/// Once two clients have compared heads from different branches, one of them stops trusting the
+/// log. That client accuses the log, or waits for a consistency proof that does not exist.
 pub const FORK_FOUND: &str = "a fork is found";
 /// No client accuses a log that only appends.
 pub const NEVER_ACCUSED: &str = "an honest log is never accused";
 /// Every client reaches the last head of the log.
 pub const CATCHES_UP: &str = "clients catch up";
-/// While a cut lasts, every client that can still receive the log's messages catches up with the
-/// log's latest head.
+/// While a cut lasts, every client that still hears the log catches up with its latest head.
 const UNDER_CUTS: &str = "clients catch up while a cut lasts";
 /// No two lists share a root.
 pub const ONE_LIST: &str = "a root has one list of entries";
-/// If a client accepts an entry for an index, then the entry is at that index in the list to which
-/// the head commits.
+/// An entry that a client accepts for an index is at that index in the head's list.
 pub const IN_PLACE: &str = "inclusion proofs are sound";
 /// The only inclusion proof that is accepted is the one that the log computes.
 pub const ONE_FORM: &str = "a proof has one form";

@@ -7,13 +7,13 @@ use super::calls::{change, numbered, write};
 use super::deployment::Deployment;
 use super::properties::Nodes;
 use super::{Model, QUIET_SUFFIX_MAX, client, is_quiet, stage_on};
-use crate::database::properties::VISIBLE;
 use crate::prelude::*;
+use crate::rebalance::VISIBLE;
 
 /// A change for which too few nodes are running is refused, and every other change proceeds.
 pub(super) const LACKING: &str = "changes that lack members are refused";
-/// No hint (a write kept for a replica that missed it) is left after a member was removed, even if
-/// that member is down permanently.
+/// No hint is left after a member was removed, even if that member is down permanently. A hint is a
+/// write that is kept for a replica that missed it.
 pub(super) const HINTS_FREED: &str = "hints are freed";
 
 const LEAVING: NodeId = NodeId(0);

@@ -13,12 +13,13 @@ use crate::prelude::*;
 
 /// Each call is answered at most once, and as a single, unreplicated key-value map would answer it.
 pub(super) const AS_ONE_MAP: &str = "answers are those of one map";
-/// The newest cell of a key, among all disks, has the last acknowledged value or the value of a
-/// later call.
+/// The newest version of a key on any disk is the last acknowledged one, or a later one. A later
+/// one has the value of a later call.
 pub(super) const KEPT: &str = "nothing is lost or comes back";
-/// Once faults end, the remaining calls get right answers, and each cell is stored at all of its
-/// replicas and nowhere else. No call, hint, ballot or undecided proposal is left. Nor is any
-/// tombstone or promise that could be collected.
+/// Once faults end, all calls are answered, replicas agree, and no unfinished work or garbage is
+/// left. The remaining calls get right answers, and each cell is stored at all of its replicas and
+/// nowhere else. No call, hint, ballot or undecided proposal is left. Nor is any tombstone or
+/// promise that could be collected.
 pub(super) const RESTS: &str = "the cluster comes to rest";
 /// Once faults end no running node has an open proposal, even if any one node stays down.
 pub(super) const FINISHED: &str = "orphaned proposals are finished";

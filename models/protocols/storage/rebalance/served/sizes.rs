@@ -11,8 +11,8 @@ use super::calls::{
 use super::deployment::{Deployment, Timers, deleted, nodes, written};
 use super::properties::{PROMPT, have_converged, is_idle};
 use super::{Model, State, client, has_collected, scripts_ended, some_disk, world};
-use crate::database::properties::CONVERGE;
 use crate::prelude::*;
+use crate::rebalance::CONVERGE;
 
 /// Adds [`PROMPT`]: from an idle cluster in which no call has failed, the remaining calls succeed
 /// before any timer fires.

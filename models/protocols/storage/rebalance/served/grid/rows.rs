@@ -15,8 +15,8 @@ use super::Narrowing::{
 };
 use super::Row;
 use super::Tombstone::{Called, Earlier, OfAnotherKey};
-use crate::database::properties::VISIBLE;
 use crate::prelude::*;
+use crate::rebalance::VISIBLE;
 use crate::rebalance::served::bugs::Bug;
 use crate::rebalance::served::properties::{AS_ONE_MAP, FINISHED, KEPT, RESTS};
 use crate::rebalance::served::regressions::{Described, Regression};
