@@ -7,3 +7,4 @@ pub mod epidemics_paper;
 pub mod matrix;
 pub mod paxos_paper;
 pub mod pbft_paper;
+mod picture;

@@ -8,6 +8,7 @@
 pub mod causal;
 pub mod database;
 pub mod gossip;
+mod picture;
 pub mod rebalance;
 pub mod register;
 pub mod replace;

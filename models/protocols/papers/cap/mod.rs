@@ -7,6 +7,7 @@ mod abstraction;
 mod bugs;
 pub(crate) mod during_faults;
 mod obsolete;
+pub(crate) mod picture;
 pub(crate) mod properties;
 
 use quorate_checker::action::Cut;
@@ -54,7 +55,7 @@ fn delete() -> Call {
 
 /// A world without faults, in which each client makes the calls of its script at any nodes.
 pub(crate) fn world(name: &str, count: usize, mode: Cap, scripts: &[&[Call]]) -> Store {
-    let mut world = World::of(name, count, mode);
+    let mut world = World::of(name, count, mode).picture(move |node| picture::draw(mode, node));
     for script in scripts {
         world = world.client(script.to_vec());
     }

@@ -1,6 +1,7 @@
 //! The worlds and seeded bugs of the epidemic algorithms, as Demers and others state them.
 
 mod bugs;
+mod picture;
 mod properties;
 
 use quorate_checker::action::Cut;
@@ -35,7 +36,7 @@ fn read(key: &str) -> Call {
 
 /// A world of `count` sites, with at most one client at each.
 fn world(name: &str, count: usize, clients: &[(NodeId, &[Call])]) -> Sites {
-    let mut world = World::of(name, count, Epidemics);
+    let mut world = World::of(name, count, Epidemics).picture(picture::draw);
     let mut sites = Vec::new();
     for (site, calls) in clients {
         world = world.client_at(*site, calls.to_vec());

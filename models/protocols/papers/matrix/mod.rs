@@ -31,6 +31,7 @@ use quorate_checker::scope::observed;
 use quorate_papers::cap::{Call, Cap, Level};
 
 use crate::cap::during_faults::all_answer;
+use crate::cap::picture::name_of;
 use crate::cap::properties::{ONE_VALUE, PATIENCE, all_are_equal, linearizable};
 use crate::cap::{self, Store, get, isolations, put, without_timeouts};
 
@@ -104,14 +105,6 @@ impl Property {
             Self::Available => 'A',
             Self::Convergent => 'C',
         }
-    }
-}
-
-fn name_of(level: Level) -> &'static str {
-    match level {
-        Level::Local => "local",
-        Level::Quorum => "quorum",
-        Level::All => "all",
     }
 }
 

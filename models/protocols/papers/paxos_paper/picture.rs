@@ -1,8 +1,11 @@
-//! Draws a process: the proposal that its acceptor holds, and the one that its proposer is making.
+//! Draws a process: the promise and the proposal that its acceptor holds, and the proposal that its
+//! proposer is making, with the acceptors that have answered.
 
 use quorate_checker::calls::MachineOf;
 use quorate_checker::picture::{Drawn, Picture, Tile};
 use quorate_papers::paxos::{Paxos, Phase, Proposal};
+
+use crate::picture::{nodes, row_if_any};
 
 /// A value in a colour of its own.
 fn tile(value: char) -> Tile {
@@ -15,18 +18,28 @@ fn numbered(proposal: Proposal) -> Tile {
 
 pub(super) fn draw(process: &Drawn<'_, MachineOf<Paxos>>) -> Picture {
     let stable = process.durable;
-    let caption = match stable.promised.round {
-        0 => "no promise".to_owned(),
-        _ => format!("promised {:?}", stable.promised),
+    let acceptor = |answers: Option<String>| {
+        let promise =
+            (stable.promised.round > 0).then(|| format!("promised {:?}", stable.promised));
+        let facts: Vec<String> = promise.into_iter().chain(answers).collect();
+        Picture::new(facts.join(", ")).row("accepted", stable.accepted.map(numbered))
     };
-    let accepted = stable.accepted.map(numbered);
-    let picture = Picture::new(caption).row("accepted", accepted);
     match process.volatile.map(|it| &it.phase) {
-        None | Some(Phase::Idle) => picture,
-        Some(Phase::Preparing { number, .. }) => {
-            picture.row("prepares", [Tile::new(format!("{number:?}"))])
+        None | Some(Phase::Idle) => acceptor(None),
+        Some(Phase::Preparing {
+            number,
+            promised_by,
+            highest,
+        }) => {
+            let picture = acceptor(Some(format!("promises {}", nodes(*promised_by))));
+            let picture = picture.row("prepares", [Tile::new(format!("{number:?}"))]);
+            row_if_any(picture, "highest", highest.map(numbered))
         }
-        Some(Phase::Proposing { proposal, .. }) => picture.row("proposes", [numbered(*proposal)]),
-        Some(Phase::Learned(value)) => picture.row("learned", [tile(*value).settled(true)]),
+        Some(Phase::Proposing {
+            proposal,
+            accepted_by,
+        }) => acceptor(Some(format!("accepts {}", nodes(*accepted_by))))
+            .row("proposes", [numbered(*proposal)]),
+        Some(Phase::Learned(value)) => acceptor(None).row("learned", [tile(*value).settled(true)]),
     }
 }

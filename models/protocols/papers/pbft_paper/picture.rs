@@ -1,5 +1,6 @@
 //! Draws a replica: the request and the phase at each sequence number of its view, the certificates
-//! that it keeps from earlier views, and the requests that it has executed.
+//! that it keeps from earlier views, and the requests that it has executed. As a client, it has the
+//! results that replicas have reported.
 
 use std::collections::BTreeMap;
 
@@ -7,18 +8,24 @@ use quorate_checker::calls::MachineOf;
 use quorate_checker::picture::{Drawn, Picture, Tile};
 use quorate_papers::pbft::{Digest, Operation, Pbft, Phase, Sequence, primary};
 
+use crate::picture::{colour, row_if_any};
+
 /// The last sequence number up to which entries line up. A Byzantine primary may use any number.
 const ALIGNED_MAX: Sequence = 8;
 
 pub(super) fn draw(replica: &Drawn<'_, MachineOf<Pbft>>) -> Picture {
     let durable = replica.durable;
     let role = if !durable.is_active() {
-        "changing to"
+        "changing view"
     } else if primary(replica.machine.machine().members, durable.view) == replica.id {
-        "primary of"
+        "primary"
     } else {
-        "backup in"
+        "backup"
     };
+    let mut caption = format!("{role}, view {}", durable.view);
+    if durable.counter != 0 {
+        caption += &format!(", counter {}", durable.counter);
+    }
     let log = durable.log.iter().filter_map(|(sequence, entry)| {
         let phase = match entry.phase {
             Phase::Preparing => "pre-prepared",
@@ -31,20 +38,24 @@ pub(super) fn draw(replica: &Drawn<'_, MachineOf<Pbft>>) -> Picture {
     });
     let certified = durable.prepared.values().map(|it| &it.pre_prepare.value.0);
     let earlier = certified.filter(|it| it.view != durable.view).map(|it| {
-        let tile = request(&it.digest).note(format!("in view {}", it.view));
+        let tile = request(&it.digest).note(format!("view{}", it.view));
         (it.sequence, tile)
     });
     let executed = durable.executed.iter().map(|it| request(it).settled(true));
-    let mut picture =
-        Picture::new(format!("{role} view {}", durable.view)).row("log", aligned(log.collect()));
-    let rows = [
-        ("prepared", aligned(earlier.collect())),
-        ("executed", executed.collect()),
-    ];
-    for (label, tiles) in rows.into_iter().filter(|(_, tiles)| !tiles.is_empty()) {
-        picture = picture.row(label, tiles);
-    }
-    picture
+    let memory = replica.volatile;
+    let view_changes = memory.into_iter().flat_map(|it| &it.view_changes);
+    let view_changes = view_changes.filter(|(sender, _)| **sender != replica.id);
+    let view_changes =
+        view_changes.map(|(sender, it)| Tile::new(format!("{sender}:view{}", it.value.view)));
+    let results = memory.and_then(|it| it.call.as_ref());
+    let results = results.into_iter().flat_map(|call| &call.results);
+    let results =
+        results.map(|(sender, result)| Tile::new(format!("{sender}:{result}")).colour(*result));
+    let mut picture = Picture::new(caption).row("log", aligned(log.collect()));
+    picture = row_if_any(picture, "prepared", aligned(earlier.collect()));
+    picture = row_if_any(picture, "executed", executed);
+    picture = row_if_any(picture, "view-changes", view_changes);
+    row_if_any(picture, "replies", results)
 }
 
 /// Puts each tile at the position of its sequence number, and fills the gaps. A tile beyond
@@ -53,11 +64,11 @@ fn aligned(mut tiles: BTreeMap<Sequence, Tile>) -> Vec<Tile> {
     let far = tiles.split_off(&(ALIGNED_MAX + 1));
     let last = tiles.keys().copied().max().unwrap_or(0);
     let near = (1..=last).map(|sequence| tiles.remove(&sequence).unwrap_or_else(|| Tile::new("–")));
-    let numbered = |(sequence, tile)| [Tile::new(format!("seq {sequence}:")), tile];
+    let numbered = |(sequence, tile)| [Tile::new(format!("seq{sequence}:")), tile];
     near.chain(far.into_iter().flat_map(numbered)).collect()
 }
 
-/// A request with its client and its timestamp, such as `+1 n0#1`, in a colour of its own.
+/// A request with its client and its timestamp, such as `n0#1:+1`, in a colour of its own.
 fn request(digest: &Digest) -> Tile {
     let Digest::Of(request) = digest else {
         return Tile::new("null");
@@ -66,6 +77,6 @@ fn request(digest: &Digest) -> Tile {
         Operation::Read => "read".to_owned(),
         Operation::Add(number) => format!("+{number}"),
     };
-    let text = format!("{operation} {}#{}", request.by, request.value.timestamp);
-    Tile::new(&text).colour(text.bytes().map(u64::from).sum())
+    let text = format!("{}#{}:{operation}", request.by, request.value.timestamp);
+    Tile::new(&text).colour(colour(&text))
 }

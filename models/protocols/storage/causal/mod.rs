@@ -15,6 +15,7 @@ mod bugs;
 mod history;
 mod member;
 mod obsolete;
+pub(crate) mod picture;
 mod properties;
 mod script;
 mod served;
@@ -149,7 +150,7 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal
         sessions: sessions.clone(),
     };
     let machines = members.iter().map(member).collect();
-    let world = World::new(name, machines, History::default());
+    let world = World::new(name, machines, History::default()).picture(picture::draw);
     with_survivors(scripts.into_iter().fold(world, Model::client))
 }
 

@@ -1,138 +1,196 @@
-//! Draws a node of the database: its ring, the versions that it stores, and what it keeps besides
-//! them. A version has the colour of its stamp, and `x=∅` is a tombstone.
-
-use std::collections::BTreeSet;
+//! Draws a node of the database: the versions that it stores, its hints, its Paxos state, its
+//! fences, and the operations that it coordinates, each with the replicas that have answered.
 
 use quorate_checker::picture::{Drawn, Picture, Tile};
 use quorate_checker::variant::Variant;
-use quorate_common_models::picture::{assignment, list, nodes, row_if_any, short};
-use quorate_machine::{NodeId, NodeSet};
-use quorate_storage::database::{Cell, Database, Durable, Placement, Version};
-use quorate_storage::rebalance::{Rebalance, Step, View};
+use quorate_common_models::picture::{list, operation, row_if_any, short};
+use quorate_storage::database::{
+    Answer, Cell, Database, Durable, Level, Pending, Phase, Stamp, Task, Transaction, Version,
+    Volatile,
+};
 
-use super::KEY;
+use crate::picture::{captioned, fact_about, in_memory, reading, request_ids, tally, written};
 
 pub(super) fn draw(node: &Drawn<'_, Variant<Database>>) -> Picture {
-    of_database(node.machine.machine(), node.durable)
+    of_node(node.machine.machine(), node.durable, node.volatile)
 }
 
-/// The picture of a node whose ring changes. The node is drawn with the ring that it knows.
-pub(crate) fn of_rebalance(node: &Drawn<'_, Variant<Rebalance>>) -> Picture {
-    let rebalance = node.machine.machine();
-    let database = rebalance.database_for(&rebalance.view(node.durable));
-    of_database(&database, &node.durable.database)
+/// The picture of a node. `volatile` is `None` while the node is down.
+pub(crate) fn of_node(
+    database: &Database,
+    durable: &Durable,
+    volatile: Option<&Volatile>,
+) -> Picture {
+    let is_replica = database.placement.members().contains(database.me);
+    let kind = if is_replica { "replica" } else { "coordinator" };
+    let picture = captioned([suspicion(volatile)]).of_kind(kind);
+    with_state(picture, durable, volatile)
 }
 
-/// The picture of a node with this configuration and this disk.
-pub(super) fn of_database(database: &Database, durable: &Durable) -> Picture {
-    let me = database.me;
+/// The fact that a node suspects others, if it does.
+pub(crate) fn suspicion(volatile: Option<&Volatile>) -> Option<String> {
+    fact_about("suspects", volatile?.suspects)
+}
+
+/// Adds the rows of a node's disk and memory.
+pub(crate) fn with_state(
+    mut picture: Picture,
+    durable: &Durable,
+    volatile: Option<&Volatile>,
+) -> Picture {
     let cells = durable.table.cells.iter();
-    let stored = cells.flat_map(|(key, cell)| versions(key, cell, ""));
-    let stored = stored.map(|tile| tile.settled(true));
-    let picture = match &database.placement {
-        Placement::Full(replicas) if replicas.contains(me) => {
-            Picture::new(format!("one of the replicas {replicas}")).row("stores", stored)
+    let stored = cells.flat_map(|(key, cell)| versions(key, cell));
+    let hints = durable.hints.values().flat_map(|hint| {
+        let writes = hint.writes.iter().flat_map(|(key, it)| versions(key, it));
+        writes.map(|tile| tile.note(tally("for", hint.missing)))
+    });
+    let fences = durable.fences.values().map(|fence| {
+        let note = if fence.swept.is_some() { "swept" } else { "" };
+        Tile::new(format!("{:?}", fence.upto)).note(note)
+    });
+    picture = row_if_any(picture, "stores", stored.map(|tile| tile.settled(true)));
+    picture = row_if_any(picture, "hints", hints);
+    picture = row_if_any(picture, "fence", fences);
+    picture = with_transactions(picture, durable, volatile);
+    let Some(volatile) = volatile else {
+        return picture;
+    };
+    let collections = volatile.collections.values().flat_map(|collection| {
+        let cells = collection.cells.iter();
+        let garbage = cells.map(|(key, _)| Tile::new(short(key)));
+        garbage.map(|tile| tile.note(tally("awaits", collection.missing)))
+    });
+    let tickets = volatile.queues.values().flatten();
+    let delayed = tickets.filter(|ticket| ticket.answer == Answer::Delayed);
+    let delayed = delayed.map(|ticket| Tile::new(format!("{:?}", ticket.bid.ballot)));
+    picture = row_if_any(picture, "collecting", collections);
+    picture = row_if_any(picture, "delayed", delayed);
+    let pending = volatile.pending.values().flat_map(of_operation);
+    row_if_any(picture, "pending", pending)
+}
+
+/// Adds the state of the acceptor, and all that the newest version of each key remembers: the
+/// ancestors that other coordinators have made, and the request ids of commands.
+fn with_transactions(
+    mut picture: Picture,
+    durable: &Durable,
+    volatile: Option<&Volatile>,
+) -> Picture {
+    let promises = || durable.promises.iter();
+    let promised =
+        promises().map(|(key, it)| Tile::new(format!("{}:{:?}", short(key), it.promised)));
+    let accepted = promises().filter_map(|(key, promise)| {
+        let accepted = promise.accepted.as_ref()?;
+        // Once a proposal is stored, the acceptor keeps only its ballot.
+        let stored = durable.table.cells.get(key).and_then(Cell::version);
+        let stored = stored.filter(|version| version.stamp == accepted.ballot);
+        let tile = match accepted.version.as_ref().or(stored) {
+            Some(version) => written(key, version.value.as_deref()),
+            None => Tile::new(format!("{}:closed", short(key))),
+        };
+        Some(tile.note(format!("{:?}", accepted.ballot)))
+    });
+    let is_open = |key: &String| {
+        let promise = durable.promises.get(key);
+        promise.is_some_and(|it| it.open_version().is_some())
+    };
+    let open = promises().filter_map(|(_, promise)| promise.open_version());
+    let cells = durable.table.cells.iter().filter(|(key, _)| !is_open(key));
+    let stored = cells.filter_map(|(_, cell)| cell.version());
+    let newest: Vec<&Version> = open.chain(stored).collect();
+    let ids = newest.iter().filter_map(|version| version.completions());
+    let expired = volatile.and_then(|it| in_memory(&it.expired));
+    picture = row_if_any(picture, "promised", promised);
+    picture = row_if_any(picture, "accepted", accepted);
+    picture = row_if_any(
+        picture,
+        "ancestors",
+        newest.iter().flat_map(|it| ancestors(it)),
+    );
+    row_if_any(picture, "ids", ids.flat_map(request_ids).chain(expired))
+}
+
+/// The ancestors tell a coordinator whether its earlier proposal took effect. They are left out
+/// where request ids tell that too.
+fn ancestors(version: &Version) -> Vec<Tile> {
+    let lineage = version
+        .lineage
+        .iter()
+        .filter(|it| it.completions.is_empty());
+    let made = lineage.flat_map(|it| it.made.iter());
+    let stamps = made.map(|(&writer, &time)| Stamp { time, writer });
+    let others = stamps.filter(|stamp| stamp.writer != version.stamp.writer);
+    others.map(|it| Tile::new(format!("{it:?}"))).collect()
+}
+
+/// The tiles of an operation. Their note names its level, unless that is QUORUM.
+fn of_operation(pending: &Pending) -> Vec<Tile> {
+    let found = |key: &str, cell: &Cell| {
+        let values = list(cell.values());
+        reading(key, Some(if cell.is_tombstone() { "∅" } else { &values }))
+    };
+    let (tiles, mut note) = match &pending.task {
+        Task::Write(write) => {
+            let tiles = write.writes.iter().flat_map(|(key, it)| versions(key, it));
+            (tiles.collect(), tally("acks", write.stored))
         }
-        Placement::Full(_) => row_if_any(Picture::new("coordinator"), "stores", stored),
-        Placement::Ring(view, _) => {
-            let is_member = [view.old(), view.next()].map(|ring| ring.members().contains(me));
-            let role = match is_member {
-                [true, true] => "member",
-                [false, true] => "joining",
-                [true, false] => "leaving",
-                [false, false] => "no member",
-            };
-            Picture::new(format!("{role}, {:?}", view.stage()))
-                .row("ring", ring(view, me, durable))
-                .row("stores", stored)
+        Task::Read(read) => {
+            let tile = found(&read.key, &read.cell);
+            (vec![tile], tally("heard", read.answered))
+        }
+        Task::Repair(repair) => {
+            let tile = found(&repair.key, &repair.cell);
+            (vec![tile], tally("repaired", repair.holders))
+        }
+        Task::Transact(transaction) => return vec![of_transaction(transaction)],
+    };
+    if pending.level != Level::Quorum {
+        note += &format!("/{}", pending.level);
+    }
+    tiles.into_iter().map(|tile| tile.note(&note)).collect()
+}
+
+/// A transaction shows its commands until it proposes a version, and then that version.
+fn of_transaction(transaction: &Transaction) -> Tile {
+    let key = &transaction.key;
+    let commands = transaction.commands.iter();
+    let commands = if transaction.commands.is_empty() {
+        Tile::new(format!("finish:{}", short(key)))
+    } else {
+        Tile::new(list(commands.map(|it| operation(&it.operation))))
+    };
+    let tile = match &transaction.phase {
+        Phase::Wait => commands.note("queued"),
+        Phase::Prepare { promised, .. } => commands.note(tally("promises", *promised)),
+        Phase::Recall { answered, .. } => commands.note(tally("recalled", *answered)),
+        Phase::Propose { version, accepted } => {
+            let value = version.as_ref().and_then(|it| it.value.as_deref());
+            written(key, value).note(tally("accepts", *accepted))
+        }
+        Phase::Commit { version, stored } => {
+            let tile = written(key, version.value.as_deref());
+            tile.note(tally("commits", *stored)).settled(true)
         }
     };
-    row_if_any(picture, "keeps", kept(durable))
+    if transaction.is_preempted {
+        tile.note("preempted")
+    } else {
+        tile
+    }
 }
 
-/// The ring, unrolled from its lowest token. Ranges with the same replicas share one tile, which
-/// names the replicas that answer reads. Its note has the further nodes that get writes during a
-/// change, and the keys that lie in it. Only the ranges that `me` replicates are coloured.
-fn ring(view: &View, me: NodeId, durable: &Durable) -> Vec<Tile> {
-    let tokens = view.old().tokens().chain(view.next().tokens());
-    let mut groups: Vec<(NodeSet, NodeSet)> = Vec::new();
-    for (token, _) in tokens.collect::<BTreeSet<_>>() {
-        let group = (
-            view.old().replica_set(token),
-            view.next().replica_set(token),
-        );
-        if !groups.contains(&group) {
-            groups.push(group);
-        }
-    }
-    let stored = durable.table.cells.keys().map(String::as_str);
-    let keys: BTreeSet<&str> = stored.chain([KEY]).collect();
-    let tiles = (0..).zip(groups).map(|(colour, (old, new))| {
-        let readers = match view.stage().step {
-            Step::Settled | Step::Announced => old,
-            Step::Switched => new,
-        };
-        let further = old.union(new).difference(readers);
-        let further = further.iter().map(|node| format!("+{node}"));
-        let inside = keys.iter().filter(|key| {
-            let writers = view.writers(key);
-            (writers.old, writers.new) == (old, new)
-        });
-        let note = list(further.chain(inside.map(|key| short(key))));
-        let tile = Tile::new(nodes(readers)).note(note).settled(old == new);
-        if old.union(new).contains(me) {
-            tile.colour(colour)
-        } else {
-            tile
-        }
-    });
-    tiles.collect()
-}
-
-/// The hints for other replicas, the Paxos state of each key, and the fences of collections.
-fn kept(durable: &Durable) -> Vec<Tile> {
-    let mut tiles = Vec::new();
-    for hint in durable.hints.values() {
-        let remark = format!(", hint for {}", nodes(hint.missing));
-        for (key, cell) in &hint.writes {
-            tiles.extend(versions(key, cell, &remark));
-        }
-    }
-    for (key, promise) in &durable.promises {
-        let promised = Tile::new(format!("promise {}", short(key)));
-        tiles.push(promised.note(format!("{:?}", promise.promised)));
-        if let Some(accepted) = &promise.accepted
-            && let Some(open) = &accepted.version
-        {
-            tiles.push(version(key, open, "").note(format!("accepted in {:?}", accepted.ballot)));
-        }
-    }
-    let fences = durable.fences.values();
-    tiles.extend(fences.map(|fence| Tile::new("fence").note(format!("{:?}", fence.upto))));
-    tiles
-}
-
-/// A tile for each version in a cell. `remark` follows the stamp or the dot in its note.
-fn versions(key: &str, cell: &Cell, remark: &str) -> Vec<Tile> {
+/// A tile for each version in a cell, with its stamp or its dot.
+fn versions(key: &str, cell: &Cell) -> Vec<Tile> {
     match cell {
         Cell::Empty => Vec::new(),
-        Cell::Last(last) => vec![version(key, last, remark)],
+        Cell::Last(last) => {
+            vec![written(key, last.value.as_deref()).note(format!("{:?}", last.stamp))]
+        }
         Cell::Siblings(siblings) => {
-            let tiles = siblings.versions().iter().map(|sibling| {
-                let dot = sibling.dot;
-                Tile::new(assignment(key, sibling.value.as_deref()))
-                    .note(format!("{dot:?}{remark}"))
-                    .colour(dot.counter.wrapping_mul(3).wrapping_add(dot.node.0))
-            });
+            let siblings = siblings.versions().iter();
+            let tiles =
+                siblings.map(|it| written(key, it.value.as_deref()).note(format!("{:?}", it.dot)));
             tiles.collect()
         }
     }
-}
-
-fn version(key: &str, version: &Version, remark: &str) -> Tile {
-    let stamp = version.stamp;
-    let time = stamp.time.physical.wrapping_add(stamp.time.counter.into());
-    Tile::new(assignment(key, version.value.as_deref()))
-        .note(format!("{stamp:?}{remark}"))
-        .colour(time.wrapping_add(stamp.writer.0))
 }

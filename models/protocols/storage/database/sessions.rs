@@ -290,7 +290,10 @@ fn with_tokens(name: &str, cluster: Cluster, ops: &[Script]) -> World<WithTokens
         sessions: sessions.clone(),
     });
     let world = World::new(name, machines, History::default())
-        .picture(|node| super::picture::of_database(&node.machine.database, node.durable))
+        .picture(|node| {
+            let memory = node.volatile.map(|it| &it.database);
+            super::picture::of_node(&node.machine.database, node.durable, memory)
+        })
         .outside_specification("all writes are plain");
     let world = scripts.into_iter().fold(world, World::client);
     guaranteed(serving_in(

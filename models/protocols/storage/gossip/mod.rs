@@ -24,6 +24,7 @@ use quorate_checker::world::{DiskModel, World};
 mod bugs;
 mod history;
 mod obsolete;
+pub(crate) mod picture;
 mod properties;
 mod script;
 mod served;
@@ -221,7 +222,7 @@ fn world(setting: Setting, scripts: &[Script], make: Make<'_, Gossip>) -> Model 
         }
     };
     let machines = all.iter().map(machine).collect();
-    let mut world = World::new("", machines, History::new(conflicts));
+    let mut world = World::new("", machines, History::new(conflicts)).picture(picture::draw);
     let mut call_ids = 0..;
     for script in scripts {
         let calls = script.iter().copied().zip(call_ids.by_ref());

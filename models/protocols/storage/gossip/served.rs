@@ -129,7 +129,8 @@ fn world(name: &str, setup: Setup, make: Make<'_, Gossip>) -> Model {
     let first = (setup.machine)(NodeId(0));
     let members = first.members.ids().iter();
     let machines = members.map(|me| make((setup.machine)(*me))).collect();
-    let mut world = World::new(name, machines, History::new(first.conflicts));
+    let mut world =
+        World::new(name, machines, History::new(first.conflicts)).picture(super::picture::draw);
     let mut call_ids = 0..;
     for (contact, script) in (0..).map(NodeId).zip(setup.scripts) {
         let calls = script.iter().copied().zip(call_ids.by_ref());

@@ -21,7 +21,6 @@ use quorate_storage::rebalance::{
 use quorate_values::merkle::keyed::Shape;
 use quorate_values::ring::{Epoch, Member, Rack, Ring, Token};
 
-use crate::database::picture::of_rebalance;
 use crate::database::properties::SERVED;
 use crate::database::transactions::new_transaction;
 use crate::database::{KEY, is_served, new_write};
@@ -43,6 +42,7 @@ mod bugs;
 mod history;
 mod log;
 mod obsolete;
+pub(crate) mod picture;
 mod ring_change;
 mod script;
 mod served;
@@ -340,7 +340,7 @@ fn changing<G: Ghost<Variant<Database>>>(
     let history = History::new(scenario.nodes().len(), may_abort, ghost);
     let new_call = new_call(scenario.conflicts);
     let mut world = World::new(name, scenario.machines(make), history)
-        .picture(of_rebalance)
+        .picture(picture::of_keys([KEY.into()].into()))
         .refines(ring_change::refinement(vec![KEY.into()]))
         .contacts(scenario.contacts)
         .crashes(scenario.can_crash, scenario.crashes)

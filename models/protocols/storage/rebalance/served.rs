@@ -20,10 +20,9 @@ use quorate_storage::rebalance::{Call, Durable, Event, Rebalance};
 use super::abstraction::refinement_after_first_boot;
 use super::history::History;
 use super::log::logged;
-use super::{CONVERGE, IN_ORDER, VISIBLE, is_quiet, new_call, ring_change, stage_on};
+use super::{CONVERGE, IN_ORDER, VISIBLE, is_quiet, new_call, picture, ring_change, stage_on};
 use crate::database::KEY;
 use crate::database::is_served;
-use crate::database::picture::of_rebalance;
 use crate::database::properties::{SERVED, SERVES_UNDER_CUTS};
 use crate::prelude::*;
 
@@ -86,7 +85,10 @@ fn world(
 ) -> Model {
     let map = OneMap::after(&deployment.stored);
     let history = History::new(deployment.nodes().len(), true, map);
-    let mut world = World::new(name, deployment.machines(make), history).picture(of_rebalance);
+    let called = clients.iter().flat_map(|client| &client.calls);
+    let stored = deployment.stored.iter().map(|it| it.key.clone());
+    let draw = picture::of_keys(called.flat_map(picture::keys_of).chain(stored).collect());
+    let mut world = World::new(name, deployment.machines(make), history).picture(draw);
     if let Some(machines) = deployment.patient_machines(make) {
         world = world.quiet_suffix_machines(machines);
     }

@@ -11,7 +11,7 @@ mod abstraction;
 mod bugs;
 mod history;
 mod obsolete;
-mod picture;
+pub(crate) mod picture;
 mod script;
 mod served;
 mod simulation;

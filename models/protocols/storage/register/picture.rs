@@ -1,40 +1,40 @@
 //! Draws a node of the register: the version that it stores of each key, and the calls that it
-//! coordinates. A version has the colour of its tag.
+//! coordinates, each with the replicas that have answered.
 
-use quorate_checker::picture::{Drawn, Picture, Tile};
+use quorate_checker::picture::{Drawn, Picture};
 use quorate_checker::variant::Variant;
-use quorate_common_models::picture::{assignment, nodes, row_if_any, short};
-use quorate_storage::register::{Goal, Phase, Register, Tag};
+use quorate_common_models::picture::row_if_any;
+use quorate_storage::register::{Durable, Goal, Phase, Register, Volatile};
+
+use crate::picture::{reading, tally, written};
 
 pub(super) fn draw(node: &Drawn<'_, Variant<Register>>) -> Picture {
-    let stored = node.durable.versions.iter().map(|(key, version)| {
-        let tile = Tile::new(assignment(key, version.value.as_deref()));
-        let tile = tile.note(format!("tag {:?}", version.tag));
-        tile.colour(colour(version.tag)).settled(true)
-    });
-    let pending = node.volatile.into_iter().flat_map(|it| it.pending.values());
-    let calls = pending.map(|call| {
-        let text = match &call.goal {
-            Goal::Put(value) => format!("put {}", assignment(&call.key, Some(value))),
-            Goal::Get => format!("get {}", short(&call.key)),
-        };
-        let tag = call.version.tag;
-        let note = match call.phase {
-            Phase::Query { answered, .. } => format!("tag {tag:?}, heard {}", nodes(answered)),
-            Phase::Store { stored } => format!("tag {tag:?}, stored at {}", nodes(stored)),
-        };
-        Tile::new(text).note(note).colour(colour(tag))
-    });
-    let picture = if node.machine.machine().quorums.members().contains(node.id) {
-        Picture::new("replica").row("stores", stored)
-    } else {
-        row_if_any(Picture::new("coordinator"), "stores", stored)
-    };
-    row_if_any(picture, "calls", calls)
+    of_node(node.machine.machine(), node.durable, node.volatile)
 }
 
-/// A number that differs between the first tags of up to three writers.
-fn colour(tag: Tag) -> u64 {
-    let writer = tag.writer.map_or(0, |writer| writer.0);
-    tag.number.wrapping_mul(3).wrapping_add(writer)
+/// The picture of a node. `volatile` is `None` while the node is down.
+pub(crate) fn of_node(
+    register: &Register,
+    durable: &Durable,
+    volatile: Option<&Volatile>,
+) -> Picture {
+    let stored = durable.versions.iter().map(|(key, version)| {
+        let tile = written(key, version.value.as_deref());
+        tile.note(format!("{:?}", version.tag)).settled(true)
+    });
+    let pending = volatile.into_iter().flat_map(|it| it.pending.values());
+    let calls = pending.map(|call| {
+        let tile = match &call.goal {
+            Goal::Put(value) => written(&call.key, Some(value)),
+            Goal::Get => reading(&call.key, call.version.value.as_deref()),
+        };
+        tile.note(match call.phase {
+            Phase::Query { answered, .. } => tally("heard", answered),
+            Phase::Store { stored } => tally("acks", stored),
+        })
+    });
+    let is_replica = register.quorums.members().contains(register.me);
+    let kind = if is_replica { "replica" } else { "coordinator" };
+    let picture = row_if_any(Picture::default().of_kind(kind), "stores", stored);
+    row_if_any(picture, "pending", calls)
 }

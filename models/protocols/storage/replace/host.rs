@@ -79,7 +79,7 @@ pub(super) struct HostDurable<D> {
     pub(super) journal: u32,
     /// The latest journal whose round of copies has reached this node. The node has ended all
     /// transport sessions that carry an earlier journal number.
-    copied: u32,
+    pub(super) copied: u32,
     pub(super) store: D,
 }
 

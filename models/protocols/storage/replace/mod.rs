@@ -25,6 +25,7 @@ use quorate_values::ring::{Member, Rack, Ring, Token};
 
 mod history;
 mod host;
+mod picture;
 mod roster;
 mod script;
 mod stores;
@@ -159,7 +160,8 @@ fn world<M: Replica>(
             bug,
         }
     };
-    let mut world = World::new(name, (0..count).map(NodeId).map(host).collect(), history);
+    let hosts = (0..count).map(NodeId).map(host).collect();
+    let mut world = World::new(name, hosts, history).picture(picture::draw);
     let mut call_ids = 0..;
     for client in &plan.clients {
         let ops = client.script.iter().zip(&mut call_ids);

@@ -10,11 +10,15 @@ use std::ops::Range;
 use std::time::Duration;
 
 use quorate_checker::ghost::Ghost;
+use quorate_checker::picture::{Drawn, Picture, Tile};
 use quorate_checker::scope::observed;
 use quorate_checker::world::World;
+use quorate_common_models::picture::row_if_any;
 use quorate_machine::{Machine, Never, NodeId, NodeSet, Outbox, State};
 use quorate_storage::replace::Mark;
 use serde::{Deserialize, Serialize};
+
+use crate::picture::captioned;
 
 /// No report is rejected before a report of a swapped journal has arrived.
 pub(super) const ADMITTED: &str = "an intact journal is admitted";
@@ -183,10 +187,37 @@ impl Ghost<Roster> for History {
     }
 }
 
+/// Draws n0 with the mark of its journal, and n1 with the mark that it has on record. The note of a
+/// session is the count of commits that was known when the session began.
+fn draw(node: &Drawn<'_, Roster>) -> Picture {
+    let kind = if node.id == NodeId(0) {
+        "peer"
+    } else {
+        "roster"
+    };
+    let Some(memory) = node.volatile else {
+        return Picture::default().of_kind(kind);
+    };
+    let commits = match memory.mark.commits {
+        u64::MAX => "rejects peer".to_owned(),
+        count => format!("commits {count}"),
+    };
+    let picture = captioned([
+        Some(format!("journal {}", memory.mark.journal)),
+        Some(commits),
+        memory.is_swapped.then(|| "journal swapped".to_owned()),
+    ]);
+    let sessions = memory.sessions.iter().map(|(session, commits)| {
+        Tile::new(format!("#{session}")).note(format!("commits≥{commits}"))
+    });
+    row_if_any(picture.of_kind(kind), "sessions", sessions)
+}
+
 /// A world of three sessions. Between two commits, n0 swaps its journal for an empty one with the
 /// number `journal`. The original journal has the number 0.
 pub(super) fn world(name: &str, roster: Roster, journal: u64) -> World<Roster, History> {
     World::new(name, vec![roster; 2], History::default())
+        .picture(draw)
         .client_at(
             NodeSet::first(1),
             [Call::Commit, Call::Swap(journal), Call::Commit],

@@ -1,6 +1,7 @@
 //! Adapters that present each store as a single register.
 #![allow(clippy::wildcard_enum_match_arm, reason = "most events answer no call")]
 
+use quorate_checker::picture::Picture;
 use quorate_machine::{CallId, NodeId};
 use quorate_storage::replace::Rebuild;
 use quorate_storage::{causal, database, gossip, rebalance, register, store};
@@ -30,6 +31,8 @@ pub(super) trait Replica: Rebuild {
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call;
     /// Translates an event of the store. Returns `None` for an event that no property needs.
     fn reply(event: Self::Event) -> Option<(CallId, Reply)>;
+    /// The store's own picture of a node. `volatile` is `None` while the store does not run.
+    fn picture(&self, durable: &Self::Durable, volatile: Option<&Self::Volatile>) -> Picture;
     /// Seeds a bug: drops some metadata from a rebuilt disk.
     fn forget(_: &mut Self::Durable) {}
     /// Seeds a bug: drops the votes and promises of a rebuilt disk.
@@ -48,6 +51,10 @@ pub(super) trait Convergent: Replica {
 }
 
 impl Replica for register::Register {
+    fn picture(&self, durable: &Self::Durable, volatile: Option<&Self::Volatile>) -> Picture {
+        crate::register::picture::of_node(self, durable, volatile)
+    }
+
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
         match (KEY.into(), value) {
             (key, Some(value)) => register::Call::Put {
@@ -69,6 +76,10 @@ impl Replica for register::Register {
 }
 
 impl Replica for store::Store {
+    fn picture(&self, durable: &Self::Durable, volatile: Option<&Self::Volatile>) -> Picture {
+        crate::store::picture::of_node(durable, volatile)
+    }
+
     fn forget(durable: &mut Self::Durable) {
         durable.term.0 = 0;
     }
@@ -101,6 +112,10 @@ impl Replica for store::Store {
 }
 
 impl Replica for gossip::Gossip {
+    fn picture(&self, durable: &Self::Durable, volatile: Option<&Self::Volatile>) -> Picture {
+        crate::gossip::picture::of_node(durable, volatile)
+    }
+
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
         let key = KEY.into();
         let overwrites = gossip::Overwrites::Local;
@@ -135,6 +150,10 @@ impl Convergent for gossip::Gossip {
 }
 
 impl Replica for causal::Causal {
+    fn picture(&self, durable: &Self::Durable, volatile: Option<&Self::Volatile>) -> Picture {
+        crate::causal::picture::of_node(self, durable, volatile)
+    }
+
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
         let key = KEY.into();
         let token = Vector::new();
@@ -173,6 +192,10 @@ impl Convergent for causal::Causal {
 }
 
 impl Replica for database::Database {
+    fn picture(&self, durable: &Self::Durable, volatile: Option<&Self::Volatile>) -> Picture {
+        crate::database::picture::of_node(self, durable, volatile)
+    }
+
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
         use database::Call::{Read, Transact, Write};
         let key = String::from(KEY);
@@ -234,6 +257,10 @@ impl Convergent for database::Database {
 }
 
 impl Replica for rebalance::Rebalance {
+    fn picture(&self, durable: &Self::Durable, volatile: Option<&Self::Volatile>) -> Picture {
+        crate::rebalance::picture::of_node(self, durable, volatile, &[KEY.into()].into())
+    }
+
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
         rebalance::Call::Database(self.database.call(call_id, value))
     }

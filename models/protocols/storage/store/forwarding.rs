@@ -65,6 +65,7 @@ fn world(members: u64, ops: Script, gives_up: bool) -> Model {
         }
     });
     let world = World::new("", bounded.collect(), History::new(all.len()))
+        .picture(super::picture::of_server)
         .refines(super::refinement::<Server>())
         .client_at(NodeId(members - 1), script(0, ops, &mut (0..)))
         .always(observed(LINEARIZABLE), |seen| seen.ghost.is_linearizable())

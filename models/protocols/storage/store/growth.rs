@@ -27,6 +27,7 @@ fn world() -> Model {
         timers.restrict(Variant::correct(server))
     });
     let world = World::new("", machines.collect(), History::new(all.len()))
+        .picture(super::picture::of_server)
         .refines(super::refinement::<Server>());
     invariants(world, all)
         .bounded_by("an election timeout doubles at most twice")

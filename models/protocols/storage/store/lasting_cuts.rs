@@ -36,6 +36,7 @@ fn world(members: usize, timers: Timers) -> Model {
         timers.restrict(Variant::correct(server))
     });
     let world = World::new("", machines.collect(), History::new(members))
+        .picture(super::picture::of_server)
         .refines(super::refinement::<Server>());
     let put = Call::Put {
         call_id: CallId::MAX,

@@ -22,6 +22,7 @@ mod growth;
 mod history;
 mod lasting_cuts;
 mod obsolete;
+pub(crate) mod picture;
 mod properties;
 mod request_ids;
 mod script;
@@ -190,7 +191,9 @@ const ROUNDS: u32 = 7;
 /// A world with all properties.
 fn world(cluster: Cluster, scripts: &[Script], make: Make<'_, Store>) -> Model {
     let history = History::new(cluster.members);
-    let mut world = World::new("", cluster.machines(make), history).refines(refinement::<Store>());
+    let mut world = World::new("", cluster.machines(make), history)
+        .picture(picture::draw)
+        .refines(refinement::<Store>());
     let mut call_ids = 0..;
     for (client, ops) in (0..).zip(scripts) {
         world = world.client(script(client, ops, &mut call_ids));

@@ -62,6 +62,7 @@ fn world(cluster: Cluster, make: Make<'_, Server>) -> Model {
     let bounded = |me| cluster.timers.restrict(with_instant_pre_votes(server(me)));
     let machines = all.iter().map(bounded);
     let world = World::new("", machines.collect(), History::new(all.len()))
+        .picture(super::picture::of_server)
         .refines(super::refinement::<Server>())
         .quiet_suffix_machines(all.iter().map(server).collect());
     let call_id = u64::MAX;

@@ -5,6 +5,7 @@ use quorate_values::merkle::keyed::{Place, Shape};
 
 mod bugs;
 mod history;
+mod picture;
 mod script;
 mod symbolic_hash;
 
@@ -98,7 +99,7 @@ const ROUNDS: u32 = 8;
 fn world(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<SymbolicHash>>) -> Model {
     let replicas = NodeSet::first(line.count).iter();
     let replicas = replicas.map(|me| make(line.machine(me)));
-    let mut world = World::new(name, replicas.collect(), History::default());
+    let mut world = World::new(name, replicas.collect(), History::default()).picture(picture::draw);
     let mut call_ids = 0..;
     for writes in clients {
         world = world.client(script(writes, &mut call_ids));

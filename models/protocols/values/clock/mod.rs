@@ -7,16 +7,18 @@
 
 use quorate_checker::ghost::NoGhost;
 use quorate_checker::world::Byzantine;
-use quorate_values::clock::{Hybrid, HybridTime, Stamp};
+use quorate_values::clock::{Hybrid, HybridTime, Lamport, Stamp};
 
 mod bugs;
 mod history;
+mod picture;
 mod siblings;
 mod timestamping;
 mod tla_abstraction;
 
 use bugs::{Bug, Buggy, SiblingsBug};
 use history::History;
+use picture::DrawnClock;
 use siblings::{Dotted, Replica, Versioning, nothing_is_kept, nothing_is_lost};
 use timestamping::{
     Bounds, Durable, EventId, HybridRules, LamportRules, Message, Process, Rules, VectorRules,
@@ -66,7 +68,7 @@ const fn with_volatile_clock(bounds: Bounds) -> Bounds {
 }
 
 /// A world with the clock condition, which every kind of clock must satisfy.
-fn processes<R: Rules>(name: &str, bounds: Bounds, rules: &R) -> Processes<R> {
+fn processes<R: Rules<Clock: DrawnClock>>(name: &str, bounds: Bounds, rules: &R) -> Processes<R> {
     let process = |me| Process {
         me,
         bounds,
@@ -74,6 +76,7 @@ fn processes<R: Rules>(name: &str, bounds: Bounds, rules: &R) -> Processes<R> {
     };
     let machines = NodeSet::first(bounds.nodes).iter().map(process);
     let world = World::new(name, machines.collect(), History::new(rules.clone()))
+        .picture(picture::of_process)
         .bounded_by(&format!(
             "each node has at most {} events, and physical clocks stop at {}",
             bounds.events_max, bounds.now_max
@@ -92,7 +95,11 @@ fn processes<R: Rules>(name: &str, bounds: Bounds, rules: &R) -> Processes<R> {
     })
 }
 
-fn lamport<R: Rules<Stamp = Stamp>>(name: &str, bounds: Bounds, rules: R) -> Processes<R> {
+fn lamport<R: Rules<Clock = Lamport, Stamp = Stamp>>(
+    name: &str,
+    bounds: Bounds,
+    rules: R,
+) -> Processes<R> {
     processes(name, bounds, &rules)
         .always(observed(UNIQUE), |seen| !seen.ghost.violations.of(UNIQUE))
         .sometimes(observed("two events have one time"), |seen| {
@@ -102,7 +109,7 @@ fn lamport<R: Rules<Stamp = Stamp>>(name: &str, bounds: Bounds, rules: R) -> Pro
         })
 }
 
-fn vector<R: Rules>(name: &str, bounds: Bounds, rules: R) -> Processes<R> {
+fn vector<R: Rules<Clock: DrawnClock>>(name: &str, bounds: Bounds, rules: R) -> Processes<R> {
     processes(name, bounds, &rules)
         .always(observed(STRONG_CLOCK_CONDITION), |seen| {
             !seen.ghost.violations.of(STRONG_CLOCK_CONDITION)
@@ -207,6 +214,7 @@ fn abstraction(
         rule,
     };
     World::new(name, vec![machine], AreOrdered(true))
+        .picture(picture::of_abstraction)
         .describe(&format!(
             "hybrid clocks as specified for TLC: N = {processes}, STOP = {stop}, EPS = {skew}"
         ))
@@ -252,6 +260,7 @@ fn replicas<V: Versioning>(
         versioning: versioning.clone(),
     };
     World::new(name, nodes.iter().map(replica).collect(), NoGhost)
+        .picture(picture::of_replica)
         .bounded_by(&format!(
             "each replica accepts writes up to number {writes_max}"
         ))

@@ -60,8 +60,8 @@ impl Versioning for Dotted {
 /// value.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Write {
-    node: NodeId,
-    number: u64,
+    pub(super) node: NodeId,
+    pub(super) number: u64,
 }
 
 impl fmt::Debug for Write {
@@ -103,7 +103,7 @@ impl Known {
     }
 
     /// The writes that no other overwrites.
-    fn current(&self) -> impl Iterator<Item = Write> {
+    pub(super) fn current(&self) -> impl Iterator<Item = Write> {
         let overwritten = |write: &Write| self.0.iter().any(|(_, past)| past.contains(write));
         let writes = self.0.iter().map(|(write, _)| *write);
         writes.filter(move |write| !overwritten(write))

@@ -64,7 +64,7 @@ pub(super) struct Process {
     /// The time of the last event.
     pub(super) time: HybridTime,
     /// The last message sent to this process.
-    message: HybridTime,
+    pub(super) message: HybridTime,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]

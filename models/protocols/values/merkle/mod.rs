@@ -15,6 +15,7 @@ mod bugs;
 mod byzantine;
 pub mod follower;
 mod history;
+mod picture;
 mod reader;
 pub mod specification;
 pub mod symbolic_hash;
@@ -73,6 +74,7 @@ fn followers(name: &str, entries: &[&str], clients: usize, rules: FollowerRules)
     let roles = [Role::Log { entries, clients }].into_iter().chain(roles);
     let machines = roles.map(|role| Follower { role, rules });
     World::new(name, machines.collect(), Followed::default())
+        .picture(picture::of_follower)
         .always(observed(APPEND_ONLY), |seen| {
             !seen.ghost.violations.of(APPEND_ONLY)
         })
@@ -206,6 +208,7 @@ fn reading_from(
         violations: Violations::default(),
     };
     let mut world = World::new(name, vec![reader.clone(), reader], read)
+        .picture(picture::of_reader)
         .byzantine([LOG].into_iter().collect(), log)
         .bounded_by(&format!(
             "the client reads twice, and the log forges only from lists of up to {size_max} \

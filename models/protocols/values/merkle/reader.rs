@@ -43,9 +43,9 @@ pub(super) enum Event {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Volatile {
     /// The number of answers that the client has accepted.
-    reads: u64,
+    pub(super) reads: u64,
     /// The request in progress.
-    request: Option<Timer>,
+    pub(super) request: Option<Timer>,
 }
 
 impl Machine for Reader {

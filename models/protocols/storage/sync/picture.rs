@@ -1,0 +1,26 @@
+//! Draws a replica: its clock, its entries with their versions, and the root of its Merkle tree.
+
+use quorate_checker::picture::{Drawn, Picture, Tile};
+use quorate_checker::value::fingerprint;
+use quorate_common_models::picture::row_if_any;
+use quorate_values::merkle::keyed::Place;
+
+use super::Replica;
+use crate::picture::{captioned, written};
+
+pub(super) fn draw(node: &Drawn<'_, Replica>) -> Picture {
+    let sync = node.machine.machine();
+    let stored = node.durable.entries.iter().map(|(key, entry)| {
+        let tile = written(key, entry.value.as_deref());
+        tile.note(format!("{:?}", entry.version)).settled(true)
+    });
+    let tree = node.volatile.map(|it| &it.tree);
+    let root = tree.filter(|tree| !tree.is_empty()).map(|tree| {
+        let digest = tree.digest(&sync.hasher, sync.shape, Place::ROOT);
+        let hash = fingerprint(&digest) & 0xffff;
+        Tile::new(format!("#{hash:04x}")).colour(hash)
+    });
+    let time = node.durable.time;
+    let picture = captioned([(time > 0).then(|| format!("clock {time}"))]);
+    row_if_any(row_if_any(picture, "stores", stored), "digest", root)
+}
