@@ -24,7 +24,7 @@ const SERVED: &str = "everyone is served";
 const SERVED_IF_FAIR: &str = "everyone is served on every fair run";
 /// Once faults end, clients whose requests overlapped get their answers.
 const OVERLAPS_END: &str = "overlaps end";
-/// While a cut lasts, every client that still reaches the server gets its answer, and a new call at
+/// While a cut lasts, every client that still reaches the server gets its answer. A new call at
 /// such a client is answered too.
 const SERVES: &str = "serves while a cut lasts";
 

@@ -27,13 +27,13 @@ const ANSWERED_ONCE: &str = "answered once";
 /// The index in a reply is the index of the call's own item. An item is refused as too long only if
 /// it exceeds the limit.
 const ITS_OWN: &str = "each item gets its own outcome";
-/// No batch or page exceeds its limits of items and bytes, except that a page always has room for
-/// one item.
+/// No batch or page exceeds its limits of items and bytes. As an exception, a page always has room
+/// for one item.
 const BOUNDS: &str = "bounds are kept";
 /// A page is a contiguous part of the log that starts at the requested index.
 const READ: &str = "reads return appended items";
-/// The server keeps the outcomes of at most one batch for each batcher, and no batcher queues more
-/// items than its limit.
+/// The server remembers outcomes of only one batch for each batcher, and queues stay within their
+/// limit.
 const TIDY: &str = "nothing is left over";
 /// Once faults end, every call at a live batcher returns.
 const CALLS_RETURN: &str = "calls return";

@@ -20,15 +20,15 @@ use history::{History, Reached};
 use crate::prelude::*;
 use crate::probes;
 
-/// A value with age `a` was the store's current value less than `a + 1` ticks ago.
+/// A value is never older than the age that the cache reports for it. A value with age `a` was the
+/// store's current value less than `a + 1` ticks ago.
 const AGE: &str = "reported age is an upper bound";
-/// No get returns a value that is older than the configured lifetime, unless its caller allowed an
-/// older value and the value is within that bound.
+/// No get returns a value older than the configured lifetime, unless its caller allowed that. Even
+/// then, the value is within the caller's bound.
 const BOUND: &str = "bounded staleness";
-/// An answer marked current is at least as new as the store's value at the time of the call.
+/// An answer marked current is at least as new as the store's value when the call began.
 const CURRENT: &str = "current reads are not stale";
-/// Once a put's reply says that all caches have invalidated the key, no later get returns an older
-/// value.
+/// Once a put is reported as invalidated at all caches, no later get returns an older value.
 const EVERYWHERE: &str = "acknowledged invalidation is complete";
 /// No get at a cache returns an older value than an earlier get there.
 const NEVER_BACK: &str = "a cache never goes back";
@@ -36,16 +36,16 @@ const NEVER_BACK: &str = "a cache never goes back";
 const WHAT_WAS_PUT: &str = "gets return written values";
 /// No put is executed twice.
 const DONE_ONCE: &str = "puts are executed at most once";
-/// A call gets at most one answer, of its own kind and at its own node. A put succeeds only if it
-/// was stored. A call is refused exactly if its node is not a cache, or has too many calls in
-/// progress.
+/// Each call gets at most one fitting answer, and a put succeeds only if it was stored. The answer
+/// is of the call's own kind, and comes at its own node. A call is refused exactly if its node is
+/// not a cache, or has too many calls in progress.
 const ANSWERS_FIT: &str = "answers fit their calls";
 /// No get waits for the store while its cache has a value that would serve it.
 const HITS: &str = "hits do not wait";
 /// Once faults end, every call at a live cache returns.
 const CALLS_RETURN: &str = "calls return";
 
-/// The store executes a put that arrives after a later put of the same cache, and only once.
+/// The store executes a put exactly once, even if a later put of its cache arrives first.
 const OVERTAKEN: &str = "an overtaken put is executed";
 
 const STORE: NodeId = NodeId(0);

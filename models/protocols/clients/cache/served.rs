@@ -20,7 +20,7 @@ const SERVES: &str = "serves while a cut lasts";
 /// Once calls stop, all cached values, fetches, calls and invalidations are freed, even while a cut
 /// lasts.
 const FREED: &str = "cached values are freed";
-/// A call at a cache that holds a value or a fetch does not restart the tick timer.
+/// A call never restarts the timer by which a cache ages its values and fetches.
 const STEADY_TICKS: &str = "ticks are not postponed";
 
 const KEPT_TICKS: u32 = 2;

@@ -28,10 +28,11 @@ const ONE_REQUEST: &str = "one request per id";
 const DECLINED: &str = "declined requests are not executed";
 /// While the breaker is open, no attempt is sent.
 const OPEN: &str = "open means no attempt";
-/// While the breaker is half open, a bounded number of attempts of the present generation is in
-/// progress.
+/// A half-open breaker has only a bounded number of trial attempts in progress. Only the attempts
+/// of the present generation count.
 const FEW_PROBES: &str = "probes are bounded";
-/// Only an attempt of the present generation closes the breaker, and only if it is half open.
+/// Only an attempt admitted since the breaker last became half open may close it. Such an attempt
+/// has the present generation.
 const CLOSED_BY: &str = "closed by its own generation";
 /// No tenant has more calls in progress than its share.
 const SHARES: &str = "shares are kept";
@@ -44,8 +45,7 @@ const PAID: &str = "retries are paid for";
 const FILLS: &str = "the budget fills";
 /// Once faults end, every call at a live caller ends.
 const CALLS_RETURN: &str = "calls return";
-/// Once faults end, no call stays in progress, the bulkhead empties, and the breaker admits an
-/// attempt.
+/// Once faults end, all calls end, the bulkhead empties, and the breaker admits an attempt.
 const NOTHING_LEFT: &str = "no permit leaks";
 /// While a cut lasts, all calls end, and a caller that reaches the server gets a result.
 const SERVES: &str = "serves while a cut lasts";

@@ -30,7 +30,7 @@ use script::Script;
 pub(crate) const AC1: &str = "AC1 agreement";
 /// A commit is decided only if every participant voted yes.
 pub(crate) const AC2: &str = "AC2 unanimity";
-/// An abort is decided only if a participant voted no, a node timed out, or a node crashed.
+/// An abort is decided only after a vote of no, a timeout or a crash.
 pub(crate) const AC3: &str = "AC3 no abort without a cause";
 /// A node that has decided neither changes its decision nor votes again.
 pub(crate) const AC4: &str = "AC4 decisions are stable";
@@ -38,11 +38,11 @@ pub(crate) const AC4: &str = "AC4 decisions are stable";
 pub(crate) const AC5: &str = "AC5 non-blocking";
 /// No two transactions that are in doubt at a node write the same key there.
 pub(crate) const ONE_LOCK: &str = "one lock per key";
-/// If two transactions conflict at two nodes, they take effect in the same order at both nodes.
+/// Two transactions that conflict at two nodes take effect in the same order at both.
 pub(crate) const ONE_ORDER: &str = "one order";
 /// No participant votes yes on a key while its application's veto holds.
 const VETO: &str = "a veto makes a participant vote no";
-/// A read at a participant finds a value if and only if some node has decided to commit one.
+/// A read at a participant finds a value exactly if some node has decided to commit one.
 const READS: &str = "a read sees what has committed";
 /// Once faults end, every participant decides, and no key stays locked.
 pub(crate) const RECOVERY: &str = "recovery";
@@ -50,8 +50,7 @@ pub(crate) const RECOVERY: &str = "recovery";
 const TERMINATION: &str = "termination";
 /// Once faults end, every call at a live node returns.
 pub(crate) const CALLS_RETURN: &str = "calls return";
-/// While a cut lasts, the nodes that are connected to a majority decide, and commit a new
-/// transaction.
+/// While a cut lasts, the nodes connected to a majority decide, and commit a new transaction.
 pub(crate) const UNDER_CUTS: &str = "decides while a cut lasts";
 
 /// The maximum number of timers that may fire between the last fault and the goal of a progress

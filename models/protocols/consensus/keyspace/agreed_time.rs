@@ -16,6 +16,7 @@ use quorate_values::wall_clock::Comparison;
 use crate::pbft::Symbolic;
 use crate::prelude::*;
 
+/// No correct replica executes a request whose time is far enough ahead to expire a live key.
 const NO_FUTURE: &str = "no time from the future is executed";
 const SERVED: &str = "members with right clocks are served";
 

@@ -12,8 +12,9 @@ use crate::prelude::*;
 
 /// While most clocks are right at every moment, no member puts a wrong time into the log.
 const STAMPS_NOTHING: &str = "a minority of wrong clocks stamps nothing";
-/// An error of one clock that is within the tolerance does not reach the log either.
+/// The error of one clock does not reach the log, even if it is within the tolerance.
 const OUTVOTED: &str = "one clock does not move the time";
+/// Once faults end, a member stamps times if its clock is right, and otherwise does not.
 const SERVE: &str = "members with right clocks serve, and no others";
 
 /// The real time, which is constant. Only the uptime of n0 advances, by 1 with each round of

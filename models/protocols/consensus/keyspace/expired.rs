@@ -11,11 +11,11 @@ use super::script::Op::SetWithDeadline;
 use super::{Client, Model, raft};
 use crate::prelude::*;
 
-/// After any failure that Raft tolerates, a command on another key after the deadline removes the
-/// expired key and all of its rows, at every running member.
+/// After a key's deadline, any later write removes that key at every running member. A command on
+/// another key removes all of its rows, after any failure that Raft tolerates.
 pub(super) const FREED: &str = "expired keys are freed";
-/// While some links stay down, expired keys are still freed at the members that are connected to
-/// every possible leader.
+/// While some links stay down, members that reach the leader still free expired keys. This is
+/// required of the members that are connected to every possible leader.
 pub(super) const FREED_UNDER_CUTS: &str = "expired keys are freed while a cut lasts";
 
 type Member = Variant<Server>;

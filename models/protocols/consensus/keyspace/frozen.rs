@@ -17,7 +17,8 @@ use super::history::{DRIFT, NOT_EARLY, TIME_TO_LIVE};
 use super::{FAR_OFF, lock};
 use crate::prelude::*;
 
-/// A command that sets no deadline, on a key without one, is executed whatever the clocks show.
+/// A command that involves no deadline is executed whatever the clocks show. Such a command sets no
+/// deadline, and its key has none.
 const ONLY_TIMED: &str = "only what depends on time is refused";
 const STAMPED: &str = "every batch is stamped";
 

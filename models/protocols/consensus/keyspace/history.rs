@@ -19,11 +19,11 @@ use crate::pbft::Symbolic;
 /// Each transaction takes effect at one instant between its call and its reply. The exceptions are
 /// a transaction that is refused, and one whose watched key was written before that instant.
 pub(super) const LINEARIZABLE: &str = "linearizable";
-/// Every read finds the key until its time to live, minus the maximum difference of the clocks, has
-/// passed since the write was sent.
+/// A key lasts for its whole time to live, minus the allowed difference of the clocks. Every read
+/// finds the key until that time has passed since the write was sent.
 pub(super) const NOT_EARLY: &str = "no key expires early";
-/// A read must miss the key if the time between the write's reply and the read's call exceeds the
-/// time to live plus the difference of the clocks.
+/// No read finds a key after its time to live, plus the allowed difference of the clocks. The time
+/// counts from the write's reply to the read's call.
 pub(super) const NOT_LATE: &str = "no key outlives its deadline";
 /// Once a read has missed the key, no read that is sent afterwards finds the key.
 pub(super) const STAYS_EXPIRED: &str = "expired keys stay expired";

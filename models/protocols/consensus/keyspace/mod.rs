@@ -49,11 +49,12 @@ use script::Op::{
 };
 use script::Script;
 
-/// The entry at a member's commit index is on the disks of a majority, although leaders send
-/// entries before they write them.
+/// A committed entry is on the disks of a majority. This holds for the entry at each member's
+/// commit index, although leaders send entries before they write them.
 const DURABLE: &str = "committed entries are durable";
 
-/// Of two clients that ask for a lock at the same real time, at most one gets it.
+/// Of two clients that ask for a lock at the same time, at most one gets it. The time is the real
+/// time.
 const ONE_HOLDER: &str = "a lock has one holder";
 
 /// The error of a clock from which on the other members do not confirm it.

@@ -23,17 +23,18 @@ use super::specification::{Keys, Session, Sessions, is_write};
 use crate::kv::OneStore;
 use crate::prelude::*;
 
-/// Each reply is that of the specification.
+/// The replica gives each command the reply that a simple sequential specification gives.
 pub(super) const REPLIES: &str = "replies are as specified";
 /// The replica has the values, deadlines and sessions of the specification, and stores nothing
 /// else.
 pub(super) const CONTENTS: &str = "contents are as specified";
 /// The size estimates by which messages are split are upper bounds on the encoded sizes.
 pub(super) const SIZES: &str = "sizes bound encodings";
-/// A check of a stamp aborts only if, since the latest watch that returned the stamp, the key was
-/// written or `watches_max` further watches were made.
+/// A watch stays valid until its key is written or too many newer watches displace it. A check of a
+/// stamp aborts only if, since the latest watch that returned the stamp, the key was written or
+/// `watches_max` further watches were made.
 pub(super) const WATCH_LASTS: &str = "no watch ends early";
-/// At most `watches_max` keys have a stamp.
+/// The number of watched keys never exceeds its limit. At most `watches_max` keys have a stamp.
 pub(super) const WATCHES_BOUNDED: &str = "watches are bounded";
 
 /// The bytes of an encoded reply that [`Reply::bytes`] leaves out: the tags of enum variants, and

@@ -84,28 +84,25 @@ pub const BOUNDED: &str = "the log is bounded";
 pub const LINEARIZABLE: &str = "linearizable";
 /// Once faults end, every call returns.
 pub const EXECUTED: &str = "requests are executed";
-/// Once faults end, a new request is executed, even if the maximum tolerated number of replicas
-/// stay down.
+/// Once faults end, a new request is executed, even with as many replicas down as are tolerated.
 pub const SERVES: &str = "a quorum serves";
-/// Every call returns, in whatever order messages arrive and timers fire, if the last primary is
-/// correct.
+/// If the last primary is correct, every call returns, in whatever order messages arrive and timers
+/// fire.
 pub const FAIR_RUNS: &str = "requests are executed on every fair run";
-/// A correct replica that stays up can send the rest of a state that it has begun to send.
+/// A correct replica that stays up can finish sending any state that it has begun to send.
 pub const OUTLASTS: &str = "a state outlasts its transfer";
-/// A replica stores no more, and no larger, requests, batches, votes and states than its settings
-/// allow, and a stable checkpoint frees what led to it.
+/// A replica stores no more requests, batches, votes and states than its settings allow. None is
+/// larger than they allow, and a stable checkpoint frees what led to it.
 pub const MEMORY: &str = "memory is bounded";
-/// A primary keeps its batches in flight within their limit in bytes, and does not repeat a long
-/// batch each time that its resend timer fires.
+/// A primary limits the bytes of its batches in flight, and rarely repeats a long batch. It does
+/// not repeat one each time that its resend timer fires.
 pub const SPARES_LINKS: &str = "a primary does not flood its links";
-/// Whatever requests a client sends to correct replicas, the replicas keep their view, and no
-/// request stays pending.
+/// Whatever a client sends, correct replicas keep their view, and no request stays pending.
 pub const NOT_DEPOSED: &str = "no client deposes a correct primary";
-/// While some links stay down permanently, the replicas that still reach a quorum serve, and their
-/// views stop changing.
+/// While some links stay down, replicas that still reach a quorum serve, and their views stop
+/// changing.
 pub const SERVES_DESPITE_CUT: &str = "serves while a cut lasts";
-/// In a view with a working primary, each replica returns to the shortest timeout, even if no
-/// client calls.
+/// Under a working primary, each replica returns to the shortest timeout, even if no client calls.
 pub const TIMEOUTS_SHRINK: &str = "timeouts shrink again";
 
 const REPLACED: &str = "another batch is prepared in a later view";

@@ -16,9 +16,9 @@ use super::history::{History, TermLeader};
 
 /// A leader only appends to its log.
 pub(super) const LEADER_APPEND_ONLY: &str = "Leader Append-Only";
-/// If two logs have an entry with the same index and term, they are equal up to that entry.
+/// Two logs that have an entry with the same index and term are equal up to it.
 pub(super) const LOG_MATCHING: &str = "Log Matching";
-/// An entry that was committed in a term is in the log of every leader of a later term.
+/// An entry committed in a term is in the log of every leader of a later term.
 pub(super) const LEADER_COMPLETENESS: &str = "Leader Completeness";
 /// A majority of disks has every entry that a running node knows to be committed.
 pub(super) const SURVIVES: &str = "committed entries survive";
@@ -26,20 +26,18 @@ pub(super) const SURVIVES: &str = "committed entries survive";
 pub(super) const MATCH_INDEX: &str = "match index is sound";
 /// Clients see one store, and each command takes effect once.
 pub(super) const LINEARIZABLE: &str = "linearizable";
-/// Once faults end, a leader is elected and commits its whole log, and every running member
-/// receives that log.
+/// Once faults end, an elected leader commits its whole log, and every running member receives it.
 pub(super) const A_LEADER_COMMITS: &str = "a leader commits";
-/// Once elections have ended, a leader commits its log at all members, in whatever order messages
-/// arrive and timers fire.
+/// Once elections have ended, a leader commits its log at all members. This holds in whatever order
+/// messages arrive and timers fire.
 pub(super) const FAIR_RUNS: &str = "logs converge on every fair run";
 /// The store of a running node, with its sessions, is the result of the committed entries.
 pub(super) const STORES: &str = "stores match the log";
-/// Any two nodes that could be elected have majorities that intersect.
+/// Any two nodes that could be elected need majorities that share a member.
 pub(super) const SECOND_MAJORITY: &str = "no second majority";
 /// Once faults end, a leader that transfers its leadership completes the transfer or gives it up.
 pub(super) const TRANSFER_ENDS: &str = "a transfer ends";
-/// A node that does not hear from the leader cannot depose the leader while a majority still hears
-/// from it.
+/// One node that misses the leader cannot depose it while a majority still hears from it.
 pub(super) const NOT_DEPOSED: &str = "a healthy leader is not deposed";
 /// While a leader holds a lease, no other node is elected.
 pub(super) const LEASE_EXCLUSIVE: &str = "no other leader during a lease";

@@ -13,13 +13,13 @@ use quorate_values::kv::Operation;
 
 /// Of any two replicas, one has executed a prefix of the operations that the other has executed.
 pub const AGREE: &str = "replicas execute the same operations";
-/// A primary has every operation that a replica has executed in its view or before, at the same log
-/// position (§8.1).
+/// A primary's log has every operation executed in its view or before, at the same position. See
+/// §8.1 of the paper.
 pub const SURVIVE: &str = "committed operations survive";
-/// Once faults end, no client waits any more, and all running replicas are in one view and have
-/// executed the same log. This is not required if more than f replicas have failed.
+/// Once faults end, all calls return, and all running replicas execute the same log in one view.
+/// This is not required if more than f replicas have failed.
 pub const PROGRESS: &str = "calls return and replicas catch up";
-/// Under any cut of one link or one replica, some primary stays in office, and the replicas that
+/// While one link or replica is cut off, some primary stays in office and serves. The replicas that
 /// are connected to it execute its log and get their replies. Each replica that is connected to all
 /// possible primaries then serves a new call.
 pub const SERVES: &str = "serves while a cut lasts";

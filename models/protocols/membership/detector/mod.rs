@@ -15,7 +15,7 @@ use crate::prelude::*;
 
 /// Once the detection time has passed, every live node permanently suspects a crashed node.
 const COMPLETENESS: &str = "strong completeness";
-/// A node wrongly suspects a live node only a bounded number of times: each such mistake lengthens
+/// A node wrongly suspects a live node only a bounded number of times. Each such mistake lengthens
 /// its timeout, until the timeout is long enough.
 const BOUNDED: &str = "mistakes are bounded";
 /// Once faults end, every live node comes to trust every other live node.

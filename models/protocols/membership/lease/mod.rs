@@ -37,13 +37,11 @@ const NO_INTERLEAVING: &str = "holders do not interleave";
 const ONLY_DEPOSED: &str = "only stale tokens are refused";
 /// A write is reported as written only if the resource has accepted it.
 const STORED: &str = "acknowledged writes were accepted";
-/// Once faults end, a node gets the lease if no other node asks for it, even if the previous holder
-/// has crashed.
+/// Once faults end, the only node that asks gets the lease, even if its holder has crashed.
 const PASSES_ON: &str = "a lease passes on";
 /// Once faults end, every call at a running node returns.
 const CALLS_RETURN: &str = "calls return";
-/// While a cut lasts, all calls and leases end, and a node that reaches the authority acquires the
-/// lease.
+/// While a cut lasts, all calls and leases end, and a node that reaches the authority can acquire.
 const SERVES: &str = "serves while a cut lasts";
 
 type TimedLease = Timed<Variant<Lease>, Terms>;

@@ -19,7 +19,8 @@ use crate::singleton::{SERVES, linked_workers};
 
 /// Without a fault, the lowest worker renews its first lease forever, and nobody is suspected.
 const STABLE: &str = "a healthy cluster is stable";
-/// A worker that has taken over renews its lease forever, although a lower worker is able again.
+/// A worker that has taken over keeps its lease, even when a lower worker is able again. The
+/// successor renews the lease forever.
 const KEEPS: &str = "a successor keeps the service";
 /// Under every cut, a write that waits for the resource is answered.
 const WRITE_FREED: &str = "a pending write is freed";

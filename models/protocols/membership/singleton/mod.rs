@@ -31,10 +31,10 @@ pub const NEVER_FALL: &str = "accepted tokens never decrease";
 const ASIDE: &str = "no service after stepping aside";
 /// Once the detectors see every node, the node that is first in line runs the service.
 pub const RUNS_AGAIN: &str = "the service runs again";
-/// Once the second node sees that it is alone, it runs the service, unless the first still does.
+/// A node that sees itself alone runs the service, unless the first node still does.
 const TAKES_OVER: &str = "a survivor takes over";
-/// While a cut lasts, a worker that reaches the authority and the resource runs the service, and
-/// keeps running it.
+/// While a cut lasts, a worker that reaches the authority and the resource keeps running the
+/// service.
 pub const SERVES: &str = "serves while a cut lasts";
 
 type Model = World<Variant<Singleton>, History>;

@@ -28,7 +28,7 @@ use crate::prelude::*;
 const ONE_SIDE: &str = "one side";
 /// A node that has stepped aside does not serve.
 const ASIDE: &str = "no service after stepping aside";
-/// If a cut lasts, the side that the strategy selects takes over, and all other nodes step aside.
+/// If a cut lasts, the side that the strategy selects takes over, and all others step aside.
 const STAYS_ACTIVE: &str = "a side stays active";
 /// Once all nodes reach each other, every member serves.
 const REJOIN: &str = "rejoin";

@@ -12,24 +12,25 @@ use super::Member;
 
 // The properties that the ghost checks as it observes events.
 
-/// A call returns at once, and a call to read the view returns the states that the member's events
-/// have reported.
+/// A read of the view returns the states that the member's events have reported. Every call returns
+/// at once.
 pub(super) const ANSWERS: &str = "answers match the emitted view";
-/// No member suspects another before it has asked a third member to ping the target, provided that
-/// it knows a live third member.
+/// No member suspects another before it has asked a third member to ping the target. This is
+/// required only if it knows a live third member.
 pub(super) const ASKED: &str = "indirect probes precede suspicion";
-/// Each boot and each refutation begins a new incarnation.
+/// Each boot and each refutation begins an incarnation that the member has never used before.
 pub(super) const FRESH: &str = "no two runs share an incarnation";
-/// A suspicion has fewer confirmations than there are members whose probes of the suspect failed.
-/// So no member is counted twice.
+/// No member counts twice towards the confirmation of a suspicion. A suspicion has fewer
+/// confirmations than there are members whose probes of the suspect failed.
 pub(super) const INDEPENDENT: &str = "confirmations are independent";
-/// The state that one member holds of another is only ever replaced by a greater (newer) state.
+/// A member's belief about another member is only ever replaced by a newer one. Newer means greater
+/// in the order of states.
 pub(super) const NEVER_BACK: &str = "member states never go back";
 /// A member believed dead is believed alive again only in a later incarnation.
 pub(super) const NO_REVIVAL: &str = "no revival by a stale alive";
 /// No member believes another to be in an incarnation that the other has not begun.
 pub(super) const OWNER: &str = "only its owner raises an incarnation";
-/// The state after a refutation is greater than the refuted one.
+/// A member refutes a suspicion with a state that is newer than the suspected one.
 pub(super) const REFUTES: &str = "a refutation overrides its suspicion";
 
 /// The member states that events have reported, and the properties that were violated.

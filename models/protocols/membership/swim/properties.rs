@@ -20,15 +20,16 @@ use super::{Member, Model, Setting};
 /// Once faults end, a member that crashed permanently is eventually declared dead by every other
 /// member.
 pub(super) const COMPLETENESS: &str = "strong completeness";
-/// Once faults end, every member comes to believe that each running member is alive, in that
-/// member's present incarnation.
+/// Once faults end, all members come to believe each running member alive, in its present
+/// incarnation.
 pub(super) const CONVERGE: &str = "views converge";
 /// Once faults end, a member whose direct link to another is broken reaches it through a third.
 pub(super) const RELAY: &str = "helpers relay";
-/// Once faults end, all members believe a failed member dead within [`Swim::detection_ms_max`].
+/// Once faults end, all members believe a failed member dead within the promised detection time.
+/// The time is [`Swim::detection_ms_max`].
 pub(super) const IN_TIME: &str = "failures are detected in time";
-/// While a cut lasts, members that are connected, perhaps through a third, believe each other
-/// alive, and believe the other members dead.
+/// While a cut lasts, members believe those that they can reach alive, and the others dead. Members
+/// that are connected through a third count as reaching each other.
 pub(super) const RIGHT: &str = "views are right while a cut lasts";
 /// Once faults end, no member keeps an update or a suspicion forever, even if some member stays
 /// down.

@@ -15,14 +15,14 @@ use super::history::ServerHistory;
 use super::{Member, Model, SOON, calls};
 use crate::raft::script::Op::Put;
 
-/// Under any cut of one link or one node, some leader commits its log and remains the leader. Every
+/// While one link or node is cut off, some leader commits its log and remains the leader. Every
 /// member that is connected to all possible leaders then serves a new command.
 pub(super) const SERVES: &str = "serves while a cut lasts";
-/// While one node stays dead, the other nodes serve, whatever changes and transfers the operator
-/// has requested since its death.
+/// While one node stays dead, the others serve, whatever changes and transfers the operator has
+/// requested since.
 pub(super) const STAYS_ALIVE: &str = "operators cannot stop the cluster";
-/// Under any cut of one link or one node, every member frees the state of its calls, even if it
-/// cannot reach a leader.
+/// While one link or node is cut off, every member eventually frees the state of its calls. This
+/// holds even if it cannot reach a leader.
 pub(super) const FREED: &str = "unanswered calls are freed";
 
 /// The time for which a leader must stay in office. This is three times the longest timeout that

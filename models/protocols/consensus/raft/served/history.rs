@@ -14,9 +14,10 @@ use quorate_values::keyspace::Keyspace;
 use super::super::history::{ClientHistory, History, operation_id};
 use super::Member;
 
-/// A call gets at most one answer, from the member that received the call. The reply to a change of
-/// the members comes only when the whole change is committed, and a node emits `Event::Committed`
-/// for an entry only after a leader has emitted an `Event::Decided` that covers the entry.
+/// A call is answered at most once, and a change of the members only when committed. The answer
+/// comes from the member that received the call. The whole change must be committed, and a node
+/// emits `Event::Committed` for an entry only after a leader has emitted an `Event::Decided` that
+/// covers the entry.
 pub(super) const ANSWERS: &str = "each answer is due";
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]

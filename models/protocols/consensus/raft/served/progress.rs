@@ -15,17 +15,17 @@ use super::history::ServerHistory;
 use super::properties::is_at_rest;
 use super::{Member, Model};
 
-/// If a majority of the members stay down, no member remains the leader for longer than two quorum
-/// checks. Each doubling of the timeout of its election lengthens that time.
+/// If a majority stays down, the leader steps down within two quorum checks. Each doubling of the
+/// timeout of its election lengthens that time.
 pub(super) const STEPS_DOWN: &str = "a leader without a quorum steps down";
-/// Once faults end, some leader stays in office through two quorum checks, even if one member stays
+/// Once faults end, some leader stays in office through two quorum checks, even with one member
 /// down.
 pub(super) const STAYS: &str = "a leader with a quorum stays";
-/// If a cluster is at rest and no more messages are lost, all further calls return and all members
-/// get the log, without waiting for a heartbeat or a timeout.
+/// If no message is lost, calls return and logs catch up without waiting for any timer. This is
+/// required once the cluster is at rest, and the timers are heartbeats and timeouts.
 pub(super) const PROMPT: &str = "no call waits for a timer";
-/// Once faults end, a cluster that has a leader comes to rest within a few heartbeats, and
-/// therefore before any election timer fires.
+/// Once faults end, a cluster that has a leader comes to rest within a few heartbeats. So no
+/// election timer fires before then.
 pub(super) const CATCHES_UP: &str = "followers catch up within a few heartbeats";
 
 type State<'a> = Snapshot<'a, Member, ServerHistory>;

@@ -12,11 +12,11 @@ use super::{Model, calls, changes};
 use crate::probes::{self, Probe};
 use crate::raft::script::Op::Put;
 
-/// A learner that acknowledges each write before the next one is committed can be promoted at any
-/// moment, although it never has all committed entries.
+/// A learner that acknowledges each write before the next one commits can be promoted at any
+/// moment. This holds although it never has all committed entries.
 pub(super) const KEEPS_PACE: &str = "a learner that keeps pace is promoted";
-/// A learner that has lacked a committed entry for two quorum checks is not promoted, and the
-/// operator is told why.
+/// A learner that has lacked a committed entry for two quorum checks is not promoted. The operator
+/// is told why.
 pub(super) const FALLS_BEHIND: &str = "a learner that falls behind is refused";
 
 const QUORUM_CHECK: Timer = Timer::Raft(raft::Timer::Quorum);

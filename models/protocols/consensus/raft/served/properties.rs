@@ -25,7 +25,8 @@ pub(super) const SNAPSHOTS: &str = "snapshots and members match the log";
 pub(super) const BOUNDED: &str = "memory stays within its limits";
 /// A message has no more entries, pieces and bytes than the settings allow.
 pub(super) const MESSAGES: &str = "messages stay within their limits";
-/// A call that is forwarded again, to the same leader or to the next one, gets no second log entry.
+/// A call that is forwarded again gets no second log entry. This holds at the same leader and at
+/// the next one.
 pub(super) const ONE_ENTRY: &str = "a call has one entry";
 
 /// A machine that contains a [`Server`].

@@ -16,9 +16,9 @@ use super::properties::encoded;
 use super::{Member, Model, calls};
 use crate::probes::{self, Probe, Reaction};
 
-/// The entries or the snapshot chunks that a leader has sent to a follower, and that the follower
-/// has not acknowledged, exceed the window by no more than the latest message. For a snapshot, the
-/// chunk that the follower needs next is free as well.
+/// The unacknowledged bytes sent to a follower exceed the window by at most the latest message.
+/// This holds for entries and for the chunks of a snapshot. For a snapshot, the chunk that the
+/// follower needs next is free as well.
 pub(super) const WINDOW: &str = "the window bounds the bytes in flight";
 /// After a failed election, a candidate waits at least twice as long for its votes.
 pub(super) const GROWS: &str = "election timeouts grow with failed elections";
