@@ -1,16 +1,104 @@
 //! The parts that the pictures of several protocols share. A picture is narrow, so texts are short.
 
 use std::fmt::Display;
+use std::hash::Hash;
 
 use quorate_checker::picture::{Picture, Tile};
 use quorate_checker::value::fingerprint;
-use quorate_machine::NodeSet;
+use quorate_machine::{Element, NodeSet};
 use quorate_values::bytes::Bytes;
 use quorate_values::keyspace::Keyspace;
-use quorate_values::kv::Operation;
+use quorate_values::kv::{Operation, Records};
+use quorate_values::transaction::{Action, Expiry, Step};
 
 /// The number of characters beyond which [`short`] abbreviates a text.
 const CHARACTERS_MAX: usize = 12;
+
+/// The colour of something undecided or doubtful.
+pub const YELLOW: u64 = 1;
+/// The colour of something healthy or committed.
+pub const GREEN: u64 = 2;
+/// The colour of a status that is neither good nor bad.
+pub const BLUE: u64 = 3;
+/// The colour of something dead, refused or aborted.
+pub const RED: u64 = 7;
+
+/// A colour that is the same for equal values. Different values may share one.
+pub fn colour_of(value: &(impl Hash + ?Sized)) -> u64 {
+    fingerprint(value)
+}
+
+/// Creates a picture whose caption lists the facts that are not `None`.
+pub fn with_facts(facts: impl IntoIterator<Item = Option<String>>) -> Picture {
+    let facts: Vec<String> = facts.into_iter().flatten().collect();
+    Picture::new(facts.join(", "))
+}
+
+/// A fact such as `commit 2`, or `None` if the number is 0.
+pub fn unless_zero(name: &str, number: u64) -> Option<String> {
+    (number > 0).then(|| format!("{name} {number}"))
+}
+
+/// A fact such as `votes {0,2}`, or `None` if the set is empty.
+pub fn unless_empty(name: &str, set: NodeSet) -> Option<String> {
+    (!set.is_empty()).then(|| format!("{name} {}", nodes(set)))
+}
+
+/// A tile for each client's last request, and one for the log position up to which sessions may
+/// have expired.
+pub fn sessions<R: Element + Ord>(records: &Records<u64, R>) -> Vec<Tile> {
+    let kept = records.range(..);
+    let kept = kept.map(|(client, record)| format!("c{client}#{}", record.serial));
+    let expired = (records.forgotten() > 0).then(|| format!("expired≤{}", records.forgotten()));
+    let texts = kept.chain(expired);
+    texts.map(|text| Tile::new(text).settled(true)).collect()
+}
+
+/// A tile for each watched key, with its stamp. A keyspace cannot list these keys, so only those of
+/// one letter are looked up: the worlds watch no others.
+pub fn watches(keyspace: &Keyspace) -> Vec<Tile> {
+    let tile = |letter: char| {
+        let stamp = keyspace.stamp(&Bytes::from(letter.to_string().as_str()))?;
+        Some(
+            Tile::new(letter)
+                .note(format!("stamp{stamp}"))
+                .colour(stamp),
+        )
+    };
+    ('a'..='z').filter_map(tile).collect()
+}
+
+/// A step of a transaction, in the notation of [`operation`] where that has one.
+fn step((key, action): &Step) -> String {
+    let key = key.escape_ascii().to_string();
+    let verb = match action {
+        Action::Get | Action::Length | Action::TimeToLive | Action::Deadline => {
+            return format!("{key}?");
+        }
+        Action::Set { value, expiry, .. } => {
+            let text = assignment(&key, Some(&value.escape_ascii().to_string()));
+            return match expiry {
+                Expiry::Never | Expiry::Keep => text,
+                Expiry::At(time) => format!("{text}/until{time}"),
+                Expiry::In(ms) | Expiry::Extend(ms) | Expiry::Renew(ms) => {
+                    format!("{text}/ttl{ms}")
+                }
+            };
+        }
+        Action::Delete(_) => return assignment(&key, None),
+        Action::Increment(by) => return short(&format!("{key}{by:+}")),
+        Action::Expire(..) => "expire",
+        Action::Append(_) => "append",
+        Action::Watch => "watch",
+        Action::Unchanged(_) => "check",
+        Action::Scan(..) => "scan",
+        Action::Count => "count",
+        Action::Flush => "flush",
+        Action::Sweep => "sweep",
+        Action::SetQuota(_) => "quota",
+    };
+    short(&format!("{verb}:{key}"))
+}
 
 /// Abbreviates a long text to its beginning and a hash, so that long texts with the same beginning
 /// still look different.
@@ -33,15 +121,27 @@ pub fn nodes(set: NodeSet) -> String {
     format!("{{{}}}", list(set.iter().map(|node| node.0)))
 }
 
-/// A key with its value, such as `x=A`. A missing value is `∅`.
+/// A key with its value, such as `x=A`. A missing value is `∅`, and a space is `_`.
 pub fn assignment(key: &str, value: Option<&str>) -> String {
-    short(&format!("{key}={}", value.unwrap_or("∅")))
+    short(&format!("{key}={}", value.unwrap_or("∅")).replace(' ', "_"))
 }
 
 /// An operation in a few characters: `x?` reads, `x=A` writes, `x=∅` deletes, `x=A→B` compares and
-/// swaps, and `x+1` increments.
+/// swaps, and `x+1` increments. A batch ends with its time, as in `x+1@20`, unless that is 0. A
+/// question mark follows a time that no other clock has confirmed.
 pub fn operation(operation: &Operation) -> String {
-    short(&match operation.single().as_ref().unwrap_or(operation) {
+    let time = match operation {
+        Operation::Batch(batch) if !batch.is_time_trusted => format!("@{}?", batch.now),
+        Operation::Batch(batch) if batch.now > 0 => format!("@{}", batch.now),
+        Operation::Batch(_)
+        | Operation::Get { .. }
+        | Operation::Put { .. }
+        | Operation::Exchange { .. }
+        | Operation::Delete { .. }
+        | Operation::CompareAndSwap { .. }
+        | Operation::Increment { .. } => String::new(),
+    };
+    let text = match operation.single().as_ref().unwrap_or(operation) {
         Operation::Get { key } => format!("{key}?"),
         Operation::Put { key, value }
         | Operation::Exchange {
@@ -54,9 +154,10 @@ pub fn operation(operation: &Operation) -> String {
         Operation::Increment { key, by } => format!("{key}{by:+}"),
         Operation::Batch(batch) => {
             let steps = batch.transactions.iter().flat_map(|steps| steps.iter());
-            list(steps.map(|(key, action)| format!("{} {action:?}", key.escape_ascii())))
+            return list(steps.map(step)) + time.as_str();
         }
-    })
+    };
+    short(&text) + time.as_str()
 }
 
 /// A settled tile for each key and its value.
@@ -66,9 +167,15 @@ pub fn values<K: AsRef<[u8]>>(entries: impl IntoIterator<Item = (K, K)>) -> Vec<
     entries.into_iter().map(tile).collect()
 }
 
-/// The [`values`] of a keyspace.
+/// The [`values`] of a keyspace, each with its deadline if it has one.
 pub fn keyspace(keyspace: &Keyspace) -> Vec<Tile> {
-    values(keyspace.entries(&Bytes::from("")))
+    let entries: Vec<(Bytes, Bytes)> = keyspace.entries(&Bytes::from("")).collect();
+    let tiles = values(entries.iter().cloned()).into_iter().zip(&entries);
+    let tiles = tiles.map(|(tile, (key, _))| match keyspace.deadline(key) {
+        Some(deadline) => tile.note(format!("until{deadline}")),
+        None => tile,
+    });
+    tiles.collect()
 }
 
 /// Adds a row to `picture`, unless the row has no tiles.

@@ -6,6 +6,7 @@
 use quorate_clients::backoff::{Backoff, Call, Event, Timer};
 
 mod bugs;
+mod picture;
 
 use bugs::Bug;
 
@@ -98,7 +99,9 @@ fn world(name: &str, clients: usize, make: Make<'_, Backoff>) -> Model {
         })
     });
     let contacts = nodes.iter().filter(|node| *node != SERVER).collect();
-    let mut world = World::new(name, machines.collect(), History::default()).contacts(contacts);
+    let mut world = World::new(name, machines.collect(), History::default())
+        .picture(picture::draw)
+        .contacts(contacts);
     for call_id in (0..).take(clients) {
         world = world.client([Call { call_id }]);
     }

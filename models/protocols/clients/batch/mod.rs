@@ -8,6 +8,7 @@ use quorate_clients::batch::{Batch, Call, Event, Message};
 
 mod bugs;
 mod history;
+mod picture;
 mod served;
 mod simulation;
 
@@ -83,7 +84,9 @@ fn world_of(name: &str, machines: Vec<Variant<Batch>>, batchers: usize, scripts:
     let fitting = items
         .filter(|item| item.len() <= settings.bytes_max as usize)
         .count();
-    let mut world = World::new(name, machines, History::new(settings)).contacts(batchers);
+    let mut world = World::new(name, machines, History::new(settings))
+        .picture(picture::draw)
+        .contacts(batchers);
     let mut call_ids = 0..;
     for values in scripts {
         let calls = values.iter().zip(&mut call_ids);

@@ -9,6 +9,7 @@ use quorate_clients::cache::{Cache, Call, Event, Fallback, Message, Need, Reques
 
 mod bugs;
 mod history;
+mod picture;
 mod served;
 mod simulation;
 
@@ -111,7 +112,9 @@ fn world(name: &str, caches: usize, scripts: Scripts, make: Make<'_, Cache>) -> 
 fn world_of(name: &str, machines: Vec<Variant<Cache>>, scripts: Scripts) -> Model {
     let settings = machines[0].machine().clone();
     let caches = settings.caches;
-    let mut world = World::new(name, machines, History::new(settings)).contacts(caches);
+    let mut world = World::new(name, machines, History::new(settings))
+        .picture(picture::draw)
+        .contacts(caches);
     let mut call_ids = 0..;
     for script in scripts {
         let calls = script.iter().zip(&mut call_ids);

@@ -12,6 +12,7 @@ use quorate_clients::service::{
 
 mod bugs;
 mod history;
+mod picture;
 
 use bugs::Bug;
 use history::{Breaker, History, Reached};
@@ -207,7 +208,9 @@ fn world(name: &str, setup: Setup, scripts: Scripts, make: Make<'_, Service>) ->
     let nodes = NodeSet::first(1 + setup.callers);
     let machines = nodes.iter().map(|me| make(setup.machine(me)));
     let callers = nodes.iter().filter(|node| *node != SERVER).collect();
-    let mut world = World::new(name, machines.collect(), History::new(setup)).contacts(callers);
+    let mut world = World::new(name, machines.collect(), History::new(setup))
+        .picture(picture::draw)
+        .contacts(callers);
     let mut call_ids = 0..;
     for script in scripts {
         let calls = script.iter().zip(&mut call_ids);

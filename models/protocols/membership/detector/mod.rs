@@ -6,6 +6,7 @@ use quorate_membership::detector::Detector;
 mod bugs;
 mod history;
 mod partially_synchronous;
+mod picture;
 
 use bugs::Bug;
 use history::History;
@@ -123,6 +124,7 @@ fn world(name: &str, setting: Setting, make: Make<'_, Detector>) -> Model {
         },
     };
     let mut world = World::new(name, vec![cluster], History::new(setting))
+        .picture(picture::draw)
         .simulates(&format!(
             "{} members with a common clock, where no message is lost \
              (longest delay in ticks: {}, permanent crashes: {})",

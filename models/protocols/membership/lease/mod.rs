@@ -13,6 +13,7 @@ use quorate_membership::lease::{Call, Event, Lease, Timer};
 
 mod bugs;
 mod history;
+pub(crate) mod picture;
 mod script;
 mod simulation;
 
@@ -167,6 +168,7 @@ fn with_successor(
     let nodes = NodeSet::first(HOLDERS + 1 + usize::from(bounds.has(Write)));
     let machines = nodes.iter().map(node).collect();
     let mut world = World::new(name, machines, History::new(bounds.drift, successor))
+        .picture(picture::draw)
         .contacts(holders)
         .crashes(nodes, bounds.crashes);
     for (client, ops) in bounds.clients.iter().enumerate() {

@@ -27,6 +27,7 @@ use quorate_values::group::Group;
 use crate::singleton::{History as ServiceHistory, NEVER_FALL, ONE_WRITER, RUNS_AGAIN};
 
 mod bugs;
+mod picture;
 mod served;
 mod simulation;
 
@@ -266,6 +267,7 @@ fn without_properties(name: &str, bounds: Bounds, make: Make<'_, Membership>) ->
     let nodes = NodeSet::first(workers + 2);
     let machines = nodes.iter().map(node).collect();
     let mut world = World::new(name, machines, History::default())
+        .picture(picture::draw)
         .contacts(NodeSet::first(workers))
         .never(INQUIRE)
         .crashes(bounds.can_crash, u32::from(!bounds.can_crash.is_empty()));

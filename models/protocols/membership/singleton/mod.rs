@@ -16,6 +16,7 @@ use quorate_values::group::Group;
 
 mod bugs;
 mod history;
+pub(crate) mod picture;
 
 use bugs::Bug;
 pub use history::History;
@@ -110,6 +111,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
     let nodes = NodeSet::first(WORKERS + 2);
     let machines = |requests| nodes.iter().map(|me| node(me, requests)).collect();
     let mut world = World::new(name, machines(1), History::default())
+        .picture(picture::draw)
         .quiet_suffix_machines(machines(REQUESTS_UNBOUNDED))
         .bounded_by("a node acquires or renews the lease only once after each decision")
         .contacts(workers)
@@ -216,6 +218,7 @@ fn lasting_cuts(name: &str, make: Make<'_, Singleton>) -> Model {
         move |event: &Event| *event == Event::Lease(lease::Event::Done { call_id, outcome });
     let within = Duration::from_millis(3_200);
     World::new(name, machines, History::default())
+        .picture(picture::draw)
         .client_at(NodeId(0), [sees(&[0, 1])])
         .client_at(NodeId(1), [sees(&[0, 1])])
         .begins_after(

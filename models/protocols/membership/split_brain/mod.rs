@@ -15,6 +15,7 @@ use quorate_membership::split_brain::{
 mod bugs;
 pub mod comparison;
 mod history;
+mod picture;
 mod synchronous;
 pub mod views;
 
@@ -161,6 +162,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
         model: model.clone(),
     };
     let world = World::new(name, vec![machine], History::default())
+        .picture(picture::draw)
         .simulates(&simulated)
         .always(observed(ONE_SIDE), |seen| seen.ghost.has_one_side())
         .always(observed(ASIDE), |seen| !seen.ghost.aside_serves)

@@ -91,7 +91,7 @@ pub(super) struct Cluster {
 }
 
 /// Replaces the ids of nodes in a text by letters.
-fn with_letters(text: String) -> String {
+pub(super) fn with_letters(text: String) -> String {
     let letters = (0..).zip(["A", "B", "C", "D", "E"]);
     letters.fold(text, |text, (id, letter)| {
         text.replace(&NodeId(id).to_string(), letter)

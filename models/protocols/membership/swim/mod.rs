@@ -16,6 +16,7 @@ mod bounds;
 mod bugs;
 mod history;
 mod obsolete;
+pub(crate) mod picture;
 mod properties;
 mod served;
 mod simulation;
@@ -174,6 +175,7 @@ fn world(name: &str, setting: Setting, make: Make<'_, Swim>) -> Model {
     );
     let crashes = u32::from(!setting.can_crash.is_empty());
     let world = World::new(name, machines, history)
+        .picture(picture::draw)
         .crashes(setting.can_crash, crashes)
         .never(kind!(fire Timer::Inquire));
     with_properties(world, setting, make)

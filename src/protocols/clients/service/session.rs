@@ -114,6 +114,14 @@ impl<O: Element + Ord, R: Element + Ord> Sessions<O, R> {
             .get(&request_id.serial)
     }
 
+    /// All recorded requests, each with its operation and its result.
+    pub fn results(&self) -> impl Iterator<Item = (RequestId, &(O, R))> {
+        self.clients.iter().flat_map(|(&client, records)| {
+            let done = records.done.iter();
+            done.map(move |(&serial, record)| (RequestId { client, serial }, record))
+        })
+    }
+
     /// True if the request has been executed, or is too old to be executed.
     pub fn knows(&self, request_id: RequestId) -> bool {
         self.clients.get(&request_id.client).is_some_and(|records| {
