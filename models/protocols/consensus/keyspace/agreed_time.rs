@@ -13,7 +13,7 @@ use quorate_values::kv::{Operation, RequestId};
 use quorate_values::transaction::{Action, Batch, Condition, Expiry};
 use quorate_values::wall_clock::Comparison;
 
-use crate::pbft::Symbolic;
+use crate::pbft::{Symbolic, picture};
 use crate::prelude::*;
 
 /// No correct replica executes a request whose time is far enough ahead to expire a live key.
@@ -140,6 +140,7 @@ fn world(faulty: NodeId, others: Host) -> Model {
     };
     let correct = sizes.replicas.difference(faulty.into());
     World::new("", sizes.replicas.iter().map(replica).collect(), NoGhost)
+        .picture(picture::draw)
         .client_at(faulty, [write(1, REAL_TIME + TOLERANCE)])
         .client_at(faulty, [write(2, DEADLINE + 1)])
         .always(NO_FUTURE, move |it| {

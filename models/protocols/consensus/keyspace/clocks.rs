@@ -5,6 +5,8 @@
 //! here show that a clock beyond the bound is not used. All members are alike, so only n0 sends
 //! probes.
 
+use quorate_checker::picture::{Drawn, Picture};
+use quorate_common_models::picture::{unless_empty, with_facts};
 use quorate_machine::Never;
 use quorate_values::wall_clock::{Comparison, Message, Witnesses};
 
@@ -175,6 +177,27 @@ impl Modification<Member> for Bug {
     }
 }
 
+/// Draws a member's clock by its error, and the time that the member would put into the log.
+fn draw(node: &Drawn<'_, Variant<Member>>) -> Picture {
+    let Some(memory) = node.volatile else {
+        return Picture::default();
+    };
+    let error = |time: u64| match time.abs_diff(REAL_TIME) {
+        0 => "right".to_owned(),
+        error if time < REAL_TIME => format!("{error}ms behind"),
+        error => format!("{error}ms ahead"),
+    };
+    let witnesses = node.machine.machine().witnesses;
+    let comparison = &memory.comparison;
+    let agreeing = comparison.agreeing(memory.clock, memory.uptime, witnesses);
+    let stamp = memory.stamp.map(|time| format!("stamps {}", error(time)));
+    with_facts([
+        Some(format!("clock {}", error(memory.clock))),
+        unless_empty("agrees with", agreeing),
+        (node.id == OBSERVED).then(|| stamp.unwrap_or_else(|| "stamps nothing".to_owned())),
+    ])
+}
+
 type Model = World<Variant<Member>, WrongClocks>;
 
 /// The time within which n0 has compared its clock once faults end.
@@ -188,6 +211,7 @@ fn members(count: usize, rounds: u64) -> Model {
         Variant::correct(Member { me, witnesses })
     };
     World::new("", all.iter().map(member).collect(), WrongClocks::default())
+        .picture(draw)
         .timers_fire_if(
             &format!("n0 sends {rounds} rounds of probes"),
             move |state, _| state.volatile.uptime < rounds,

@@ -5,6 +5,10 @@
 //! of its steps, and its clock may be set right at any later time. n1 and n2 have right clocks.
 
 use quorate_checker::ghost::NoGhost;
+use quorate_checker::picture::{Drawn, Picture, Tile};
+use quorate_common_models::picture::{
+    RED, keyspace, operation, row_if_any, unless_empty, unless_zero, with_facts,
+};
 use quorate_machine::Never;
 use quorate_values::bytes::Bytes;
 use quorate_values::keyspace::Keyspace;
@@ -212,6 +216,28 @@ impl Modification<Member> for Bug {
     }
 }
 
+/// Draws a member's clock beside the real time, and the fate of its commands.
+fn draw(node: &Drawn<'_, Variant<Member>>) -> Picture {
+    let Some(memory) = node.volatile else {
+        return Picture::default();
+    };
+    let witnesses = node.machine.machine().witnesses;
+    let agreeing = memory.comparison.agreeing(memory.clock, 0, witnesses);
+    let picture = with_facts([
+        Some(format!("clock {}", memory.clock)),
+        Some(format!("real time {}", memory.real_time)),
+        unless_zero("probe", memory.comparison.round()),
+        unless_empty("agrees with", agreeing),
+    ]);
+    let held = memory.held.iter();
+    let held = held.map(|(_, batch)| Tile::new(operation(&Operation::Batch(batch.clone()))));
+    let refused = memory.refused.iter();
+    let refused = refused.map(|key| Tile::new(key.escape_ascii()).colour(RED));
+    let picture = row_if_any(picture, "waiting", held);
+    let picture = row_if_any(picture, "refused", refused);
+    row_if_any(picture, "values", keyspace(&memory.keyspace))
+}
+
 fn frozen() -> World<Variant<Member>, NoGhost> {
     let all = NodeSet::first(3);
     let member = |me: NodeId| {
@@ -220,6 +246,7 @@ fn frozen() -> World<Variant<Member>, NoGhost> {
         Variant::correct(Member { me, witnesses })
     };
     World::new("", all.iter().map(member).collect(), NoGhost)
+        .picture(draw)
         .client_at(FROZEN, [Call::Freeze, Call::SetClock])
         .client_at(FROZEN, [Call::Lock, Call::Increment])
         .timers_fire_if(

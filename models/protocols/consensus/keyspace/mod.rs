@@ -39,6 +39,7 @@ use quorate_values::kv::{Operation, RequestId};
 use quorate_values::transaction::{Action, Batch, Condition, Expiry};
 
 use crate::pbft::Symbolic;
+use crate::raft::picture::of_server;
 use bugs::Bug;
 pub use bugs::TrustsEveryStamp;
 use history::{
@@ -353,7 +354,8 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
         raft_call,
         members - all.majority(),
         Duration::from_secs(2),
-    );
+    )
+    .picture(|node| of_server(node.durable, node.volatile));
     // These kinds of steps never change the state in a cluster of two. `deliver Vote` is not among
     // them, because a late vote, like any message, makes the leader write its log to disk.
     let elections = [
@@ -467,6 +469,7 @@ fn pbft() -> Model<Pbft<Symbolic>> {
         0,
         Duration::from_secs(10),
     )
+    .picture(crate::pbft::picture::draw)
     .timers_fire_if("no timer fires", |_, _| false)
     .never(kind!(fire pbft::Timer::Resend))
     .never(kind!(fire pbft::Timer::Retry))

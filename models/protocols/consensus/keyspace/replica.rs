@@ -11,7 +11,9 @@
 use std::sync::Arc;
 
 use quorate_checker::histories::Specification as _;
+use quorate_checker::picture::{Drawn, Picture};
 use quorate_checker::state::Snapshot;
+use quorate_common_models::picture::{keyspace, row_if_any, sessions, values, watches};
 use quorate_consensus::raft::{self, Application, Index, KeyValues, Store};
 use quorate_machine::Never;
 use quorate_values::bytes::Bytes;
@@ -400,6 +402,20 @@ impl Ghost<Variant<Replica>> for Twin {
     }
 }
 
+/// Draws the replica's contents, and the number of rows in which it stores its keys.
+fn draw(node: &Drawn<'_, Variant<Replica>>) -> Picture {
+    let Some(memory) = node.volatile else {
+        return Picture::default().of_kind("replica");
+    };
+    let keys = &memory.store.values;
+    let picture = Picture::new(format!("stored rows {}", keys.rows().len()))
+        .of_kind("replica")
+        .row("values", keyspace(keys));
+    let picture = row_if_any(picture, "watched", watches(keys));
+    let picture = row_if_any(picture, "sessions", sessions(&memory.store.sessions));
+    row_if_any(picture, "strings", values(&memory.strings))
+}
+
 pub(super) type Model = World<Variant<Replica>, Twin>;
 
 fn has_contents(world: &Snapshot<'_, Variant<Replica>, Twin>) -> bool {
@@ -429,6 +445,7 @@ fn without_properties(
         commands.len()
     );
     let world = World::new("", vec![Variant::correct(replica); 2], twin)
+        .picture(draw)
         .byzantine_any_of(NodeId(1), commands)
         .contacts(NodeSet::first(1))
         .bounded_by(&words);

@@ -9,6 +9,7 @@ use quorate_values::transaction::{Action, Batch, Condition, Expiry, Step};
 use super::commands::{on, set};
 use super::{Model, PREFIX, raft, raft_call, world};
 use crate::prelude::*;
+use crate::raft::picture::of_server;
 
 /// A batch of one transaction at the time `now`. The batch goes through the log if it writes.
 fn at(now: u64, steps: &[Step]) -> Operation {
@@ -65,7 +66,8 @@ pub(super) fn snapshots() -> Model<Server> {
         ),
         at(9, &[on("x", Action::Increment(1)), on("", Action::Count)]),
     ];
-    let world = world(vec![member], &[], raft_call, 0, Duration::from_secs(2));
+    let world = world(vec![member], &[], raft_call, 0, Duration::from_secs(2))
+        .picture(|node| of_server(node.durable, node.volatile));
     let world = with_client(world, 0, script);
     let delete = at(4, &[on("x", Action::Delete(Condition::Expiring))]);
     with_client(world, 0, vec![delete])

@@ -77,7 +77,7 @@ pub(super) fn clients(name: &str, cluster: &Cluster, scripts: &[Script]) -> Mode
     let contacts: NodeSet = nodes().map(|(node, _)| node).collect();
     let machines = cluster.machines(Scope::Whole, contacts);
     let mut world = World::new(name, machines, Clients::default())
-        .picture(picture::draw)
+        .picture(picture::draw_with_request_ids)
         .contacts(contacts);
     for (node, script) in nodes() {
         let calls = calls(&cluster, node, node.0 - first, script, &mut forger);

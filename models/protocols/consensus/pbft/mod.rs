@@ -42,7 +42,7 @@ mod clients;
 mod forgeries;
 mod history;
 mod obsolete;
-mod picture;
+pub(crate) mod picture;
 mod properties;
 mod reads;
 mod replies;

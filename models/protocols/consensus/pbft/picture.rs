@@ -1,64 +1,143 @@
-//! Draws a node of PBFT: the batch and the phase in each slot of its view, the certificates that it
-//! keeps from earlier views, and the calls that wait at it. A batch has the colour of its digest.
+//! Draws a node of PBFT: the batch and the phase in each slot of its view, the votes that it has
+//! gathered, the certificates that it keeps from earlier views, and the calls that wait at it. A
+//! batch has the colour of its digest, and `#1` is a sequence number.
 
 use std::collections::BTreeMap;
 
 use quorate_checker::picture::{Drawn, Picture, Tile};
+use quorate_checker::value::fingerprint;
 use quorate_checker::variant::Variant;
-use quorate_common_models::picture::{keyspace, list, operation, row_if_any};
-use quorate_consensus::pbft::{
-    Batch, Digest, Durable, Keys, Request, Sequence, Signed, Stage, ViewStatus,
+use quorate_common_models::picture::{
+    keyspace, list, nodes, operation, row_if_any, unless_zero, watches, with_facts,
 };
+use quorate_consensus::pbft::{
+    Batch, Digest, Durable, Keys, Request, Sequence, Signed, Stage, ViewStatus, Volatile, Votes,
+};
+use quorate_machine::NodeSet;
 
 use super::Replica;
 
 /// The last sequence number up to which slots line up. A Byzantine primary may use any number.
 const ALIGNED_MAX: u64 = 8;
 
-pub(super) fn draw(node: &Drawn<'_, Variant<Replica>>) -> Picture {
-    let replica = node.machine.machine();
+/// A function that gives the text of a request.
+type Naming = fn(&Signed<Request>) -> String;
+
+/// The picture of a node, in which a request shows only its operation.
+pub(crate) fn draw(node: &Drawn<'_, Variant<Replica>>) -> Picture {
+    of_node(node, |request| operation(&request.value.operation))
+}
+
+/// The picture of a node in a world about clients. A request shows its signer and its id too, as in
+/// `n4c0#1:x=A`.
+pub(super) fn draw_with_request_ids(node: &Drawn<'_, Variant<Replica>>) -> Picture {
+    of_node(node, |request| {
+        let id = request.value.request_id;
+        let text = operation(&request.value.operation);
+        format!("{}c{}#{}:{text}", request.by, id.client, id.serial)
+    })
+}
+
+fn of_node(node: &Drawn<'_, Variant<Replica>>, name: Naming) -> Picture {
     let waiting = node.volatile.into_iter().flat_map(|it| it.waiting.values());
     let calls = waiting.map(|call| {
-        let answers = call.answers.len() + call.readings.len();
-        Tile::new(request(&call.request)).note(format!("answers: {answers}"))
+        let answered: NodeSet = call
+            .answers
+            .keys()
+            .chain(call.readings.keys())
+            .copied()
+            .collect();
+        let tile = Tile::new(name(&call.request));
+        if answered.is_empty() {
+            return tile;
+        }
+        tile.note(format!("answers{}", nodes(answered)))
     });
-    let picture = if replica.sizes.replicas.contains(node.id) {
-        of_replica(replica, node.durable)
+    let picture = if node.machine.machine().sizes.replicas.contains(node.id) {
+        of_replica(node, name).of_kind("replica")
     } else {
-        Picture::new("client")
+        Picture::default().of_kind("client")
     };
     row_if_any(picture, "calls", calls)
 }
 
-fn of_replica(replica: &Replica, durable: &Durable) -> Picture {
-    let view = durable.view;
-    let role = match durable.status {
-        ViewStatus::Changing => "changing to",
-        ViewStatus::Active if replica.sizes.primary(view) == replica.me => "primary of",
-        ViewStatus::Active => "backup in",
-    };
+fn of_replica(node: &Drawn<'_, Variant<Replica>>, name: Naming) -> Picture {
+    let replica = node.machine.machine();
+    let durable = node.durable;
     let slots = durable.slots.iter().map(|(sequence, slot)| {
         let phase = match slot.stage {
             Stage::PrePrepared => "pre-prepared",
             Stage::Prepared => "prepared",
             Stage::Committed => "committed",
         };
-        let tile = batch(replica, durable, slot.digest).note(phase);
+        let tile = batch(replica, durable, slot.digest, name).note(phase);
         (*sequence, tile.settled(slot.stage == Stage::Committed))
     });
     let certified = durable.certificates.values().map(|it| it.assignment);
-    let earlier = certified.filter(|it| it.view != view).map(|it| {
-        let tile = batch(replica, durable, it.digest);
-        (it.sequence, tile.note(format!("in {:?}", it.view)))
+    let earlier = certified.filter(|it| it.view != durable.view).map(|it| {
+        let tile = batch(replica, durable, it.digest, name);
+        (it.sequence, tile.note(format!("view{}", it.view.0)))
     });
     let earlier: BTreeMap<Sequence, Tile> = earlier.collect();
-    let executed = durable.service.executed.0;
-    let mut picture = Picture::new(format!("{role} {view:?}, executed {executed}"))
-        .row("slots", aligned(slots.collect(), durable.low()));
+    let mut picture = with_facts(facts(node)).row("slots", aligned(slots.collect(), durable.low()));
     if !earlier.is_empty() {
-        picture = picture.row("prepared", aligned(earlier, durable.low()));
+        picture = picture.row("certificates", aligned(earlier, durable.low()));
     }
-    row_if_any(picture, "values", keyspace(&durable.service.values))
+    if let Some(memory) = node.volatile {
+        picture = with_votes(picture, memory);
+        let pending = memory.pending.values().map(|it| Tile::new(name(it)));
+        picture = row_if_any(picture, "pending", pending);
+    }
+    let picture = row_if_any(picture, "values", keyspace(&durable.service.values));
+    row_if_any(picture, "watched", watches(&durable.service.values))
+}
+
+fn facts(node: &Drawn<'_, Variant<Replica>>) -> [Option<String>; 7] {
+    let durable = node.durable;
+    let is_primary = node.machine.machine().sizes.primary(durable.view) == node.id;
+    let role = match durable.status {
+        ViewStatus::Changing => "changing view",
+        ViewStatus::Active if is_primary => "primary",
+        ViewStatus::Active => "backup",
+    };
+    let fetching = node.volatile.and_then(|it| it.fetching.as_ref());
+    let loans = node
+        .volatile
+        .map(|it| &it.loans)
+        .filter(|it| !it.is_empty());
+    let failed_views = node.volatile.map_or(0, |it| it.failed_views);
+    [
+        Some(role.to_owned()),
+        Some(format!("view {}", durable.view.0)),
+        unless_zero("executed", durable.service.executed.0),
+        unless_zero("stable checkpoint", durable.low().0),
+        unless_zero("failed views", failed_views.into()),
+        fetching.map(|it| format!("fetching state {}", it.stable.checkpoint.sequence.0)),
+        loans.map(|it| format!("state to {}", list(it.keys()))),
+    ]
+}
+
+/// Adds a row for each kind of vote that the replica is gathering.
+fn with_votes(picture: Picture, memory: &Volatile) -> Picture {
+    let tile = |sequence: &Sequence, voters: NodeSet| {
+        (!voters.is_empty()).then(|| Tile::new(format!("#{}:{}", sequence.0, nodes(voters))))
+    };
+    let gathered = |voters: fn(&Votes) -> NodeSet| -> Vec<Tile> {
+        let votes = memory.votes.iter();
+        let tiles = votes.filter_map(|(sequence, votes)| tile(sequence, voters(votes)));
+        tiles.collect()
+    };
+    let prepares = gathered(|votes| votes.prepares.keys().copied().collect());
+    let commits = gathered(|votes| votes.commits);
+    let checkpoints = memory.checkpoints.iter();
+    let checkpoints =
+        checkpoints.filter_map(|(sequence, by)| tile(sequence, by.keys().copied().collect()));
+    let changes = memory.view_changes.iter();
+    let changes = changes.map(|(by, it)| Tile::new(format!("{by}→view{}", it.value.view.0)));
+    let picture = row_if_any(picture, "prepares", prepares);
+    let picture = row_if_any(picture, "commits", commits);
+    let picture = row_if_any(picture, "checkpoints", checkpoints);
+    row_if_any(picture, "view-changes", changes)
 }
 
 /// Puts each tile at the position of its sequence number, and fills the gaps. `stable` is the last
@@ -68,25 +147,20 @@ fn aligned(mut tiles: BTreeMap<Sequence, Tile>, stable: Sequence) -> Vec<Tile> {
     let last = tiles.keys().copied().fold(stable, Sequence::max);
     let near = (1..=last.0.min(ALIGNED_MAX)).map(|number| match tiles.remove(&Sequence(number)) {
         Some(tile) => tile,
-        None if number <= stable.0 => Tile::new("…").note("checkpoint").settled(true),
+        None if number <= stable.0 => Tile::new("compacted").settled(true),
         None => Tile::new("–"),
     });
-    let numbered = |(sequence, tile)| [Tile::new(format!("{sequence:?}:")), tile];
+    let numbered = |(sequence, tile): (Sequence, _)| [Tile::new(format!("#{}:", sequence.0)), tile];
     near.chain(far.into_iter().flat_map(numbered)).collect()
 }
 
-/// The requests that a digest stands for, or the digest itself if the replica lacks them.
-fn batch(replica: &Replica, durable: &Durable, digest: Digest) -> Tile {
+/// The requests that a digest stands for. If the replica lacks them, two hexadecimal digits tell
+/// different digests apart.
+fn batch(replica: &Replica, durable: &Durable, digest: Digest, name: Naming) -> Tile {
     let text = match durable.batches.get(&digest) {
-        Some((_, batch)) => list(batch.0.iter().map(request)),
-        None if digest == replica.keys.digest(&Batch::default()) => "null".to_owned(),
-        None => format!("{digest:?}"),
+        _ if digest == replica.keys.digest(&Batch::default()) => "null".to_owned(),
+        Some((_, batch)) => list(batch.0.iter().map(name)),
+        None => format!("missing:{:02x}", fingerprint(&digest) & 0xff),
     };
     Tile::new(text).colour(digest.0.into_iter().map(u64::from).sum())
-}
-
-/// A request with its signer and its id, such as `x=A n4c0#1`.
-fn request(request: &Signed<Request>) -> String {
-    let text = operation(&request.value.operation);
-    format!("{text} {}{:?}", request.by, request.value.request_id)
 }

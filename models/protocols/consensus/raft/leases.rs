@@ -27,7 +27,7 @@ use quorate_consensus::raft::{
 use quorate_machine::{Machine, NodeId, NodeSet, State};
 
 use super::abstraction::{Voters, refinement};
-use super::picture::of_member;
+use super::picture::of_timed_member;
 use super::properties::{ELECTION_SAFETY, LEASE_EXCLUSIVE, LINEARIZABLE, a_leader_committed};
 use super::{Cluster, Member, NO_OPS, Terms, calls, is_new_reply, recovering};
 use crate::prelude::with;
@@ -287,7 +287,7 @@ fn leased(name: &str, bounds: Bounds, make: Make<'_, Raft>) -> Model {
     let members = LEASED.nodes().iter().map(member);
     let follower = NodeSet::from_iter([NodeId(1)]);
     let mut world = World::new(name, members.collect(), LeaseHistory::new(bounds.drift))
-        .picture(|node| of_member(node.durable, node.volatile.map(|it| &it.volatile)))
+        .picture(|node| of_timed_member(node.durable, node.volatile))
         .refines(refinement::<Raft>(Voters::Fixed))
         .crashes(follower, bounds.crashes)
         .begins_after(&words, &[&BEGINNING[..], more].concat())

@@ -33,7 +33,7 @@ mod healthy_leader;
 mod history;
 mod leases;
 mod members;
-mod picture;
+pub(crate) mod picture;
 mod pipelining;
 mod properties;
 mod request_ids;
@@ -272,8 +272,14 @@ fn world<G: Ghost<Member> + AsRef<History> + Default>(
     make: Make<'_, Raft>,
 ) -> Model<G> {
     let first = NodeSet::first(cluster.members);
+    let mut operations = clients.iter().copied().flatten();
+    let draw = if operations.any(|it| matches!(it, Retry | ReuseRequestId | Since(_) | Increment)) {
+        picture::of_member_with_sessions
+    } else {
+        picture::of_member
+    };
     let world = World::new(name, cluster.machines(make), G::default())
-        .picture(|node| picture::of_member(node.durable, node.volatile));
+        .picture(move |node| draw(node.durable, node.volatile));
     let world = if cluster.changes == MemberChanges::Never {
         recovering(
             world.refines(refinement::<Raft>(Voters::Fixed)),

@@ -2,6 +2,7 @@
 
 mod bugs;
 pub mod model;
+mod picture;
 
 use quorate_checker::calls::{LINEARIZABLE, RETURNS, RETURNS_ONCE};
 use quorate_checker::check::{Check, SoundnessCheck, Suite};

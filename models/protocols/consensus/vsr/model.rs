@@ -11,6 +11,8 @@ use quorate_consensus::vsr::{Message, Request, Timeouts, Timer, ViewChanges, Vol
 use quorate_machine::protocol::Member;
 use quorate_values::kv::Operation;
 
+use super::picture;
+
 /// Of any two replicas, one has executed a prefix of the operations that the other has executed.
 pub const AGREE: &str = "replicas execute the same operations";
 /// A primary's log has every operation executed in its view or before, at the same position. See
@@ -75,7 +77,7 @@ impl Bounds {
             view_changes: self.view_changes,
             timeouts: Timeouts::DEFAULT,
         };
-        let mut world = World::of(name, self.replicas, vsr);
+        let mut world = World::of(name, self.replicas, vsr).picture(picture::draw);
         for &(node, calls) in self.clients {
             // The reply to an increment reveals whether an earlier operation was lost or repeated.
             let key = "x".into();

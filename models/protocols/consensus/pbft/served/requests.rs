@@ -163,7 +163,7 @@ fn sending(
     };
     let machines = bounded.chain(clients.clone()).collect();
     let world = World::new(name, machines, past.history.clone())
-        .picture(picture::draw)
+        .picture(picture::draw_with_request_ids)
         .byzantine(ADVERSARY.into(), picks)
         .refines(past.oracle())
         .quiet_suffix_machines(whole().chain(clients).collect())
