@@ -122,7 +122,7 @@ impl AnyWorld {
 
     /// Repeats the scripts and the budget of crashes. The first round keeps the ids of its calls,
     /// to which properties refer.
-    fn repeat(&mut self, rounds: usize) {
+    pub(super) fn repeat(&mut self, rounds: usize) {
         let mut last_id = self.scripts.iter().flatten().count() as CallId;
         let first_round = self.scripts.clone();
         for _ in 1..rounds {

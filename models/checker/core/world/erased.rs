@@ -50,7 +50,7 @@ pub struct AnyWorld {
     pub scripts: Vec<Vec<AnyValue>>,
     /// The number of times that each script repeats its first calls: see [`AnyWorld::enlarged`].
     pub(super) rounds: usize,
-    /// True if [`AnyWorld::enlarged`] has made this world.
+    /// True if [`AnyWorld::enlarged`] or [`AnyWorld::playground`] has made this world.
     pub(super) is_enlarged: bool,
     /// Makes the machines of a larger cluster, if the world knows how to.
     pub(super) resize: Option<Resize>,

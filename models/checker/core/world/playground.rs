@@ -1,7 +1,7 @@
 //! The playground of a world: the same nodes and clients, with faults at will.
 //!
-//! A world is as small as its search needs it to be. A person who clicks through it in the Explorer
-//! needs no such bounds. A playground is never searched.
+//! A world is as small as its search needs it to be. A person who plays with it needs no such
+//! bounds. A playground is never searched.
 
 use std::sync::Arc;
 
@@ -9,10 +9,17 @@ use quorate_machine::NodeSet;
 
 use crate::world::action::Cut;
 use crate::world::bounded::Unbounded;
+use crate::world::network::Network;
+use crate::world::node::AnyNode;
+use crate::world::property::{Kind, Property};
+use crate::world::value::AnyValue;
 use crate::world::{AnyWorld, DiskModel};
 
-/// More crashes and cuts than anybody will click.
-const FAULTS: u32 = 100;
+/// More crashes, cuts and resets than anybody will click.
+const FAULTS: u8 = 100;
+/// The least number of calls in a playground that can repeat its scripts. A much longer history
+/// with many unknown outcomes would take too long to check after each step.
+const CALLS: usize = 24;
 
 impl AnyWorld {
     /// The end of the name of a playground, after the name of its world.
@@ -20,30 +27,86 @@ impl AnyWorld {
     pub const PLAYGROUND: &str = "+playground";
 
     /// Lets every correct node crash, and every node or link be cut off, again and again. Lifts the
-    /// world's bounds too.
+    /// world's bounds too, and repeats the scripts of its clients if it numbers their calls itself.
+    ///
+    /// The playground begins when the nodes boot, and not after the world's prefix, unless a safety
+    /// property is false until then. The world's promises may still rely on that prefix.
     #[doc(hidden)]
     #[must_use]
     pub fn playground(mut self) -> Self {
+        if self.is_safe_at_boot() {
+            self.prefix.clear();
+        }
+        let whole = self.with_whole_machines();
         let world = self.changing();
         world.name += Self::PLAYGROUND;
-        world.faults.can_crash = world.correct_nodes();
-        world.faults.crashes = FAULTS;
-        world.faults.cut_budget = FAULTS;
-        for cut in Cut::partial(NodeSet::first(world.len())) {
-            let is_plain = matches!(cut, Cut::Isolate(_) | Cut::Link(..));
-            if is_plain && !world.faults.cuts.contains(&cut) {
-                world.faults.cuts.push(cut);
-            }
+        if let Some(whole) = whole {
+            world.machines = whole.machines;
         }
+        // Only a world that numbers its calls itself has reruns.
+        if !world.reruns.is_empty() {
+            world.repeat(CALLS.div_ceil(world.reruns.len()));
+        }
+        world.allow_faults_at_will();
         world.lift_bounds();
+        let bounded = &world.only_within_bounds;
+        world.set_aside.retain(|it| !bounded.contains(&it.name));
+        world.is_enlarged = true;
         self
     }
 
-    /// Lifts the world's bounds. Those inside its machines stay if it has a prefix, whose steps may
-    /// rely on them, or lying disks, which a machine without bounds does not have.
+    /// True if the event ends a call, so that a playground shows it as a reply.
+    #[doc(hidden)]
+    pub fn is_answer(&self, event: &AnyValue) -> bool {
+        self.ghost.finished(event).is_some()
+    }
+
+    fn is_safe_at_boot(&self) -> bool {
+        let booted = self.booted();
+        let is_kept =
+            |it: &&Property| it.kind == Kind::Always && !self.only_within_bounds.contains(&it.name);
+        let mut safety = self.properties.iter().filter(is_kept);
+        safety.all(|it| self.satisfies(it, &booted))
+    }
+
+    /// A copy with the machines of the quiet suffixes, which lack even the bounds that cannot be
+    /// lifted. Returns `None` if there are none, or if they cannot replace the world's own.
+    fn with_whole_machines(&self) -> Option<Self> {
+        let mut whole = self.clone();
+        whole.machines = self.quiet_suffix_machines.clone()?;
+        // Some bounds put something on the first disk, and the properties may rely on that.
+        let disks = |world: &Self| -> Vec<u64> {
+            let nodes = world.booted().nodes;
+            nodes.iter().map(AnyNode::durable_fingerprint).collect()
+        };
+        (self.can_lift_bounds() && disks(&whole) == disks(self)).then_some(whole)
+    }
+
+    fn allow_faults_at_will(&mut self) {
+        self.faults.can_crash = self.correct_nodes();
+        self.faults.crashes = FAULTS.into();
+        self.faults.cut_budget = FAULTS.into();
+        if self.faults.network.is_ordered() {
+            self.faults.network = Network::Ordered { resets: FAULTS };
+        }
+        for cut in Cut::partial(NodeSet::first(self.len())) {
+            let is_plain = matches!(cut, Cut::Isolate(_) | Cut::Link(..));
+            if is_plain && !self.faults.cuts.contains(&cut) {
+                self.faults.cuts.push(cut);
+            }
+        }
+    }
+
+    /// False if the world has a prefix, whose steps may rely on the bounds inside its machines, or
+    /// lying disks, which a machine without bounds does not have.
+    fn can_lift_bounds(&self) -> bool {
+        self.prefix.is_empty() && self.faults.disk == DiskModel::Honest
+    }
+
+    /// Lifts the world's boundary, and [if it can](Self::can_lift_bounds), its other bounds.
     pub(super) fn lift_bounds(&mut self) {
         self.boundary = None;
-        if self.prefix.is_empty() && self.faults.disk == DiskModel::Honest {
+        if self.can_lift_bounds() {
             // A message that is obsolete within the bounds may matter beyond them.
             self.obsolete = None;
             self.late = None;

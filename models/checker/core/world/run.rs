@@ -1,4 +1,5 @@
-//! One run of a world, whose steps somebody else chooses: a simulation, or the shrinking of a path.
+//! One run of a world, whose steps somebody else chooses: a simulation, a playground, or the
+//! shrinking of a path.
 //!
 //! A search asks for every action of a state, and for every outcome of its coins. In a long run of
 //! many nodes, that would cost more than the run itself. A [`Run`] computes only the steps that it
@@ -55,6 +56,14 @@ impl Run {
         };
         run.evaluate(true);
         run
+    }
+
+    /// Goes on from another state of the world, even one that violates a property. The path begins
+    /// anew.
+    pub fn resume(&mut self, state: WorldState) {
+        self.state = state;
+        self.path.clear();
+        self.violated = None;
     }
 
     pub fn world(&self) -> &AnyWorld {
