@@ -179,7 +179,10 @@ fn run(registry: &[Suite], command: Command, extras: Extras<'_>) -> Result<ExitC
         Command::Explore { target, address } if is_trace(target.protocol.as_ref()) => {
             explore::of_file(registry, target.protocol.as_ref(), address)
         }
-        Command::Explore { target, address } => explore::explore(selected(target)?, address),
+        Command::Explore { target, address } => {
+            let is_named = target.world.is_some();
+            explore::explore(selected(target)?, is_named, address)
+        }
         Command::Simulate(simulate) => simulate.run(registry, extras.subjects),
         Command::Reductions { selection, states } => {
             reductions::reductions(registry, &selection, states)

@@ -1,4 +1,4 @@
-//! The command `explore`: a world in stateright's Explorer.
+//! The command `explore`: a counterexample in stateright's Explorer, and the playground.
 
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
@@ -6,10 +6,13 @@ use std::process::ExitCode;
 
 use super::{progress, saved};
 use crate::check::{Check, Suite};
-use crate::report::explorer::{Explorer, Session};
+use crate::report::explorer::{Explorer, Playground, Session};
 
+/// Serves the counterexample of a check, if it has one, and the playground. Unless the user has
+/// named the check, the playground chooses its first world itself.
 pub(super) fn explore(
     (protocol, check): (&Suite, &Check),
+    is_named: bool,
     address: SocketAddr,
 ) -> Result<ExitCode, String> {
     let listener = listen(address)?;
@@ -22,11 +25,17 @@ pub(super) fn explore(
         }
         violation = search.found;
     }
-    let session = match violation {
-        Some((property, path)) => Session::new(protocol.name, world, &path, Some(property)),
-        None => Session::new(protocol.name, world.playground(), &[], None),
-    };
-    serve(listener, session)
+    let named = (is_named || violation.is_some()).then_some(check);
+    let playground = Playground::new(protocol, named, address.ip());
+    if let Some((property, path)) = violation {
+        let session = Session::new(protocol.name, world, &path, Some(property));
+        return serve(listener, session, playground.as_ref());
+    }
+    let session = Session::new(protocol.name, world.playground(), &[], None);
+    let title = format!("{}: {}", protocol.name, protocol.summary);
+    serve_after(listener, session, playground.as_ref(), |address| {
+        format!("{title}\nhttp://{address}/play (Ctrl-C to stop)")
+    })
 }
 
 pub(super) fn of_file(
@@ -40,10 +49,10 @@ pub(super) fn of_file(
     let run = &replayed.run;
     let world = check.world().copy_named(&run.world)?;
     let property = run.property.as_ref().map(|it| it.name.as_str());
-    serve(
-        listener,
-        Session::new(&run.protocol, world, &replayed.path, property),
-    )
+    let session = Session::new(&run.protocol, world, &replayed.path, property);
+    let protocol = registry.iter().find(|it| it.name == run.protocol);
+    let playground = protocol.and_then(|it| Playground::new(it, Some(check), address.ip()));
+    serve(listener, session, playground.as_ref())
 }
 
 pub(super) fn listen(address: SocketAddr) -> Result<TcpListener, String> {
@@ -51,17 +60,35 @@ pub(super) fn listen(address: SocketAddr) -> Result<TcpListener, String> {
         .map_err(|error| format!("cannot listen at {address}: {error}; choose another address"))
 }
 
-pub(super) fn serve(listener: TcpListener, session: Session) -> Result<ExitCode, String> {
+/// Prints the address of the session's path and that of the playground, and serves both.
+pub(super) fn serve(
+    listener: TcpListener,
+    session: Session,
+    playground: Option<&Playground<'_>>,
+) -> Result<ExitCode, String> {
+    let title = session.title();
+    let link = session.link().to_owned();
+    serve_after(listener, session, playground, |address| {
+        let mut lines = format!("{title}\nhttp://{address}/#/steps/{link} (Ctrl-C to stop)");
+        if playground.is_some() {
+            lines += &format!("\nhttp://{address}/play (the playground)");
+        }
+        lines
+    })
+}
+
+/// Serves until the process ends, after printing the `lines` that are made of the address.
+fn serve_after(
+    listener: TcpListener,
+    session: Session,
+    playground: Option<&Playground<'_>>,
+    lines: impl FnOnce(SocketAddr) -> String,
+) -> Result<ExitCode, String> {
     let cannot_start = |error| format!("cannot start the Explorer: {error}");
     // With port 0 the system has chosen one.
     let address = listener.local_addr().map_err(cannot_start)?;
-    let lines = format!(
-        "{}\nhttp://{address}/#/steps/{} (Ctrl-C to stop)",
-        session.title(),
-        session.link()
-    );
     let explorer = Explorer::start(listener, session).map_err(cannot_start)?;
-    println!("{lines}");
-    explorer.serve();
+    println!("{}", lines(address));
+    explorer.serve(playground);
     Ok(ExitCode::SUCCESS)
 }

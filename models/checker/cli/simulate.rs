@@ -202,7 +202,7 @@ impl Simulate {
         }
         if let Some((address, path)) = self.explore.zip(failure.path) {
             let session = Session::new(chosen.protocol, path.world, &path.actions, path.violated);
-            serve(listen(address)?, session)?;
+            serve(listen(address)?, session, None)?;
         }
         Ok(())
     }

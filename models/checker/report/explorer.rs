@@ -15,11 +15,13 @@
 //! | `/.properties/PATH` | the verdict on every property in the last state |
 //! | `/.choices/PATH` | the next steps that change something, by node |
 //! | `/.trace/PATH` | the path as the text of a saved counterexample |
+//! | `/play` | the [playground], a page of its own |
 //!
 //! The proxy answers one request on each connection, in a thread of its own. It does not use
 //! `tiny_http`, as stateright does: when a browser opens several connections at once, that server
 //! may leave one waiting until another is closed, and a browser keeps them open.
 
+mod playground;
 mod session;
 
 use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
@@ -34,6 +36,7 @@ use stateright::Model as _;
 use crate::oracles::reference::Reference;
 use crate::report::counterexample::effects;
 use crate::rules::guard::guarded;
+pub(crate) use playground::Playground;
 pub(crate) use session::Session;
 
 const STYLE: &str = include_str!("explorer/explorer.css");
@@ -87,16 +90,21 @@ impl Explorer {
     }
 
     /// Answers requests until the process ends.
-    pub(crate) fn serve(&self) {
+    pub(crate) fn serve(&self, playground: Option<&Playground<'_>>) {
         std::thread::scope(|scope| {
             for connection in self.listener.incoming().flatten() {
                 // A browser that has gone away needs no answer, and one that gets none asks again.
-                let _ = Builder::new().spawn_scoped(scope, move || self.respond(&connection));
+                let respond = move || self.respond(&connection, playground);
+                let _ = Builder::new().spawn_scoped(scope, respond);
             }
         });
     }
 
-    fn respond(&self, mut connection: &TcpStream) -> io::Result<()> {
+    fn respond(
+        &self,
+        mut connection: &TcpStream,
+        playground: Option<&Playground<'_>>,
+    ) -> io::Result<()> {
         let mut head = BufReader::new(connection.take(HEAD_BYTES_MAX)).lines();
         let request = head.next().transpose()?.unwrap_or_default();
         // No header matters. But to close a connection with unread data would reset it.
@@ -106,7 +114,7 @@ impl Explorer {
             .is_some_and(|line| !line.is_empty())
         {}
         let answer = match request.split(' ').collect::<Vec<_>>()[..] {
-            [method @ ("GET" | "POST"), url, _] => guarded(|| self.answer(method, url))
+            [method @ ("GET" | "POST"), url, _] => guarded(|| self.answer(method, url, playground))
                 .unwrap_or_else(|error| failure(500, &error.to_string())),
             _ => failure(400, "the Explorer takes only GET and POST"),
         };
@@ -119,12 +127,13 @@ impl Explorer {
         connection.write_all((head + &body).as_bytes())
     }
 
-    fn answer(&self, method: &str, url: &str) -> Answer {
+    fn answer(&self, method: &str, url: &str, playground: Option<&Playground<'_>>) -> Answer {
         let relative = url.trim_start_matches('/');
         let (question, path) = relative.split_once('/').unwrap_or((relative, ""));
         let json = |value: Option<Value>| Some(content("application/json", value?.to_string()));
         let session = &self.session;
         let answer = match question {
+            "play" => playground.map(|it| it.answer(path)),
             "quorate.css" => Some(content("text/css", [html::STYLE, STYLE].concat())),
             "quorate.js" => Some(content("text/javascript", [html::SCRIPT, SCRIPT].concat())),
             ".drawing" => json(session.drawing(path)),

@@ -1,0 +1,299 @@
+// Time, messages in flight and cut links: all that a play has and a world lacks. The timeline only
+// decides which action of the world comes next. The server takes it.
+//
+// The unit of time is the *flight*, which a message needs to cross a link.
+
+// The shortest timer lasts this many flights, so that a protocol with several rounds of messages
+// finishes them before it times out.
+const FLIGHTS_PER_TIMER = 12;
+// While no message is in flight, time runs e times faster after each such span. So the wait for a
+// timer grows only with the logarithm of its delay.
+const HURRY_FLIGHTS = 0.7;
+// However fast time runs, a timer can be seen for this long.
+const TIMER_FLIGHTS_MIN = 0.25;
+// The part of a link at which a cut stops a message.
+const CUT_AT = 0.5;
+const LOG_LINES_MAX = 50;
+
+// Asks the server. Returns null if it says that a step is not possible.
+export async function ask(path, method = "GET") {
+  const response = await fetch(`/play/${path}`, { method });
+  if (response.status === 409) return null;
+  if (!response.ok) throw new Error(await response.text());
+  return response.json();
+}
+
+export const linkName = (one, other) => `${Math.min(one, other)}-${Math.max(one, other)}`;
+export const violations = scene => scene.view.properties.filter(it => !it.holds).map(it => it.name);
+const between = (least, most) => least + Math.random() * (most - least);
+const isAlike = (one, other) =>
+  one.from === other.from && one.to === other.to && one.label === other.label;
+
+// The views of the server and the log are never changed, so the copies share them.
+const copy = scene => ({
+  ...scene,
+  flights: scene.flights.map(it => ({ ...it })),
+  timers: scene.timers.map(it => ({ ...it })),
+  cuts: new Set(scene.cuts),
+});
+
+export class Timeline {
+  // The scene after each move, and the index of the one from which the present scene has run on.
+  frames = [];
+  at = -1;
+  // The time since a message was last in flight, as the viewer feels it.
+  idle = 0;
+  // The number of flights so far, which gives each an id.
+  launched = 0;
+
+  static async start(world) {
+    return new Timeline(world, await ask(`start/${world}`, "POST"));
+  }
+
+  constructor(world, { view, sent, prefix, network }) {
+    this.world = world;
+    this.prefix = prefix;
+    this.network = network.kind;
+    this.scene = {
+      view,
+      flights: [],
+      timers: [],
+      cuts: new Set(),
+      log: [],
+      clockMs: 0,
+      shortestMs: Infinity,
+    };
+    this.setTimers([]);
+    for (const message of sent) this.launch(message);
+    this.commit(null, "");
+  }
+
+  // ---- The past ----
+
+  // Records a move. The moves that were undone before it are forgotten.
+  commit(move, sentence, node = null, events = []) {
+    Object.assign(this.scene, { move, sentence, node, events });
+    this.at += 1;
+    this.frames.length = this.at;
+    this.frames.push(copy(this.scene));
+  }
+
+  rewind(at) {
+    this.at = Math.max(0, Math.min(at, this.frames.length - 1));
+    this.scene = copy(this.frames[this.at]);
+    this.idle = 0;
+  }
+
+  moves() {
+    return this.frames.slice(1, this.at + 1).map(it => it.move);
+  }
+
+  // Makes those moves of another timeline that are possible here, and returns their number.
+  async repeat(moves) {
+    const before = this.at;
+    for (const move of moves) {
+      const { flights } = this.scene;
+      // In another world a message may differ in a detail, such as the value that a client writes.
+      const flight =
+        flights.find(it => it.key === move.key) ??
+        (move.message && flights.findLast(it => isAlike(it, move.message)));
+      if (move.type === "take") await this.take(flight?.key ?? move.key, move.coin, flight);
+      if (move.type === "drop" && flight && this.network !== "ordered") this.drop(flight);
+      if (move.type === "duplicate" && flight && this.network === "repeating")
+        this.duplicate(flight);
+      if (move.type === "link" && Math.max(...move.ends) < this.scene.view.nodes.length)
+        this.toggleLink(...move.ends);
+    }
+    return this.at - before;
+  }
+
+  // ---- Moves ----
+
+  // Takes an action of the world, which may be the delivery of `flight`. Returns false if it is not
+  // possible.
+  async take(key, coin = Math.floor(between(0, 2 ** 30)), flight = undefined) {
+    const { scene } = this;
+    const step = await ask(`step/${this.world}/${scene.view.position}/${key}/${coin}`, "POST");
+    if (!step) return false;
+    // The frames of one position share their view, since idle heartbeats may go on for hours.
+    if (step.view.position !== scene.view.position) scene.view = step.view;
+    this.remove(flight);
+    for (const lost of step.lost) this.remove(scene.flights.findLast(it => it.key === lost));
+    for (const message of step.sent) this.launch(message);
+    this.setTimers([key, ...step.set]);
+    const lines = step.events.map(it => ({
+      node: step.node,
+      text: it.text,
+      kind: it.is_answer ? "reply" : "event",
+    }));
+    if (step.call) lines.unshift({ node: step.node, text: step.call, kind: "call" });
+    // Once a client waits for replies, other events would only push those out of sight.
+    const log = [...scene.log, ...lines];
+    const hasReplies =
+      log.some(it => it.kind === "reply") || scene.view.clients.some(it => it.waits_at !== null);
+    scene.log = log.filter(it => !hasReplies || it.kind !== "event").slice(-LOG_LINES_MAX);
+    this.commit(
+      { type: "take", key, coin, message: flight },
+      step.sentence,
+      step.node,
+      step.events,
+    );
+    return true;
+  }
+
+  deliver(flight) {
+    return this.take(flight.key, undefined, flight);
+  }
+
+  drop(flight, fate = "is lost") {
+    this.remove(flight);
+    this.commit(
+      { type: "drop", key: flight.key, message: flight },
+      `${flight.label} from n${flight.from} to n${flight.to} ${fate}`,
+    );
+  }
+
+  duplicate(flight) {
+    this.launch(flight);
+    this.commit(
+      { type: "duplicate", key: flight.key, message: flight },
+      `${flight.label} from n${flight.from} to n${flight.to} is duplicated`,
+    );
+  }
+
+  toggleLink(one, other) {
+    const { cuts } = this.scene;
+    const heals = cuts.delete(linkName(one, other));
+    if (!heals) cuts.add(linkName(one, other));
+    this.commit(
+      { type: "link", ends: [one, other] },
+      `the link between n${one} and n${other} ${heals ? "heals" : "is cut"}`,
+    );
+  }
+
+  launch(message) {
+    // Unequal speeds reorder the messages a little.
+    const pace = this.network === "ordered" ? 1 : between(0.9, 1.1);
+    this.launched += 1;
+    this.scene.flights.push({ ...message, id: this.launched, progress: 0, pace });
+  }
+
+  remove(flight) {
+    this.scene.flights = this.scene.flights.filter(it => it.id !== flight?.id);
+  }
+
+  // Makes the timers those of the view. A timer runs on, unless its key is among the `restarted`.
+  setTimers(restarted) {
+    const { scene } = this;
+    const running = scene.timers.filter(it => !restarted.includes(it.key));
+    const started = timer => ({
+      ...timer,
+      delayMs: between(timer.least_ms, timer.most_ms),
+      left: 1,
+    });
+    const timers = scene.view.actions.filter(it => it.kind === "fire");
+    scene.timers = timers.map(timer => running.find(it => it.key === timer.key) ?? started(timer));
+    // A timer without a delay means "at once", and says nothing about the speed of the network.
+    const delays = timers.map(it => it.least_ms).filter(it => it > 0);
+    scene.shortestMs = Math.min(scene.shortestMs, ...delays);
+  }
+
+  // ---- Time ----
+
+  isCut(message) {
+    return !message.is_notice && this.scene.cuts.has(linkName(message.from, message.to));
+  }
+
+  // The reason why a message cannot be delivered now, or null.
+  obstacle(flight) {
+    const { view, flights } = this.scene;
+    const { status } = view.nodes[flight.to];
+    if (this.isCut(flight)) return "the link is cut";
+    if (status === "down") return `n${flight.to} is down`;
+    if (status === "byzantine") return `n${flight.to} is Byzantine, and has read it already`;
+    const first = flights.find(it => it.from === flight.from && it.to === flight.to);
+    if (this.network === "ordered" && first !== flight) return "an earlier message is ahead of it";
+    return flight.refusedAt === view.position ? "the world does not allow it" : null;
+  }
+
+  // An ordered link loses no message by itself, so there a message waits until it can go on.
+  waits(flight) {
+    return (
+      this.network === "ordered" &&
+      this.scene.view.nodes[flight.to].status !== "byzantine" &&
+      this.obstacle(flight) !== null
+    );
+  }
+
+  end(flight) {
+    return this.isCut(flight) ? Math.max(CUT_AT, flight.progress) : 1;
+  }
+
+  flightMs() {
+    return Number.isFinite(this.scene.shortestMs) ? this.scene.shortestMs / FLIGHTS_PER_TIMER : 1;
+  }
+
+  duration(timer) {
+    return Math.max(timer.delayMs / this.flightMs(), TIMER_FLIGHTS_MIN);
+  }
+
+  // The next arrival or timer, with the time until it is due. Arrivals come first among equals.
+  next() {
+    const { flights, timers } = this.scene;
+    const arrivals = flights
+      .filter(it => !this.waits(it))
+      .map(flight => ({ flight, wait: (this.end(flight) - flight.progress) / flight.pace }));
+    const firings = timers.map(timer => ({ timer, wait: timer.left * this.duration(timer) }));
+    return [...arrivals, ...firings].reduce(
+      (first, it) => (first && first.wait <= it.wait ? first : it),
+      null,
+    );
+  }
+
+  moveMessages(time) {
+    for (const flight of this.scene.flights)
+      flight.progress = Math.min(this.end(flight), flight.progress + time * flight.pace);
+  }
+
+  pass(time) {
+    this.moveMessages(time);
+    for (const timer of this.scene.timers)
+      timer.left = Math.max(0, timer.left - time / this.duration(timer));
+    this.scene.clockMs += time * this.flightMs();
+  }
+
+  // Lets the viewer's time pass, but not beyond the next event. Returns true if that is due.
+  advance(time) {
+    const next = this.next();
+    if (!next) {
+      this.moveMessages(time);
+      return false;
+    }
+    const isIdle = this.scene.flights.every(it => this.waits(it));
+    this.idle = isIdle ? this.idle + time : 0;
+    const hurry = isIdle
+      ? Math.min(Math.exp(this.idle / HURRY_FLIGHTS), this.duration(next.timer) / TIMER_FLIGHTS_MIN)
+      : 1;
+    const isDue = next.wait <= time * hurry;
+    this.pass(isDue ? next.wait : time * hurry);
+    // The messages keep their speed on the screen, even if many arrive at almost the same time.
+    if (isDue && next.flight) this.moveMessages(time - next.wait);
+    return isDue;
+  }
+
+  // Goes to the next event, and lets it happen.
+  async step() {
+    const next = this.next();
+    if (!next) return;
+    this.pass(next.wait);
+    const { flight, timer } = next;
+    if (timer) return this.take(timer.key);
+    if (this.scene.view.nodes[flight.to].status === "byzantine")
+      return this.drop(flight, "is read by the adversary");
+    const obstacle = this.obstacle(flight);
+    if (obstacle) return this.drop(flight, `is lost: ${obstacle}`);
+    if (await this.deliver(flight)) return;
+    if (this.network === "ordered") flight.refusedAt = this.scene.view.position;
+    else this.drop(flight, "can have no effect");
+  }
+}
