@@ -1,6 +1,5 @@
 //! stateright's Explorer behind quorate's proxy, used in a browser as a reader uses it.
 
-use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Child, Command, Stdio};
 
@@ -8,7 +7,7 @@ use quorate_models::ROOT;
 use serde_json::{Value, json};
 
 use super::browser::Browser;
-use super::{between, files, model};
+use super::{between, files};
 
 /// A running `explore`, which is killed when it is dropped.
 struct Explorer(Child);
@@ -21,7 +20,7 @@ impl Drop for Explorer {
 
 /// Opens the address that `explore` prints for these arguments, and runs a script there.
 #[track_caller]
-fn explore_in(browser: &mut Browser, arguments: &str, script: &str) -> Value {
+pub(super) fn run_in(browser: &mut Browser, arguments: &str, script: &str) -> Value {
     let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
     command.args(["explore", "--address", "127.0.0.1:0"]);
     command.args(arguments.split(' ')).stdout(Stdio::piped());
@@ -29,10 +28,16 @@ fn explore_in(browser: &mut Browser, arguments: &str, script: &str) -> Value {
     let mut lines = BufReader::new(explorer.0.stdout.as_mut().unwrap()).lines();
     let line = lines.nth(1).expect(arguments).unwrap();
     browser.open(line.split(' ').next().unwrap());
-    let result = browser.run(&[include_str!("explorer/page.js"), script].concat());
+    let result = browser.run(script);
     // The page polls its server, and must not see it go.
     browser.open("about:blank");
     result
+}
+
+#[track_caller]
+fn explore_in(browser: &mut Browser, arguments: &str, script: &str) -> Value {
+    let script = [include_str!("explorer/page.js"), script].concat();
+    run_in(browser, arguments, &script)
 }
 
 #[track_caller]
@@ -64,23 +69,6 @@ fn figure_8_has_its_prefix_its_logs_and_its_changes_in_a_browser() {
         &format!("{ROOT}/tests/traces/raft/figure-8-counted.txt"),
         script,
     );
-}
-
-#[test]
-#[ignore = "needs Chromium"]
-fn a_run_in_the_playground_can_be_saved_and_opened_in_a_browser() {
-    let script = include_str!("explorer/playground.js");
-    let saved = explore("raft", script);
-    let folder = tempfile::tempdir().unwrap();
-    let file = folder.path().join("played.txt");
-    fs::write(&file, saved.as_str().unwrap()).unwrap();
-    assert!(
-        model(&format!("replay {}", file.display()))
-            .status
-            .success()
-    );
-    let shown = explore(&file.to_string_lossy(), r##"return text("#place")"##);
-    assert_eq!(shown, "After step 6");
 }
 
 /// Visits every twentieth trace, and with `DEEP=1` all of them. `SAMPLE_ONE_IN` thins them out.

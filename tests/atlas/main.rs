@@ -3,6 +3,7 @@
 mod browser;
 mod commands;
 mod explorer;
+mod playground;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

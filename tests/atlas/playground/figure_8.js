@@ -1,0 +1,78 @@
+// Plays Figure 8 of the Raft paper with three servers, first with the seeded bug and then without.
+// Returns both saved paths.
+
+// The terms of a node's entries. Those that it knows to be committed are in brackets.
+const log = node =>
+  all(`#${node} .picture :is(b, i)`)
+    .map(it => (it.matches("b") ? `[${it.lastChild.textContent}]` : it.lastChild.textContent))
+    .join(" ");
+const save = async () => (await fetch(document.querySelector("#save").href)).text();
+
+async function elect(node, timeouts, term) {
+  for (let count = 0; count < timeouts; count += 1) await tell(node, "Fire Election");
+  await deliver("RequestVote", node, "n2");
+  await deliver("RequestVoteResult", "n2", node);
+  expect(
+    caption(node).startsWith(`leader, term ${term}`),
+    `${node} leads term ${term}: ${caption(node)}`,
+  );
+}
+
+// n2 refuses the leader's heartbeat, and then takes its entry.
+async function replicate(leader) {
+  for (let round = 0; round < 2; round += 1) {
+    await deliver("AppendEntries", leader, "n2");
+    await deliver("AppendEntriesResult", "n2", leader);
+  }
+}
+
+// Parts (a) to (c): two leaders each append an entry alone, and the first copies its own later.
+async function copyOldEntry() {
+  await elect("n0", 1, 1);
+  await deliver("RequestVote", "n0", "n1");
+  await tell("n0", "Call");
+  await tell("n0", "Crash");
+  await elect("n1", 1, 2);
+  await tell("n1", "Call");
+  await tell("n1", "Crash");
+  await tell("n0", "Restart");
+  await elect("n0", 2, 3);
+  await replicate("n0");
+  expect(log("n2") === "t1", `a majority holds the entry of term 1: ${log("n2")}`);
+  expect(violated().length === 0, `nothing is violated yet: ${violated()}`);
+}
+
+// Part (d): the second leader returns, and replaces that entry.
+async function overwrite() {
+  await tell("n1", "Restart");
+  await elect("n1", 2, 4);
+  await replicate("n1");
+  expect(log("n2") === "t2", `the entry is overwritten: ${log("n2")}`);
+}
+
+await click("[role=switch]", "figure-8-counted");
+await copyOldEntry();
+expect(log("n0") === "[t1]", `the bug commits the entry: ${log("n0")}`);
+await overwrite();
+expect(
+  text("#violation").includes("State Machine Safety"),
+  `the violation is announced: ${text("#violation")}`,
+);
+const withBug = await save();
+const explanation = await (await fetch(document.querySelector("#why").href)).text();
+expect(explanation.includes("/#/steps/0/"), `a link leads to the path: ${explanation}`);
+
+await click("#undo");
+expect(!violated().includes("State Machine Safety"), "the last step is undone");
+await click("[role=switch]", "figure-8-counted");
+expect(
+  log("n2") === "t2" && violated().length === 0,
+  `the steps are kept without the bug: ${text("#sentence")}`,
+);
+
+await click("#reset");
+await copyOldEntry();
+expect(log("n0") === "t1", `the correct leader does not commit the entry: ${log("n0")}`);
+await overwrite();
+expect(violated().length === 0 && text("#violation") === "", `nothing is violated: ${violated()}`);
+return { with_bug: withBug, without_bug: await save() };
