@@ -60,8 +60,10 @@ pub struct Number {
 
 impl Default for Number {
     fn default() -> Self {
-        let (round, proposer) = (0, NodeId(0));
-        Self { round, proposer }
+        Self {
+            round: 0,
+            proposer: NodeId(0),
+        }
     }
 }
 
@@ -257,13 +259,11 @@ fn on_promise(
     if promised_by.len() >= proposer.members.majority()
         && let Some(value) = highest.map(|proposal| proposal.value).or(own_wish)
     {
-        let (proposal, accepted_by) = (
-            Proposal {
-                number: promised,
-                value,
-            },
-            NodeSet::EMPTY,
-        );
+        let proposal = Proposal {
+            number: promised,
+            value,
+        };
+        let accepted_by = NodeSet::EMPTY;
         proposer.volatile.phase = Phase::Proposing {
             proposal,
             accepted_by,

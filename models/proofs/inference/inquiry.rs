@@ -216,7 +216,7 @@ impl<'a> Inquiry<'a> {
         for sizes in suspects {
             if unless_too_large(self.search.fails_in(&sizes, id))? == Some(true) {
                 self.search.add_instance(&sizes)?;
-                // The next candidates must not be true only because these sorts are small.
+                // Samples of larger sorts refute the candidates that hold only in small ones.
                 let beyond = sizes.iter().map(|size| size + usize::from(*size > 2));
                 unless_too_large(self.search.sample(&self.sizes.near(beyond)))?;
                 return Ok(true);
