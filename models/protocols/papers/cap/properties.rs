@@ -88,7 +88,8 @@ impl Sessions {
     }
 
     pub(crate) fn client(&self, operation: &OperationOf<'_, Cap>) -> usize {
-        self.clients[operation.id.0 as usize]
+        // A simulation and a playground repeat the scripts, whose ids then go on counting.
+        self.clients[operation.id.0 as usize % self.clients.len()]
     }
 
     /// True if `holds` for each call with a reply. It gets the call, the record in its reply, and
