@@ -50,14 +50,6 @@ pub enum RenderError {
         /// The path of the trace in the site, without the extension.
         id: String,
     },
-    /// A note explains a step that its trace does not have.
-    #[error("notes.toml: {world} has no such step any more: {note}")]
-    UnknownStep {
-        /// The path of the trace in the site, without the extension.
-        world: String,
-        /// The note, as JSON.
-        note: String,
-    },
 }
 
 impl RenderError {

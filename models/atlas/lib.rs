@@ -20,7 +20,6 @@ use serde_json::{Value, json};
 
 mod data;
 mod error;
-mod notes;
 mod outline;
 mod source;
 
@@ -36,13 +35,12 @@ macro_rules! files {
 /// Writes the pages beside the JSON in `out`, and returns the number of traces.
 ///
 /// If `repository` is the path of quorate's repository, the pages also show the documentation of
-/// protocols, the code of seeded bugs, hand-written notes on traces (`notes.toml`), and the real
-/// bugs of other projects that traces correspond to (`real_bugs.toml`).
+/// protocols, the code of seeded bugs, the words that people search for (`notes.toml`), and the
+/// real bugs of other projects that traces correspond to (`real_bugs.toml`).
 ///
 /// # Errors
 ///
-/// If a file cannot be read or written, or a note or a real bug cites a trace or a step that does
-/// not exist.
+/// If a file cannot be read or written, or one of those two cites a trace that does not exist.
 pub fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
     let ours = |file| {
         repository.map_or(Ok(Value::Null), |root| {
@@ -74,7 +72,6 @@ pub fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
             protocol["title"] = title.into();
             protocol["documentation"] = documentation.into();
         }
-        protocol["definitions"] = all_sources.definitions(&sources);
         let folder = text(&protocol["id"]);
         let shared = minijinja::Value::from(Serde(&protocol));
         for (place, (entry, trace)) in items(&protocol["traces"]).iter().zip(traces).enumerate() {
@@ -86,8 +83,7 @@ pub fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
                 protocol => shared.clone(),
                 place,
                 trace => Serde(trace),
-                drawing => html::drawing(&run, &notes::annotations(&notes, id, &run)?),
-                deviation => run.first_deviation().map(|step| step.id.clone()),
+                drawing => html::page(&run),
                 code => Serde(code),
             };
             page(&format!("{id}.html"), "trace.html", context)?;
@@ -123,13 +119,8 @@ fn write_styles_and_scripts(out: &Path) -> Result<()> {
     all.try_for_each(|(name, content)| write(&out.join(name), content))
 }
 
-/// Checks that every trace that a note or a real bug cites is among `ids`.
+/// Checks that every trace that a symptom or a real bug cites is among `ids`.
 fn check_citations(notes: &Value, bugs: &Value, ids: &[String]) -> Result<()> {
-    let noted = notes["traces"]
-        .as_object()
-        .into_iter()
-        .flatten()
-        .map(|(id, _)| id.as_str());
     let tagged = items(&notes["symptoms"])
         .iter()
         .flat_map(|symptom| items(&symptom["traces"]));
@@ -137,8 +128,7 @@ fn check_citations(notes: &Value, bugs: &Value, ids: &[String]) -> Result<()> {
         .iter()
         .map(|bug| &bug["seeded_bug"])
         .chain(tagged)
-        .map(text)
-        .chain(noted);
+        .map(text);
     match cited.find(|cited| !ids.iter().any(|id| id == cited)) {
         Some(id) => Err(RenderError::UnknownTrace { id: id.to_owned() }),
         None => Ok(()),
@@ -173,6 +163,8 @@ fn load(out: &Path, listed: &Value, bugs: &Value) -> Result<(Value, Vec<Value>)>
             entries.push(json!({
                 "id": id, "name": world["name"], "world": world, "bugs": bugs,
                 "property": trace["property"]["name"],
+                "meaning": trace["property"]["meaning"],
+                "title": trace["narration"]["title"],
                 "kind": trace["property"]["kind"],
                 "steps": items(&trace["steps"]).len(),
             }));

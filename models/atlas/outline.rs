@@ -19,7 +19,6 @@ pub(crate) struct Outline {
     /// The names of the protocols that the file declares, taken from its `Suite { name, .. }`
     /// expressions.
     pub(crate) protocols: Vec<String>,
-    pub(crate) constants: Vec<StringConstant>,
     pub(crate) enums: Vec<Enum>,
     pub(crate) unit_structs: Vec<String>,
     pub(crate) impls: Vec<Impl>,
@@ -31,11 +30,6 @@ pub(crate) struct Outline {
     pub(crate) elements: Vec<Lines>,
     pub(crate) names: Vec<Name>,
     pub(crate) strings: Vec<StringLiteral>,
-}
-
-pub(crate) struct StringConstant {
-    pub(crate) value: String,
-    pub(crate) documentation: String,
 }
 
 pub(crate) struct Enum {
@@ -144,17 +138,6 @@ impl Outline {
 }
 
 impl Visit<'_> for Outline {
-    fn visit_item_const(&mut self, item: &syn::ItemConst) {
-        if let Some(value) = string(&item.expr) {
-            let documentation = documentation(&item.attrs);
-            self.constants.push(StringConstant {
-                value,
-                documentation,
-            });
-        }
-        visit::visit_item_const(self, item);
-    }
-
     fn visit_item_enum(&mut self, item: &syn::ItemEnum) {
         let variants = item.variants.iter().map(|it| it.ident.to_string());
         self.enums.push(Enum {

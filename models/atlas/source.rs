@@ -104,37 +104,6 @@ impl Sources {
         Some((title, text.split("\n#").next()?))
     }
 
-    /// Returns a map from the name of each property of `protocol` to its definition in words.
-    /// Properties that the protocol borrows from the models of other protocols are included.
-    pub(crate) fn definitions(&self, protocol: &Self) -> Value {
-        let outlines = || protocol.0.iter().map(|file| &file.outline);
-        let used: Vec<&str> = outlines()
-            .flat_map(|outline| &outline.names)
-            .filter(|name| matches!(&name.qualifier, Qualifier::Path(parent) if parent == "crate"))
-            .map(|name| name.text.as_str())
-            .collect();
-        let is_used = |file: &&Rc<File>| {
-            // The path is `models/protocols/FAMILY/MODEL/..`.
-            let model = file.path.strip_prefix("models/protocols").ok();
-            let model = model.and_then(|path| path.iter().nth(1));
-            model.is_some_and(|model| used.iter().any(|it| model == *it))
-        };
-        // A property is defined by a string constant with a doc comment, or by a row of a table in
-        // the module documentation.
-        let lines = outlines().flat_map(|outline| outline.documentation.lines());
-        let rows = lines.filter_map(|line| {
-            line.strip_prefix("| ")?
-                .strip_suffix(" |")?
-                .split_once(" | ")
-        });
-        let files = self.0.iter().filter(is_used).chain(&protocol.0);
-        let constants = files.flat_map(|file| &file.outline.constants);
-        constants
-            .map(|constant| (constant.value.as_str(), constant.documentation.clone()))
-            .chain(rows.map(|(name, words)| (name, format!("{words}."))))
-            .collect()
-    }
-
     /// The check that declares the seeded bug with this name, and its file.
     fn check(&self, name: &str) -> Option<(&File, Lines)> {
         let named = self.0.iter().find_map(|file| {

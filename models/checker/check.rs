@@ -30,8 +30,10 @@ use crate::reductions::fusion;
 use crate::reductions::obsolete;
 use crate::reductions::symmetry;
 use crate::report::counterexample::Counterexample;
+use crate::report::order::with_mistakes_early;
 use crate::report::replay::{Script, script};
 use crate::report::trace::Source;
+pub use crate::report::trace::Trace;
 use crate::rules::guard::guarded;
 use crate::rules::inspector::SAMPLES;
 use crate::world::action::Action;
@@ -43,7 +45,6 @@ use crate::world::{AnyWorld, NO_PANIC};
 pub use assertions::Assertions;
 pub use counts::Counts;
 pub use second_opinion::Confirmation;
-pub use witness::Trace;
 
 /// The least number of steps that a check [samples](Options::samples) to test them thoroughly, for
 /// example for determinism.
@@ -144,6 +145,9 @@ pub struct Check {
     subsumes: bool,
     /// Pinned counts that belong to another kind of check. They fail this one.
     misfit: Option<Counts>,
+    /// The arguments of [`Suite::explained`].
+    sources: &'static [&'static str],
+    narrations: &'static str,
     /// The expected result.
     pub expected: Expected,
     /// Whether the check runs by default, or only with `--deep`.
@@ -362,16 +366,26 @@ impl Check {
             make: Box::new(make),
             subsumes: false,
             misfit: None,
+            sources: &[],
+            narrations: "",
             expected,
             depth: Depth::Default,
             is_cross_checked: false,
         }
     }
 
+    /// Builds the world with all its properties.
+    fn whole_world(&self) -> AnyWorld {
+        let mut world = (self.make)();
+        world.notes.sources = self.sources;
+        world.notes.narrations = self.narrations;
+        world
+    }
+
     /// Builds the world. The world of a seeded bug keeps only the property that the bug must
     /// violate.
     pub fn world(&self) -> AnyWorld {
-        let world = (self.make)();
+        let world = self.whole_world();
         match self.expected {
             Expected::Unpinned | Expected::Holds { .. } => world,
             Expected::Violates { property, .. } => world.only_to_violate(property),
@@ -382,7 +396,7 @@ impl Check {
     /// world has no such property. For example, this shows at which step a seeded bug first leaves
     /// the [specification](crate::refinement).
     pub fn world_with_only(&self, property: &str) -> Option<AnyWorld> {
-        let world = (self.make)();
+        let world = self.whole_world();
         let has_it = world.properties().iter().any(|it| it.name == property);
         has_it.then(|| world.only(&[property]))
     }
@@ -741,7 +755,7 @@ impl Check {
     /// about `states_max` states.
     pub fn reductions(&self, states_max: usize) -> Reductions {
         // Properties cost time and change no count.
-        let world = || (self.make)().only(&[]);
+        let world = || self.whole_world().only(&[]);
         let is_symmetric = world().is_symmetric();
         let drops = world().drops_obsolete();
         let all = |world: AnyWorld| Count::of(&world, Subsumption::Never, states_max);
@@ -839,7 +853,7 @@ fn counterexample(world: &AnyWorld, outcome: &Outcome) -> Option<(&'static str, 
     };
     let path = symmetry::violating_path(world, property, outcome.trace.as_ref()?);
     if outcome.is_trace_shortest {
-        Some((property, path))
+        Some((property, with_mistakes_early(world, path)))
     } else {
         Some((property, shrink(world, property, path)))
     }
@@ -1132,6 +1146,34 @@ impl Suite {
             bugs,
             soundness_checks: Vec::new(),
         }
+    }
+
+    /// Gives the counterexamples of all checks their words.
+    ///
+    /// `sources` are the texts of Rust files. If the name of a property is a constant in one of
+    /// them, the first sentence of its doc comment is the property's
+    /// [meaning](crate::world::World::means).
+    ///
+    /// `narrations` is Markdown, and may be empty. The text before its first section explains how
+    /// the protocol prints its values. Each section narrates one seeded bug. A remark quotes the
+    /// beginning of its step, and is shown only in a run that has all the quoted steps:
+    ///
+    /// ```text
+    /// ## `vote-forgotten`: A vote that is not durable
+    ///
+    /// A server that forgets its vote can vote twice in one term.
+    ///
+    /// Source: Ongaro and Ousterhout, Figure 2
+    ///
+    /// - Step 4, `n2 restarts`: n2 no longer knows that it has voted for n0.
+    /// ```
+    #[must_use]
+    pub fn explained(mut self, sources: &'static [&'static str], narrations: &'static str) -> Self {
+        for check in self.worlds.iter_mut().chain(&mut self.bugs) {
+            check.sources = sources;
+            check.narrations = narrations;
+        }
+        self
     }
 
     /// Checks that at least one world uses [`Network::Repeating`], the network that the runtime

@@ -173,15 +173,26 @@ fn run(registry: &[Suite], command: Command, extras: Extras<'_>) -> Result<ExitC
         Command::Trace {
             protocol,
             world,
+            fault_free: true,
+            format,
+            ..
+        } => Ok(trace::fault_free(
+            select(registry, &protocol, world)?,
+            format,
+        )),
+        Command::Trace {
+            protocol,
+            world,
             property,
             format,
+            ..
         } => trace::trace(select(registry, &protocol, world)?, property, format),
         Command::Explore { target, address } if is_trace(target.protocol.as_ref()) => {
             explore::of_file(registry, target.protocol.as_ref(), address)
         }
         Command::Explore { target, address } => {
             let is_named = target.world.is_some();
-            explore::explore(selected(target)?, is_named, address)
+            explore::explore(selected(target)?, is_named, registry.len() == 1, address)
         }
         Command::Simulate(simulate) => simulate.run(registry, extras.subjects),
         Command::Reductions { selection, states } => {

@@ -66,6 +66,8 @@ pub use quorate_checker_core::{
     refinement, scope, state, subsumption, symmetry, timed, value, variant, world,
 };
 use quorate_checker_core::{oracles, reductions, rules};
+/// The forms in which a [counterexample] is shown: its story and its steps, as text and as HTML.
+pub use quorate_drawing as drawing;
 #[doc(no_inline)]
 pub use quorate_simulation as simulation;
 pub use report::{counterexample, stored, trace};

@@ -5,7 +5,9 @@
 pub mod counterexample;
 pub(crate) mod explorer;
 pub mod export;
+pub(crate) mod fault_free;
 pub mod growth;
+pub(crate) mod order;
 pub(crate) mod origin;
 pub mod record;
 pub mod replay;

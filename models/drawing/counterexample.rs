@@ -42,8 +42,14 @@ pub struct Counterexample {
     pub cycle: Option<usize>,
     /// The run that follows `steps` once faults end, if it misses its goal or violates safety.
     pub quiet_suffix: Option<QuietSuffix>,
-    /// Sentences about the last state: the values that conflict, or the goal that is missed.
+    /// Sentences about the last state: the property's own explanation, or the goal that is missed.
     pub findings: Vec<String>,
+    /// The values for which the property is false: those that conflict, or the calls that wait.
+    pub witnesses: Vec<Witness>,
+    /// An account of the run that somebody has written, if there is one.
+    pub narration: Option<Narration>,
+    /// Sentences that explain how the protocol prints its values. May be empty.
+    pub notation: String,
     /// The history variable in the last state. Empty if the world has none.
     pub history: String,
     /// The file, line and column of the panic with which the run ends, if it ends with one.
@@ -51,12 +57,85 @@ pub struct Counterexample {
     pub panic_location: Option<String>,
 }
 
-/// The name and the kind of a property.
+/// One of the values that together make a property false.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Witness {
+    /// The node that has, emits or sends the value, or that owes the answer.
+    pub node: u64,
+    /// The id of the step in which an event is emitted. Null for the other kinds.
+    pub step: Option<String>,
+    /// The place of the value.
+    pub kind: WitnessKind,
+    /// The path of a field, the call that an event answers, or the receiver of a message. May be
+    /// empty.
+    pub subject: String,
+    /// The value.
+    pub value: String,
+}
+
+/// The place in which a property has read a value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum WitnessKind {
+    /// A field of a node's last state.
+    Field,
+    /// An event in the history.
+    Event,
+    /// A message that has been sent.
+    Message,
+    /// A call that is never answered.
+    Unanswered,
+}
+
+impl Witness {
+    /// The witness as a clause that follows the name of its node. `print` formats each value.
+    pub(crate) fn clause(&self, print: impl Fn(&str) -> String) -> String {
+        let subject = &self.subject;
+        let value = print(&self.value);
+        match self.kind {
+            WitnessKind::Field => format!("has {subject} = {value}"),
+            WitnessKind::Event if subject.is_empty() => format!("emits {value}"),
+            WitnessKind::Event => format!("answers {} with {value}", print(subject)),
+            WitnessKind::Message => format!("sends {subject} {value}"),
+            WitnessKind::Unanswered => format!("never answers {value}"),
+        }
+    }
+}
+
+/// A hand-written account of a counterexample.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Narration {
+    /// The name by which the mistake is known.
+    pub title: String,
+    /// The papers and the reports that describe it.
+    pub source: String,
+    /// The reason why the run goes wrong. Backticks mark code, and two asterisks mark emphasis.
+    pub why: String,
+    /// Remarks on single steps. Empty if they were written for another run of the same mistake.
+    pub remarks: Vec<Remark>,
+}
+
+/// A hand-written remark on one step.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Remark {
+    /// The id of the step.
+    pub step: String,
+    /// The remark, as plain text.
+    pub text: String,
+}
+
+/// The name, the meaning and the kind of a property.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Property {
     /// The name, which is unique within the world.
     pub name: String,
+    /// The promise in one sentence. Empty if the world does not say it.
+    pub meaning: String,
     /// The kind, which says in which states or runs the property must hold.
     pub kind: PropertyKind,
 }
@@ -254,6 +333,56 @@ impl Counterexample {
     pub fn all_steps(&self) -> impl Iterator<Item = &Step> {
         let suffix = self.quiet_suffix.iter().flat_map(|it| &it.steps);
         self.prefix.iter().chain(&self.steps).chain(suffix)
+    }
+
+    /// Every state of a node that the run has, or would have without the seeded bug.
+    pub(crate) fn all_states(&self) -> impl Iterator<Item = &Node> {
+        let of_steps = self.all_steps().flat_map(|step| {
+            let folded = step.fold.iter().flat_map(|it| &it.updated);
+            let outcomes = step.result.iter().chain(&step.correct);
+            folded
+                .map(|it| &it.state)
+                .chain(outcomes.map(|it| &it.state))
+        });
+        self.nodes.iter().chain(of_steps)
+    }
+
+    /// The kind of a node, such as "client" or "Byzantine". Empty if it is like the others.
+    pub(crate) fn kind_of(&self, node: usize) -> &str {
+        match self.nodes.get(node) {
+            Some(node) if node.status == Status::Byzantine => "Byzantine",
+            Some(node) => node.picture.as_ref().map_or("", Picture::kind),
+            None => "",
+        }
+    }
+
+    /// True if the world's only node stands for a whole cluster, whose members' steps it takes as
+    /// timers.
+    pub(crate) fn is_cluster(&self) -> bool {
+        self.nodes.len() == 1 && self.kind_of(0) == "cluster"
+    }
+
+    /// The place in [`Self::all_steps`] of the step that has last sent the message which the step
+    /// at `place` receives. Returns `None` if that step may be folded away.
+    pub(crate) fn sender_of(&self, place: usize) -> Option<usize> {
+        let steps: Vec<&Step> = self.all_steps().take(place + 1).collect();
+        let step = steps.get(place).filter(|it| it.kind == StepKind::Deliver)?;
+        let (to, message) = step.node.zip(step.input.as_ref())?;
+        let has_sent = |other: &&Step| {
+            let mut sent = other.result.iter().flat_map(|it| &it.sent);
+            other.node == step.from && sent.any(|it| it.message == *message && it.to.contains(&to))
+        };
+        let sender = steps[..place].iter().rposition(has_sent)?;
+        let is_folded = steps[sender + 1..].iter().any(|it| it.fold.is_some());
+        (!is_folded).then_some(sender)
+    }
+
+    /// True if the step at `place` receives a message that has arrived since it was last sent.
+    pub(crate) fn is_duplicate(&self, place: usize) -> bool {
+        let steps: Vec<&Step> = self.all_steps().take(place + 1).collect();
+        let since = &steps[self.sender_of(place).unwrap_or(place)..place];
+        // On the other networks, two equal messages may be in flight.
+        self.network.is_none() && since.iter().any(|it| it.text == steps[place].text)
     }
 
     /// The first step in which a seeded bug makes a difference.

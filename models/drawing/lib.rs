@@ -1,25 +1,29 @@
 //! A [`Counterexample`] as data, as [`text`] for the terminal and for files, and as [`html`] for
-//! stateright's Explorer and for the atlas.
+//! stateright's Explorer, the atlas and the book.
 //!
-//! The checker describes each step once, and this crate only lays the description out. States and
+//! The checker describes each step once, and this crate only lays the description out. Each form
+//! begins with the same *story*: the steps that matter, on one screen (`story.rs`). States and
 //! messages arrive as the strings that `Debug` prints, so a protocol has nothing to implement. It
-//! may add a [`Picture`] of a node's state.
+//! may add a [`Picture`] of a node's state. The default picture has the fields that change.
 
 mod counterexample;
-mod fields;
 pub mod html;
 mod picture;
+mod story;
 pub mod text;
 mod value;
+mod words;
 
 pub use counterexample::{
-    Counterexample, Fold, Node, Outcome, Property, PropertyKind, QuietSuffix, Sent, Status, Step,
-    StepKind, Updated,
+    Counterexample, Fold, Narration, Node, Outcome, Property, PropertyKind, QuietSuffix, Remark,
+    Sent, Status, Step, StepKind, Updated, Witness, WitnessKind,
 };
-pub use picture::{Picture, Tile};
-pub use value::{Change, changes};
+pub use picture::{Painter, Picture, Tile};
+pub use value::{Change, changes, fields};
+pub use words::name;
 
-/// Escapes text for the content of an HTML element.
+/// Escapes text for the content of an element of HTML or SVG, and abbreviates its digests.
 fn escape(text: &str) -> String {
+    let text = words::without_digests(text);
     text.replace('&', "&amp;").replace('<', "&lt;")
 }

@@ -1,10 +1,13 @@
 //! A protocol's own picture of a node's state.
 
+mod default;
+
 use std::fmt::{self, Display};
 
 use serde::{Deserialize, Serialize};
 
 use crate::escape;
+pub use default::Painter;
 
 /// The number of colours that the style sheet has for tiles.
 const COLOURS: u64 = 8;
@@ -16,21 +19,21 @@ const COLOURS: u64 = 8;
 #[must_use]
 pub struct Picture {
     /// The kind of the node, such as "client" or "coordinator". Empty if all nodes are of one kind.
-    kind: String,
+    pub(crate) kind: String,
     /// A few words, such as the node's role and term.
     caption: String,
     /// The rows, from top to bottom.
-    rows: Vec<Row>,
+    pub(crate) rows: Vec<Row>,
 }
 
 /// A row of a picture.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-struct Row {
+pub(crate) struct Row {
     /// The name of the row, such as "log".
-    label: String,
+    pub(crate) label: String,
     /// The tiles, from left to right.
-    tiles: Vec<Tile>,
+    pub(crate) tiles: Vec<Tile>,
 }
 
 /// A box in a picture, such as one entry of a log.
@@ -39,18 +42,19 @@ struct Row {
 #[must_use]
 pub struct Tile {
     /// A few characters, such as a command.
-    text: String,
+    pub(crate) text: String,
     /// Small print under the text, such as a term. May be empty.
     note: String,
     /// A colour from 0 to 7. Null for grey.
-    colour: Option<u64>,
+    pub(crate) colour: Option<u64>,
     /// True if the content is final, as a committed entry is.
-    settled: bool,
+    pub(crate) settled: bool,
 }
 
 impl Picture {
-    /// Creates a picture without rows. The caption is a few words such as "leader, term 3". The
-    /// drawing adds the node's name, and says if the node is down.
+    /// Creates a picture without rows. The caption is a few facts with commas between them, such
+    /// as "leader, term 3". A story shows only the facts that a step changes, so each must make
+    /// sense alone. The drawing adds the node's name, and says if the node is down.
     pub fn new(caption: impl Display) -> Self {
         Self {
             caption: caption.to_string(),
@@ -77,6 +81,25 @@ impl Picture {
     /// The kind of the node. Empty if the protocol has only one.
     pub fn kind(&self) -> &str {
         &self.kind
+    }
+
+    /// The facts of the caption.
+    pub(crate) fn facts(&self) -> impl Iterator<Item = &str> {
+        self.caption.split(", ").filter(|fact| !fact.is_empty())
+    }
+
+    /// The tiles of the row with this label, if there is such a row.
+    pub(crate) fn tiles(&self, label: &str) -> Option<&[Tile]> {
+        let row = self.rows.iter().find(|row| row.label == label);
+        row.map(|row| row.tiles.as_slice())
+    }
+
+    pub(crate) fn has_tiles(&self) -> bool {
+        self.rows.iter().any(|row| !row.tiles.is_empty())
+    }
+
+    pub(crate) fn is_blank(&self) -> bool {
+        self.caption.is_empty() && !self.has_tiles()
     }
 
     /// Draws the picture as the content of an element of the class `picture`.
@@ -118,6 +141,11 @@ impl Tile {
         Self { settled, ..self }
     }
 
+    /// The text with its small print.
+    pub(crate) fn content(&self) -> String {
+        format!("{} {}", self.text, self.note).trim().to_owned()
+    }
+
     fn html(&self) -> String {
         let colour = self.colour.map(|number| format!(" data-c={number}"));
         let tag = if self.settled { "b" } else { "i" };
@@ -140,11 +168,17 @@ impl Display for Picture {
                 f.write_str(" empty")?;
             }
             for tile in tiles {
-                let [open, close] = if tile.settled { ['[', ']'] } else { ['(', ')'] };
-                let content = format!("{} {}", tile.text, tile.note);
-                write!(f, " {open}{}{close}", content.trim())?;
+                write!(f, " {tile}")?;
             }
         }
         Ok(())
+    }
+}
+
+/// Prints the tile in square brackets if it is settled, and otherwise in round ones.
+impl Display for Tile {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let [open, close] = if self.settled { ['[', ']'] } else { ['(', ')'] };
+        write!(f, "{open}{}{close}", self.content())
     }
 }

@@ -1,4 +1,5 @@
-//! A counterexample as text, for the terminal and for files.
+//! A counterexample as text: its [`story`] for the terminal, and a [`page`] with all its steps for
+//! files.
 //!
 //! ```text
 //! # raft/late-vote: a vote of an earlier term is counted
@@ -13,10 +14,15 @@
 //! matter for that.
 
 use crate::counterexample::{Counterexample, Node, Nodes, Outcome, Status, Step};
+use crate::story::{Line, Piece, Row, Story};
 use crate::value::{changes, summary};
 
 /// Lines are wrapped at this column.
 const WIDTH: usize = 120;
+/// The lines of a story are wrapped at this column.
+const STORY_WIDTH: usize = 100;
+/// The steps of a story end at this column, and the changes of the nodes follow.
+const SENTENCE_WIDTH: usize = 46;
 /// The indentation of the effects of a step.
 const DETAIL: &str = "      ";
 /// The indentation of a line that continues the one before it.
@@ -59,7 +65,96 @@ impl Page {
     }
 }
 
-/// Lays a counterexample out as text.
+/// Tells the story of a run: the violated property, the steps that matter with what each changes in
+/// the picture of its node, the mistake, and the values that conflict.
+pub fn story(run: &Counterexample) -> String {
+    let story = Story::of(run);
+    let paragraph = |text: &str| wrap("", "", text, STORY_WIDTH);
+    let title = format!("{}/{}: {}", run.protocol, run.world, run.summary);
+    let mut text = paragraph(title.trim_end_matches([':', ' ']));
+    text += &paragraph(&format!("{}.", run.headline));
+    let meanings = run.property.iter().map(|property| &property.meaning);
+    for meaning in meanings.filter(|meaning| !meaning.is_empty()) {
+        text += &paragraph(&format!("The promise: {meaning}"));
+    }
+    let named = story
+        .columns
+        .iter()
+        .filter(|it| !it.kind.is_empty() && !it.name.is_empty());
+    let kinds: Vec<String> = named.map(|it| format!("{} {}", it.name, it.kind)).collect();
+    if !kinds.is_empty() {
+        text += &paragraph(&format!("The nodes: {}.", kinds.join(", ")));
+    }
+    text.push('\n');
+    for line in &story.lines {
+        text += &match line {
+            Line::Step(row) => story_row(&story, row),
+            Line::Mistake(words) => wrap("      ^ MISTAKE. ", "        ", words, STORY_WIDTH),
+            Line::Phase(words) => wrap("      -- ", "         ", words, STORY_WIDTH),
+        };
+    }
+    if !story.ending.is_empty() {
+        text += "\nThe evidence:\n";
+    }
+    for sentence in &story.ending {
+        text += &wrap("  ", "    ", sentence, STORY_WIDTH);
+    }
+    if let Some(narration) = &run.narration {
+        let why = narration.why.replace("**", "");
+        text += &format!("\n{}", paragraph(&format!("{}. {why}", narration.title)));
+    }
+    text
+}
+
+/// A step on the left, and on the right the words of its cells, each after the name of its node.
+fn story_row(story: &Story, row: &Row) -> String {
+    let mut left = wrap(
+        &format!("{:>4}  ", row.id),
+        "        ",
+        &row.sentence,
+        SENTENCE_WIDTH,
+    );
+    for event in &row.events {
+        left += &wrap("        => ", "           ", event, SENTENCE_WIDTH);
+    }
+    let mut right = String::new();
+    for (column, cell) in story.columns.iter().zip(&row.cells) {
+        let mut words = String::new();
+        let mut is_in_row = false;
+        for piece in cell {
+            let (separator, word) = match piece {
+                Piece::Fact(fact) => (", ", fact.clone()),
+                Piece::Gone(gone) if is_in_row => (" ", format!("without {gone}")),
+                Piece::Gone(gone) => (", ", format!("no longer {gone}")),
+                Piece::Label(label) => (" | ", format!("{label}:")),
+                Piece::Tile(tile) => (" ", tile.to_string()),
+                Piece::Swatch(tile) if is_in_row => (" ", tile.to_string()),
+                Piece::Down { is_spelled: true } => (", ", "down".to_owned()),
+                Piece::Swatch(_) | Piece::Down { is_spelled: false } => continue,
+            };
+            is_in_row |= matches!(piece, Piece::Label(_));
+            words += if words.is_empty() { "" } else { separator };
+            words += &word;
+        }
+        if !words.is_empty() {
+            let name = if column.name.is_empty() {
+                String::new()
+            } else {
+                format!("{}: ", column.name)
+            };
+            right += &wrap(&name, "    ", &words, STORY_WIDTH - SENTENCE_WIDTH - 2);
+        }
+    }
+    let mut text = String::new();
+    for at in 0..left.lines().count().max(right.lines().count()) {
+        let [left, right] = [&left, &right].map(|it| it.lines().nth(at).unwrap_or_default());
+        text += format!("{left:SENTENCE_WIDTH$}  {right}").trim_end();
+        text.push('\n');
+    }
+    text
+}
+
+/// Lays all steps of a counterexample out, each with all its effects.
 pub fn page(run: &Counterexample) -> String {
     let mut page = Page::default();
     let title = format!("{}/{}: {}", run.protocol, run.world, run.summary);
@@ -97,6 +192,15 @@ pub fn page(run: &Counterexample) -> String {
     }
     for finding in &run.findings {
         page.paragraph(finding);
+    }
+    if !run.witnesses.is_empty() {
+        page.paragraph("The property is false because of this:");
+        page.0.pop();
+    }
+    for witness in &run.witnesses {
+        let step = witness.step.as_ref().map(|id| format!(" (step {id})"));
+        let clause = witness.clause(str::to_owned) + &step.unwrap_or_default();
+        page.line("  - ", &format!("n{} {clause}", witness.node));
     }
     page.0.trim_end().to_owned() + "\n"
 }

@@ -266,6 +266,47 @@ fn compare(field: &str, old: &Tree<'_>, new: &Tree<'_>, found: &mut Vec<Change>)
     }
 }
 
+/// The fields of a node's durable and volatile state, each as its path and its value. A long struct
+/// is replaced by its own fields.
+///
+/// ```
+/// use quorate_drawing::{Node, fields};
+///
+/// let node = Node { durable: Some("Disk { term: 1, log: [A] }".into()), ..Node::default() };
+/// assert_eq!(fields(&node), [("term".to_owned(), "1"), ("log".to_owned(), "[A]")]);
+/// ```
+pub fn fields(node: &Node) -> Vec<(String, &str)> {
+    fn add<'a>(path: &str, tree: &Tree<'a>, found: &mut Vec<(String, &'a str)>) {
+        for field in &tree.children {
+            let path = format!("{path}{}", field.key);
+            // A variant of an enum is a struct too, but its name would be lost.
+            if field.is_struct() && field.tail == " }" && field.children.len() > 3 {
+                add(&format!("{path}."), field, found);
+            } else {
+                found.push((path, field.text));
+            }
+        }
+    }
+    let mut found = Vec::new();
+    for (part, text) in [("durable", &node.durable), ("volatile", &node.volatile)] {
+        let Some(text) = text else { continue };
+        let tree = Tree::parse("", text);
+        if tree.is_struct() && tree.tail == " }" {
+            add("", &tree, &mut found);
+        } else {
+            found.push((part.to_owned(), tree.text));
+        }
+    }
+    found
+}
+
+/// The innermost fields in which two values differ.
+pub(crate) fn differences(old: &str, new: &str) -> Vec<Change> {
+    let mut found = Vec::new();
+    compare("", &Tree::parse("", old), &Tree::parse("", new), &mut found);
+    found
+}
+
 /// The fields of one part of a state that are not empty, as in `term: 2, log: [A]`.
 pub(crate) fn summary(text: &str) -> String {
     let tree = Tree::parse("", text);

@@ -132,6 +132,7 @@ impl Attempt {
              extern crate self as quorate_papers;\n\
              #[path = {file}] pub mod {module};\n\
              #[path = {model}] mod model;\n\
+             #[path = {picture}] mod picture;\n\
              #[path = {examiner}] mod examiner;\n\
              fn main() -> std::process::ExitCode {{\n\
              examiner::main(&model::protocol(), &{worlds:?}, {keeps_obsolete}, {property:?})\n\
@@ -139,6 +140,7 @@ impl Attempt {
             file = literal(self.file()),
             module = exercise.paper.module,
             model = literal(root().join(exercise.paper.model).join("mod.rs")),
+            picture = literal(root().join("models/protocols/papers/picture.rs")),
             examiner = literal(root().join("models/exercises/examiner.rs")),
             worlds = exercise.worlds,
             keeps_obsolete = exercise.keeps_obsolete,

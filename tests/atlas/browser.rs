@@ -37,7 +37,6 @@ impl Browser {
             "--disable-component-update",
             "--allow-file-access-from-files",
             "--remote-debugging-pipe",
-            "--window-size=1400,900",
         ]);
         command.args((profile.path().metadata().unwrap().uid() == 0).then_some("--no-sandbox"));
         command.arg(format!("--user-data-dir={}", profile.path().display()));
@@ -59,6 +58,9 @@ impl Browser {
         browser.session = Some(browser.ask("Target.attachToTarget", target)["sessionId"].take());
         browser.ask("Page.enable", json!({}));
         browser.ask("Runtime.enable", json!({}));
+        let screen =
+            json!({ "width": 1280, "height": 720, "deviceScaleFactor": 1, "mobile": false });
+        browser.ask("Emulation.setDeviceMetricsOverride", screen);
         browser
     }
 

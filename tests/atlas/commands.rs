@@ -27,7 +27,9 @@ fn a_saved_counterexample_is_printed_and_replayed() {
     let file = format!("{save}/register/no-write-back.txt");
     let saved = fs::read_to_string(&file).unwrap();
     let steps = |trace: &str| trace.split_once("\n 1  ").unwrap().1.to_owned();
-    assert_eq!(steps(&printed(&format!("trace {file}"), 0)), steps(&saved));
+    let again = printed(&format!("trace {file} --format steps"), 0);
+    assert_eq!(steps(&again), steps(&saved));
+    assert!(printed(&format!("trace {file}"), 0).contains("^ MISTAKE. A correct node would"));
     assert!(printed(&format!("replay {file}"), 1).contains("still fails"));
 
     // The correct register stands for the mended code. Its reader writes back before it answers.
@@ -164,7 +166,7 @@ fn a_verdict_names_its_engine_and_what_it_rests_on() {
         "{ours}"
     );
     assert!(
-        ours.contains("within the bounds: ") && !ours.contains("rests on"),
+        ours.contains("in one scenario: 2 nodes") && !ours.contains("rests on"),
         "{ours}"
     );
     let detailed = printed("--workers 1 --details");

@@ -1,9 +1,11 @@
 //! The JSON of the checker against its schema, and the atlas that is made of it.
 
+mod book;
 mod browser;
 mod commands;
 mod explorer;
 mod playground;
+mod stories;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -37,7 +39,7 @@ fn files(folder: &Path, kind: &str) -> BTreeMap<PathBuf, String> {
     for path in fs::read_dir(folder).unwrap().map(|it| it.unwrap().path()) {
         if path.is_dir() {
             found.extend(files(&path, kind));
-        } else if path.extension().unwrap() == kind {
+        } else if path.extension().is_some_and(|it| it == kind) {
             found.insert(path.clone(), fs::read_to_string(path).unwrap());
         }
     }
@@ -172,7 +174,7 @@ fn the_site_is_small_and_every_link_leads_somewhere() {
             };
             assert!(exists, "{path:?} links to {link}");
         }
-        let has_code = !html.contains("class=\"deviation\"") || html.contains("The marked lines");
+        let has_code = !html.contains("class=deviation") || html.contains("The marked lines");
         assert!(
             has_code,
             "{path:?}: the check should name its variant of `Bug`"
@@ -191,7 +193,6 @@ fn the_page_of_every_protocol_states_its_guarantees() {
     }
 }
 
-/// Rendering fails if a narration names no seeded bug, or a step that its trace lacks.
 #[test]
 fn the_first_page_leads_with_the_narrated_traces() {
     let html = fs::read_to_string(SITE.join("index.html")).unwrap();
@@ -202,7 +203,7 @@ fn the_first_page_leads_with_the_narrated_traces() {
     for link in links {
         let page = fs::read_to_string(SITE.join(link)).unwrap();
         assert!(
-            page.contains("Known as") && page.contains("class=note"),
+            page.contains("class=narration") && page.contains("class=note"),
             "{link}"
         );
     }

@@ -2,8 +2,9 @@
 const pages = Array.from(frames, frame => frame.document), [trace, start] = pages;
 const texts = (page, selector) => [...page.querySelectorAll(selector)].filter(one => one.checkVisibility()).map(one => one.innerText).join("|");
 const press = (page, key) => page.body.dispatchEvent(new KeyboardEvent("keydown", { key, bubbles: true }));
-const holders = () => texts(trace, ".node").split("|").map(node => node.match(/value: "(.)"/)?.[1] ?? "-").join("");
+const holders = () => texts(trace, ".panel .node").split("|").map(node => node.match(/value: "(.)"/)?.[1] ?? "-").join("");
 
+trace.querySelector("#fields").open = true;
 press(trace, "ArrowRight");
 expect(trace.location.hash === "#step-p1", "a key steps into the prefix");
 trace.querySelector("#step-8").click();
@@ -31,7 +32,7 @@ for (const page of pages) {
   page.querySelectorAll(".step").forEach(() => press(page, "ArrowRight"));
   const { scrollWidth, clientWidth } = page.documentElement, diagram = page.querySelector(".diagram")?.getBoundingClientRect();
   expect(page.querySelector("h1") && scrollWidth <= clientWidth, `${page.title} fits a phone`);
-  for (const label of page.querySelectorAll(".step > p:not([hidden])")) {
+  for (const label of page.querySelectorAll(".step > p")) {
     const { left, right } = label.getBoundingClientRect();
     expect(diagram.left <= left && right <= diagram.right && label.scrollWidth <= label.clientWidth + 1, `${label.innerText} is whole`);
   }

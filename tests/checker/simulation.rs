@@ -101,7 +101,7 @@ fn a_bug_that_needs_more_nodes_more_calls_and_a_coin_is_found_and_replayed() {
     world.assert_holds();
     let failure = first_failure(&world, Some(9), None).unwrap();
     assert_eq!(failure.promise(), LINEARIZABLE);
-    let text = trace::of_simulation("counter", &failure).unwrap();
+    let text = trace::of_simulation("counter", &failure).unwrap().text;
     assert!(
         text.starts_with("# counter/counter+9-nodes-8-rounds"),
         "{text}"

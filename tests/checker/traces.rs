@@ -1,6 +1,7 @@
-//! The text of a trace: the changed fields, the last state with the values that conflict, and a
-//! failing schedule with its repeats folded.
+//! The story and the text of a trace: the changed fields, the last state with the values that
+//! conflict, and a failing schedule with its repeats folded.
 
+use quorate_checker::drawing::text;
 use quorate_checker::explanation::explain;
 use quorate_checker::prelude::*;
 
@@ -62,12 +63,81 @@ fn a_trace_shows_what_each_step_changes_and_the_values_that_conflict() {
     );
     let (_, last) = words.split_once("The last state:").unwrap();
     assert!(last.contains("volatile: decided: Some('B')"), "{trace}");
-    let (_, conflict) = last
-        .split_once(". They differ in this: decided is ")
-        .unwrap();
+    let (_, conflict) = last.split_once("false because of this:").unwrap();
     assert!(
-        conflict.contains("Some('A') at n") && conflict.contains("Some('B') at n"),
+        conflict.contains("has decided = Some('A')")
+            && conflict.contains("has decided = Some('B')"),
         "{trace}"
+    );
+}
+
+fn story<P: Protocol>(world: WorldOf<P>) -> String {
+    text::story(&world.report().unwrap().counterexample.unwrap())
+}
+
+state! {
+    /// A node that also notes each value in six other fields, which come before the decision.
+    struct Busy;
+    #[derive(Default)]
+    struct Notes { a: u8, b: u8, c: u8, d: u8, e: u8, f: u8, idle: u8, decided: Option<u8> }
+}
+
+impl Protocol for Busy {
+    type Call = u8;
+    type Reply = u8;
+    type Message = ();
+    type Timer = ();
+    type Durable = Notes;
+    type Volatile = ();
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, value: u8) {
+        let Notes {
+            a, b, c, d, e, f, ..
+        } = &mut node.durable;
+        for field in [a, b, c, d, e, f] {
+            *field = value;
+        }
+        let decided = *node.durable.decided.get_or_insert(value);
+        node.reply(id, decided);
+    }
+
+    fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
+
+    fn on_timer(&self, _: &mut Node<Self>, (): ()) {}
+}
+
+#[test]
+fn a_story_names_the_field_that_the_property_reads_and_no_other() {
+    let world = World::of("busy", 3, Busy).client([1, 2]);
+    let world = world.always("agreement", |state| {
+        let decided = state.durable_states().filter_map(|(_, it)| it.decided);
+        decided.collect::<BTreeSet<_>>().len() <= 1
+    });
+    let story = story(world.means("All nodes decide the same."));
+    assert!(
+        story.contains("The promise: All nodes decide the same."),
+        "{story}"
+    );
+    let (steps, evidence) = story.split_once("The evidence:").unwrap();
+    let clauses = evidence
+        .lines()
+        .filter_map(|line| Some(line.split_once(" has ")?.1));
+    let clauses: BTreeSet<&str> = clauses.collect();
+    assert_eq!(clauses, ["decided = 1", "decided = 2"].into(), "{story}");
+    // The default picture has the fields that change.
+    assert!(
+        steps.contains("decided: (2)") && !steps.contains("idle"),
+        "{story}"
+    );
+}
+
+#[test]
+fn a_story_names_the_replies_that_cannot_both_be_right() {
+    let world = World::of("busy", 2, Busy).client([1, 2]);
+    let story = story(world.linearizable(|first: &mut Option<u8>, it| *first.get_or_insert(it)));
+    assert!(
+        story.contains("answers 1 with") && story.contains("answers 2 with"),
+        "{story}"
     );
 }
 
@@ -108,7 +178,7 @@ fn a_failing_schedule_is_folded_and_keeps_its_end() {
     assert!(trace.lines().count() < 50, "{trace}");
     assert!(trace.contains("steps like earlier ones"), "{trace}");
     assert!(
-        trace.contains("Reminder(1001)") && trace.contains("Client 0 still waits"),
+        trace.contains("Reminder(1001)") && trace.contains("never answers 'A'"),
         "{trace}"
     );
     let steps = report.counterexample.unwrap().quiet_suffix.unwrap().steps;

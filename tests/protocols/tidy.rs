@@ -369,7 +369,7 @@ fn no_receiver_is_in_needless_parentheses() {
 
 /// Words that once stood for terms of the field.
 const RETIRED: &str =
-    "flawed sabotage story exhibit traitor liar treason slander heir reign theatre calm";
+    "flawed sabotage exhibit traitor liar treason slander heir reign theatre calm";
 
 #[test]
 fn retired_words_stay_out() {

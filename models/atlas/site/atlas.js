@@ -7,7 +7,7 @@ if (one(".run")) stepThrough(one(".run"));
 if (one("#query")) search();
 
 function stepThrough(run) {
-  const { ids, show } = stepper(run, id => {
+  const { ids, show } = stepper(one(".story"), run, id => {
     history.replaceState(null, "", id === null ? location.pathname : `#step-${id}`);
     if (run.getBoundingClientRect().top > 0) run.scrollIntoView();
   });

@@ -1,5 +1,6 @@
 //! Checks a world inside a `#[test]`.
 
+use quorate_drawing::{Counterexample, text};
 use quorate_simulation::{Enlarged, Plan as _};
 
 use super::{Check, Report, Settings};
@@ -116,7 +117,8 @@ impl Assertions for AnyWorld {
     fn assert_violates(&self, property: &'static str) {
         let world = self.clone();
         let report = passed(self, &Check::violates(property, move || world.clone()));
-        println!("{}", report.trace.unwrap_or_default());
+        let story = report.counterexample.as_ref().map(text::story);
+        println!("{}", story.unwrap_or_default());
     }
 
     fn assert_holds_in_simulation(&self, nodes: usize, rounds: usize) {
@@ -130,7 +132,8 @@ impl Assertions for AnyWorld {
                 tally.missing()
             ),
             Ok(Err(failure)) => {
-                let trace = trace::of_simulation(name, &failure).unwrap_or_default();
+                let trace = trace::of_simulation(name, &failure);
+                let trace = trace.map(|it| told(&it.data)).unwrap_or_default();
                 panic!("{name}: {failure}\n\n{trace}");
             }
             Err(error) => panic!("{name} cannot be simulated: {error}"),
@@ -144,7 +147,7 @@ impl Assertions for AnyWorld {
             Err(error) => panic!("{name}: {error}"),
         };
         match replayed.ending {
-            Ending::Fails => panic!("{name}: {replayed}\n\n{}", replayed.page()),
+            Ending::Fails => panic!("{name}: {replayed}\n\n{}", told(&replayed.run)),
             Ending::Differs { step: 1, .. } => {
                 panic!("{name}: {replayed} So it tests nothing: is it a trace of this world?")
             }
@@ -156,6 +159,15 @@ impl Assertions for AnyWorld {
         let world = self.clone();
         run(self, &Check::holds(move || world.clone()))
     }
+}
+
+/// The story of a run, and then all its steps, since a test saves no file with them.
+fn told(run: &Counterexample) -> String {
+    let story = text::story(run);
+    format!(
+        "{story}\nAll steps, as a file for `replay`:\n\n{}",
+        text::page(run)
+    )
 }
 
 fn run(world: &AnyWorld, check: &Check) -> Result<Report, CheckError> {
@@ -170,8 +182,8 @@ fn passed(world: &AnyWorld, check: &Check) -> Report {
         Err(error) => panic!("{name} has no verdict: {error}"),
     };
     if let Some(mismatch) = &report.mismatch {
-        let trace = report.trace.as_deref().unwrap_or_default();
-        panic!("{name}: {mismatch}\n\n{trace}");
+        let trace = report.counterexample.as_ref().map(told);
+        panic!("{name}: {mismatch}\n\n{}", trace.unwrap_or_default());
     }
     report
 }

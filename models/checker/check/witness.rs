@@ -5,18 +5,14 @@
 
 use std::sync::Arc;
 
-use quorate_drawing::text;
-
 use super::{Check, Settings};
 use crate::engine::{Options, Watch, example, ignore_progress, search};
 use crate::error::CheckError;
 use crate::oracles::brute_force;
 use crate::reductions::symmetry;
-use crate::report::counterexample::{Counterexample, describe};
-use crate::report::trace::Source;
+use crate::report::trace::{Source, Trace};
 use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
-use crate::world::action::Action;
 use crate::world::property::{Condition, Kind, Scope};
 use crate::world::state::Parts;
 
@@ -27,29 +23,6 @@ const AT_REST: &str = "nothing more can happen";
 /// The most states that are searched to choose a successful run, so that a deep world gets its
 /// trace quickly.
 const STATES_MAX: usize = 1_000_000;
-
-/// A path through a world, for people and for tools.
-#[derive(Clone, Debug)]
-pub struct Trace {
-    /// The path as text for a person to read.
-    pub text: String,
-    /// The same path as data.
-    pub data: Counterexample,
-}
-
-impl Trace {
-    pub(super) fn new(
-        protocol: &str,
-        world: &AnyWorld,
-        property: &str,
-        path: &[Action],
-        source: Source,
-    ) -> Self {
-        let data = describe(protocol, world, Some(property), path, source);
-        let text = text::page(&data);
-        Self { text, data }
-    }
-}
 
 impl Check {
     /// Finds a shortest counterexample or, if the world has none, a shortest run in which all calls
@@ -101,7 +74,7 @@ impl Check {
     ///
     /// As [`Check::run`]; or the world has no property of this name.
     pub fn trace_to(&self, protocol: &str, property: &str) -> Result<Option<Trace>, CheckError> {
-        let world = (self.make)().only(&[property]);
+        let world = self.whole_world().only(&[property]);
         world.validate()?;
         guarded(|| {
             let path = symmetry::violating_path(&world, property, &example(&world, property)?);

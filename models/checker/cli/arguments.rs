@@ -44,9 +44,13 @@ pub(super) enum Command {
         /// it.
         #[arg(long, value_name = "NAME")]
         property: Option<String>,
+        /// Search nothing, and print a run in which every message arrives at once and no node
+        /// fails.
+        #[arg(long, conflicts_with = "property")]
+        fault_free: bool,
         /// The output format.
-        #[arg(long, value_enum, default_value_t = Format::Text)]
-        format: Format,
+        #[arg(long, value_enum, default_value_t = TraceFormat::Story)]
+        format: TraceFormat,
     },
     /// Write a static site on which you can step through each trace.
     Atlas {
@@ -181,6 +185,18 @@ pub(super) struct CheckArguments {
 pub(super) enum Format {
     /// Text for people to read.
     Text,
+    /// One JSON value, as the command `schema` describes it.
+    Json,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, ValueEnum)]
+pub(super) enum TraceFormat {
+    /// The steps that matter, on one screen.
+    Story,
+    /// Every step with all its effects. Saved as FILE.txt, this text can be replayed.
+    Steps,
+    /// The story as a picture.
+    Svg,
     /// One JSON value, as the command `schema` describes it.
     Json,
 }

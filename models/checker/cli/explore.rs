@@ -9,16 +9,18 @@ use crate::check::{Check, Suite};
 use crate::report::explorer::{Explorer, Playground, Session};
 
 /// Serves the counterexample of a check, if it has one, and the playground. Unless the user has
-/// named the check, the playground chooses its first world itself.
+/// named the check, or the program has only one protocol, nothing is searched, and the playground
+/// chooses its first world itself.
 pub(super) fn explore(
     (protocol, check): (&Suite, &Check),
     is_named: bool,
+    is_only_protocol: bool,
     address: SocketAddr,
 ) -> Result<ExitCode, String> {
     let listener = listen(address)?;
     let world = check.world();
     let mut violation = None;
-    if check.may_have_counterexample() {
+    if (is_named || is_only_protocol) && check.may_have_counterexample() {
         let search = progress::watched(check, |watch| check.violation(&world, watch))?;
         if search.was_stopped && search.found.is_none() {
             eprintln!("The search was stopped before it had a counterexample.");

@@ -42,7 +42,7 @@ pub(super) fn save(
 pub(super) fn print_next_commands(file: &Path) {
     let file = quoted(&file.to_string_lossy());
     let program = program();
-    println!("\nThe counterexample is saved. To step through it, and to try it after a change:");
+    println!("\nThe counterexample is saved. To see all its steps, and to try it after a change:");
     println!("    {program} explore {file}");
     println!("    {program} replay {file}");
 }

@@ -6,6 +6,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
+use quorate_drawing::text;
 use quorate_simulation::{Enlarged, Failure, Options, Plan, Simulated, Tally};
 
 use super::explore::{listen, serve};
@@ -188,8 +189,11 @@ impl Simulate {
     fn show(&self, chosen: &Chosen<'_>, failure: Failure) -> Result<(), String> {
         if let Some(world) = &chosen.world {
             let trace = trace::of_simulation(chosen.protocol, &failure);
-            let trace = trace.unwrap_or_else(|| failure.to_string());
-            println!("\n{}", trace.trim_end());
+            let (story, trace) = match trace {
+                Some(trace) => (text::story(&trace.data), trace.text),
+                None => (failure.to_string(), failure.to_string()),
+            };
+            println!("\n{}", story.trim_end());
             save(None, chosen.protocol, world, &trace).inspect(|file| print_next_commands(file));
         } else {
             println!("{failure}");

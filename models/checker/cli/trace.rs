@@ -3,26 +3,51 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use super::arguments::Format;
+use quorate_drawing::{Counterexample, html, text};
+
+use super::arguments::TraceFormat;
 use super::printing::no_verdict;
 use super::{progress, saved};
 use crate::check::{Check, Suite};
+use crate::report::counterexample::describe;
 use crate::report::export::json;
+use crate::report::trace::Source;
+use crate::report::{fault_free, trace};
+use crate::world::property::Kind;
 
-pub(super) fn of_file(registry: &[Suite], file: &Path, format: Format) -> Result<ExitCode, String> {
+pub(super) fn of_file(
+    registry: &[Suite],
+    file: &Path,
+    format: TraceFormat,
+) -> Result<ExitCode, String> {
     let (_, replayed) = saved::open(registry, file)?;
     saved::warn_of_changes(&replayed);
-    match format {
-        Format::Text => print!("{}", replayed.page()),
-        Format::Json => println!("{}", json(&replayed.run)),
-    }
+    print(&replayed.run, format);
     Ok(ExitCode::SUCCESS)
+}
+
+pub(super) fn fault_free((protocol, check): (&Suite, &Check), format: TraceFormat) -> ExitCode {
+    let world = check.world();
+    let path = fault_free::path(&world);
+    let mut states = trace::replay(&world, &path)
+        .into_iter()
+        .map(|(state, _)| state);
+    let last = states.next_back().unwrap_or_else(|| world.initial());
+    // The run of a seeded bug may violate safety even without a fault.
+    let mut properties = world.properties().iter();
+    let violated = properties.find(|it| it.kind == Kind::Always && !world.satisfies(it, &last));
+    let violated = violated.map(|property| property.name);
+    print(
+        &describe(protocol.name, &world, violated, &path, Source::Given),
+        format,
+    );
+    ExitCode::SUCCESS
 }
 
 pub(super) fn trace(
     (protocol, check): (&Suite, &Check),
     property: Option<String>,
-    format: Format,
+    format: TraceFormat,
 ) -> Result<ExitCode, String> {
     let name = check.name();
     let trace = if let Some(property) = &property {
@@ -45,9 +70,18 @@ pub(super) fn trace(
              {name}; ask for one of its properties with --property"
         ),
     })?;
-    match format {
-        Format::Text => println!("{}", trace.text.trim_end()),
-        Format::Json => println!("{}", json(&trace.data)),
-    }
+    print(&trace.data, format);
     Ok(ExitCode::SUCCESS)
+}
+
+fn print(run: &Counterexample, format: TraceFormat) {
+    match format {
+        TraceFormat::Story => {
+            print!("{}", text::story(run));
+            println!("\nFor every step with all its effects, add `--format steps`.");
+        }
+        TraceFormat::Steps => print!("{}", text::page(run)),
+        TraceFormat::Svg => print!("{}", html::svg(run)),
+        TraceFormat::Json => println!("{}", json(run)),
+    }
 }

@@ -3,7 +3,9 @@
 
 mod findings;
 mod folding;
+mod notes;
 mod step;
+mod witnesses;
 
 pub use quorate_drawing::Counterexample;
 use quorate_drawing::{PropertyKind, QuietSuffix, Step};
@@ -13,10 +15,12 @@ use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::narration::failure;
 use crate::world::property::{Kind, Property};
-use crate::world::quiet_suffix::{self, Log};
+use crate::world::quiet_suffix::{self, Cause, Log};
 use crate::world::state::WorldState;
+use findings::End;
 use step::Describer;
 pub(crate) use step::effects;
+use witnesses::Past;
 
 /// Describes a `path` from the world's initial state. If the world has a property with the name
 /// `property`, the path violates it or, for a `sometimes` property, reaches it. `protocol` is the
@@ -33,26 +37,36 @@ pub fn describe(
     let mut describer = Describer::new(world);
     let booted = world.booted();
     let mut state = booted.clone();
-    let prefix = follow(&mut describer, &mut state, "p", &world.begin().1);
+    let mut past = Past::default();
+    let prefix = follow(&mut describer, &mut past, &mut state, "p", &world.begin().1);
     let initial = state.clone();
-    let steps = follow(&mut describer, &mut state, "", path);
+    let steps = follow(&mut describer, &mut past, &mut state, "", path);
     let is_eventually = property.is_some_and(|it| it.kind == Kind::Eventually);
     let cycle = is_eventually.then(|| cycle(world, initial, path)).flatten();
     let log = property.and_then(|it| quiet_suffix::log(world, &state, it));
     let last = log.as_ref().map_or(&state, |log| &log.last);
-    // A failure in a node's first boot belongs to no step.
-    let mut findings = Vec::from_iter(booted.environment.failure.as_deref().map(failure));
-    if let Some(property) = property {
-        findings.extend(findings::of(world, property, last, log.as_ref(), cycle));
+    // Only the violation of a safety property has values that conflict.
+    if let Some(log) = log.as_ref().filter(|log| log.failure.is_some()) {
+        record(world.for_quiet_suffixes(), log, &mut past);
     }
+    let end = End {
+        state: last,
+        past: &past,
+        suffix: log.as_ref(),
+        cycle,
+    };
+    let found = property.map(|property| findings::of(world, property, &end));
+    let (mut findings, witnesses) = found.unwrap_or_default();
+    // A failure in a node's first boot belongs to no step.
+    findings.splice(..0, booted.environment.failure.as_deref().map(failure));
     let is_current = log.as_ref().is_none_or(|log| log.has_history);
     let history = is_current.then_some(&last.environment.ghost);
     let failed = last.environment.failure.as_ref();
-    Counterexample {
+    let mut run = Counterexample {
         protocol: protocol.to_owned(),
         world: world.name().to_owned(),
         summary: world.summary().to_owned(),
-        property: property.map(named),
+        property: property.map(|property| named(world, property)),
         headline: headline(property, path.len(), source, cycle.is_some()),
         shortest: matches!(source, Source::Search | Source::Property),
         command: property.and_then(|it| command(protocol, world.name(), it.name, source)),
@@ -64,6 +78,9 @@ pub fn describe(
         steps,
         cycle,
         findings,
+        witnesses,
+        narration: None,
+        notation: notes::notation(&world.notes),
         history: history
             .map(|ghost| format!("{ghost:?}"))
             .unwrap_or_default(),
@@ -71,12 +88,29 @@ pub fn describe(
         quiet_suffix: log
             .as_ref()
             .map(|log| describe_quiet_suffix(&mut describer, log)),
+    };
+    if run.is_violation() {
+        run.narration = notes::narration(&world.notes, &run);
+    }
+    run
+}
+
+/// Adds the steps of a quiet suffix to the past of a run.
+fn record(world: &AnyWorld, log: &Log, past: &mut Past) {
+    for (number, taken) in (1..).zip(&log.steps) {
+        let action = match &taken.cause {
+            Cause::Action(action) => Some(action),
+            Cause::NewCall(..) => None,
+        };
+        let id = format!("r{number}");
+        past.record(world, &id, &taken.before, action, taken.input(world));
     }
 }
 
-pub(crate) fn named(property: &Property) -> quorate_drawing::Property {
+pub(crate) fn named(world: &AnyWorld, property: &Property) -> quorate_drawing::Property {
     quorate_drawing::Property {
         name: property.name.to_owned(),
+        meaning: notes::meaning(&world.notes, property.name),
         kind: match property.kind {
             Kind::Always => PropertyKind::Always,
             Kind::Sometimes => PropertyKind::Sometimes,
@@ -90,6 +124,7 @@ pub(crate) fn named(property: &Property) -> quorate_drawing::Property {
 /// numbers after the `letter`.
 fn follow(
     describer: &mut Describer<'_>,
+    past: &mut Past,
     state: &mut WorldState,
     letter: &str,
     path: &[Action],
@@ -98,6 +133,8 @@ fn follow(
     for (number, action) in (1..).zip(path) {
         let (step, next) = describer.step(state, action);
         let id = format!("{letter}{number}");
+        let world = describer.world;
+        past.record(world, &id, state, Some(action), world.input(state, action));
         steps.push(Step { id, ..step });
         *state = next;
     }

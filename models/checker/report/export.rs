@@ -112,6 +112,7 @@ impl ListedWorld {
     fn new(check: &Check) -> Self {
         let world = check.world();
         let print = |calls: &Vec<_>| calls.iter().map(|call| format!("{call:?}")).collect();
+        let properties = world.properties().iter();
         Self {
             nodes: world.len(),
             clients: world.scripts.iter().map(print).collect(),
@@ -120,7 +121,7 @@ impl ListedWorld {
             crashes: world.faults.crashes,
             cuts: world.faults.cut_budget,
             byzantine: world.faults.byzantine.len(),
-            properties: world.properties().iter().map(named).collect(),
+            properties: properties.map(|it| named(&world, it)).collect(),
             bounds: match check.expected {
                 Expected::Unpinned | Expected::Holds(_) => world.bounds(),
                 Expected::Violates { .. } => Vec::new(),

@@ -60,7 +60,10 @@ pub enum Ending {
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ReplayError {
     /// The text does not begin as a trace does.
-    #[error("this is no saved counterexample: those begin with a line `# PROTOCOL/WORLD: ..`")]
+    #[error(
+        "this is no saved counterexample: those begin with a line `# PROTOCOL/WORLD: ..`, as the \
+         output of `trace --format steps` does"
+    )]
     NoTrace,
     /// The head names another number of steps than the text has.
     #[error(

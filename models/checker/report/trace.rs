@@ -2,7 +2,8 @@
 
 use quorate_drawing::text;
 
-use crate::report::counterexample::describe;
+use crate::report::counterexample::{Counterexample, describe};
+pub use crate::report::order::with_mistakes_early;
 pub use crate::report::origin::{Source, set_program};
 use crate::world::AnyWorld;
 use crate::world::action::Action;
@@ -35,13 +36,36 @@ pub fn page(
 }
 
 /// The trace of a simulation that has been shrunk, if it violates a property of its world.
-pub fn of_simulation(protocol: &str, failure: &quorate_simulation::Failure) -> Option<String> {
+pub fn of_simulation(protocol: &str, failure: &quorate_simulation::Failure) -> Option<Trace> {
     let run = failure.path.as_ref()?;
-    Some(page(
+    Some(Trace::new(
         protocol,
         &run.world,
         run.violated?,
         &run.actions,
         Source::Shrunk,
     ))
+}
+
+/// A path through a world, for people and for tools.
+#[derive(Clone, Debug)]
+pub struct Trace {
+    /// All steps of the path as text, which can be saved and replayed.
+    pub text: String,
+    /// The same path as data.
+    pub data: Counterexample,
+}
+
+impl Trace {
+    pub(crate) fn new(
+        protocol: &str,
+        world: &AnyWorld,
+        property: &str,
+        path: &[Action],
+        source: Source,
+    ) -> Self {
+        let data = describe(protocol, world, Some(property), path, source);
+        let text = text::page(&data);
+        Self { text, data }
+    }
 }

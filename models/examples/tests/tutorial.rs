@@ -1,62 +1,26 @@
 //! Runs the commands of the tutorial from its pages, and compares the output that they quote.
 //!
-//! A command is an indented line that begins with `$ `. The indented lines after it are an excerpt
-//! of its output, in which `...` stands for any text. A command without such lines must succeed.
+//! A command without a quoted output must succeed.
+
+#[path = "tutorial/quoted.rs"]
+mod quoted;
 
 use std::env;
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
+use quoted::{Quoted, commands_of, is_excerpt};
+
 /// The pages whose commands are those of the examples. The others are about `cargo model`.
 const PAGES: [&str; 5] = ["own-protocol", "smaller", "coins", "byzantine", "proof"];
 
-/// A command of a page.
-struct Quoted<'a> {
-    command: &'a str,
-    output: String,
-    /// True if the page has turned on the feature `deploy` before this command.
-    has_deploy: bool,
-}
-
-fn commands_of(page: &str) -> Vec<Quoted<'_>> {
-    let mut commands: Vec<Quoted<'_>> = Vec::new();
-    let mut has_deploy = false;
-    let mut is_in_output = false;
-    for line in page.lines() {
-        has_deploy |= line == "## Deploy it";
-        is_in_output &= line.is_empty() || line.starts_with("    ");
-        if let Some(command) = line.strip_prefix("    $ ") {
-            is_in_output = true;
-            commands.push(Quoted {
-                command,
-                output: String::new(),
-                has_deploy,
-            });
-        } else if is_in_output && let Some(last) = commands.last_mut() {
-            last.output += line;
-            last.output.push('\n');
-        }
-    }
-    commands
-}
-
-/// True if `printed` has the parts of `quoted` in their order. Spaces and line breaks may differ.
-fn is_excerpt(quoted: &str, printed: &str) -> bool {
-    let plain = |text: &str| text.split_whitespace().collect::<Vec<_>>().join(" ");
-    let printed = plain(printed);
-    let mut parts = quoted.split("...").map(plain);
-    let rest = parts.try_fold(printed.as_str(), |rest, part| {
-        rest.split_once(&part).map(|(_, after)| after)
-    });
-    rest.is_some()
-}
-
 /// Runs a command in `folder`. Describes the failure, if it does not do what its page says.
-fn failure(quoted: &Quoted<'_>, folder: &Path) -> Option<String> {
+/// `has_deploy` is true if the page has turned on the feature `deploy` before this command.
+fn failure(quoted: &Quoted<'_>, has_deploy: bool, folder: &Path) -> Option<String> {
     let programs = Path::new(env!("CARGO_BIN_EXE_chain")).parent().unwrap();
     let mut path = format!("{}:{}", programs.display(), env::var("PATH").unwrap());
-    if !quoted.has_deploy {
+    if !has_deploy {
         // This folder has `chain` and `lock` as a plain `cargo build` makes them.
         path = format!("{}:{path}", env::var("WITHOUT_DEPLOY").unwrap());
     }
@@ -86,18 +50,12 @@ fn the_commands_of_the_tutorial_print_what_its_pages_quote() {
     let mut failures = Vec::new();
     for name in PAGES {
         let page = fs::read_to_string(format!("{tutorial}/{name}.md")).unwrap();
-        let commands = commands_of(&page);
-        assert!(!commands.is_empty(), "{name}.md has no commands");
-        failures.extend(commands.iter().filter_map(|it| failure(it, folder.path())));
+        assert!(!commands_of(&page).is_empty(), "{name}.md has no commands");
+        let (before, after) = page.split_once("\n## Deploy it\n").unwrap_or((&page, ""));
+        for (part, has_deploy) in [(before, false), (after, true)] {
+            let commands = commands_of(part).into_iter();
+            failures.extend(commands.filter_map(|it| failure(&it, has_deploy, folder.path())));
+        }
     }
     assert!(failures.is_empty(), "{}", failures.join("\n"));
-}
-
-#[test]
-fn an_excerpt_keeps_the_words_and_their_order() {
-    let printed = "one two\n  three\nfour";
-    assert!(is_excerpt("two three", printed));
-    assert!(is_excerpt("one\n...\nfour", printed));
-    assert!(!is_excerpt("one three", printed));
-    assert!(!is_excerpt("four ... one", printed));
 }

@@ -25,6 +25,8 @@ use crate::prelude::*;
 
 /// In an idle cluster that loses no messages, calls are answered before any timer fires.
 pub const PROMPT: &str = "a healthy cluster needs no timer";
+/// The text of this file, from which a counterexample takes the meaning of [`PROMPT`].
+pub const SOURCE: &str = include_str!("probes.rs");
 
 /// A node that is not a member in any world.
 pub const OUTSIDER: NodeId = NodeId(9);

@@ -12,8 +12,7 @@ use quorate_checker::cli::thousands;
 use quorate_checker::engine::{self, Options, example, ignore_progress, search};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::state::FailureKind;
-use quorate_checker::trace::replay;
-use quorate_checker::world::AnyWorld;
+use quorate_checker::trace::{replay, with_mistakes_early};
 use quorate_proofs::Verdict;
 use quorate_tour::raft_paper::properties::STATE_MACHINE_SAFETY;
 use quorate_tour::raft_paper::{self, FIGURE_8, SPECIFICATION};
@@ -44,16 +43,14 @@ fn tour() -> Outcome {
     remove_a_rule(&suite)?;
     println!();
     println!("Try next:");
+    let explore = format!("cargo papers explore {} {BUG}", suite.name);
     for (command, purpose) in [
+        (explore.as_str(), "in a browser"),
         (
-            format!("cargo model explore {} --bug {BUG}", suite.name),
-            "in a browser",
+            "cargo papers trace paxos_paper own-value",
+            "a mistake in Paxos",
         ),
-        (
-            format!("cargo model check {}", suite.name),
-            "more faults and bugs",
-        ),
-        ("cargo model list".to_owned(), "the other protocols"),
+        ("cargo exercise", "find a missing rule"),
     ] {
         println!("   {command:<55}# {purpose}");
     }
@@ -121,7 +118,7 @@ fn remove_a_rule(suite: &Suite) -> Outcome {
     let bug = find(suite, BUG)?;
     let world = bug.world();
     let path = example(&world, STATE_MACHINE_SAFETY).ok_or("the bug does no harm")?;
-    let path = with_last_step_early(&world, path);
+    let path = with_mistakes_early(&world, path);
     let given = FIGURE_8.beginning.len();
     println!(
         "   Without it, the last cluster fails after the {given} given steps and {} found ones:\n",
@@ -134,24 +131,6 @@ fn remove_a_rule(suite: &Suite) -> Outcome {
         given + step
     );
     Ok(())
-}
-
-/// Takes the last step as early as it leads to the same end. Of all orders of independent steps,
-/// the search returns any one, and a message that arrives at once is easier to follow.
-fn with_last_step_early(world: &AnyWorld, path: Vec<Action>) -> Vec<Action> {
-    let end_of = |path: &[Action]| {
-        path.iter().try_fold(world.initial(), |state, action| {
-            let is_possible = world.actions(&state).contains(action);
-            is_possible.then(|| world.apply(&state, action))?
-        })
-    };
-    let end = end_of(&path);
-    let mut orders = (0..path.len()).map(|at| {
-        let mut order = path.clone();
-        order[at..].rotate_right(1);
-        order
-    });
-    orders.find(|order| end_of(order) == end).unwrap_or(path)
 }
 
 /// The number of the first step of `path` that does not refine the specification, and the reason.

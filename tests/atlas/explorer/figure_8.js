@@ -1,21 +1,28 @@
 // Steps through Raft's Figure 8.
 const logs = () => all(".pictures .picture").map(it => it.querySelector("[data-c]")?.firstChild.data ?? "-").join();
-expect(text("#title").startsWith("raft/figure-8-counted: "), "the world is named");
-expect(text(".phase").startsWith("The prefix.") && texts(".step > a")[0] === "p1", "the prefix is marked");
+expect(text("#title") === "raft/figure-8-counted", "the world is named");
+expect(scrollY === 0 && text(".story h1").startsWith("Figure 8"), "the page opens at the story");
+expect(all(".violation").length === 1 && text(".violated") === "", "which has one verdict");
+expect(all(".table .band.mistake")[0].textContent.includes("u = term(n)"), "and the rule that is broken");
+expect(text(".diagram .phase").startsWith("The prefix.") && texts(".step > a")[0] === "p1", "the prefix is marked");
 expect(logs() === "x=A,x=B,x=A", "the logs are drawn");
-expect(new Set(all(".pictures [data-c]").map(it => it.dataset.c)).size === 2, "with a colour for each term");
-expect(texts(".node.acts p").some(it => /^commit\s+0\s*1$/.test(it)), "the changed field is marked");
-expect(text("#step-11 .deviation").includes("commit = 0 instead of 1"), "the bug is marked");
-expect(text("#step-11 .refusal").includes("u = term(n)"), "with the guard that it breaks");
-expect(text("#step-10 .actions").includes("win"), "a step names its actions");
+expect(text(".state") === "" && text(".details") === "", "fields and effects are behind a click");
+expect(all(".arrows .sent").length === 14 && all(".arrows .lost").length > 0, "each message has an arrow");
 
-const entries = all(".path-list li").filter(it => it.checkVisibility());
-const number = document.querySelector(".path-list").start + entries.length - 1;
-expect(number === 11 && entries.at(-1).querySelector(".is-selected-state"), "there is one numbering");
+await click(".table a[href='#step-9']");
+expect(scrollY > 0 && text("#place") === "After step 9", "a line of the story leads to its step");
+await click("#fields summary");
+await click("#effects summary");
+expect(texts(".node.acts p").some(it => /^commit\s+0\s*1$/.test(it)), "the changed field is marked");
+expect(text("#effects .deviation").includes("commit = 0 instead of 1"), "the bug is explained");
+await click("#step-11");
+expect(text("#effects .input").includes("Vote { term: t4 }"), "and so is each step");
+
+expect(all(".path-list li").length === 13 && all(".path-list li").at(-1).querySelector(".is-selected-state"), "there is one numbering");
 const offered = await (await fetch(`/.states${app.selectedStep().path}`)).json();
 const useful = offered.filter(it => it.state);
 expect(all("#choices a").length === useful.length && useful.length < offered.length, "idle steps are left out");
-expect(text("#choices summary") === "n0 (3)|n2 (1)", "the choices are grouped by node");
+expect(/^n0 \(\d\)\|n2 \(\d\)$/.test(text("#choices summary")), "the choices are grouped by node");
 
 await click("#step-p4");
 expect(logs() === "x=A,-,-" && text("#place") === "After step p4", "a step of the prefix can be shown");
@@ -23,4 +30,4 @@ await click("#step-7");
 expect(text(".main-flex-left h2").startsWith("Properties after step 7"), "stateright follows a click");
 expect(!violated().includes("Leader Completeness"), "and so do the properties");
 await click(".path-list a", "n2 receives from n1");
-expect(text("#place") === "After step 9", "the drawing follows stateright");
+expect(text("#place") === "After step 10", "the drawing follows stateright");

@@ -19,7 +19,7 @@ async function settled() {
 async function click(selector, words = "") {
   const found = all(selector).find(it => it.textContent.startsWith(words));
   expect(found, `no ${selector} begins with ${words}: ${all(selector).map(it => it.textContent).join("; ")}`);
-  found.click();
+  found.dispatchEvent(new MouseEvent("click", { bubbles: true, cancelable: true }));
   await settled();
   await settled();
 }

@@ -1,8 +1,9 @@
 // Returns the blank parts of the page, and whether it shows the violation of `property`.
-const parts = ["#title", "#facts", ".lanes", ".verdict", ".node h3", "#properties", "#choices", ".path-list"];
+const parts = ["#title", ".story h1", ".violation p", ".lanes", ".pictures h3", "#properties", "#choices"];
 const blank = parts.filter(part => !text(part).trim());
-const states = all(".node .state").filter(it => it.textContent.trim());
+const states = all(".panel .state").filter(it => it.textContent.trim());
 if (states.length === 0) blank.push("every state");
 if (all(".step").some(step => !step.querySelector(".label").innerText.trim())) blank.push("a step");
-if (all("#drawing .picture").some(it => it.textContent.includes("picture panics"))) blank.push("a picture");
-return { blank, shown: violated().includes(property) && text(".violation").includes(property) };
+expect(scrollY === 0, "the page opens at the story");
+const isNamed = text(".violation h2").toLowerCase().includes(property.toLowerCase());
+return { blank, shown: violated().includes(property) && isNamed };

@@ -121,8 +121,8 @@ pub(super) fn print_row(check: &Check, report: &Report, arguments: &CheckArgumen
             print_wrapped("      the check fails: ", mismatch);
         }
         print_further_failures(report);
-        if let Some(trace) = &report.trace {
-            println!("\n{}", trace.trim_end());
+        if let Some(run) = &report.counterexample {
+            print!("\n{}", quorate_drawing::text::story(run));
         }
     }
     if report.mismatch.is_none() {

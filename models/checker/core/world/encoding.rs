@@ -30,6 +30,12 @@ pub(crate) fn round_trip<T: Value>(value: &T) -> Result<T, String> {
     }
 }
 
+/// Decodes a value, unless the bytes are invalid or some of them are left over.
+pub(crate) fn decode<T: Value>(bytes: &[u8]) -> Option<T> {
+    let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
+    rest.is_empty().then_some(value)
+}
+
 fn failed(value: &dyn Debug, how: &str, error: &postcard::Error) -> String {
     format!("{value:?} {how} ({error})")
 }

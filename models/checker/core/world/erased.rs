@@ -18,6 +18,7 @@ use crate::world::builder::bounds::{Assumption, LateTimers};
 use crate::world::builder::faults::Faults;
 use crate::world::builder::reductions::{Obsolete, Steps};
 use crate::world::encoded::EncodedMachine;
+use crate::world::explanation::Notes;
 use crate::world::ghost::AnyGhost;
 use crate::world::memo::Memo;
 use crate::world::node::AnyMachine;
@@ -100,6 +101,9 @@ pub struct AnyWorld {
     pub set_aside: Vec<Property>,
     /// The function of [`World::picture`].
     pub(super) draw: Option<Draw>,
+    /// The words that explain the world's counterexamples.
+    #[doc(hidden)]
+    pub notes: Notes,
     pub(super) quiet_suffix_machines: Option<Vec<Arc<dyn AnyMachine>>>,
     /// The copy of this world in which quiet suffixes run, built on first use.
     for_quiet_suffixes: OnceLock<Box<Self>>,
@@ -167,6 +171,7 @@ impl Clone for AnyWorld {
             assumed_in_quiet_suffixes: self.assumed_in_quiet_suffixes.clone(),
             set_aside: self.set_aside.clone(),
             draw: self.draw.clone(),
+            notes: self.notes.clone(),
             quiet_suffix_machines: self.quiet_suffix_machines.clone(),
             is_quiet_suffix: self.is_quiet_suffix,
             specification: self.specification.clone(),
@@ -220,6 +225,7 @@ impl AnyWorld {
             assumed_in_quiet_suffixes: None,
             set_aside: Vec::new(),
             draw: None,
+            notes: Notes::default(),
             quiet_suffix_machines: None,
             is_quiet_suffix: false,
             specification: None,

@@ -1,9 +1,51 @@
-//! Lets a safety property say why it is violated, at the end of a trace.
+//! Lets a property say what it promises, and why it is violated at the end of a trace.
 
 use std::cell::RefCell;
 
 use quorate_drawing::{Node, changes};
 use quorate_machine::{Machine, State};
+
+use crate::world::World;
+use crate::world::ghost::Ghost;
+use crate::world::property::Kind;
+
+/// The words that explain the counterexamples of a world. They are read only for a trace.
+#[derive(Clone, Debug, Default)]
+#[doc(hidden)]
+pub struct Notes {
+    /// The names of properties, each with the sentence of [`World::means`].
+    pub meanings: Vec<(&'static str, &'static str)>,
+    /// Rust sources, in which the names of properties are constants with doc comments.
+    pub sources: &'static [&'static str],
+    /// The narrations of the protocol's seeded bugs, as Markdown.
+    pub narrations: &'static str,
+}
+
+impl<M: Machine, G: Ghost<M>> World<M, G> {
+    /// Says in one sentence what the last property of safety or progress promises. A counterexample
+    /// shows the sentence under the property's name.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Durable = u32>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world
+    ///     .always("conservation", |state| {
+    ///         state.durable_states().map(|(_, balance)| balance).sum::<u32>() == 300
+    ///     })
+    ///     .means("The balances always add up to the same sum.")
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn means(self, sentence: &'static str) -> Self {
+        let mut properties = self.properties().iter();
+        let last = properties.rfind(|it| it.kind != Kind::Sometimes && !self.is_built_in(it.name));
+        let name = last.map(|property| property.name);
+        self.with(|world| match name {
+            Some(name) => world.notes.meanings.push((name, sentence)),
+            None => world.note_mistake("`.means(..)` must follow a property of your own".into()),
+        })
+    }
+}
 
 thread_local! {
     /// The sentences so far, while a trace evaluates a property on this thread.

@@ -228,7 +228,8 @@ impl AnyGhost {
         Arc::ptr_eq(&self.0, &other.0)
     }
 
-    pub(crate) fn call_id(&self, call: &AnyValue) -> Option<CallId> {
+    #[doc(hidden)]
+    pub fn call_id(&self, call: &AnyValue) -> Option<CallId> {
         self.0.call_id(call)
     }
 
@@ -237,7 +238,8 @@ impl AnyGhost {
         self.0.with_id(call, id)
     }
 
-    pub(crate) fn finished(&self, event: &AnyValue) -> Option<CallId> {
+    #[doc(hidden)]
+    pub fn finished(&self, event: &AnyValue) -> Option<CallId> {
         self.0.finished(event)
     }
 
@@ -245,15 +247,21 @@ impl AnyGhost {
         self.0.is_refusal(event)
     }
 
-    pub(crate) fn on_call(&self, client: usize, node: NodeId, call: &AnyValue) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_call(&self, client: usize, node: NodeId, call: &AnyValue) -> Self {
         self.0.on_call(client, node, call)
     }
 
-    pub(crate) fn on_event(&self, node: NodeId, event: &AnyValue) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_event(&self, node: NodeId, event: &AnyValue) -> Self {
         self.0.on_event(node, event)
     }
 
-    pub(crate) fn on_crash(&self, node: NodeId) -> Self {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn on_crash(&self, node: NodeId) -> Self {
         self.0.on_crash(node)
     }
 

@@ -17,7 +17,9 @@ use quorate_machine::{Choice, Coins, Input, Machine, NodeId, Output, State, hand
 
 use crate::rules::guard::{quietly, take_panic_location};
 use crate::rules::watchdog::{Code, Running};
-use crate::world::encoding::{Encoding, JournalFault, encoding, replay_journal, round_trip};
+use crate::world::encoding::{
+    Encoding, JournalFault, decode, encoding, replay_journal, round_trip,
+};
 use crate::world::input::{AnyEnvelope, NodeInput, Outcomes, Turn};
 use crate::world::value::{AnyValue, Hashed, Shared, fingerprint};
 
@@ -111,6 +113,7 @@ trait ErasedNode: Any + Send + Sync {
     fn durable_fingerprint(&self) -> u64;
     fn equal_parts(&self, other: &AnyNode) -> [bool; 2];
     fn encodings(&self) -> [Encoding; 2];
+    fn with_part(&self, part: usize, bytes: &[u8]) -> Option<AnyNode>;
     fn round_trip_durable(&self) -> Result<(), String>;
     fn round_trip_volatile(&self) -> Result<(), String>;
     fn replay_journal(&self, since: Option<(&AnyNode, usize)>) -> Result<(), JournalFault>;
@@ -206,6 +209,17 @@ impl<M: Machine> ErasedNode for Hashed<NodeState<M>> {
             self.value.durable().map_or(Ok(Vec::new()), encoding),
             volatile.map_or(Ok(Vec::new()), encoding),
         ]
+    }
+
+    fn with_part(&self, part: usize, bytes: &[u8]) -> Option<AnyNode> {
+        let mut node = self.value.clone();
+        match &mut node {
+            NodeState::Up { state, .. } if part == 0 => state.durable = decode(bytes)?,
+            NodeState::Up { state, .. } => state.volatile = decode(bytes)?,
+            NodeState::Down { durable, .. } if part == 0 => *durable = decode(bytes)?,
+            NodeState::Down { .. } | NodeState::Byzantine => return None,
+        }
+        Some(AnyNode::new(node))
     }
 
     fn round_trip_durable(&self) -> Result<(), String> {
@@ -312,6 +326,18 @@ impl AnyNode {
     /// is down. Returns `None` for a Byzantine node.
     pub fn encode(&self) -> Option<[Vec<u8>; 2]> {
         self.0.encode()
+    }
+
+    /// The encodings of the durable and of the volatile state. A part that the node lacks, or that
+    /// has no encoding, is empty.
+    pub fn encoded_parts(&self) -> [Vec<u8>; 2] {
+        self.0.encodings().map(Result::unwrap_or_default)
+    }
+
+    /// This node with other bytes in place of one of its [encoded parts](Self::encoded_parts).
+    /// Returns `None` unless the bytes encode such a part.
+    pub fn with_part(&self, part: usize, bytes: &[u8]) -> Option<Self> {
+        self.0.with_part(part, bytes)
     }
 }
 

@@ -503,7 +503,8 @@ impl AnyWorld {
     }
 
     /// True if the action is among [`AnyWorld::actions`]. No other action's handler is run.
-    pub(crate) fn is_possible(&self, last: &WorldState, action: &Action) -> bool {
+    #[doc(hidden)]
+    pub fn is_possible(&self, last: &WorldState, action: &Action) -> bool {
         let plain = action.plain();
         self.is_offered(last, plain) && self.branches(last, plain.clone()).contains(action)
     }

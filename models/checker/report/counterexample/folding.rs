@@ -12,13 +12,13 @@ use quorate_drawing::{Fold, Step, Updated};
 use quorate_machine::NodeId;
 
 use super::step::Describer;
+use crate::report::order::deviates;
 use crate::world::AnyWorld;
 use crate::world::input::NodeInput;
 use crate::world::narration::outputs;
 use crate::world::quiet_suffix::{Log, Taken};
 use crate::world::state::WorldState;
 use crate::world::value::variant;
-use crate::world::variant::as_correct;
 
 /// The number of steps at the end that are always shown.
 const LAST: usize = 2;
@@ -36,7 +36,7 @@ pub(super) fn steps(describer: &mut Describer<'_>, log: &Log) -> Vec<Step> {
     if shown.len() > 2 * NEW_AT_EACH_END {
         shown.drain(NEW_AT_EACH_END..shown.len() - NEW_AT_EACH_END);
     }
-    shown.extend(log.steps.iter().position(|taken| deviates(world, taken)));
+    shown.extend(log.steps.iter().position(|taken| is_mistake(world, taken)));
     shown.extend(count.saturating_sub(LAST)..count);
     shown.sort_unstable();
     shown.dedup();
@@ -99,16 +99,9 @@ fn without_numbers(text: &str) -> String {
 }
 
 /// True if the seeded bug makes a difference in this step.
-fn deviates(world: &AnyWorld, taken: &Taken) -> bool {
-    taken.input(world).is_some_and(|(node, input)| {
-        let actual = world.effect_of(&taken.before, node, &input, &[]);
-        let correct = as_correct(|| world.recompute(&taken.before, node, &input, &[]));
-        actual.zip(correct).is_some_and(|(actual, correct)| {
-            actual.after != correct.after
-                || actual.sent != correct.sent
-                || actual.events != correct.events
-        })
-    })
+fn is_mistake(world: &AnyWorld, taken: &Taken) -> bool {
+    let input = taken.input(world);
+    input.is_some_and(|(node, input)| deviates(world, &taken.before, node, &input))
 }
 
 /// Sums up `steps`, which lead to the state `after`. Returns `None` if there are no steps.

@@ -1,4 +1,4 @@
-// Adds quorate's drawing, verdicts and choices to the page of stateright 0.31. That page keeps the
+// Adds quorate's story, diagram, verdicts and choices to the page of stateright 0.31. That page keeps the
 // path in `app.farthestStep`, and the state that is shown in `app.selectedStep`.
 (() => {
   "use strict";
@@ -18,18 +18,23 @@
   const propertiesHeading = element("h2"), properties = element("div", { id: "properties" }), choices = element("div", { id: "choices" });
   // The check boxes would show stateright's guesses for each state, and our verdicts replace those.
   for (const replaced of [propertyControls, global, oldChoices]) replaced.remove();
-  left.prepend(propertiesHeading, properties, choicesHeading, choices, pathHeading, pathList);
-  left.append(statusHeading, status, discoveries);
+  left.prepend(propertiesHeading, properties, choicesHeading, choices);
+  left.append(folded("The path, as text", pathHeading, pathList), folded("stateright's own search", statusHeading, status, discoveries));
   // The list begins with two entries before the first step. The style sheet hides the first.
   pathList.start = 0;
 
-  // The right side: the drawing, and then stateright's text of the state.
-  const title = element("h2", { id: "title" }), facts = element("p", { id: "facts" }), canvas = element("div", { id: "drawing" });
-  const stateHeading = right.querySelector("h2");
-  one(".header").append(title);
-  right.prepend(facts, canvas);
-  app.status.subscribe(({ model }) => title.textContent = document.title = model);
-  title.textContent = app.status().model;
+  // The story has the first screen to itself. The diagram follows on the right side, above
+  // stateright's text of the state.
+  const title = element("span", { id: "title" }), story = element("div", { id: "story" }), canvas = element("div", { id: "drawing" });
+  const save = element("a", { id: "save", download: "counterexample.txt" }, "Save");
+  const stateHeading = element("summary"), [oldHeading, ...stateText] = right.children;
+  oldHeading.remove();
+  one(".header").append(title, save);
+  one(".header").after(story);
+  right.append(canvas, element("details", {}, stateHeading, ...stateText));
+  const showTitle = ({ model }) => { document.title = model; title.textContent = model.split(":")[0]; };
+  app.status.subscribe(showTitle);
+  showTitle(app.status());
 
   // Asks the proxy about a path. An answer that a later question has overtaken is dropped.
   const latest = {};
@@ -51,18 +56,19 @@
 
   function showProperties(verdicts) {
     const list = verdict => element("ul", {}, ...verdicts.filter(it => it.verdict === verdict).map(it => element("li", { className: verdict }, it.name)));
-    const others = { holds: "hold here", reached: "goals are reached here", unreached: "goals are not reached here" };
-    properties.replaceChildren(list("violated"));
-    for (const [verdict, words] of Object.entries(others)) {
+    // The story names the one property that matters, so even the other violated ones are folded.
+    const headings = { violated: "Fail here or from here on", holds: "Hold here", reached: "Goals that are reached here", unreached: "Goals that are not reached here" };
+    properties.replaceChildren();
+    for (const [verdict, heading] of Object.entries(headings)) {
       const names = list(verdict);
-      if (names.children.length > 0) properties.append(folded(`${words[0].toUpperCase()}${words.slice(1)}: ${names.children.length}`, names));
+      if (names.children.length > 0) properties.append(folded(`${heading}: ${names.children.length}`, names));
     }
   }
 
   function showChoices(path, groups) {
     choices.replaceChildren(...groups.map(({ name, steps }) => {
       const items = steps.map(({ index, text }) => element("li", {}, link(`#/steps${path}/${index}`, text)));
-      return Object.assign(folded(`${name} (${steps.length})`, element("ul", {}, ...items)), { open: steps.length <= 8 });
+      return folded(`${name} (${steps.length})`, element("ul", {}, ...items));
     }));
     if (groups.length === 0) choices.append("No step changes anything.");
   }
@@ -74,27 +80,18 @@
 
   function showDrawing(path, answer) {
     canvas.innerHTML = answer.html;
+    story.replaceChildren(canvas.firstChild);
     drawn = path;
     shown = undefined;
-    drawing = stepper(canvas.firstChild, id => {
+    drawing = stepper(story, canvas.firstElementChild, id => {
       shown = id;
       location.hash = app.farthestStep().computeUriWithOffset(stepsOf(drawn) - stateOf(id));
     });
-    facts.replaceChildren(element("b", { className: answer.is_violation ? "violated" : "" }, `${answer.headline}.`), " ");
-    if (answer.deviation) {
-      const onclick = () => one(`#step-${answer.deviation}`).click();
-      facts.append(element("button", { onclick }, `The bug acts in step ${answer.deviation}`), " ");
-    }
-    facts.append(element("a", { id: "save", href: `/.trace${path}`, download: "counterexample.txt" }, "Save this path"));
-    if (answer.is_playground) {
-      facts.append(element("small", {}, "A playground: any node may crash, and any link may be cut. That is more than the world was checked for, and may be more than the protocol tolerates."));
-      // A playground has no end, so a search of it would only fill the memory.
-      statusHeading.querySelector("button")?.remove();
-    }
+    save.href = `/.trace${path}`;
+    // A playground has no end, so a search of it would only fill the memory.
+    if (answer.is_playground) statusHeading.querySelector("button")?.remove();
     select();
   }
-  // The drawing's own headings stick below this one, whose height depends on its text.
-  new ResizeObserver(() => right.style.setProperty("--below", `${facts.offsetHeight}px`)).observe(facts);
 
   function select() {
     if (drawn !== app.farthestStep().path) return;
@@ -102,7 +99,8 @@
     if (shown !== undefined && stateOf(shown) === state) return;
     shown = drawing.ids.findLast(id => stateOf(id) === state) ?? null;
     drawing.show(shown);
-    drawing.reveal();
+    // A reader who is still at the story stays there.
+    if (scrollY > 0) drawing.reveal();
   }
 
   function update() {

@@ -5,8 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_drawing::Counterexample;
-use quorate_drawing::html::{Annotations, drawing};
+use quorate_drawing::{Counterexample, html};
 use serde_json::{Value, json};
 
 use crate::report::counterexample::describe;
@@ -142,15 +141,12 @@ impl Session {
         Some(describe(&self.protocol, world, name, &path, Source::Given))
     }
 
-    /// The drawing of a path, with its headings.
+    /// The story and the diagram of a path.
     pub(super) fn drawing(&self, link: &str) -> Option<Value> {
         let run = self.run(link)?;
         Some(json!({
-            "headline": run.headline,
-            "is_violation": run.is_violation(),
             "is_playground": run.world.ends_with(AnyWorld::PLAYGROUND),
-            "deviation": run.first_deviation().map(|step| &step.id),
-            "html": drawing(&run, &Annotations::default()),
+            "html": html::page(&run),
         }))
     }
 

@@ -176,6 +176,7 @@ pub fn protocol() -> Suite {
         bugs: [bugs(), weakened()].into_iter().flatten().collect(),
         soundness_checks: Vec::new(),
     }
+    .explained(&[include_str!("mod.rs")], include_str!("narrations.md"))
 }
 
 fn worlds() -> Vec<Check> {

@@ -195,6 +195,7 @@ pub fn protocol() -> Suite {
             }),
         ],
     }
+    .explained(&[include_str!("mod.rs"), include_str!("served.rs")], "")
 }
 
 fn worlds() -> Vec<Check> {

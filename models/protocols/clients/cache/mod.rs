@@ -294,6 +294,10 @@ pub fn protocol() -> Suite {
             }),
         ],
     }
+    .explained(
+        &[include_str!("mod.rs"), include_str!("served.rs")],
+        include_str!("narrations.md"),
+    )
 }
 
 fn worlds() -> Vec<Check> {

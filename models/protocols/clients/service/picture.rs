@@ -21,7 +21,7 @@ pub(super) fn draw(node: &Drawn<'_, Variant<Service>>) -> Picture {
 fn of_server(durable: &Durable) -> Picture {
     let results = durable.sessions.results().map(|(id, (add, result))| {
         let note = result.map_or("declined".to_owned(), |sum| format!("→{}", number(sum)));
-        request(id, add).note(note).settled(true)
+        request(id, *add).note(note).settled(true)
     });
     let picture = Picture::new(format!("sum {}", number(durable.state)));
     row_if_any(picture, "results", results)
@@ -41,7 +41,7 @@ fn of_caller(memory: &Volatile) -> Picture {
     let calls = memory.pending.values().map(|call| {
         let is_stale = call.permit.generation != memory.breaker.generation;
         let permit = if is_stale { ",old-permit" } else { "" };
-        let tile = request(call.request.request_id, &call.request.operation);
+        let tile = request(call.request.request_id, call.request.operation);
         tile.note(format!("try{}{permit}", call.attempt))
     });
     let held = TENANTS.map(|tenant| (tenant.0, memory.bulkhead.held(tenant)));
@@ -55,7 +55,7 @@ fn retries(mut budget: Budget) -> usize {
     std::iter::from_fn(|| budget.spend().then_some(())).count()
 }
 
-fn request(id: RequestId, add: &Add) -> Tile {
+fn request(id: RequestId, add: Add) -> Tile {
     let sign = if add.by < 0 { "" } else { "+" };
     let text = format!("c{}#{}:{sign}{}", id.client, id.serial, number(add.by));
     Tile::new(text).colour(colour_of(&id))

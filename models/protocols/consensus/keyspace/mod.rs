@@ -636,5 +636,16 @@ pub fn protocol() -> Suite {
     protocol.bugs.extend(frozen::bugs());
     protocol.worlds.extend(agreed_time::worlds());
     protocol.bugs.extend(agreed_time::bugs());
-    protocol
+    protocol.explained(
+        &[
+            include_str!("agreed_time.rs"),
+            include_str!("clocks.rs"),
+            include_str!("expired.rs"),
+            include_str!("frozen.rs"),
+            include_str!("history.rs"),
+            include_str!("mod.rs"),
+            include_str!("replica.rs"),
+        ],
+        include_str!("narrations.md"),
+    )
 }

@@ -395,4 +395,5 @@ pub fn protocol() -> Suite {
             }),
         ],
     }
+    .explained(&[include_str!("model.rs")], include_str!("narrations.md"))
 }

@@ -292,6 +292,7 @@ pub fn protocol() -> Suite {
             .collect(),
         soundness_checks: Vec::new(),
     }
+    .explained(&[include_str!("mod.rs")], include_str!("narrations.md"))
 }
 
 fn correct(name: &str, bounds: Bounds) -> Model {

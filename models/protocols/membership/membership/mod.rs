@@ -395,6 +395,15 @@ pub fn protocol() -> Suite {
         bugs: bugs().into_iter().chain(served::bugs()).collect(),
         soundness_checks: Vec::new(),
     }
+    .explained(
+        &[
+            include_str!("mod.rs"),
+            include_str!("served.rs"),
+            include_str!("../lease/mod.rs"),
+            include_str!("../singleton/mod.rs"),
+        ],
+        include_str!("narrations.md"),
+    )
 }
 
 fn worlds() -> Vec<Check> {

@@ -248,6 +248,7 @@ pub fn protocol() -> Suite {
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: Vec::new(),
     }
+    .explained(&[include_str!("mod.rs")], include_str!("narrations.md"))
 }
 
 fn correct(name: &str, bounds: Bounds) -> Model {

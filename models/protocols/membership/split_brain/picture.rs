@@ -36,7 +36,7 @@ pub(super) fn draw(node: &Drawn<'_, TimedCluster<Synchronous>>) -> Picture {
 /// The links that a cut blocks, with one fact for all nodes that miss the same senders.
 fn cut_links(cut: &Cut, all: NodeSet) -> impl Iterator<Item = String> + use<> {
     let mut receivers: BTreeMap<NodeSet, NodeSet> = BTreeMap::new();
-    for to in all.iter() {
+    for to in all {
         let senders: NodeSet = all.iter().filter(|from| cut.blocks(*from, to)).collect();
         if !senders.is_empty() {
             let group = receivers.entry(senders).or_insert(NodeSet::EMPTY);

@@ -5,6 +5,7 @@
 //! call still gets no reply, the fault is what prevents it.
 
 use quorate_checker::action::Action;
+use quorate_checker::explanation::explain;
 use quorate_checker::state::{Client, WorldState};
 use quorate_machine::NodeSet;
 use quorate_papers::cap::Timer;
@@ -28,7 +29,11 @@ pub(crate) fn all_answer(world: &Store, state: &View<'_>) -> bool {
         // One retry replaces the lost requests. From then on, only the fault loses messages.
         retry(world, &mut state);
         deliver(world, &mut state);
-        !is_waiting(&state.environment.clients)
+        let waits = is_waiting(&state.environment.clients);
+        if waits {
+            explain(|| "While this fault lasts, a call at a live node gets no reply.".into());
+        }
+        !waits
     })
 }
 

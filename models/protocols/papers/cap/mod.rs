@@ -269,6 +269,10 @@ pub fn protocol() -> Suite {
             SoundnessCheck::obsolete("obsolete in the available mode", ap_two_nodes),
         ],
     }
+    .explained(
+        &[include_str!("mod.rs"), include_str!("properties.rs")],
+        include_str!("narrations.md"),
+    )
 }
 
 // ---- Seeded bugs ----

@@ -32,7 +32,7 @@ use quorate_papers::cap::{Call, Cap, Level};
 
 use crate::cap::during_faults::all_answer;
 use crate::cap::picture::name_of;
-use crate::cap::properties::{ONE_VALUE, PATIENCE, all_are_equal, linearizable};
+use crate::cap::properties::{ONE_VALUE, PATIENCE, READ_YOUR_WRITES, all_are_equal, linearizable};
 use crate::cap::{self, Store, get, isolations, put, without_timeouts};
 
 mod refuted;
@@ -44,8 +44,6 @@ pub use sequential::is_sequential;
 
 /// All calls take effect in one order, which keeps each client's own order.
 const SEQUENTIAL: &str = "sequential";
-/// A client reads what it wrote, or a later version.
-const READ_YOUR_WRITES: &str = "read your writes";
 /// Every live node answers, though the fault persists.
 const AVAILABLE: &str = "available";
 /// Once faults have ended, all copies become equal.
@@ -344,6 +342,10 @@ pub fn protocol() -> Suite {
         bugs: bugs.collect(),
         soundness_checks: Vec::new(),
     }
+    .explained(
+        &[include_str!("mod.rs"), include_str!("../cap/properties.rs")],
+        include_str!("narrations.md"),
+    )
 }
 
 impl Matrix {

@@ -127,6 +127,7 @@ pub fn protocol() -> Suite {
             ONE_PROPOSER.world("one-proposer")
         })],
     }
+    .explained(&[include_str!("mod.rs")], include_str!("narrations.md"))
 }
 
 fn worlds() -> Vec<Check> {

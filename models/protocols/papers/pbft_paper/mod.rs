@@ -65,6 +65,10 @@ pub fn protocol() -> Suite {
         bugs: bugs(),
         soundness_checks: Vec::new(),
     }
+    .explained(
+        &[include_str!("properties.rs")],
+        include_str!("narrations.md"),
+    )
 }
 
 fn worlds() -> Vec<Check> {

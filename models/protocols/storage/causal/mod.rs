@@ -184,6 +184,13 @@ pub fn protocol() -> Suite {
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: soundness_checks(),
     }
+    .explained(
+        &[
+            include_str!("mod.rs"),
+            quorate_common_models::probes::SOURCE,
+        ],
+        include_str!("narrations.md"),
+    )
 }
 
 /// The step that resends updates. With two nodes it changes nothing: each node resends only its own

@@ -22,6 +22,7 @@ use quorate_values::merkle::keyed::Shape;
 use quorate_values::ring::{Epoch, Member, Rack, Ring, Token};
 
 use crate::database::properties::SERVED;
+use crate::database::properties::{CONVERGE, HINTED, MONOTONIC, REGULAR, VISIBLE};
 use crate::database::transactions::new_transaction;
 use crate::database::{KEY, is_served, new_write};
 use crate::prelude::*;
@@ -66,16 +67,6 @@ const IN_ORDER: &str = "steps are learned in order";
 const ENDS: &str = "a change ends";
 /// Once faults end, every call at a live node returns.
 const CALLS_RETURN: &str = "calls return";
-/// A read returns nothing older than any write that returned before the read began.
-const REGULAR: &str = "regular";
-/// A read returns nothing older than an earlier read returned.
-const MONOTONIC: &str = "reads do not go back";
-/// Every read quorum includes a replica that has the newest acknowledged write, or a newer write.
-const VISIBLE: &str = "acknowledged writes are visible";
-/// Once faults end, every write that began reaches all replicas of its key.
-const HINTED: &str = "begun writes arrive";
-/// Once faults end, all replicas of a key become equal.
-const CONVERGE: &str = "replicas converge";
 
 /// A world of ring changes. `G` is the history variable that records the calls to the database.
 type Model<G> = World<Variant<Rebalance>, History<G>>;
@@ -481,4 +472,15 @@ pub fn protocol() -> Suite {
             served::soundness_check(),
         ],
     }
+    .explained(
+        &[
+            include_str!("log.rs"),
+            include_str!("mod.rs"),
+            include_str!("served/cuts.rs"),
+            include_str!("served/members_down.rs"),
+            include_str!("served/properties.rs"),
+            include_str!("../database/properties.rs"),
+        ],
+        include_str!("narrations.md"),
+    )
 }

@@ -231,6 +231,14 @@ pub fn protocol() -> Suite {
             .collect(),
         soundness_checks: soundness_checks(),
     }
+    .explained(
+        &[
+            include_str!("mod.rs"),
+            include_str!("served.rs"),
+            quorate_common_models::probes::SOURCE,
+        ],
+        include_str!("narrations.md"),
+    )
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]

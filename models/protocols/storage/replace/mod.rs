@@ -719,4 +719,8 @@ pub fn protocol() -> Suite {
             register(plan)
         })],
     }
+    .explained(
+        &[include_str!("mod.rs"), include_str!("roster.rs")],
+        include_str!("narrations.md"),
+    )
 }

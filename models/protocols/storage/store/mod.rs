@@ -276,6 +276,17 @@ pub fn protocol() -> Suite {
         bugs: bugs.collect(),
         soundness_checks: soundness_checks(),
     }
+    .explained(
+        &[
+            include_str!("growth.rs"),
+            include_str!("lasting_cuts.rs"),
+            include_str!("properties.rs"),
+            include_str!("request_ids.rs"),
+            include_str!("served.rs"),
+            quorate_common_models::probes::SOURCE,
+        ],
+        include_str!("narrations.md"),
+    )
 }
 
 fn small_worlds() -> Vec<Check> {

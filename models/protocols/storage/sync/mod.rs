@@ -199,6 +199,7 @@ pub fn protocol() -> Suite {
         bugs: bugs(),
         soundness_checks: Vec::new(),
     }
+    .explained(&[include_str!("mod.rs")], include_str!("narrations.md"))
 }
 
 fn worlds() -> Vec<Check> {

@@ -270,6 +270,10 @@ pub fn protocol() -> Suite {
             SoundnessCheck::symmetric("servers are symmetric", || ONE_CALL.world("one-call")),
         ],
     }
+    .explained(
+        &[include_str!("properties.rs")],
+        include_str!("narrations.md"),
+    )
 }
 
 fn worlds() -> Vec<Check> {

@@ -39,7 +39,7 @@ function place(target, { x, y }) {
 
 const shortened = (text, length) => (text.length > length ? `${text.slice(0, length - 1)}…` : text);
 // The innermost variants say most about a nested message.
-const shortLabel = label => shortened(label.split(" ").slice(-2).join(" "), 24);
+const shortLabel = label => shortened(label.split(":").slice(-2).join(":"), 24);
 
 // The centres of the nodes, and the side on which each has its card. The ring is turned so that no
 // node is at its very bottom, and every card has room beside its node.
@@ -149,10 +149,7 @@ export class Stage {
   drawState(scene) {
     for (const [index, node] of scene.view.nodes.entries()) {
       const { box, button, card, bubble } = this.nodes[index];
-      const content = element("div", { className: "picture", innerHTML: node.picture ?? "" });
-      const fields = (node.fields ?? []).map(([name, value]) =>
-        element("li", { title: `${name}: ${value}` }, element("small", {}, name), " ", value),
-      );
+      const content = element("div", { className: "picture", innerHTML: node.picture });
       const timers = scene.timers
         .filter(it => it.node === index)
         .map(timer => this.timerName(timer));
@@ -161,13 +158,13 @@ export class Stage {
         "h3",
         {},
         `n${index} `,
-        element("small", {}, node.kind ?? ""),
+        element("small", {}, node.kind),
         element("mark", {}, status),
         ...timers.slice(0, RING_RADII.length),
       );
       card.replaceChildren(
         heading,
-        node.picture ? content : element("ul", { className: "fields" }, ...fields),
+        content,
       );
       // A caption usually begins with the node's role, so nodes in one role get one colour.
       const role = content

@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use quorate_drawing::{Node, changes};
+use quorate_drawing::{Node, Painter, name};
 use quorate_machine::NodeId;
 use serde_json::{Value, json};
 
@@ -13,7 +13,7 @@ use crate::world::narration::{failure, sentence_in};
 use crate::world::property::Property;
 use crate::world::run::Run;
 use crate::world::state::{AnyEnvelope, WorldState};
-use crate::world::value::{AnyValue, Shared, fingerprint, variant};
+use crate::world::value::{AnyValue, Shared, fingerprint};
 
 /// The name of an action in an address. A key depends only on the action's content, so it names the
 /// same action in another world of the protocol.
@@ -34,18 +34,8 @@ pub(super) fn index(node: NodeId) -> usize {
     usize::try_from(node.0).unwrap_or(usize::MAX)
 }
 
-/// The names of a value's variants, or its whole text if it has none.
 fn label(value: &dyn Debug) -> String {
-    let names = variant(value);
-    if names.is_empty() {
-        return format!("{value:?}");
-    }
-    let mut names: Vec<&str> = names.split(' ').collect();
-    // A variant that holds a struct of its own name is the innermost one.
-    if let Some(at) = names.windows(2).position(|pair| pair[0] == pair[1]) {
-        names.truncate(at + 1);
-    }
-    names.join(" ")
+    name(&format!("{value:?}"))
 }
 
 pub(super) fn message(sent: &Shared<AnyEnvelope>) -> Value {
@@ -80,8 +70,8 @@ pub(super) fn state(run: &Run, initial: &WorldState, safety: &[Property]) -> Val
     let world = run.world();
     let state = run.state();
     let nodes = world.print_nodes(state);
-    let nodes = nodes.iter().zip(world.print_nodes(initial));
-    let nodes: Value = nodes.map(|(now, initial)| node(now, &initial)).collect();
+    let painter = Painter::new(world.print_nodes(initial).iter().chain(&nodes));
+    let nodes: Value = nodes.iter().map(|it| node(it, &painter)).collect();
     let clients = state.environment.clients.iter().enumerate();
     let clients = clients.map(|(client, at)| {
         json!({
@@ -100,46 +90,15 @@ pub(super) fn state(run: &Run, initial: &WorldState, safety: &[Property]) -> Val
     })
 }
 
-fn node(now: &Node, initial: &Node) -> Value {
-    let picture = now.picture.as_ref();
+fn node(node: &Node, painter: &Painter) -> Value {
+    let picture = painter.picture(node);
     json!({
-        "status": now.status,
-        "kind": picture.map(|it| it.kind().to_owned()),
-        "picture": picture.map(quorate_drawing::Picture::html),
-        "fields": picture.is_none().then(|| fields(now, initial)),
-        "durable": now.durable,
-        "volatile": now.volatile,
+        "status": node.status,
+        "kind": picture.kind(),
+        "picture": picture.html(),
+        "durable": node.durable,
+        "volatile": node.volatile,
     })
-}
-
-/// The names and values of the fields that differ from the `initial` state. If none does, these are
-/// the fields that are not empty.
-fn fields(now: &Node, initial: &Node) -> Vec<[String; 2]> {
-    let without_timers = |node: &Node| Node {
-        timers: None,
-        ..node.clone()
-    };
-    let mut changed = changes(&without_timers(initial), now);
-    if changed.is_empty() {
-        let blank = Node {
-            durable: Some(String::new()),
-            volatile: Some(String::new()),
-            ..Node::default()
-        };
-        changed = changes(&blank, now);
-    }
-    let mut fields: Vec<[String; 2]> = Vec::new();
-    for change in changed {
-        let Some(new) = change.new.filter(|it| it != "()") else {
-            continue;
-        };
-        // The elements that one collection has gained stand on one line.
-        match fields.last_mut() {
-            Some([name, values]) if *name == change.field => *values += &format!(", {new}"),
-            Some(_) | None => fields.push([change.field, new]),
-        }
-    }
-    fields
 }
 
 /// Describes an action that the page offers as a button, or takes when a timer is due.

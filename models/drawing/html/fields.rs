@@ -26,10 +26,10 @@ fn is_first_with_name(states: &[String], name: &str, whole: &str) -> bool {
 /// The map's keys are the paths of fields. A quiet field maps to its only value, and any other
 /// field maps to `None`.
 #[derive(Default)]
-pub(crate) struct Fields<'a>(HashMap<String, Option<&'a str>>);
+pub(super) struct Fields<'a>(HashMap<String, Option<&'a str>>);
 
 impl<'a> Fields<'a> {
-    pub(crate) fn add(&mut self, node: &'a Node, is_initial: bool) {
+    pub(super) fn add(&mut self, node: &'a Node, is_initial: bool) {
         for (part, text) in node.parts() {
             if let Some(text) = text {
                 self.visit(part.to_owned(), &Tree::parse("", text), is_initial);
@@ -58,7 +58,7 @@ impl<'a> Fields<'a> {
     ///
     /// A quiet field that one of the `first` states shows already is left empty, and the page's
     /// script copies it from there. Without the script, quiet fields cannot be shown anyway.
-    pub(crate) fn html(&self, node: &Node, before: &Node, first: &[String]) -> String {
+    pub(super) fn html(&self, node: &Node, before: &Node, first: &[String]) -> String {
         let mut html = String::new();
         for ((part, new), (_, old)) in node.parts().into_iter().zip(before.parts()) {
             let Some(new) = new else { continue };
