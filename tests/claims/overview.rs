@@ -39,6 +39,32 @@ const LIMITS: [(&str, &str); 3] = [
 /// The protocols of which only a part is checked against a specification.
 const PARTS: [(&str, &str); 1] = [("cap", "in consistent mode")];
 
+/// The sections of the textbook chapter, each with its protocols. The README leaves out the parts
+/// that only serve these.
+const SECTIONS: [(&str, &[&str]); 12] = [
+    ("The CAP theorem", &["cap"]),
+    ("Strong consistency", &["commit", "paxos_commit", "store"]),
+    ("Eventual consistency", &["epidemics_paper", "gossip"]),
+    ("Causal consistency", &["clock", "causal"]),
+    ("Consensus", &["paxos_paper", "raft_paper", "raft", "vsr"]),
+    ("Byzantine faults", &["pbft_paper", "pbft"]),
+    ("Quorums", &["register"]),
+    ("Merkle trees", &["merkle", "sync"]),
+    ("Heartbeats", &["detector", "swim"]),
+    ("Split brain", &["split_brain", "lease"]),
+    ("A database", &["database"]),
+    ("Clients", &["backoff", "service", "batch", "cache"]),
+];
+
+/// The protocols that are parts of others, or are put together from others.
+const SERVING: [&str; 5] = [
+    "keyspace",
+    "rebalance",
+    "replace",
+    "singleton",
+    "membership",
+];
+
 fn look_up(table: &[(&str, &'static str)], name: &str) -> Option<&'static str> {
     table.iter().find(|it| it.0 == name).map(|it| it.1)
 }
@@ -86,20 +112,15 @@ pub(super) fn proved() -> Result<String, String> {
     Ok(text)
 }
 
-/// The README's cell with the promises of each specification that a protocol refines.
-fn proved_of(protocol: &str) -> Result<String, String> {
+/// The README's cell with a link to each specification that a protocol refines.
+fn proved_of(protocol: &str) -> String {
+    let mut refined = specifications();
+    refined.retain(|built_in| built_in.protocols.contains(&protocol));
+    let links = refined
+        .iter()
+        .map(|it| link(it.specification, "models/book/proofs/"));
     let part = look_up(&PARTS, protocol).map_or(String::new(), |part| format!(", {part}"));
-    let mut lines = Vec::new();
-    for built_in in specifications() {
-        if built_in.protocols.contains(&protocol) {
-            let link = link(built_in.specification, "models/book/proofs/");
-            lines.push(format!(
-                "{link}{part}: {}",
-                promises(built_in.specification)?
-            ));
-        }
-    }
-    Ok(lines.join("<br>"))
+    links.collect::<Vec<_>>().join(", ") + &part
 }
 
 /// The file that implements a protocol, relative to the root of the repository.
@@ -173,21 +194,39 @@ fn bounds(protocol: &Suite) -> String {
     words.join("; ")
 }
 
-/// The README's table: for each protocol its links, what is proved, and the bounds of its checks.
+/// The README's table: for each protocol its links, its specifications, and the bounds of its
+/// checks.
 pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
-    let mut text = String::from("| protocol | | proved | checked in |\n|---|---|---|---|\n");
     for protocol in registry.iter().filter(|it| !it.worlds.is_empty()) {
-        let Suite { name, summary, .. } = protocol;
-        let source = source(name).ok_or(format!("{name} has no source"))?;
-        let proved = proved_of(name)?;
-        let title = summary.split([':', ',']).next().unwrap_or_default();
-        let _ = writeln!(
-            text,
-            "| [`{name}`]({}) | [{title}](models/book/protocols/{name}.md) | {proved} | \
-             [{}](tests/traces/{name}/README.md) |",
-            source.display(),
-            bounds(protocol)
-        );
+        let mut listed = SECTIONS
+            .iter()
+            .flat_map(|(_, names)| *names)
+            .chain(&SERVING);
+        if !listed.any(|name| *name == protocol.name) {
+            return Err(format!("{} belongs to no section", protocol.name));
+        }
+    }
+    let mut text = String::from("| | protocol | proved | checked in |\n|---|---|---|---|\n");
+    for (section, names) in SECTIONS {
+        for (place, name) in names.iter().enumerate() {
+            let protocol = registry.iter().find(|it| it.name == *name);
+            let protocol = protocol.ok_or(format!("{name} is no protocol"))?;
+            let source = source(name).ok_or(format!("{name} has no source"))?;
+            let title = protocol
+                .summary
+                .split([':', ','])
+                .next()
+                .unwrap_or_default();
+            let _ = writeln!(
+                text,
+                "| {} | [{title}](models/book/protocols/{name}.md), [`{name}`]({}) | {} | \
+                 [{}](tests/traces/{name}/README.md) |",
+                if place == 0 { section } else { "" },
+                source.display(),
+                proved_of(name),
+                bounds(protocol)
+            );
+        }
     }
     Ok(text)
 }
