@@ -6,7 +6,8 @@
 use std::process::ExitCode;
 
 use quorate_checker::check::{Check, Suite};
-use quorate_checker::cli::{self, Extras, thousands};
+use quorate_checker::cli::{self, thousands};
+use quorate_checker::drawing::text;
 use quorate_checker::engine::{
     Options, Outcome, Stop, Subsumption, Verdict, Workers, ignore_progress, search_with,
 };
@@ -49,7 +50,7 @@ pub(crate) fn main(suite: &Suite, names: &[&str], keeps_obsolete: bool, lesson: 
                 if has_arguments {
                     return cli::main(&registry);
                 }
-                print_trace(&registry);
+                print_story(&registry[0]);
                 format!("{property:?} is violated")
             }
             Ok(Finding::Unreached(goal)) => {
@@ -139,10 +140,13 @@ fn alone(suite: &Suite, check: Check) -> [Suite; 1] {
     }]
 }
 
-/// Prints a shortest counterexample, just as `cargo model trace` would.
-fn print_trace(registry: &[Suite]) {
-    println!();
-    let matches = cli::parser(registry).get_matches_from([cli::program(), "trace"]);
-    // If the command fails it prints why, and the verdict stands without a trace.
-    let _ = cli::execute(registry, &matches, Extras::default());
+/// Prints the story of a shortest counterexample. If there is none, the verdict stands without it.
+fn print_story(suite: &Suite) {
+    for check in suite.checks() {
+        match check.trace(suite.name) {
+            Ok(Some(trace)) => print!("\n{}", text::story(&trace.data)),
+            Ok(None) => {}
+            Err(error) => eprintln!("There is no trace: {error}"),
+        }
+    }
 }

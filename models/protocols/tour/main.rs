@@ -43,16 +43,14 @@ fn tour() -> Outcome {
     remove_a_rule(&suite)?;
     println!();
     println!("Try next:");
-    let explore = format!("cargo papers explore {} {BUG}", suite.name);
+    let stored = format!("tests/traces/{}/{BUG}.txt", suite.name);
+    println!("   cargo papers explore {stored}");
     for (command, purpose) in [
-        (explore.as_str(), "in a browser"),
-        (
-            "cargo papers trace paxos_paper own-value",
-            "a mistake in Paxos",
-        ),
+        ("cargo papers explore raft_paper", "play with Raft"),
+        ("cargo papers trace paxos_paper own-value", "break Paxos"),
         ("cargo exercise", "find a missing rule"),
     ] {
-        println!("   {command:<55}# {purpose}");
+        println!("   {command:<44}# {purpose}");
     }
     Ok(())
 }
