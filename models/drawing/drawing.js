@@ -8,10 +8,21 @@ function stepper(story, run, onMove) {
   const steps = all(".step"), nodes = all(".panel .node"), frames = all(".pictures > div");
   const firstStates = all(".node .state"), firstPictures = all(".pictures .picture");
   run.classList.add("js");
-  // A field that never changes has its value only in the first states, which keeps the page small.
-  const constants = all(".node p.q");
-  for (const field of all(".step p.q").filter(field => field.childNodes.length === 1)) {
-    field.replaceWith(constants.find(it => it.firstChild.isEqualNode(field.firstChild)).cloneNode(true));
+  // The page has only the fields that a step changes, which keeps it small. This adds the others.
+  const latest = new Map();
+  for (const state of [...firstStates, ...all(".step .state")]) {
+    for (let part of [...state.children]) {
+      const key = `${state.dataset.node} ${part.firstChild.textContent}`;
+      if (part.matches(".changes")) {
+        const whole = latest.get(key).cloneNode(true);
+        for (const gone of all("del", whole)) gone.remove();
+        for (const added of all("ins", whole)) added.replaceWith(...added.childNodes);
+        for (const field of all("p", part)) all("p", whole).find(it => it.firstChild.isEqualNode(field.firstChild))?.replaceWith(field);
+        part.replaceWith(whole);
+        part = whole;
+      }
+      latest.set(key, part);
+    }
   }
   let at = -1;
   const id = step => step?.id.slice("step-".length) ?? null;

@@ -49,6 +49,9 @@ pub(crate) fn cut(text: &str, limit: usize) -> String {
 
 /// Keeps only the beginning of each digest, and of each number that is as long as one.
 pub(crate) fn without_digests(text: &str) -> String {
+    if text.len() < DIGEST_MIN {
+        return text.to_owned();
+    }
     let pieces = text.split_inclusive(|letter: char| !letter.is_ascii_alphanumeric());
     let shortened = pieces.map(|piece| {
         let digits = piece.trim_start_matches("0x");

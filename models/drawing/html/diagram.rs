@@ -63,8 +63,6 @@ struct Diagram<'a> {
     steps: Vec<&'a Step>,
     painter: Painter,
     fields: Fields<'a>,
-    /// The first state of each node, as HTML.
-    first: Vec<String>,
     nodes: Nodes<'a>,
     /// The rows of the grid so far, as HTML, and their number.
     items: String,
@@ -82,12 +80,10 @@ impl<'a> Diagram<'a> {
                 fields.add(state, place < run.nodes.len());
             }
         }
-        let first = run.nodes.iter().map(|node| fields.html(node, node, &[]));
         Self {
             run,
             steps: run.all_steps().collect(),
             painter: Painter::new(run.all_states()),
-            first: first.collect(),
             fields,
             nodes: Nodes::new(&run.nodes),
             items: String::new(),
@@ -262,7 +258,7 @@ impl<'a> Diagram<'a> {
             return String::new();
         };
         let before = self.nodes.update(node, state).unwrap_or(previous);
-        let mut html = card(place, state, &self.fields.html(state, before, &self.first));
+        let mut html = card(place, state, &self.fields.html(state, Some(before)));
         let picture = self.painter.picture(state);
         if picture != self.painter.picture(previous) {
             html += &format!(
@@ -280,7 +276,7 @@ impl<'a> Diagram<'a> {
             let heading = format!("<h3>{} <em></em></h3>", self.name(id));
             let picture = self.painter.picture(node).html();
             pictures += &format!("<div>{heading}<div class=picture>{picture}</div></div>");
-            let card = card(id, node, &self.first[id]);
+            let card = card(id, node, &self.fields.html(node, None));
             cards += &format!("<div class=node>{heading}{card}</div>\n");
         }
         format!(

@@ -10,15 +10,6 @@ use crate::value::Tree;
 /// this.
 const LINE_MAX: usize = 80;
 
-/// True if the first field in `states` that begins with `name` is exactly `whole`.
-fn is_first_with_name(states: &[String], name: &str, whole: &str) -> bool {
-    let from_field = states
-        .iter()
-        .find_map(|state| state.get(state.find(name)?..));
-    let rest = from_field.and_then(|it| it.strip_prefix(whole));
-    rest.is_some_and(|rest| rest.starts_with("<p") || rest.starts_with("</div>"))
-}
-
 /// Tracks which fields of the nodes are *quiet* in one trace, so that the page can hide them. A
 /// field is quiet if its value never changes, and the field is either empty or present from the
 /// start.
@@ -56,28 +47,43 @@ impl<'a> Fields<'a> {
     /// Quiet fields, which never change in the trace, get the CSS class `q`, and within a line the
     /// element `small`. A `span` is a line of its own. Both are frequent, so their markup is short.
     ///
-    /// A quiet field that one of the `first` states shows already is left empty, and the page's
-    /// script copies it from there. Without the script, quiet fields cannot be shown anyway.
-    pub(super) fn html(&self, node: &Node, before: &Node, first: &[String]) -> String {
+    /// Without a state `before`, nothing is marked. With one, a part of the class `changes` lacks
+    /// the fields that have not changed, which the page's script takes from the earlier state.
+    pub(super) fn html(&self, node: &Node, before: Option<&Node>) -> String {
         let mut html = String::new();
-        for ((part, new), (_, old)) in node.parts().into_iter().zip(before.parts()) {
+        let parts = node.parts().into_iter().zip(before.unwrap_or(node).parts());
+        for ((part, new), (_, old)) in parts {
             let Some(new) = new else { continue };
+            if before.is_some() && old == Some(new) {
+                html += &format!("<div class=changes><dt>{part}</div>");
+                continue;
+            }
             let new = Tree::parse("", new);
             let old = Tree::parse("", old.unwrap_or_default());
             let class = |path: &str| if self.is_quiet(path) { " class=q" } else { "" };
-            html += &format!("<div{}><dt>{part}<dd>", class(part));
-            if new.is_struct() && new.tail == " }" && (old.text.is_empty() || old.head == new.head)
-            {
-                for (at, field) in new.children.iter().enumerate() {
-                    let path = new.path(part, field);
-                    let (value, _) = self.value(&path, field, old.counterpart(&new, at));
-                    let name = format!("<p{}><i>{}</i>", class(&path), field.key);
-                    let whole = format!("{name} {value}");
-                    let is_known = self.is_quiet(&path) && is_first_with_name(first, &name, &whole);
-                    html += if is_known { &name } else { &whole };
-                }
+            let has_fields = |tree: &Tree<'_>| tree.is_struct() && tree.tail == " }";
+            if !has_fields(&new) {
+                let (value, _) = self.value(part, &new, Some(&old));
+                html += &format!("<div{}><dt>{part}<dd><p>{value}</div>", class(part));
+                continue;
+            }
+            let is_alike = has_fields(&old)
+                && old.head == new.head
+                && old.children.len() == new.children.len();
+            let has_only_changes = is_alike && before.is_some();
+            let own_class = if has_only_changes {
+                " class=changes"
             } else {
-                html += &format!("<p>{}", self.value(part, &new, Some(&old)).0);
+                class(part)
+            };
+            html += &format!("<div{own_class}><dt>{part}<dd>");
+            for (at, field) in new.children.iter().enumerate() {
+                let earlier = old.counterpart(&new, at).filter(|_| is_alike);
+                if !has_only_changes || earlier.is_none_or(|it| it.text != field.text) {
+                    let path = new.path(part, field);
+                    let (value, _) = self.value(&path, field, earlier);
+                    html += &format!("<p{}><i>{}</i> {value}", class(&path), field.key);
+                }
             }
             html += "</div>";
         }

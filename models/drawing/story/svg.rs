@@ -226,9 +226,11 @@ impl Canvas {
         for (number, (class, line)) in texts.iter().enumerate() {
             self.text(class, ID_WIDTH, 18 + number * TEXT_HEIGHT, line);
         }
+        let edges = self.edges.iter().take(row.cells.len());
+        let rules: String = edges.map(|edge| format!("M{edge} 0v{height}")).collect();
+        self.add(|| format!("<path d=\"{rules}\"/>"));
         for (place, (cell, flow)) in row.cells.iter().zip(flows).enumerate() {
             let edge = self.edges[place];
-            self.add(|| format!("<path d=\"M{edge} 0v{height}\"/>"));
             for (piece, (offset, line)) in cell.iter().zip(flow) {
                 self.piece(piece, edge + PADDING + offset, 4 + line * PIECE_HEIGHT);
             }
@@ -264,7 +266,7 @@ impl Canvas {
             let colour = tile.colour.map(|it| format!(" c{it}")).unwrap_or_default();
             let settled = if tile.settled { " settled" } else { "" };
             format!(
-                "<rect x=\"{x}\" y=\"{y}\" width=\"{width}\" height=\"{height}\" rx=\"3\" \
+                "<rect x=\"{x}\" y=\"{y}\" width=\"{width}\" height=\"{height}\" \
                  class=\"{class}{colour}{settled}\"/>"
             )
         });
