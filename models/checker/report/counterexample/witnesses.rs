@@ -355,7 +355,7 @@ fn differing_fields(one: &Reading, other: &Reading) -> Vec<Witness> {
         let is_read = [one, other].map(|reading| reading.has_read(&field));
         match old.zip(new) {
             Some((ours, theirs)) if is_read == [true; 2] => {
-                differences.push((field, [ours, theirs]))
+                differences.push((field, [ours, theirs]));
             }
             // Only one node has the element, so the whole collections are shown. An empty one has
             // no byte to change, and so is never seen to be read.
