@@ -392,7 +392,9 @@ fn the_raft_of_the_paper_is_exhausted() {
 
 #[test]
 fn the_bank_is_exhausted() {
-    Shell::new(BANK).expect("", 0, "370,521 states");
+    let bank = Shell::new(BANK);
+    bank.expect("check bank", 0, "127,432 states");
+    bank.expect("check failover", 0, "243,089 states");
 }
 
 #[test]
