@@ -5,6 +5,7 @@ use std::process::{Command, ExitCode};
 use std::{env, fs};
 
 use clap::{Parser, ValueEnum};
+use quorate_drawing::text::wrap;
 use quorate_exercises::{Attempt, EXERCISES, Error};
 
 /// The width to which questions and solutions are wrapped.
@@ -146,14 +147,5 @@ fn examine(attempt: &Attempt, arguments: &[String]) -> Result<ExitCode, Error> {
 
 /// Prints a paragraph, and an empty line after it.
 fn print_wrapped(paragraph: &str) {
-    let mut line = String::new();
-    for word in paragraph.split(' ') {
-        if line.chars().count() + word.chars().count() > COLUMNS {
-            println!("{}", line.trim_end());
-            line.clear();
-        }
-        line += word;
-        line += " ";
-    }
-    println!("{}\n", line.trim_end());
+    println!("{}", wrap("", "", paragraph, COLUMNS));
 }
