@@ -425,8 +425,9 @@ impl Client<'_> {
     ///
     /// If an attempt has an unknown outcome, the command is retried until `timeout`, provided that
     /// the cluster recognises the retry or the command is a read. If a member then refuses the
-    /// retry of a write, the error is [`CallError::Unknown`]: the first attempt may have taken
-    /// effect.
+    /// retry of a write, or has forgotten its request id, the error is [`CallError::Unknown`]: the
+    /// first attempt may have taken effect. `store` and `database` can forget an id within seconds
+    /// if members restart in quick succession.
     ///
     /// # Errors
     ///
@@ -559,18 +560,12 @@ impl Client<'_> {
                     }
                     return Ok(answered.response);
                 }
-                Err(error @ CallError::Stopped) => return Err(error),
                 Err(CallError::Unknown) if retry == Retry::Never => {
                     return Err(CallError::Unknown);
                 }
-                Err(CallError::Forgotten) => {
-                    // The cluster has forgotten the request id. If there was an earlier attempt, it
-                    // may have taken effect, and asking again would reveal no more.
-                    return Err(match attempted {
-                        None => CallError::Forgotten,
-                        Some(_) => CallError::Unknown,
-                    });
-                }
+                // The cluster has forgotten the request id, so asking again would reveal no more.
+                Err(CallError::Forgotten) if may_be_done => return Err(CallError::Unknown),
+                Err(error @ (CallError::Forgotten | CallError::Stopped)) => return Err(error),
                 Err(error @ CallError::NotDone(_))
                     if retry == Retry::ByRequestIdAtMember && !may_be_done =>
                 {

@@ -16,6 +16,7 @@ use quorate_server::caller::{CallError, Policy, ServerError, ServerErrorKind, Un
 use quorate_server::member::Value;
 use quorate_server::ports::redis::remote::Remote;
 use quorate_server::ports::redis::resp::Version;
+use quorate_server::ports::redis::simulated::FORGOTTEN;
 use quorate_server::served::BuiltIn;
 use quorate_server::settings::profile::Deduplication;
 use quorate_server::settings::{Member, Settings};
@@ -311,6 +312,31 @@ fn a_command_that_no_member_executed_fails_with_the_last_error() {
 }
 
 /// The breaker opens after three failures, lets one attempt through, and closes when that succeeds.
+/// The member has no leader during the first attempts, and has then forgotten the request id.
+#[test]
+fn a_forgotten_id_is_replaced_unless_an_attempt_may_have_taken_effect() {
+    let increment = |is_first_reply_lost: bool| {
+        let mut received = 0;
+        let member = FakeMember::with_ids("a", move |command| {
+            received += 1;
+            match received {
+                _ if command.starts_with("ONCE a1 ") => Some(Value::Number(1)),
+                1 if is_first_reply_lost => None,
+                // One attempt of this policy asks at most four times.
+                ..=4 => Some(error("NOTLEADER nobody leads")),
+                _ => Some(error(FORGOTTEN)),
+            }
+        });
+        let mut policy = policy(Deduplication::AtAnyMember);
+        policy.retry.attempts_max = 1;
+        policy.retry.granted_percent = 200;
+        call(&caller(&[&member], policy), "INCR n", LONG)
+    };
+    assert_eq!(increment(true), Err(CallError::Unknown));
+    // On a busy machine an attempt can outlast its timer, and the outcome is then rightly unknown.
+    eventually("a new id", || increment(false) == Ok(Value::Number(1)));
+}
+
 #[test]
 fn the_circuit_breaker_opens_and_closes() {
     let works = Arc::new(AtomicBool::new(false));
