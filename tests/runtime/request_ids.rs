@@ -1,12 +1,12 @@
 //! Commands with request ids take effect once, however often they are sent.
 
 use std::collections::BTreeSet;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_protocols::clients::service::Tenant;
-use quorate_server::caller::Policy;
+use quorate_server::caller::{CallError, Policy};
 use quorate_server::member::Value;
 use quorate_server::ports::redis::remote::Remote;
 use quorate_server::ports::redis::simulated::NOT_THIS_ATTEMPT;
@@ -19,40 +19,68 @@ use crate::operations::acquainted;
 /// The stores that have request ids, each with a number of members.
 const STORES: [(&str, usize); 4] = [("store", 3), (AGREED, 3), ("raft", 3), ("pbft", 4)];
 const TIMEOUT: Duration = Duration::from_secs(60);
-const CLIENTS: u32 = 4;
+const CLIENTS: usize = 4;
+
+/// The time at which a member is killed, after the previous one has started again.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Pace {
+    /// After a fixed pause, even if the cluster does not serve yet. On a busy machine, one command
+    /// may then see every member restart.
+    Hurried,
+    /// Once each client has been served again, as in a rolling restart.
+    Rolling,
+}
 
 /// Kills one member after the other, at least four times and until a command was retried, while
 /// clients increment one number.
-fn increment_while_members_restart(protocol: &str, count: usize) {
+fn increment_while_members_restart(protocol: &str, count: usize, pace: Pace) {
+    // `store` and `database` keep all but the last 16 ids of a key only in memory, so several
+    // restarts can lose one. See "How long an id is good" in `models/book/reference/errors.md`.
+    let may_forget = pace == Pace::Hurried && ["store", AGREED].contains(&protocol);
     let mut members = Members::start(protocol, count, "");
     let policy = Policy::of(members.cluster.protocol, TIMEOUT);
     let caller = ObservedCaller::start(&members.cluster, policy);
     let stop = AtomicBool::new(false);
-    let increment = |tenant| {
+    let replies = [const { AtomicUsize::new(0) }; CLIENTS];
+    let forgotten = AtomicUsize::new(0);
+    let increment = |tenant, replies: &AtomicUsize| {
         let mut client = caller.client(Tenant(tenant));
         let mut sums = Vec::new();
         while !stop.load(Ordering::Relaxed) {
+            let called = Instant::now();
             match client.call(&["INCR", "n"], TIMEOUT) {
                 Ok(Value::Number(sum)) => sums.push(sum),
+                Err(CallError::Unknown) if may_forget && called.elapsed() < TIMEOUT => {
+                    forgotten.fetch_add(1, Ordering::Relaxed);
+                }
                 other => panic!("{protocol}: {other:?}"),
             }
+            replies.store(sums.len(), Ordering::Relaxed);
             thread::sleep(Duration::from_millis(3));
         }
         sums
     };
+    let progress = || replies.iter().map(|it| it.load(Ordering::Relaxed));
     let outage = Duration::from_millis(300);
     let sums: Vec<Vec<i64>> = thread::scope(|scope| {
         let increment = &increment;
-        let clients = (0..CLIENTS).map(|tenant| scope.spawn(move || increment(tenant)));
+        let clients = (0..).zip(&replies);
+        let clients = clients.map(|(tenant, own)| scope.spawn(move || increment(tenant, own)));
         let clients: Vec<_> = clients.collect();
         let started = Instant::now();
+        let has_failed = || clients.iter().any(thread::ScopedJoinHandle::is_finished);
         for kills in 0.. {
             let is_enough = kills >= 4 && caller.counts().retries > 0;
-            let has_failed = clients.iter().any(thread::ScopedJoinHandle::is_finished);
-            if is_enough || has_failed || started.elapsed() > TIMEOUT {
+            if is_enough || has_failed() || started.elapsed() > TIMEOUT {
                 break;
             }
             thread::sleep(outage);
+            let before: Vec<usize> = progress().collect();
+            let is_served = || progress().zip(&before).all(|(now, before)| now > *before);
+            // A client that is not served in time fails, which ends this wait.
+            while pace == Pace::Rolling && !is_served() && !has_failed() {
+                thread::sleep(Duration::from_millis(10));
+            }
             members.kill(kills % count);
             thread::sleep(outage);
             members.serve(kills % count, "");
@@ -62,10 +90,7 @@ fn increment_while_members_restart(protocol: &str, count: usize) {
     });
     let counts = caller.counts();
     assert!(0 < counts.retries, "{protocol}: {counts:?}");
-    assert!(sums.iter().all(|sums| sums.is_sorted()));
-    let total = i64::try_from(sums.iter().map(Vec::len).sum::<usize>()).unwrap();
-    let sums: BTreeSet<i64> = sums.into_iter().flatten().collect();
-    assert!(sums.into_iter().eq(1..=total), "{protocol}: {counts:?}");
+    assert_each_took_effect_once(protocol, sums, forgotten.into_inner());
     let mut client = caller.client(Tenant(0));
     for (words, reply) in [
         (["SET", "own", "1"].as_slice(), Value::Simple("OK".into())),
@@ -83,6 +108,18 @@ fn increment_while_members_restart(protocol: &str, count: usize) {
     }
 }
 
+/// Checks the sums that each client got, if `forgotten` further increments have an unknown outcome.
+fn assert_each_took_effect_once(protocol: &str, sums: Vec<Vec<i64>>, forgotten: usize) {
+    assert!(sums.iter().all(|sums| sums.is_sorted()), "{protocol}");
+    let answered = sums.iter().map(Vec::len).sum::<usize>();
+    let sums: BTreeSet<i64> = sums.into_iter().flatten().collect();
+    assert_eq!(sums.len(), answered, "{protocol}: a sum is repeated");
+    // A sum that no client got belongs to a forgotten increment, which explains at most one.
+    let possible = 1..=i64::try_from(answered + forgotten).unwrap();
+    let impossible = sums.iter().find(|sum| !possible.contains(sum));
+    assert_eq!(impossible, None, "{protocol}: the sums are in {possible:?}");
+}
+
 /// Runs a test for all stores at once, because they mostly wait.
 fn at_every_store(test: fn(&str, usize)) {
     thread::scope(|scope| {
@@ -94,7 +131,12 @@ fn at_every_store(test: fn(&str, usize)) {
 
 #[test]
 fn each_increment_takes_effect_once_while_members_restart() {
-    at_every_store(increment_while_members_restart);
+    at_every_store(|store, count| increment_while_members_restart(store, count, Pace::Rolling));
+}
+
+#[test]
+fn no_increment_takes_effect_twice_while_members_restart_in_quick_succession() {
+    at_every_store(|store, count| increment_while_members_restart(store, count, Pace::Hurried));
 }
 
 /// Sends a command until its reply is not `UNKNOWN`, as the book tells clients to.
