@@ -11,9 +11,8 @@ use super::{progress, saved};
 use crate::check::{Check, Suite};
 use crate::report::counterexample::describe;
 use crate::report::export::json;
+use crate::report::fault_free;
 use crate::report::trace::Source;
-use crate::report::{fault_free, trace};
-use crate::world::property::Kind;
 
 pub(super) fn of_file(
     registry: &[Suite],
@@ -28,15 +27,7 @@ pub(super) fn of_file(
 
 pub(super) fn fault_free((protocol, check): (&Suite, &Check), format: TraceFormat) -> ExitCode {
     let world = check.world();
-    let path = fault_free::path(&world);
-    let mut states = trace::replay(&world, &path)
-        .into_iter()
-        .map(|(state, _)| state);
-    let last = states.next_back().unwrap_or_else(|| world.initial());
-    // The run of a seeded bug may violate safety even without a fault.
-    let mut properties = world.properties().iter();
-    let violated = properties.find(|it| it.kind == Kind::Always && !world.satisfies(it, &last));
-    let violated = violated.map(|property| property.name);
+    let (path, violated) = fault_free::run(&world);
     print(
         &describe(protocol.name, &world, violated, &path, Source::Given),
         format,

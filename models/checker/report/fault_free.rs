@@ -20,8 +20,10 @@ const STEPS_MAX: usize = 300;
 const LAST_TIMERS: usize = 6;
 
 /// A run in which every message arrives at once and in order, one call is made at a time, and a
-/// timer fires only when nothing else can happen. It ends at the last change of a node's state.
-pub(crate) fn path(world: &AnyWorld) -> Vec<Action> {
+/// timer fires only when nothing else can happen. It ends at the last change of a node's state,
+/// or at a violation of safety, to which a seeded bug may lead even without a fault. Returns
+/// the path, and the property that is violated, if one is.
+pub(crate) fn run(world: &AnyWorld) -> (Vec<Action>, Option<&'static str>) {
     let (initial, prefix) = world.begin();
     // The default network keeps the messages that have arrived in the prefix.
     let has_arrived = |sent: &Shared<AnyEnvelope>| {
@@ -50,7 +52,11 @@ pub(crate) fn path(world: &AnyWorld) -> Vec<Action> {
             length = schedule.run.path.len();
         }
     }
-    schedule.run.path[..length].to_vec()
+    let mut run = schedule.run;
+    if run.violated.is_none() {
+        run.path.truncate(length);
+    }
+    (run.path, run.violated)
 }
 
 struct Schedule {

@@ -88,13 +88,6 @@ pub enum ReplayError {
     World(#[from] CheckError),
 }
 
-impl Replayed {
-    /// The steps that were taken, as the text of a trace.
-    pub fn page(&self) -> String {
-        text::page(&self.run)
-    }
-}
-
 /// Prints the verdict in a few sentences.
 impl fmt::Display for Replayed {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
