@@ -70,7 +70,7 @@ pub struct Witness {
     /// The path of a field, the call that an event answers, or the receiver of a message. May be
     /// empty.
     pub subject: String,
-    /// The value.
+    /// The value as `Debug` prints it: the content of the field, the event, the message or the call.
     pub value: String,
 }
 

@@ -27,3 +27,14 @@ fn escape(text: &str) -> String {
     let text = words::without_digests(text);
     text.replace('&', "&amp;").replace('<', "&lt;")
 }
+
+/// Every text that consists of four of these pieces.
+#[cfg(test)]
+fn texts_of(pieces: &[&str]) -> Vec<String> {
+    (0..4).fold(vec![String::new()], |texts, _| {
+        let longer = texts
+            .iter()
+            .flat_map(|text| pieces.iter().map(move |end| text.clone() + end));
+        longer.collect()
+    })
+}

@@ -78,6 +78,15 @@ impl Picture {
         self
     }
 
+    /// Adds a row, unless it has no tiles.
+    pub fn row_if_any(self, label: &str, tiles: impl IntoIterator<Item = Tile>) -> Self {
+        let mut tiles = tiles.into_iter().peekable();
+        if tiles.peek().is_none() {
+            return self;
+        }
+        self.row(label, tiles)
+    }
+
     /// The kind of the node. Empty if the protocol has only one.
     pub fn kind(&self) -> &str {
         &self.kind

@@ -364,14 +364,7 @@ mod tests {
     #[test]
     fn no_text_makes_the_comparison_panic() {
         let pieces = ["", "(", ")", "[", " }", "S { ", "a: ", ", ", "\"", "é"];
-        let mut texts = vec![String::new()];
-        for _ in 0..4 {
-            let longer = texts
-                .iter()
-                .flat_map(|it| pieces.map(|end| it.clone() + end));
-            texts = longer.collect();
-        }
-        for pair in texts.windows(2) {
+        for pair in crate::texts_of(&pieces).windows(2) {
             words(&pair[0], &pair[1]);
             summary(&pair[0]);
         }

@@ -23,7 +23,7 @@ const EVIDENT: [&str; 10] = [
     "record",
     "message",
 ];
-/// A word of so many hexadecimal digits is taken for a digest.
+/// A word of at least this many hexadecimal digits is taken for a digest.
 const DIGEST_MIN: usize = 12;
 /// The number of digits that remain of a digest.
 const DIGEST_SHOWN: usize = 5;
@@ -229,14 +229,7 @@ mod tests {
     #[test]
     fn no_text_makes_them_panic() {
         let pieces = ["", "Some(", ")", "]", " }", "Ab { ", "a: ", ", ", "\"", "é"];
-        let mut texts = vec![String::new()];
-        for _ in 0..4 {
-            let longer = texts
-                .iter()
-                .flat_map(|it| pieces.map(|end| it.clone() + end));
-            texts = longer.collect();
-        }
-        for text in texts {
+        for text in crate::texts_of(&pieces) {
             name(&text);
             plain(&text, 3);
         }

@@ -4,13 +4,11 @@
 //! Any node can play any role, so the nodes have no kinds. The transaction `n0:1#2` is number 2 of
 //! coordinator n0 in its boot 1, and the ballot `b3@n0:1` is round 3 of leader n0 in its boot 1.
 
-use quorate_checker::picture::{Drawn, Picture, Tile};
+use quorate_checker::picture::{Drawn, Picture, Tile, nodes};
 use quorate_checker::variant::Variant;
 use quorate_commit::paxos_commit::{Ballot, Leading, PaxosCommit, Phase, Values};
 use quorate_commit::two_phase_commit::{Branch, Branches, Commit, Transaction};
-use quorate_common_models::picture::{
-    GREEN, RED, YELLOW, assignment, list, nodes, row_if_any, values,
-};
+use quorate_common_models::picture::{GREEN, RED, YELLOW, assignment, list, values};
 
 /// The picture of a node of two-phase commit. A coordinator first collects votes, and then keeps a
 /// commit record until all participants have acknowledged it. An abort leaves no record.
@@ -130,7 +128,7 @@ fn by_role(mut roles: Vec<(&str, Vec<Tile>)>, branches: &Branches) -> Picture {
     let is_in_doubt = branches.in_doubt().next().is_some();
     let mut picture = Picture::new(if is_in_doubt { "in doubt" } else { "" });
     for (role, tiles) in roles {
-        picture = row_if_any(picture, role, tiles);
+        picture = picture.row_if_any(role, tiles);
     }
     picture
 }

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::hash::Hash;
 
-use quorate_checker::picture::{Picture, Tile};
+use quorate_checker::picture::{Picture, Tile, nodes};
 use quorate_checker::value::fingerprint;
 use quorate_machine::{Element, NodeSet};
 use quorate_values::bytes::Bytes;
@@ -116,11 +116,6 @@ pub fn list(items: impl IntoIterator<Item = impl Display>) -> String {
     texts.join(",")
 }
 
-/// A set of nodes by their numbers, such as `{0,2}`.
-pub fn nodes(set: NodeSet) -> String {
-    format!("{{{}}}", list(set.iter().map(|node| node.0)))
-}
-
 /// A key with its value, such as `x=A`. A missing value is `∅`, and a space is `_`.
 pub fn assignment(key: &str, value: Option<&str>) -> String {
     short(&format!("{key}={}", value.unwrap_or("∅")).replace(' ', "_"))
@@ -176,13 +171,4 @@ pub fn keyspace(keyspace: &Keyspace) -> Vec<Tile> {
         None => tile,
     });
     tiles.collect()
-}
-
-/// Adds a row to `picture`, unless the row has no tiles.
-pub fn row_if_any(picture: Picture, label: &str, tiles: impl IntoIterator<Item = Tile>) -> Picture {
-    let mut tiles = tiles.into_iter().peekable();
-    if tiles.peek().is_none() {
-        return picture;
-    }
-    picture.row(label, tiles)
 }

@@ -1,8 +1,8 @@
 //! The parts that the pictures of the stores share. A version has the colour of its value, and a
 //! tombstone, such as `x=∅`, is grey.
 
-use quorate_checker::picture::{Picture, Tile};
-use quorate_common_models::picture::{assignment, nodes, short};
+use quorate_checker::picture::{Picture, Tile, nodes};
+use quorate_common_models::picture::{assignment, short};
 use quorate_machine::NodeSet;
 use quorate_storage::expired::Expired;
 use quorate_values::kv::Records;

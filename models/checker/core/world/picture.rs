@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 pub use quorate_drawing::{Picture, Tile};
-use quorate_machine::{Machine, NodeId};
+use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::rules::guard::quietly;
 use crate::world::ghost::Ghost;
@@ -21,6 +21,12 @@ pub struct Drawn<'a, M: Machine> {
     pub durable: &'a M::Durable,
     /// The state in memory, or `None` if the node is down.
     pub volatile: Option<&'a M::Volatile>,
+}
+
+/// A set of nodes by their numbers, such as `{0,2}`, which is short enough for a tile.
+pub fn nodes(set: NodeSet) -> String {
+    let numbers: Vec<String> = set.iter().map(|node| node.0.to_string()).collect();
+    format!("{{{}}}", numbers.join(","))
 }
 
 /// The function of [`World::picture`] with its types erased.

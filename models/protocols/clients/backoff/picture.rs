@@ -3,7 +3,7 @@
 
 use quorate_checker::picture::{Drawn, Picture, Tile};
 use quorate_clients::backoff::{Backoff, Stage};
-use quorate_common_models::picture::{row_if_any, unless_zero, with_facts};
+use quorate_common_models::picture::{unless_zero, with_facts};
 
 use crate::prelude::*;
 
@@ -13,7 +13,9 @@ pub(super) fn draw(node: &Drawn<'_, Variant<Backoff>>) -> Picture {
         let slot = node.volatile.into_iter().flat_map(|it| &it.slot);
         let picture = Picture::default().of_kind("server");
         let executed = node.durable.done.iter().map(|it| request(it).settled(true));
-        return row_if_any(picture.row("slot", slot.map(request)), "executed", executed);
+        return picture
+            .row("slot", slot.map(request))
+            .row_if_any("executed", executed);
     }
     let (stage, doublings) = match node.volatile.and_then(|it| it.call.as_ref()) {
         Some((_, Stage::Tries(doublings))) => ("request sent", *doublings),

@@ -3,7 +3,7 @@
 
 use quorate_checker::picture::{Drawn, Picture, Tile};
 use quorate_clients::batch::{Batch, Durable, Outcome, Volatile};
-use quorate_common_models::picture::{colour_of, row_if_any, short, with_facts};
+use quorate_common_models::picture::{colour_of, short, with_facts};
 
 use crate::prelude::*;
 
@@ -37,7 +37,7 @@ fn of_server(batch: &Batch, durable: &Durable, volatile: Option<&Volatile>) -> P
             Tile::new(text).settled(true)
         })
     });
-    row_if_any(picture, "outcomes", outcomes)
+    picture.row_if_any("outcomes", outcomes)
 }
 
 fn item(value: &str) -> Tile {

@@ -1,9 +1,9 @@
 //! Draws the store with its values and the invalidations that it awaits, and a cache with its
 //! values, its fetches and its calls. A value has the colour of its version. Ages are in ticks.
 
-use quorate_checker::picture::{Drawn, Picture, Tile};
+use quorate_checker::picture::{Drawn, Picture, Tile, nodes};
 use quorate_clients::cache::{Cache, Durable, Need, Volatile, Waiting};
-use quorate_common_models::picture::{assignment, nodes, row_if_any};
+use quorate_common_models::picture::assignment;
 
 use crate::prelude::*;
 
@@ -26,7 +26,7 @@ fn of_store(durable: &Durable, volatile: Option<&Volatile>) -> Picture {
         let tile = Tile::new(format!("{key}:v{}", version.0)).colour(version.0);
         tile.note(format!("awaits{}", nodes(invalidation.missing)))
     });
-    row_if_any(picture, "invalidating", invalidations)
+    picture.row_if_any("invalidating", invalidations)
 }
 
 fn of_cache(volatile: Option<&Volatile>) -> Picture {
@@ -52,5 +52,7 @@ fn of_cache(volatile: Option<&Volatile>) -> Picture {
         Waiting::Put { number } => Tile::new(format!("put#{number}")),
     });
     let picture = Picture::default().of_kind("cache").row("cached", entries);
-    row_if_any(row_if_any(picture, "fetching", fetches), "calls", calls)
+    picture
+        .row_if_any("fetching", fetches)
+        .row_if_any("calls", calls)
 }

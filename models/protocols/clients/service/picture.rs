@@ -3,7 +3,7 @@
 
 use quorate_checker::picture::{Drawn, Picture, Tile};
 use quorate_clients::service::{Add, Budget, Durable, RequestId, Service, Stage, Tenant, Volatile};
-use quorate_common_models::picture::{colour_of, row_if_any, unless_zero, with_facts};
+use quorate_common_models::picture::{colour_of, unless_zero, with_facts};
 
 use crate::prelude::*;
 
@@ -24,7 +24,7 @@ fn of_server(durable: &Durable) -> Picture {
         request(id, *add).note(note).settled(true)
     });
     let picture = Picture::new(format!("sum {}", number(durable.state)));
-    row_if_any(picture, "results", results)
+    picture.row_if_any("results", results)
 }
 
 fn of_caller(memory: &Volatile) -> Picture {
@@ -47,7 +47,7 @@ fn of_caller(memory: &Volatile) -> Picture {
     let held = TENANTS.map(|tenant| (tenant.0, memory.bulkhead.held(tenant)));
     let held = held.into_iter().filter(|(_, count)| *count > 0);
     let bulkhead = held.map(|(tenant, count)| Tile::new(format!("tenant{tenant}×{count}")));
-    row_if_any(picture.row("calls", calls), "bulkhead", bulkhead)
+    picture.row("calls", calls).row_if_any("bulkhead", bulkhead)
 }
 
 /// The number of retries that the budget pays for.

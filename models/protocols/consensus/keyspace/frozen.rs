@@ -7,7 +7,7 @@
 use quorate_checker::ghost::NoGhost;
 use quorate_checker::picture::{Drawn, Picture, Tile};
 use quorate_common_models::picture::{
-    RED, keyspace, operation, row_if_any, unless_empty, unless_zero, with_facts,
+    RED, keyspace, operation, unless_empty, unless_zero, with_facts,
 };
 use quorate_machine::Never;
 use quorate_values::bytes::Bytes;
@@ -233,9 +233,10 @@ fn draw(node: &Drawn<'_, Variant<Member>>) -> Picture {
     let held = held.map(|(_, batch)| Tile::new(operation(&Operation::Batch(batch.clone()))));
     let refused = memory.refused.iter();
     let refused = refused.map(|key| Tile::new(key.escape_ascii()).colour(RED));
-    let picture = row_if_any(picture, "waiting", held);
-    let picture = row_if_any(picture, "refused", refused);
-    row_if_any(picture, "values", keyspace(&memory.keyspace))
+    picture
+        .row_if_any("waiting", held)
+        .row_if_any("refused", refused)
+        .row_if_any("values", keyspace(&memory.keyspace))
 }
 
 fn frozen() -> World<Variant<Member>, NoGhost> {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use quorate_checker::histories::Specification as _;
 use quorate_checker::picture::{Drawn, Picture};
 use quorate_checker::state::Snapshot;
-use quorate_common_models::picture::{keyspace, row_if_any, sessions, values, watches};
+use quorate_common_models::picture::{keyspace, sessions, values, watches};
 use quorate_consensus::raft::{self, Application, Index, KeyValues, Store};
 use quorate_machine::Never;
 use quorate_values::bytes::Bytes;
@@ -411,9 +411,10 @@ fn draw(node: &Drawn<'_, Variant<Replica>>) -> Picture {
     let picture = Picture::new(format!("stored rows {}", keys.rows().len()))
         .of_kind("replica")
         .row("values", keyspace(keys));
-    let picture = row_if_any(picture, "watched", watches(keys));
-    let picture = row_if_any(picture, "sessions", sessions(&memory.store.sessions));
-    row_if_any(picture, "strings", values(&memory.strings))
+    picture
+        .row_if_any("watched", watches(keys))
+        .row_if_any("sessions", sessions(&memory.store.sessions))
+        .row_if_any("strings", values(&memory.strings))
 }
 
 pub(super) type Model = World<Variant<Replica>, Twin>;

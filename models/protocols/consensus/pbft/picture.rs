@@ -4,12 +4,10 @@
 
 use std::collections::BTreeMap;
 
-use quorate_checker::picture::{Drawn, Picture, Tile};
+use quorate_checker::picture::{Drawn, Picture, Tile, nodes};
 use quorate_checker::value::fingerprint;
 use quorate_checker::variant::Variant;
-use quorate_common_models::picture::{
-    keyspace, list, nodes, operation, row_if_any, unless_zero, watches, with_facts,
-};
+use quorate_common_models::picture::{keyspace, list, operation, unless_zero, watches, with_facts};
 use quorate_consensus::pbft::{
     Batch, Digest, Durable, Keys, Request, Sequence, Signed, Stage, ViewStatus, Volatile, Votes,
 };
@@ -58,7 +56,7 @@ fn of_node(node: &Drawn<'_, Variant<Replica>>, name: Naming) -> Picture {
     } else {
         Picture::default().of_kind("client")
     };
-    row_if_any(picture, "calls", calls)
+    picture.row_if_any("calls", calls)
 }
 
 fn of_replica(node: &Drawn<'_, Variant<Replica>>, name: Naming) -> Picture {
@@ -86,10 +84,11 @@ fn of_replica(node: &Drawn<'_, Variant<Replica>>, name: Naming) -> Picture {
     if let Some(memory) = node.volatile {
         picture = with_votes(picture, memory);
         let pending = memory.pending.values().map(|it| Tile::new(name(it)));
-        picture = row_if_any(picture, "pending", pending);
+        picture = picture.row_if_any("pending", pending);
     }
-    let picture = row_if_any(picture, "values", keyspace(&durable.service.values));
-    row_if_any(picture, "watched", watches(&durable.service.values))
+    picture
+        .row_if_any("values", keyspace(&durable.service.values))
+        .row_if_any("watched", watches(&durable.service.values))
 }
 
 fn facts(node: &Drawn<'_, Variant<Replica>>) -> [Option<String>; 7] {
@@ -134,10 +133,11 @@ fn with_votes(picture: Picture, memory: &Volatile) -> Picture {
         checkpoints.filter_map(|(sequence, by)| tile(sequence, by.keys().copied().collect()));
     let changes = memory.view_changes.iter();
     let changes = changes.map(|(by, it)| Tile::new(format!("{by}→view{}", it.value.view.0)));
-    let picture = row_if_any(picture, "prepares", prepares);
-    let picture = row_if_any(picture, "commits", commits);
-    let picture = row_if_any(picture, "checkpoints", checkpoints);
-    row_if_any(picture, "view-changes", changes)
+    picture
+        .row_if_any("prepares", prepares)
+        .row_if_any("commits", commits)
+        .row_if_any("checkpoints", checkpoints)
+        .row_if_any("view-changes", changes)
 }
 
 /// Puts each tile at the position of its sequence number, and fills the gaps. `stable` is the last

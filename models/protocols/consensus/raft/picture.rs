@@ -2,11 +2,10 @@
 //! term. Entries that the member knows to be committed are settled. A leader also shows the index
 //! that each follower is known to match, and its reads in progress.
 
-use quorate_checker::picture::{Picture, Tile};
+use quorate_checker::picture::{Picture, Tile, nodes};
 use quorate_checker::timed::TimedVolatile;
 use quorate_common_models::picture::{
-    keyspace, nodes, operation, row_if_any, sessions, unless_empty, unless_zero, values, watches,
-    with_facts,
+    keyspace, operation, sessions, unless_empty, unless_zero, values, watches, with_facts,
 };
 use quorate_consensus::raft::{
     Application, Command, Durable, Entry, Index, Leader, Log, Membership, Operation, Progress,
@@ -43,7 +42,7 @@ pub(super) fn of_timed_member(
             })
     });
     let picture = of_member(durable, timed.map(|it| &it.volatile));
-    row_if_any(picture, "ticks-left", ticks.map(Tile::new))
+    picture.row_if_any("ticks-left", ticks.map(Tile::new))
 }
 
 /// The picture of a member in a world about repeated requests. Each entry shows its request id, and
@@ -53,8 +52,9 @@ pub(super) fn of_member_with_sessions(durable: &Durable, volatile: Option<&Volat
     let Some(store) = volatile.map(|it| &it.store) else {
         return picture;
     };
-    let picture = row_if_any(picture, "values", values(&store.values));
-    row_if_any(picture, "sessions", sessions(&store.sessions))
+    picture
+        .row_if_any("values", values(&store.values))
+        .row_if_any("sessions", sessions(&store.sessions))
 }
 
 /// The picture of a member that acts on `memory`, while a crash would leave it with `disk`.
@@ -65,7 +65,7 @@ pub(super) fn of_member_with_disk(
 ) -> Picture {
     let picture = draw(memory, disk, volatile, &|_| false, None);
     let applied = volatile.map(|it| values(&it.store.values));
-    row_if_any(picture, "values", applied.unwrap_or_default())
+    picture.row_if_any("values", applied.unwrap_or_default())
 }
 
 /// The picture of a served member. A served leader sends entries before it writes them.
@@ -86,8 +86,9 @@ pub(crate) fn of_server(disk: &Durable<Keyspace>, volatile: Option<&server::Vola
     let Some(store) = raft.map(|it| &it.store) else {
         return picture;
     };
-    let picture = row_if_any(picture, "values", keyspace(&store.values));
-    row_if_any(picture, "watched", watches(&store.values))
+    picture
+        .row_if_any("values", keyspace(&store.values))
+        .row_if_any("watched", watches(&store.values))
 }
 
 fn draw<A: Application<Operation = Operation>>(
@@ -169,7 +170,9 @@ fn with_leader<A: Application>(picture: Picture, leader: &Leader<A>) -> Picture 
         let note = if read.confirmed { "confirmed" } else { "" };
         tile.note(note).settled(read.confirmed)
     });
-    row_if_any(row_if_any(picture, "match", followers), "reads", reads)
+    picture
+        .row_if_any("match", followers)
+        .row_if_any("reads", reads)
 }
 
 /// A follower's match index, with what is under way to it. `None` if there is nothing to show.

@@ -3,9 +3,7 @@
 
 use quorate_checker::calls::MachineOf;
 use quorate_checker::picture::{Drawn, Picture, Tile};
-use quorate_common_models::picture::{
-    colour_of, operation, row_if_any, unless_empty, values, with_facts,
-};
+use quorate_common_models::picture::{colour_of, operation, unless_empty, values, with_facts};
 use quorate_consensus::vsr::{Request, Status, Volatile, Vsr};
 use quorate_machine::NodeId;
 
@@ -20,8 +18,9 @@ pub(super) fn draw(node: &Drawn<'_, MachineOf<Vsr>>) -> Picture {
     let acknowledged = memory.prepared.iter();
     let acknowledged = acknowledged.map(|(backup, op)| Tile::new(format!("{backup}:op{op}")));
     let picture = with_facts(facts(memory, is_primary)).row("log", log);
-    let picture = row_if_any(picture, "acknowledged", acknowledged);
-    row_if_any(picture, "values", values(&memory.store))
+    picture
+        .row_if_any("acknowledged", acknowledged)
+        .row_if_any("values", values(&memory.store))
 }
 
 fn facts(memory: &Volatile, is_primary: bool) -> Vec<Option<String>> {

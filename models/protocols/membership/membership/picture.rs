@@ -2,7 +2,6 @@
 
 use quorate_checker::picture::{Drawn, Picture};
 use quorate_checker::variant::Variant;
-use quorate_common_models::picture::row_if_any;
 use quorate_membership::Membership;
 
 use crate::singleton::picture::of_service;
@@ -14,5 +13,5 @@ pub(super) fn draw(node: &Drawn<'_, Variant<Membership>>) -> Picture {
     let picture = of_service(&machine.singleton, &node.durable.lease, service);
     let worker = node.volatile.filter(|_| machine.is_worker(node.id));
     let others = worker.into_iter().flat_map(|it| view(node.id, &it.swim));
-    row_if_any(picture, "SWIM", others)
+    picture.row_if_any("SWIM", others)
 }

@@ -1,8 +1,8 @@
 //! Draws a node as the lease protocol does, and adds a worker's role and the workers that it sees.
 
-use quorate_checker::picture::{Drawn, Picture};
+use quorate_checker::picture::{Drawn, Picture, nodes};
 use quorate_checker::variant::Variant;
-use quorate_common_models::picture::{nodes, unless_empty};
+use quorate_common_models::picture::unless_empty;
 use quorate_membership::lease::{Durable, Part};
 use quorate_membership::singleton::{Links, Role, Singleton, UNANSWERED_MAX, Volatile};
 

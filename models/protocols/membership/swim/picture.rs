@@ -3,7 +3,7 @@
 
 use quorate_checker::picture::{Drawn, Picture, Tile};
 use quorate_checker::variant::Variant;
-use quorate_common_models::picture::{BLUE, GREEN, RED, YELLOW, list, row_if_any, with_facts};
+use quorate_common_models::picture::{BLUE, GREEN, RED, YELLOW, list, with_facts};
 use quorate_machine::NodeId;
 use quorate_membership::swim::{MemberState, Status, Swim, Volatile};
 
@@ -25,7 +25,9 @@ pub(super) fn draw(node: &Drawn<'_, Variant<Swim>>) -> Picture {
         let target = relay.target?;
         Some(Tile::new(format!("{asker}→{target}")))
     });
-    row_if_any(picture.row("view", view(node.id, memory)), "relays", relays)
+    picture
+        .row("view", view(node.id, memory))
+        .row_if_any("relays", relays)
 }
 
 /// A tile for each other member that `me` knows.

@@ -2,10 +2,10 @@
 //! each with the nodes that have answered.
 
 use quorate_checker::calls::MachineOf;
-use quorate_checker::picture::{Drawn, Picture, Tile};
+use quorate_checker::picture::{Drawn, Picture, Tile, nodes};
 use quorate_papers::cap::{Call, Cap, Level, Phase};
 
-use crate::picture::{nodes, row_if_any, written};
+use crate::picture::written;
 
 pub(super) fn draw(mode: Cap, node: &Drawn<'_, MachineOf<Cap>>) -> Picture {
     let stored = node.durable.records.iter().map(|(key, record)| {
@@ -31,8 +31,9 @@ pub(super) fn draw(mode: Cap, node: &Drawn<'_, MachineOf<Cap>>) -> Picture {
         name_of(mode.reads),
         name_of(mode.writes)
     );
-    let picture = row_if_any(Picture::new(caption), "stores", stored);
-    row_if_any(picture, "pending", pending)
+    Picture::new(caption)
+        .row_if_any("stores", stored)
+        .row_if_any("pending", pending)
 }
 
 /// The name of a level, as pictures and the matrix print it.

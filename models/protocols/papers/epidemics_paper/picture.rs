@@ -5,7 +5,7 @@ use quorate_checker::calls::MachineOf;
 use quorate_checker::picture::{Drawn, Picture, Tile};
 use quorate_papers::epidemics::Epidemics;
 
-use crate::picture::{row_if_any, written};
+use crate::picture::written;
 
 pub(super) fn draw(site: &Drawn<'_, MachineOf<Epidemics>>) -> Picture {
     let stored = site.durable.iter().map(|(key, entry)| {
@@ -15,6 +15,7 @@ pub(super) fn draw(site: &Drawn<'_, MachineOf<Epidemics>>) -> Picture {
             .settled(true)
     });
     let hot = site.volatile.into_iter().flat_map(|it| &it.hot);
-    let picture = row_if_any(Picture::default(), "stores", stored);
-    row_if_any(picture, "rumors", hot.map(Tile::new))
+    Picture::default()
+        .row_if_any("stores", stored)
+        .row_if_any("rumors", hot.map(Tile::new))
 }

@@ -2,10 +2,8 @@
 //! proposer is making, with the acceptors that have answered.
 
 use quorate_checker::calls::MachineOf;
-use quorate_checker::picture::{Drawn, Picture, Tile};
+use quorate_checker::picture::{Drawn, Picture, Tile, nodes};
 use quorate_papers::paxos::{Paxos, Phase, Proposal};
-
-use crate::picture::{nodes, row_if_any};
 
 /// A value in a colour of its own.
 fn tile(value: char) -> Tile {
@@ -33,7 +31,7 @@ pub(super) fn draw(process: &Drawn<'_, MachineOf<Paxos>>) -> Picture {
         }) => {
             let picture = acceptor(Some(format!("promises {}", nodes(*promised_by))));
             let picture = picture.row("prepares", [Tile::new(format!("{number:?}"))]);
-            row_if_any(picture, "highest", highest.map(numbered))
+            picture.row_if_any("highest", highest.map(numbered))
         }
         Some(Phase::Proposing {
             proposal,

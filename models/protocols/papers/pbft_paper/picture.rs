@@ -8,7 +8,7 @@ use quorate_checker::calls::MachineOf;
 use quorate_checker::picture::{Drawn, Picture, Tile};
 use quorate_papers::pbft::{Digest, Operation, Pbft, Phase, Sequence, primary};
 
-use crate::picture::{colour, row_if_any};
+use crate::picture::colour;
 
 /// The last sequence number up to which entries line up. A Byzantine primary may use any number.
 const ALIGNED_MAX: Sequence = 8;
@@ -51,11 +51,12 @@ pub(super) fn draw(replica: &Drawn<'_, MachineOf<Pbft>>) -> Picture {
     let results = results.into_iter().flat_map(|call| &call.results);
     let results =
         results.map(|(sender, result)| Tile::new(format!("{sender}:{result}")).colour(*result));
-    let mut picture = Picture::new(caption).row("log", aligned(log.collect()));
-    picture = row_if_any(picture, "prepared", aligned(earlier.collect()));
-    picture = row_if_any(picture, "executed", executed);
-    picture = row_if_any(picture, "view-changes", view_changes);
-    row_if_any(picture, "replies", results)
+    let picture = Picture::new(caption).row("log", aligned(log.collect()));
+    picture
+        .row_if_any("prepared", aligned(earlier.collect()))
+        .row_if_any("executed", executed)
+        .row_if_any("view-changes", view_changes)
+        .row_if_any("replies", results)
 }
 
 /// Puts each tile at the position of its sequence number, and fills the gaps. A tile beyond

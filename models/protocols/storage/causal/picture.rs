@@ -2,7 +2,7 @@
 //! that it holds back or keeps for others, and the calls that wait for updates.
 
 use quorate_checker::picture::{Drawn, Picture, Tile};
-use quorate_common_models::picture::{list, row_if_any};
+use quorate_common_models::picture::list;
 use quorate_storage::causal::{Call, Causal, Durable, Version, Volatile};
 use quorate_values::clock::Vector;
 
@@ -42,13 +42,14 @@ pub(crate) fn of_node(causal: &Causal, durable: &Durable, volatile: Option<&Vola
         };
         tile.note(format!("needs{}", counts(call.token())))
     });
-    let mut picture = captioned([
+    let picture = captioned([
         fact("clock", &durable.clock),
         fact("stable", &durable.stable),
     ]);
-    picture = row_if_any(picture, "stores", stored);
-    picture = row_if_any(picture, "log", log);
-    picture = row_if_any(picture, "acked", known);
-    picture = row_if_any(picture, "held", held);
-    row_if_any(picture, "waiting", waiting)
+    picture
+        .row_if_any("stores", stored)
+        .row_if_any("log", log)
+        .row_if_any("acked", known)
+        .row_if_any("held", held)
+        .row_if_any("waiting", waiting)
 }

@@ -3,7 +3,7 @@
 
 use quorate_checker::picture::{Drawn, Picture, Tile};
 use quorate_checker::variant::Variant;
-use quorate_common_models::picture::{list, operation, row_if_any, short};
+use quorate_common_models::picture::{list, operation, short};
 use quorate_storage::database::{
     Answer, Cell, Database, Durable, Level, Pending, Phase, Stamp, Task, Transaction, Version,
     Volatile,
@@ -48,9 +48,10 @@ pub(crate) fn with_state(
         let note = if fence.swept.is_some() { "swept" } else { "" };
         Tile::new(format!("{:?}", fence.upto)).note(note)
     });
-    picture = row_if_any(picture, "stores", stored.map(|tile| tile.settled(true)));
-    picture = row_if_any(picture, "hints", hints);
-    picture = row_if_any(picture, "fence", fences);
+    picture = picture
+        .row_if_any("stores", stored.map(|tile| tile.settled(true)))
+        .row_if_any("hints", hints)
+        .row_if_any("fence", fences);
     picture = with_transactions(picture, durable, volatile);
     let Some(volatile) = volatile else {
         return picture;
@@ -63,19 +64,16 @@ pub(crate) fn with_state(
     let tickets = volatile.queues.values().flatten();
     let delayed = tickets.filter(|ticket| ticket.answer == Answer::Delayed);
     let delayed = delayed.map(|ticket| Tile::new(format!("{:?}", ticket.bid.ballot)));
-    picture = row_if_any(picture, "collecting", collections);
-    picture = row_if_any(picture, "delayed", delayed);
+    picture = picture
+        .row_if_any("collecting", collections)
+        .row_if_any("delayed", delayed);
     let pending = volatile.pending.values().flat_map(of_operation);
-    row_if_any(picture, "pending", pending)
+    picture.row_if_any("pending", pending)
 }
 
 /// Adds the state of the acceptor, and all that the newest version of each key remembers: the
 /// ancestors that other coordinators have made, and the request ids of commands.
-fn with_transactions(
-    mut picture: Picture,
-    durable: &Durable,
-    volatile: Option<&Volatile>,
-) -> Picture {
+fn with_transactions(picture: Picture, durable: &Durable, volatile: Option<&Volatile>) -> Picture {
     let promises = || durable.promises.iter();
     let promised =
         promises().map(|(key, it)| Tile::new(format!("{}:{:?}", short(key), it.promised)));
@@ -100,14 +98,11 @@ fn with_transactions(
     let newest: Vec<&Version> = open.chain(stored).collect();
     let ids = newest.iter().filter_map(|version| version.completions());
     let expired = volatile.and_then(|it| in_memory(&it.expired));
-    picture = row_if_any(picture, "promised", promised);
-    picture = row_if_any(picture, "accepted", accepted);
-    picture = row_if_any(
-        picture,
-        "ancestors",
-        newest.iter().flat_map(|it| ancestors(it)),
-    );
-    row_if_any(picture, "ids", ids.flat_map(request_ids).chain(expired))
+    picture
+        .row_if_any("promised", promised)
+        .row_if_any("accepted", accepted)
+        .row_if_any("ancestors", newest.iter().flat_map(|it| ancestors(it)))
+        .row_if_any("ids", ids.flat_map(request_ids).chain(expired))
 }
 
 /// The ancestors tell a coordinator whether its earlier proposal took effect. They are left out

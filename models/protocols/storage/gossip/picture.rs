@@ -5,7 +5,7 @@
 
 use quorate_checker::picture::{Drawn, Picture, Tile};
 use quorate_checker::variant::Variant;
-use quorate_common_models::picture::{list, row_if_any};
+use quorate_common_models::picture::list;
 use quorate_machine::NodeId;
 use quorate_storage::gossip::{Durable, Gossip, Sweep, Volatile};
 
@@ -24,15 +24,16 @@ pub(crate) fn of_node(durable: &Durable, volatile: Option<&Volatile>) -> Picture
         })
     });
     let picture = captioned(volatile.into_iter().flat_map(facts));
-    let picture = row_if_any(picture, "stores", stored);
-    let picture = row_if_any(picture, "seen", times(durable.seen.iter()));
+    let picture = picture
+        .row_if_any("stores", stored)
+        .row_if_any("seen", times(durable.seen.iter()));
     let Some(volatile) = volatile else {
         return picture;
     };
     let repairs = volatile.repairs.iter().map(|(origin, repair)| {
         Tile::new(format!("{origin}'s")).note(format!("from:{}", repair.peer))
     });
-    with_sweep(row_if_any(picture, "fetching", repairs), &volatile.sweep)
+    with_sweep(picture.row_if_any("fetching", repairs), &volatile.sweep)
 }
 
 fn facts(volatile: &Volatile) -> [Option<String>; 3] {
@@ -55,8 +56,9 @@ fn with_sweep(picture: Picture, sweep: &Sweep) -> Picture {
     let closed = closed.chain(sweep.tally.closed.iter());
     let acknowledged = sides().map(|(neighbour, side)| (*neighbour, side.acknowledged));
     let acknowledged = acknowledged.chain(sweep.tally.acknowledged.iter());
-    let picture = row_if_any(picture, "closed", times(closed));
-    row_if_any(picture, "acked", times(acknowledged))
+    picture
+        .row_if_any("closed", times(closed))
+        .row_if_any("acked", times(acknowledged))
 }
 
 fn times(times: impl Iterator<Item = (NodeId, u64)>) -> impl Iterator<Item = Tile> {

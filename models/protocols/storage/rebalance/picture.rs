@@ -3,9 +3,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_checker::picture::{Drawn, Picture, Tile};
+use quorate_checker::picture::{Drawn, Picture, Tile, nodes};
 use quorate_checker::variant::Variant;
-use quorate_common_models::picture::{list, nodes, row_if_any, short};
+use quorate_common_models::picture::{list, short};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_storage::database::{self, Key};
 use quorate_storage::rebalance::{
@@ -65,7 +65,7 @@ pub(crate) fn of_node(
         Log::Node(_) => picture = picture.of_kind("log"),
         Log::Members => picture = with_agreement(picture, durable, volatile),
     }
-    picture = row_if_any(picture, "replicas", replicas(&view, keys));
+    picture = picture.row_if_any("replicas", replicas(&view, keys));
     with_state(picture, &durable.database, database)
 }
 
@@ -108,7 +108,7 @@ fn replicas(view: &View, keys: &BTreeSet<Key>) -> Vec<Tile> {
 }
 
 /// Adds the state of the Paxos by which the members choose the steps.
-fn with_agreement(mut picture: Picture, durable: &Durable, volatile: Option<&Volatile>) -> Picture {
+fn with_agreement(picture: Picture, durable: &Durable, volatile: Option<&Volatile>) -> Picture {
     let number = |(round, proposer): Ballot| format!("{round}@{proposer}");
     let promised = durable.vote.promised.map(|it| Tile::new(number(it)));
     let accepted = durable.vote.accepted;
@@ -120,10 +120,11 @@ fn with_agreement(mut picture: Picture, durable: &Durable, volatile: Option<&Vol
     });
     let chosen = durable.changes.values();
     let chosen = chosen.map(|proposal| step(Some(*proposal)).settled(true));
-    picture = row_if_any(picture, "ballot", promised);
-    picture = row_if_any(picture, "vote", accepted);
-    picture = row_if_any(picture, "proposing", round);
-    row_if_any(picture, "chosen", chosen)
+    picture
+        .row_if_any("ballot", promised)
+        .row_if_any("vote", accepted)
+        .row_if_any("proposing", round)
+        .row_if_any("chosen", chosen)
 }
 
 /// A step that announces a change, such as `join:n3`, or else the next step of the change under

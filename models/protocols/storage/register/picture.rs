@@ -3,7 +3,6 @@
 
 use quorate_checker::picture::{Drawn, Picture};
 use quorate_checker::variant::Variant;
-use quorate_common_models::picture::row_if_any;
 use quorate_storage::register::{Durable, Goal, Phase, Register, Volatile};
 
 use crate::picture::{reading, tally, written};
@@ -35,6 +34,8 @@ pub(crate) fn of_node(
     });
     let is_replica = register.quorums.members().contains(register.me);
     let kind = if is_replica { "replica" } else { "coordinator" };
-    let picture = row_if_any(Picture::default().of_kind(kind), "stores", stored);
-    row_if_any(picture, "pending", calls)
+    Picture::default()
+        .of_kind(kind)
+        .row_if_any("stores", stored)
+        .row_if_any("pending", calls)
 }

@@ -13,7 +13,6 @@ use quorate_checker::ghost::Ghost;
 use quorate_checker::picture::{Drawn, Picture, Tile};
 use quorate_checker::scope::observed;
 use quorate_checker::world::World;
-use quorate_common_models::picture::row_if_any;
 use quorate_machine::{Machine, Never, NodeId, NodeSet, Outbox, State};
 use quorate_storage::replace::Mark;
 use serde::{Deserialize, Serialize};
@@ -210,7 +209,7 @@ fn draw(node: &Drawn<'_, Roster>) -> Picture {
     let sessions = memory.sessions.iter().map(|(session, commits)| {
         Tile::new(format!("#{session}")).note(format!("commits≥{commits}"))
     });
-    row_if_any(picture.of_kind(kind), "sessions", sessions)
+    picture.of_kind(kind).row_if_any("sessions", sessions)
 }
 
 /// A world of three sessions. Between two commits, n0 swaps its journal for an empty one with the

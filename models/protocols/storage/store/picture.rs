@@ -3,7 +3,7 @@
 
 use quorate_checker::picture::{Drawn, Picture, Tile};
 use quorate_checker::variant::Variant;
-use quorate_common_models::picture::{operation, row_if_any};
+use quorate_common_models::picture::operation;
 use quorate_storage::expired::Expired;
 use quorate_storage::store::server::Server;
 use quorate_storage::store::{
@@ -42,7 +42,9 @@ pub(super) fn of_server(member: &Drawn<'_, Variant<Server>>) -> Picture {
         .iter()
         .filter(|((node, _), _)| *node != member.id);
     let slots = slots.map(|((node, _), call)| Tile::new(format!("{node}#{}", call.serial)));
-    row_if_any(row_if_any(picture, "holds", calls), "received", slots)
+    picture
+        .row_if_any("holds", calls)
+        .row_if_any("received", slots)
 }
 
 fn of_member(
@@ -74,9 +76,10 @@ fn of_member(
     let ids = ids.flat_map(|record| request_ids(&record.sessions));
     let expired = memory.and_then(|(_, expired)| in_memory(expired));
     let mut picture = captioned(facts.into_iter().chain(further_facts));
-    picture = row_if_any(picture, "committed", records(Status::Committed));
-    picture = row_if_any(picture, "prepared", records(Status::Prepared));
-    picture = row_if_any(picture, "ids", ids.chain(expired));
+    picture = picture
+        .row_if_any("committed", records(Status::Committed))
+        .row_if_any("prepared", records(Status::Prepared))
+        .row_if_any("ids", ids.chain(expired));
     let Some(Role::Leader(leader)) = role else {
         return picture;
     };
@@ -84,7 +87,7 @@ fn of_member(
         .work
         .iter()
         .flat_map(|(key, work)| of_work(key, work));
-    row_if_any(picture, "pending", pending)
+    picture.row_if_any("pending", pending)
 }
 
 /// The requests for one key, each with the members that have answered in the current round.

@@ -2,7 +2,6 @@
 
 use quorate_checker::picture::{Drawn, Picture, Tile};
 use quorate_checker::value::fingerprint;
-use quorate_common_models::picture::row_if_any;
 use quorate_values::merkle::keyed::Place;
 
 use super::Replica;
@@ -22,5 +21,7 @@ pub(super) fn draw(node: &Drawn<'_, Replica>) -> Picture {
     });
     let time = node.durable.time;
     let picture = captioned([(time > 0).then(|| format!("clock {time}"))]);
-    row_if_any(row_if_any(picture, "stores", stored), "digest", root)
+    picture
+        .row_if_any("stores", stored)
+        .row_if_any("digest", root)
 }

@@ -1,7 +1,7 @@
 //! Draws a process with its clocks, and a replica with its siblings.
 
 use quorate_checker::picture::{Drawn, Picture, Tile};
-use quorate_common_models::picture::{list, row_if_any};
+use quorate_common_models::picture::list;
 use quorate_values::clock::{Hybrid, Lamport, Vector};
 
 use super::siblings::{Replica, Versioning, Write};
@@ -64,8 +64,9 @@ pub(super) fn of_replica<V: Versioning>(replica: &Drawn<'_, Replica<V>>) -> Pict
     let picture = picture.row("siblings", kept.iter().map(write));
     let lost = current.iter().filter(|it| !kept.contains(it));
     let overwritten = kept.iter().filter(|it| !current.contains(it));
-    let picture = row_if_any(picture, "lost", lost.map(write));
-    row_if_any(picture, "overwritten", overwritten.map(write))
+    picture
+        .row_if_any("lost", lost.map(write))
+        .row_if_any("overwritten", overwritten.map(write))
 }
 
 fn write(write: &Write) -> Tile {
