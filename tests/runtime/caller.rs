@@ -311,16 +311,18 @@ fn a_command_that_no_member_executed_fails_with_the_last_error() {
     );
 }
 
-/// The breaker opens after three failures, lets one attempt through, and closes when that succeeds.
 /// The member has no leader during the first attempts, and has then forgotten the request id.
 #[test]
 fn a_forgotten_id_is_replaced_unless_an_attempt_may_have_taken_effect() {
     let increment = |is_first_reply_lost: bool| {
         let mut received = 0;
+        let mut first = None;
         let member = FakeMember::with_ids("a", move |command| {
             received += 1;
+            // On a busy machine `REQUESTID` may be repeated, so the first id need not be `a0`.
+            let has_new_id = *first.get_or_insert_with(|| command.to_owned()) != command;
             match received {
-                _ if command.starts_with("ONCE a1 ") => Some(Value::Number(1)),
+                _ if has_new_id => Some(Value::Number(1)),
                 1 if is_first_reply_lost => None,
                 // One attempt of this policy asks at most four times.
                 ..=4 => Some(error("NOTLEADER nobody leads")),
@@ -337,6 +339,7 @@ fn a_forgotten_id_is_replaced_unless_an_attempt_may_have_taken_effect() {
     eventually("a new id", || increment(false) == Ok(Value::Number(1)));
 }
 
+/// The breaker opens after three failures, lets one attempt through, and closes when that succeeds.
 #[test]
 fn the_circuit_breaker_opens_and_closes() {
     let works = Arc::new(AtomicBool::new(false));

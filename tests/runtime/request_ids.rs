@@ -11,6 +11,7 @@ use quorate_server::member::Value;
 use quorate_server::ports::redis::remote::Remote;
 use quorate_server::ports::redis::simulated::NOT_THIS_ATTEMPT;
 
+use crate::SetOnDrop;
 use crate::levels::{COMMANDS, NIL};
 use crate::members::{AGREED, LONG_DEADLINE, Members, ask, eventually};
 use crate::observed::ObservedCaller;
@@ -63,6 +64,7 @@ fn increment_while_members_restart(protocol: &str, count: usize, pace: Pace) {
     let progress = || replies.iter().map(|it| it.load(Ordering::Relaxed));
     let outage = Duration::from_millis(300);
     let sums: Vec<Vec<i64>> = thread::scope(|scope| {
+        let stopper = SetOnDrop(&stop);
         let increment = &increment;
         let clients = (0..).zip(&replies);
         let clients = clients.map(|(tenant, own)| scope.spawn(move || increment(tenant, own)));
@@ -85,7 +87,7 @@ fn increment_while_members_restart(protocol: &str, count: usize, pace: Pace) {
             thread::sleep(outage);
             members.serve(kills % count, "");
         }
-        stop.store(true, Ordering::Relaxed);
+        drop(stopper);
         clients.into_iter().map(|it| it.join().unwrap()).collect()
     });
     let counts = caller.counts();
