@@ -54,10 +54,16 @@ fn run(arguments: Arguments) -> Result<ExitCode, Error> {
         list();
         return Ok(ExitCode::SUCCESS);
     };
+    let has_own_folder = arguments.folder.is_some();
     let folder = arguments.folder.map_or_else(default_folder, Ok)?;
     let attempt = Attempt::new(number, &folder)?;
     match arguments.step {
-        None => ask(&attempt, arguments.reset)?,
+        None => {
+            ask(&attempt, arguments.reset)?;
+            if has_own_folder {
+                println!("\nGive each of these commands the same `--folder`.");
+            }
+        }
         Some(Step::Solution) => solve(&attempt),
         Some(Step::Check) => return examine(&attempt, &[]),
         Some(Step::Explore) => {

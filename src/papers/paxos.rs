@@ -32,7 +32,8 @@
 //!
 //! **Leaves out.** The distinguished proposer of §2.4, for which random timeouts stand in, and the
 //! state machine of §3. So a cluster chooses one value in its life. An acceptor does not tell a
-//! proposer that it ignores a request, which §2.2 suggests as an optimisation.
+//! proposer that it ignores a request, which §2.2 suggests as an optimisation. So a proposer that
+//! has missed many rounds needs one timeout for each of them.
 
 use alloc::collections::BTreeMap;
 use core::ops::Range;
