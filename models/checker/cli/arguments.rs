@@ -60,9 +60,9 @@ pub(super) enum Command {
     },
     /// Print the JSON Schema of the output of --format json.
     Schema,
-    /// Open stateright's Explorer, at the counterexample if there is one. A world that holds opens
-    /// as a playground, with crashes and cuts at will. In place of the protocol you can name a
-    /// saved counterexample, FILE.txt.
+    /// Open the counterexample of a world or seeded bug in stateright's Explorer. A world that
+    /// holds, or a protocol alone, opens as a playground, with crashes and cuts at will. In place
+    /// of the protocol you can name a saved counterexample, FILE.txt.
     Explore {
         #[command(flatten)]
         target: Target,

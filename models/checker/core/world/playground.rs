@@ -30,11 +30,14 @@ impl AnyWorld {
     /// world's bounds too, and repeats the scripts of its clients if it numbers their calls itself.
     ///
     /// The playground begins when the nodes boot, and not after the world's prefix, unless a safety
-    /// property is false until then. The world's promises may still rely on that prefix.
+    /// property is false until then, or the prefix makes choices. The world's promises may still
+    /// rely on that prefix.
     #[doc(hidden)]
     #[must_use]
     pub fn playground(mut self) -> Self {
-        if self.is_safe_at_boot() {
+        // The page repeats a prefix by the keys of its steps, which lack the outcomes of choices.
+        let has_choices = self.begin().1.iter().any(|it| !it.outcomes().is_empty());
+        if self.is_safe_at_boot() && !has_choices {
             self.prefix.clear();
         }
         let whole = self.with_whole_machines();

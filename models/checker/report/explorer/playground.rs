@@ -6,7 +6,8 @@
 //!
 //! In the addresses, `WORLD` is an index into the catalogue. `POSITION` is the number of a state
 //! that has been reached in that world, and `KEY` names an action. Earlier positions stay valid, so
-//! the page can undo steps without a request.
+//! the page can undo steps without a request. Only a game that is full drops them, at its next
+//! start, and then gives their numbers to other states.
 //!
 //! | address | answer |
 //! |---|---|

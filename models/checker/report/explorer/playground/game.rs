@@ -49,7 +49,8 @@ struct Position {
 /// has to replay a path.
 pub(super) struct Game {
     run: Run,
-    /// The safety properties, even those that a seeded bug has set aside. The bug's own is first.
+    /// The safety properties, even those that a seeded bug has set aside. The bug's own is first,
+    /// unless it is promised only within the bounds that the playground lifts.
     safety: Vec<Property>,
     /// The keys of the steps with which the world begins, if its playground begins before them.
     prefix: Vec<String>,
