@@ -85,7 +85,7 @@ pub enum WitnessKind {
     Event,
     /// A message that has been sent.
     Message,
-    /// A call that is never answered.
+    /// A call that is still unanswered when the run ends.
     Unanswered,
 }
 
@@ -99,7 +99,7 @@ impl Witness {
             WitnessKind::Event if subject.is_empty() => format!("emits {value}"),
             WitnessKind::Event => format!("answers {} with {value}", print(subject)),
             WitnessKind::Message => format!("sends {subject} {value}"),
-            WitnessKind::Unanswered => format!("never answers {value}"),
+            WitnessKind::Unanswered => format!("has not answered {value}"),
         }
     }
 }

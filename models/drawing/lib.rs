@@ -25,7 +25,9 @@ pub use words::name;
 /// Escapes text for the content of an element of HTML or SVG, and abbreviates its digests.
 fn escape(text: &str) -> String {
     let text = words::without_digests(text);
-    text.replace('&', "&amp;").replace('<', "&lt;")
+    let text = text.replace('&', "&amp;").replace('<', "&lt;");
+    // XML allows `>` in any other place.
+    text.replace("]]>", "]]&gt;")
 }
 
 /// Every text that consists of four of these pieces.

@@ -117,6 +117,11 @@ impl<'a> Tree<'a> {
         self.head.ends_with(" { ") && self.children.iter().all(is_field)
     }
 
+    /// True if the value is a struct, and no text follows it.
+    pub(crate) fn has_fields(&self) -> bool {
+        self.is_struct() && self.tail == " }"
+    }
+
     /// The path of a child, given this value's path `own`. All elements of a collection share one
     /// path.
     pub(crate) fn path(&self, own: &str, child: &Self) -> String {
@@ -280,7 +285,7 @@ pub fn fields(node: &Node) -> Vec<(String, &str)> {
         for field in &tree.children {
             let path = format!("{path}{}", field.key);
             // A variant of an enum is a struct too, but its name would be lost.
-            if field.is_struct() && field.tail == " }" && field.children.len() > 3 {
+            if field.has_fields() && field.children.len() > 3 {
                 add(&format!("{path}."), field, found);
             } else {
                 found.push((path, field.text));
@@ -291,7 +296,7 @@ pub fn fields(node: &Node) -> Vec<(String, &str)> {
     for (part, text) in [("durable", &node.durable), ("volatile", &node.volatile)] {
         let Some(text) = text else { continue };
         let tree = Tree::parse("", text);
-        if tree.is_struct() && tree.tail == " }" {
+        if tree.has_fields() {
             add("", &tree, &mut found);
         } else {
             found.push((part.to_owned(), tree.text));
@@ -310,7 +315,7 @@ pub(crate) fn differences(old: &str, new: &str) -> Vec<Change> {
 /// The fields of one part of a state that are not empty, as in `term: 2, log: [A]`.
 pub(crate) fn summary(text: &str) -> String {
     let tree = Tree::parse("", text);
-    if !tree.is_struct() || tree.tail != " }" {
+    if !tree.has_fields() {
         return tree.without_empty_fields();
     }
     let is_short = text.len() <= 2 * SHORT;

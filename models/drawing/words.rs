@@ -25,6 +25,8 @@ const EVIDENT: [&str; 10] = [
 ];
 /// A word of at least this many hexadecimal digits is taken for a digest.
 const DIGEST_MIN: usize = 12;
+/// The last digits that are kept of a long number, since times and counters differ in those.
+const NUMBER_END: usize = 3;
 /// The number of digits that remain of a digest.
 const DIGEST_SHOWN: usize = 5;
 /// The deepest level of a value that [`plain`] shows.
@@ -47,7 +49,7 @@ pub(crate) fn cut(text: &str, limit: usize) -> String {
     beginning.trim_end().to_owned() + "…"
 }
 
-/// Keeps only the beginning of each digest, and of each number that is as long as one.
+/// Keeps only the beginning of each digest, and both ends of each number that is as long as one.
 pub(crate) fn without_digests(text: &str) -> String {
     if text.len() < DIGEST_MIN {
         return text.to_owned();
@@ -60,7 +62,9 @@ pub(crate) fn without_digests(text: &str) -> String {
         if length < DIGEST_MIN || rest.starts_with(char::is_alphanumeric) {
             return piece.to_owned();
         }
-        format!("{}…{rest}", &digits[..DIGEST_SHOWN])
+        let is_number = digits[..length].bytes().all(|it| it.is_ascii_digit());
+        let end = &digits[length - if is_number { NUMBER_END } else { 0 }..];
+        format!("{}…{end}", &digits[..DIGEST_SHOWN])
     });
     shortened.collect()
 }
@@ -131,7 +135,7 @@ fn print(tree: &Tree<'_>, depth: usize) -> String {
         return name.to_owned();
     }
     if let ("Some(", [only]) = (tree.head, tree.children.as_slice()) {
-        return print(only, depth) + &without_quotes(&tree.tail[1..]);
+        return print(only, depth) + &without_quotes(&tree.tail.trim_start()[1..]);
     }
     let is_struct = tree.is_struct();
     let (head, tail) = match tree.tail.strip_prefix(" }").filter(|_| is_struct) {
@@ -223,12 +227,15 @@ mod tests {
             without_digests("#1 db1214195e4390eb -> 17"),
             "#1 db121… -> 17"
         );
+        assert_eq!(without_digests("at 1700000000042,"), "at 17000…042,");
     }
 
     /// A protocol may implement `Debug` in any way.
     #[test]
     fn no_text_makes_them_panic() {
-        let pieces = ["", "Some(", ")", "]", " }", "Ab { ", "a: ", ", ", "\"", "é"];
+        let pieces = [
+            "", "Some(", ")", "]", " }", "Ab { ", "a: ", ", ", "\"", "é", "\u{a0}",
+        ];
         for text in crate::texts_of(&pieces) {
             name(&text);
             plain(&text, 3);

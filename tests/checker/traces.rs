@@ -178,7 +178,7 @@ fn a_failing_schedule_is_folded_and_keeps_its_end() {
     assert!(trace.lines().count() < 50, "{trace}");
     assert!(trace.contains("steps like earlier ones"), "{trace}");
     assert!(
-        trace.contains("Reminder(1001)") && trace.contains("never answers 'A'"),
+        trace.contains("Reminder(1001)") && trace.contains("has not answered 'A'"),
         "{trace}"
     );
     let steps = report.counterexample.unwrap().quiet_suffix.unwrap().steps;

@@ -61,13 +61,12 @@ impl<'a> Fields<'a> {
             let new = Tree::parse("", new);
             let old = Tree::parse("", old.unwrap_or_default());
             let class = |path: &str| if self.is_quiet(path) { " class=q" } else { "" };
-            let has_fields = |tree: &Tree<'_>| tree.is_struct() && tree.tail == " }";
-            if !has_fields(&new) {
+            if !new.has_fields() {
                 let (value, _) = self.value(part, &new, Some(&old));
                 html += &format!("<div{}><dt>{part}<dd><p>{value}</div>", class(part));
                 continue;
             }
-            let is_alike = has_fields(&old)
+            let is_alike = old.has_fields()
                 && old.head == new.head
                 && old.children.len() == new.children.len();
             let has_only_changes = is_alike && before.is_some();

@@ -27,7 +27,7 @@ impl Painter {
         let mut changing = HashSet::new();
         let mut tiles: HashMap<String, Vec<String>> = HashMap::new();
         let states = states.into_iter().filter(|state| state.picture.is_none());
-        let all: Vec<(String, &str)> = states.flat_map(fields).collect();
+        let all: Vec<(String, &str)> = states.flat_map(distinct_fields).collect();
         for (path, value) in &all {
             if *first.entry(path).or_insert(value) != value {
                 changing.insert(path);
@@ -53,7 +53,7 @@ impl Painter {
         if state.status == Status::Byzantine {
             return picture;
         }
-        for (path, value) in fields(state) {
+        for (path, value) in distinct_fields(state) {
             let Some(known) = self.tiles.get(&path) else {
                 continue;
             };
@@ -78,6 +78,17 @@ impl Painter {
             .filter(|it| it.rsplit('.').next() == Some(name));
         if namesakes.count() > 1 { path } else { name }
     }
+}
+
+/// The fields of a state. A volatile one with the path of a durable one gets a path of its own.
+fn distinct_fields(state: &Node) -> Vec<(String, &str)> {
+    let mut all = fields(state);
+    for at in 0..all.len() {
+        if all[..at].iter().any(|(path, _)| *path == all[at].0) {
+            all[at].0.insert_str(0, "volatile.");
+        }
+    }
+    all
 }
 
 /// The texts of the tiles of one field: none if it is empty, and one for each element of a short

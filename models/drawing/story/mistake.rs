@@ -18,7 +18,8 @@ const GUARD_MAX: usize = 70;
 const CLAUSES_MAX: usize = 2;
 
 /// The mistakes that are worth an explanation, each with its place in `steps`. The main one comes
-/// first: the step that the specification forbids, or else the first in which the bug acts.
+/// first: the step that the specification forbids if the bug acts in it, or else the first in which
+/// the bug acts, or else the forbidden step.
 pub(super) fn explained(
     run: &Counterexample,
     steps: &[&Step],
@@ -131,7 +132,15 @@ fn outputs(verb: &str, actual: &[(String, String)], correct: &[(String, String)]
             Some(change) => format!("{verb} {name} with {}", corrected(change)),
         });
     }
-    let mut unwanted: Vec<String> = wrong.iter().map(|(value, _)| name(value)).collect();
+    // The name alone would deny the outputs of that name that a correct node has too.
+    let words = |(value, receivers): &(String, String)| {
+        if correct.iter().any(|(other, _)| name(other) == name(value)) {
+            plain(value, VALUE_MAX) + receivers.as_str()
+        } else {
+            name(value)
+        }
+    };
+    let mut unwanted: Vec<String> = wrong.into_iter().map(words).collect();
     unwanted.dedup();
     unwanted.truncate(CLAUSES_MAX);
     if !unwanted.is_empty() {
@@ -157,11 +166,12 @@ fn state(actual: &Node, correct: &Node, painter: &Painter) -> Option<String> {
                 Piece::Gone(tile) => clauses.push(format!("no {tile} in {label}")),
                 Piece::Tile(tile) => {
                     let content = tile.content();
-                    let mut others = wrong.tiles(label).unwrap_or_default().iter();
-                    let is_there = others.any(|other| other.content() == content);
-                    if !is_there {
+                    let others = wrong.tiles(label).unwrap_or_default().iter();
+                    let alike = others.filter(|other| other.content() == content);
+                    let borders: Vec<bool> = alike.map(|other| other.settled).collect();
+                    if borders.is_empty() {
                         clauses.push(format!("{content} in {label}"));
-                    } else if clauses.is_empty() {
+                    } else if clauses.is_empty() && !borders.contains(&tile.settled) {
                         let border = if tile.settled { "final" } else { "tentative" };
                         clauses.push(format!("{content} as {border}"));
                     }
@@ -178,6 +188,8 @@ fn state(actual: &Node, correct: &Node, painter: &Painter) -> Option<String> {
         clauses.extend(phrases.filter(|phrase| phrase.len() <= VALUE_MAX));
     }
     clauses.truncate(CLAUSES_MAX);
+    // After a "no", a further clause would seem to be negated too.
+    clauses.sort_by_key(|clause| clause.starts_with("no "));
     (!clauses.is_empty()).then(|| format!("have {}", clauses.join(" and ")))
 }
 

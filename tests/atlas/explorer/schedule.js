@@ -5,5 +5,5 @@ expect(Number(ids.at(-1).slice(1)) > 100, "but they reach the end");
 expect(text(".fold").includes("timer Resend"), "the others are summed up");
 expect(text("#place") === `After step ${ids.at(-1)}`, "the last state is shown");
 expect(text(".verdict").includes("Requests are executed"), "the story names the goal");
-expect(text(".verdict").includes("never answers"), "and the call that waits");
+expect(text(".verdict").includes("has not answered"), "and the call that waits");
 expect(text(".step.mistake").includes("Suspect"), "the bug's step is not folded");

@@ -66,15 +66,20 @@ fn documented(source: &str, property: &str) -> Option<String> {
 
 /// The text before the first narration, which explains the protocol's notation.
 pub(super) fn notation(notes: &Notes) -> String {
-    let introduction = notes.narrations.split("\n## ").next().unwrap_or_default();
-    let lines = introduction.lines().filter(|line| !line.starts_with("# "));
+    let lines = notes
+        .narrations
+        .lines()
+        .take_while(|line| !line.starts_with("## "));
+    let lines = lines.filter(|line| !line.starts_with("# "));
     with_single_spaces(&lines.collect::<Vec<_>>().join(" "))
 }
 
 /// The narration of the seeded bug that `run` shows, if it has one.
 pub(super) fn narration(notes: &Notes, run: &Counterexample) -> Option<Narration> {
     let heading = format!("`{}`: ", run.world);
-    let mut sections = notes.narrations.split("\n## ");
+    // The first narration may begin the text.
+    let text = format!("\n{}", notes.narrations);
+    let mut sections = text.split("\n## ");
     let section = sections.find_map(|section| section.strip_prefix(&heading))?;
     let (title, body) = section.split_once('\n')?;
     let mut parts = body.split("\n- Step ");

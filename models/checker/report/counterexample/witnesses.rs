@@ -246,14 +246,7 @@ impl Inquiry<'_> {
         if !differing.is_empty() {
             return differing;
         }
-        let of_nodes = readings.iter().flat_map(|reading| {
-            let all = fields(&reading.state).into_iter();
-            let shown = all
-                .filter(|(path, _)| reading.has_read(path))
-                .take(FIELDS_MAX);
-            shown.map(|(path, value)| field(reading.node, &path, value))
-        });
-        of_nodes.collect()
+        readings.iter().flat_map(Reading::witnesses).collect()
     }
 
     /// The nodes for which the property holds with one of their earlier states, each with the
@@ -294,7 +287,11 @@ impl Inquiry<'_> {
                     if self.holds_with(place, &changed) != Some(!answer) {
                         continue;
                     }
-                    let changes = changes(&printed, &self.world.print_node(id, &changed));
+                    // `Debug` may panic in a state that no run reaches, just as a property may.
+                    let Ok(other) = quietly(&mut || self.world.print_node(id, &changed)) else {
+                        continue;
+                    };
+                    let changes = changes(&printed, &other);
                     let paths = changes.iter().map(|it| without_indices(&it.field));
                     let paths: BTreeSet<String> = paths.collect();
                     // A change of a length can shift other fields, and then proves nothing.
@@ -339,6 +336,26 @@ impl Reading {
     fn has_read(&self, path: &str) -> bool {
         let path = without_indices(path);
         self.read.iter().any(|read| is_within(read, &path))
+    }
+
+    /// The first fields that the property reads, with their whole values.
+    fn witnesses(&self) -> Vec<Witness> {
+        let all = fields(&self.state);
+        // A durable and a volatile field may share a name, so a read belongs to the longest path.
+        let owner = |read: &String| {
+            let outer = all.iter().filter(|(path, _)| is_within(read, path));
+            outer
+                .max_by_key(|(path, _)| path.len())
+                .map(|(path, _)| path)
+        };
+        let owners: Vec<&String> = self.read.iter().filter_map(owner).collect();
+        let shown = all
+            .iter()
+            .filter(|(path, _)| owners.contains(&path))
+            .take(FIELDS_MAX);
+        shown
+            .map(|(path, value)| field(self.node, path, value))
+            .collect()
     }
 
     /// The whole value of a field.
