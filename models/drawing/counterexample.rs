@@ -70,7 +70,7 @@ pub struct Witness {
     /// The path of a field, the call that an event answers, or the receiver of a message. May be
     /// empty.
     pub subject: String,
-    /// The value as `Debug` prints it: the content of the field, the event, the message or the call.
+    /// The content of the field, or the event, the message or the call, as `Debug` prints it.
     pub value: String,
 }
 
