@@ -29,7 +29,11 @@ fn a_saved_counterexample_is_printed_and_replayed() {
     let steps = |trace: &str| trace.split_once("\n 1  ").unwrap().1.to_owned();
     let again = printed(&format!("trace {file} --format steps"), 0);
     assert_eq!(steps(&again), steps(&saved));
-    assert!(printed(&format!("trace {file}"), 0).contains("^ MISTAKE. "));
+    let story = printed(&format!("trace {file}"), 0);
+    assert!(
+        story.contains("^ MISTAKE. The nearest specified action, `finish_get`"),
+        "{story}"
+    );
     assert!(printed(&format!("replay {file}"), 1).contains("still fails"));
 
     // The correct register stands for the mended code. Its reader writes back before it answers.
