@@ -191,9 +191,8 @@ fn run(registry: &[Suite], command: Command, extras: Extras<'_>) -> Result<ExitC
             explore::of_file(registry, target.protocol.as_ref(), address)
         }
         Command::Explore { target, address } => {
-            // A program with one protocol takes the name of a world in the protocol's place.
             let is_named = target.world.is_some()
-                || matches!(registry, [only] if only.name != target.protocol);
+                || selection::omitted_protocol(registry, &target.protocol).is_some();
             explore::explore(selected(target)?, is_named, registry.len() == 1, address)
         }
         Command::Simulate(simulate) => simulate.run(registry, extras.subjects),

@@ -212,6 +212,17 @@ pub struct Step {
     pub history: Option<String>,
 }
 
+impl Step {
+    /// True if this step sends the message that `delivery` receives, on the same link.
+    pub(crate) fn sends_input_of(&self, delivery: &Self) -> bool {
+        let Some((to, message)) = delivery.node.zip(delivery.input.as_ref()) else {
+            return false;
+        };
+        let mut sent = self.result.iter().flat_map(|it| &it.sent);
+        self.node == delivery.from && sent.any(|it| it.message == *message && it.to.contains(&to))
+    }
+}
+
 /// Consecutive steps of a quiet suffix that are not listed.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
@@ -367,12 +378,9 @@ impl Counterexample {
     pub(crate) fn sender_of(&self, place: usize) -> Option<usize> {
         let steps: Vec<&Step> = self.all_steps().take(place + 1).collect();
         let step = steps.get(place).filter(|it| it.kind == StepKind::Deliver)?;
-        let (to, message) = step.node.zip(step.input.as_ref())?;
-        let has_sent = |other: &&Step| {
-            let mut sent = other.result.iter().flat_map(|it| &it.sent);
-            other.node == step.from && sent.any(|it| it.message == *message && it.to.contains(&to))
-        };
-        let sender = steps[..place].iter().rposition(has_sent)?;
+        let sender = steps[..place]
+            .iter()
+            .rposition(|it| it.sends_input_of(step))?;
         let is_folded = steps[sender + 1..].iter().any(|it| it.fold.is_some());
         (!is_folded).then_some(sender)
     }

@@ -292,7 +292,8 @@ impl<'a> Material<'a> {
         self.run.prefix.len() + self.run.steps.len()
     }
 
-    /// True if the run is a violation, unless it is one of the goal of a quiet suffix.
+    /// True if the run violates a property. False if it only has a quiet suffix that misses its
+    /// goal, since no single step is to blame then.
     fn fails_in_last_step(&self) -> bool {
         let suffix = self.run.quiet_suffix.as_ref();
         self.run.is_violation() && suffix.is_none_or(|suffix| suffix.failure.is_some())
@@ -503,15 +504,9 @@ fn lateness(run: &Counterexample, steps: &[&Step], place: usize) -> String {
     let Some(sender) = run.sender_of(place) else {
         return String::new();
     };
-    // A message that was also sent before this one may arrive as that earlier copy.
-    let was_sent_before = |other: &Step| {
-        let earlier = steps[..=sender].iter().filter(|it| it.node == step.from);
-        let mut sent = earlier.flat_map(|it| &it.result).flat_map(|it| &it.sent);
-        sent.any(|it| {
-            Some(&it.message) == other.input.as_ref()
-                && other.node.is_some_and(|node| it.to.contains(&node))
-        })
-    };
+    // If a node sends A, B and A again, then an A that arrives before B has not overtaken B: it may
+    // be the first A, although `sender_of` names the last send.
+    let was_sent_before = |other: &Step| steps[..=sender].iter().any(|it| it.sends_input_of(other));
     let is_overtaken = (sender + 1..place).any(|at| {
         let other = steps[at];
         let is_on_link = other.from == step.from && other.node == step.node;

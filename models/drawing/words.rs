@@ -25,7 +25,8 @@ const EVIDENT: [&str; 10] = [
 ];
 /// A word of at least this many hexadecimal digits is taken for a digest.
 const DIGEST_MIN: usize = 12;
-/// The last digits that are kept of a long number, since times and counters differ in those.
+/// The number of last digits that remain when a long decimal number is abbreviated, as in
+/// `17000…042`. Without them, two times that are close to each other would look equal.
 const NUMBER_END: usize = 3;
 /// The number of digits that remain of a digest.
 const DIGEST_SHOWN: usize = 5;

@@ -22,13 +22,14 @@ const STORES: [(&str, usize); 4] = [("store", 3), (AGREED, 3), ("raft", 3), ("pb
 const TIMEOUT: Duration = Duration::from_secs(60);
 const CLIENTS: usize = 4;
 
-/// The time at which a member is killed, after the previous one has started again.
+/// The wait between the restart of one member and the killing of the next.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Pace {
-    /// After a fixed pause, even if the cluster does not serve yet. On a busy machine, one command
-    /// may then see every member restart.
+    /// The next member is killed after a fixed pause, even if the cluster does not serve yet. On a
+    /// busy machine, one command may then see every member restart.
     Hurried,
-    /// Once each client has been served again, as in a rolling restart.
+    /// The next member is killed only after every client has had a further reply, as in a rolling
+    /// restart.
     Rolling,
 }
 
@@ -110,7 +111,9 @@ fn increment_while_members_restart(protocol: &str, count: usize, pace: Pace) {
     }
 }
 
-/// Checks the sums that each client got, if `forgotten` further increments have an unknown outcome.
+/// Checks that no increment of a number took effect twice, and that no answered one was lost.
+/// `sums` has each client's replies in order. `forgotten` is the number of further increments that
+/// ended with an unknown outcome, and so may or may not have taken effect.
 fn assert_each_took_effect_once(protocol: &str, sums: Vec<Vec<i64>>, forgotten: usize) {
     assert!(sums.iter().all(|sums| sums.is_sorted()), "{protocol}");
     let answered = sums.iter().map(Vec::len).sum::<usize>();

@@ -149,6 +149,15 @@ impl Selection {
     }
 }
 
+/// The only protocol of the registry, if the user has left out its name. The `first` name on the
+/// command line is then that of a check.
+pub(super) fn omitted_protocol<'a>(registry: &'a [Suite], first: &str) -> Option<&'a Suite> {
+    match registry {
+        [only] if only.name != first => Some(only),
+        _ => None,
+    }
+}
+
 /// Finds the check called `name` in `protocol`, or the protocol's first check if `name` is `None`.
 /// If the registry has only one protocol, `protocol` may be the name of a check instead.
 ///
@@ -160,9 +169,9 @@ pub fn select<'a>(
     protocol: &str,
     name: Option<String>,
 ) -> Result<(&'a Suite, &'a Check), SelectError> {
-    let (protocol, name) = match registry {
-        [only] if only.name != protocol => (only, Some(protocol.to_owned())),
-        _ => (find(registry, protocol)?, name),
+    let (protocol, name) = match omitted_protocol(registry, protocol) {
+        Some(only) => (only, Some(protocol.to_owned())),
+        None => (find(registry, protocol)?, name),
     };
     let check = match name {
         Some(name) => find_check(protocol, &name)?,

@@ -132,7 +132,8 @@ fn outputs(verb: &str, actual: &[(String, String)], correct: &[(String, String)]
             Some(change) => format!("{verb} {name} with {}", corrected(change)),
         });
     }
-    // The name alone would deny the outputs of that name that a correct node has too.
+    // "Not emit Deliver" would be false if a correct node emits another `Deliver`, so such an
+    // output is printed with its content.
     let words = |(value, receivers): &(String, String)| {
         if correct.iter().any(|(other, _)| name(other) == name(value)) {
             plain(value, VALUE_MAX) + receivers.as_str()

@@ -35,7 +35,8 @@ impl AnyWorld {
     #[doc(hidden)]
     #[must_use]
     pub fn playground(mut self) -> Self {
-        // The page repeats a prefix by the keys of its steps, which lack the outcomes of choices.
+        // The browser replays a prefix that is removed here, but it cannot make the coins fall
+        // as they did in the prefix. So a prefix that tosses coins must stay.
         let has_choices = self.begin().1.iter().any(|it| !it.outcomes().is_empty());
         if self.is_safe_at_boot() && !has_choices {
             self.prefix.clear();
