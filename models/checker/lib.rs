@@ -62,10 +62,12 @@ pub use cli::main;
 #[doc(inline)]
 pub use quorate_checker_core::{
     Network, action, bounded, brute_force, calls, causality, contract, engine, error, explanation,
-    fusion, ghost, histories, obsolete, picture, prefix, property, quiet_suffix, reference,
-    refinement, scope, state, subsumption, symmetry, timed, value, variant, world,
+    fusion, ghost, histories, obsolete, picture, prefix, property, quiet_suffix, refinement, scope,
+    state, subsumption, symmetry, timed, value, variant, world,
 };
 use quorate_checker_core::{oracles, reductions, rules};
+#[doc(inline)]
+pub use quorate_checker_stateright as reference;
 /// The forms in which a [counterexample] is shown: its story and its steps, as text and as HTML.
 pub use quorate_drawing as drawing;
 #[doc(no_inline)]

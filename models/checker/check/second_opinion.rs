@@ -4,7 +4,7 @@
 use super::{Check, Compared, Engine, Expected, Report, Settings, Size};
 use crate::engine::{Subsumption, Verdict, Watch, ignore_progress};
 use crate::error::CheckError;
-use crate::oracles::reference::{self, Found};
+use crate::reference::{self, Found};
 use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
 use crate::world::action::Action;

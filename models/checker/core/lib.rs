@@ -3,7 +3,7 @@
 //! Depend on `quorate-checker`, which exports these modules, and adds expected results, reports and
 //! a command line. The two are separate crates because only this one needs to be optimised, and to
 //! optimise the other as well would double the time of compiling. The items that are hidden from
-//! this documentation are public for that crate alone.
+//! this documentation are public only for the checker's other crates.
 //!
 //! Begin with [`world`], then [`property`], then [`engine`].
 
@@ -18,7 +18,7 @@ pub mod rules;
 pub mod world;
 
 #[doc(inline)]
-pub use oracles::{brute_force, contract, reference};
+pub use oracles::{brute_force, contract};
 pub use quorate_histories as histories;
 #[doc(inline)]
 pub use reductions::{fusion, obsolete, subsumption, symmetry};

@@ -3,4 +3,3 @@
 
 pub mod brute_force;
 pub mod contract;
-pub mod reference;

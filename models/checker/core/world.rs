@@ -21,8 +21,8 @@
 //!
 //! Worlds are not built on stateright's `ActorModel`. That model has no partitions, no disks and no
 //! Byzantine actors, lets properties see the memory of a crashed actor, and hashes its timers in a
-//! way that makes distinct states collide. Instead, `Reference` wraps an [`AnyWorld`] as a
-//! [`stateright::Model`], for stateright's checkers and its Explorer.
+//! way that makes distinct states collide. Instead, `quorate_checker::reference` wraps an
+//! [`AnyWorld`] as a `stateright::Model`, for stateright's checkers and its Explorer.
 
 // The terms in which a world is written. The methods of `World` are in `builder`, by subject.
 mod builder;

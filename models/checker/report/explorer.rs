@@ -33,7 +33,7 @@ use quorate_drawing::{html, text};
 use serde_json::{Value, json};
 use stateright::Model as _;
 
-use crate::oracles::reference::Reference;
+use crate::reference::Reference;
 use crate::report::counterexample::effects;
 use crate::rules::guard::guarded;
 pub(crate) use playground::Playground;

@@ -287,7 +287,8 @@ pub enum Verdict {
 impl Verdict {
     /// Computes the verdict of a search. `violated` names a violated property, and `unreached`
     /// names a `sometimes` property without an example, if there are such properties.
-    pub(crate) fn new(
+    #[doc(hidden)]
+    pub fn new(
         violated: Option<&'static str>,
         unreached: Option<&'static str>,
         cut_off: usize,

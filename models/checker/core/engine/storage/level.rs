@@ -1,7 +1,8 @@
 //! The states of one level of the search, packed into bytes and kept in memory or on disk.
 
 use std::collections::VecDeque;
-use std::fs::File;
+use std::env;
+use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 
 use serde::{Deserialize, Serialize};
@@ -141,7 +142,7 @@ impl Level {
     fn write(&mut self, bytes: &[u8]) -> io::Result<u64> {
         let file = match &mut self.file {
             Some(file) => file,
-            none => none.insert(tempfile::tempfile()?),
+            none => none.insert(nameless_file()?),
         };
         let start = file.seek(SeekFrom::End(0))?;
         file.write_all(bytes).map(|()| start)
@@ -177,4 +178,19 @@ impl Level {
         self.states -= packed.states;
         self.read(&packed).map(Some)
     }
+}
+
+/// Creates a temporary file and removes its name, so that its space is freed however the process
+/// ends. The crate `tempfile` would tie the engine's build to `libc`, `rustix` and `getrandom`,
+/// whose features change with almost any dependency that a user adds.
+fn nameless_file() -> io::Result<File> {
+    let name = format!("quorate-{}-{:x}", std::process::id(), fastrand::u64(..));
+    let path = env::temp_dir().join(name);
+    let mut options = File::options();
+    options.read(true).write(true).create_new(true);
+    #[cfg(unix)]
+    std::os::unix::fs::OpenOptionsExt::mode(&mut options, 0o600);
+    let file = options.open(&path)?;
+    fs::remove_file(path)?;
+    Ok(file)
 }

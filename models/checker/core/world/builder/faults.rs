@@ -240,7 +240,7 @@ pub struct Faults {
     pub(crate) can_crash: NodeSet,
     pub crashes: u32,
     pub disk: DiskModel,
-    pub(crate) cuts: Vec<Cut>,
+    pub cuts: Vec<Cut>,
     pub cut_budget: u32,
     pub byzantine: NodeSet,
     pub(crate) forge: Option<Forge>,

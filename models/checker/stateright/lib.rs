@@ -1,18 +1,19 @@
 //! The reference search: a world as a [`stateright::Model`], for stateright's checkers and its
 //! Explorer.
+//!
+//! Depend on `quorate-checker`, which exports this crate as its module `reference`.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use quorate_checker_core::action::Action;
+use quorate_checker_core::engine::{Progress, Verdict, Watch};
+use quorate_checker_core::property::Kind;
+use quorate_checker_core::state::WorldState;
+use quorate_checker_core::world::AnyWorld;
+use quorate_checker_core::world::narration::sentence_in;
 use stateright::{Checker as _, Expectation, HasDiscoveries, Model, Path, Property};
-
-use crate::engine::{Progress, Verdict, Watch};
-use crate::world::AnyWorld;
-use crate::world::action::Action;
-use crate::world::narration::sentence_in;
-use crate::world::property::Kind;
-use crate::world::state::WorldState;
 
 /// A world as a stateright model. Symmetry and the fusion of steps are ignored: each permutation of
 /// a state is a separate state, and each step a separate transition.
