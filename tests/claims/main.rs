@@ -148,6 +148,10 @@ fn compare(path: &Path, expected: &str) -> Result<(), Failed> {
     Err(format!("{path} differs; if it should, BLESS=1 writes it.\n{difference}").into())
 }
 
+/// The ending of the name of a search for a seeded bug whose trace `cargo test` replays. By this
+/// ending, `.ci/run` leaves these searches to its stage `seeded-bugs`.
+const SEARCHED_AGAIN: &str = " searched again";
+
 /// The tests of one protocol. `searched` has the checks that a plain `cargo test` searches.
 fn tests_of(registry: &Arc<Vec<Suite>>, at: usize, searched: &BTreeSet<String>) -> Vec<Trial> {
     let protocol = &registry[at];
@@ -170,12 +174,13 @@ fn tests_of(registry: &Arc<Vec<Suite>>, at: usize, searched: &BTreeSet<String>) 
             });
             tests.push(long_if(true, audit));
         }
-        let name = format!("{}::{}", protocol.name, check.name());
+        let mut name = format!("{}::{}", protocol.name, check.name());
         let is_long = !searched.contains(&check.name()) && !is_set("BLESS");
         if is_long && place >= protocol.worlds.len() {
             let shared = Arc::clone(registry);
             let replayed = format!("{name} replayed");
             tests.push(Trial::test(replayed, move || replay(&shared[at], place)));
+            name += SEARCHED_AGAIN;
         }
         let shared = Arc::clone(registry);
         let search = Trial::test(name, move || run(&shared[at], place));

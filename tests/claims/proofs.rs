@@ -1,7 +1,7 @@
 //! The checks of specifications: each is proved, the worlds of its protocols refine it, each of
 //! its actions is taken, and seeded bugs leave it.
 //!
-//! `.ci/run` also removes each guard, and has z3 confirm each obligation.
+//! `.ci/run proofs` also removes each guard, and has z3 confirm each obligation.
 
 use std::fmt::Write as _;
 use std::fs;

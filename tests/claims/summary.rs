@@ -7,6 +7,8 @@ use quorate_checker::check::{Expected, Suite};
 use quorate_checker::cli::thousands;
 use quorate_models::specifications;
 
+use super::SEARCHED_AGAIN;
+
 /// Summarises a run. `passed` has the names of its tests, and `left_out` those of the tests that it
 /// has left to `cargo test-long`.
 pub(super) fn of(
@@ -38,7 +40,8 @@ fn lines(registry: &[Suite], tests: &BTreeSet<String>) -> String {
     for protocol in registry {
         for check in protocol.checks() {
             let name = format!("{}::{}", protocol.name, check.name());
-            let by_engine = tests.contains(&name);
+            let again = format!("{name}{SEARCHED_AGAIN}");
+            let by_engine = tests.contains(&name) || tests.contains(&again);
             let by_stateright = usize::from(tests.contains(&format!("stateright::{name}")));
             match check.expected {
                 Expected::Holds(size) => {

@@ -27,7 +27,7 @@ const SEEDS: u64 = 40;
 /// The beginnings of the names of the tests that are left out. They read the text of the sources,
 /// or they compare the number of states or the length of a trace, and a changed count is no catch.
 const LEFT_OUT: [&str; 7] = [
-    "tidy::",
+    "citations::",
     "matrix::",
     "causal::causal_broadcast_has_the_published_counts",
     "rebalance::every_rule_is_needed",

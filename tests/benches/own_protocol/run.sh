@@ -4,34 +4,44 @@
 #
 #   run.sh                 builds and tests in a temporary folder
 #   run.sh --compare       also prints the costs of the same lock server with stateright alone
-#   run.sh --build FOLDER  only builds and lints, in an empty folder that is kept
+#   run.sh --build FOLDER  only builds and lints, in a folder that is kept and can be used again
 #   run.sh --test FOLDER   only tests what --build has left there
 set -euo pipefail
 root=$(cd "$(dirname "$0")/../../.." && pwd)
 measure() { TIMEFORMAT="$(printf '%-44s' "$1") %2U s CPU"; shift; time "$@"; }
 states() { "$@" | tr -d , | grep -oE '[0-9]+ states' | sed -n 1p; }
 
+unset CARGO_TARGET_DIR
+
+# Goes to the outsider's package. Its build lies beside it, so that a later run can reuse that.
+enter() {
+    cd "$folder/ours"
+    export CARGO_BUILD_TARGET_DIR=$folder/target
+}
+
 build() {
     cd "$root"
+    rm -rf "$folder"/{package,ours,without-deploy}
     cargo package -q --no-verify --allow-dirty --exclude-lockfile --target-dir "$folder" \
-        -pquorate{,-machine,-papers,-protocols,-runtime,-server,-checker,-checker-core,-distributed-search,-drawing,-histories,-check-history,-inference,-proofs,-simulation,-simulator,-tour} \
+        -pquorate{,-machine,-papers,-protocols,-runtime,-server,-checker{,-core,-stateright},-distributed-search,-drawing,-histories,-check-history,-inference,-proofs,-simulation,-simulator,-tour} \
         -pquorate-{clients,commit,consensus,membership,storage,values}{,-models} -pquorate-{,common-,papers-}models
     mkdir "$folder/ours"
-    cd "$folder/ours"
+    enter
     cp -r "$root"/models/examples/{Cargo.*,*.rs,*.spec,*.proof,tests} .
     sed -i.old 's|path = "../.."|version = "*"|' Cargo.toml
     echo '[patch.crates-io]' >>Cargo.toml
     for crate in ../package/*.crate; do
-        tar -xf "$crate" -C ../package
+        # All files in a package have one fixed date, by which cargo would take them for unchanged.
+        tar -xmf "$crate" -C ../package
         echo "$(basename "${crate%-*}").path = '${crate%.crate}'" >>Cargo.toml
     done
     measure "quorate: first build" cargo build -q --bin lock
     sed -i.old 's/ms + 10/10 + ms/' lock.rs
     measure "quorate: rebuild after a change" cargo build -q --bin lock
-    ours=$(measure "quorate: search, with quiet suffixes" states target/debug/lock check --no-subsumption)
+    ours=$(measure "quorate: search, with quiet suffixes" states ../target/debug/lock check --no-subsumption)
     sed -i.old 's/world("lock", true)/&.except(RETURNS)/' lock.rs
     cargo build -q --bin lock
-    measure "quorate: search, safety alone" states target/debug/lock check --no-subsumption
+    measure "quorate: search, safety alone" states ../target/debug/lock check --no-subsumption
     cp lock.rs.old lock.rs
 
     # A type without its derives causes one error, which says what to do.
@@ -43,19 +53,20 @@ build() {
     # The tests get both variants of the tutorial's programs. Only these two are compiled twice.
     cargo build -q --bin chain --bin lock
     mkdir ../without-deploy
-    cp target/debug/{chain,lock} ../without-deploy
+    cp ../target/debug/{chain,lock} ../without-deploy
     needless=$(cargo tree -q -e normal,build,dev --prefix none |
         grep -E '^(quorate-(protocols|runtime|server|simulator|check-history|proofs)|quinn|rustls|tokio) ' || true)
     [[ -z $needless ]] || { echo "checking and testing alone compile: $needless"; exit 1; }
 
     measure "quorate: adding the feature proofs" cargo build -q --bin election --features quorate/proofs
     sed -i.old 's/\["checker"\]/["checker", "deploy"]/' Cargo.toml
-    measure "quorate: adding the feature deploy" cargo build -q --bin lock
+    # The tests turn on further features of tokio. With `teller`, they share this build of the server.
+    measure "quorate: adding the feature deploy" cargo build -q --bin lock --features teller
     cp Cargo.toml.old Cargo.toml
 }
 
 run_tests() {
-    cd "$folder/ours"
+    enter
     cargo test --features all-tests
     TUTORIAL=$root/models/book/tutorial WITHOUT_DEPLOY=$folder/without-deploy \
         cargo test --features all-tests --test commands --test tutorial -- --ignored
@@ -69,14 +80,14 @@ compare() {
     measure "stateright: first build" cargo build -q --release
     sed -i.old 's/2 \* client/client * 2/' src/main.rs
     measure "stateright: rebuild after a change" cargo build -q --release
-    theirs=$(measure "stateright: search" states target/release/theirs)
+    theirs=$(measure "stateright: search" states ../target/release/theirs)
     echo "$ours here, $theirs there"
     [[ $ours == "$theirs" ]]
 }
 
 case ${1-} in
 --build)
-    folder=$(realpath "${2:?--build needs a folder}")
+    folder=$(realpath -m "${2:?--build needs a folder}")
     build
     "$root/.ci/clippy-after-build" --features all-tests
     cargo test -q --no-run --features all-tests

@@ -1,38 +1,13 @@
 //! The shape of the repository: what is absent stays absent.
+//!
+//! These tests only read text, and compile none of quorate's code, so they fail within seconds.
+//! The rules that need the registry of models are in `tests/protocols/citations.rs`.
 
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_checker::check::{Check, Expected};
-
-fn root() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
-}
-
-/// Every Rust file under `folder`, with its text.
-fn sources(folder: &str) -> Vec<(PathBuf, String)> {
-    files(folder, "rs")
-}
-
-/// Every file with this extension under `folder`, with its text.
-fn files(folder: &str, extension: &str) -> Vec<(PathBuf, String)> {
-    let mut found = Vec::new();
-    let mut folders = vec![root().join(folder)];
-    while let Some(folder) = folders.pop() {
-        for entry in fs::read_dir(folder).expect("a folder of sources can be read") {
-            let path = entry.expect("an entry can be read").path();
-            if path.is_dir() && !path.ends_with("target") {
-                folders.push(path);
-            } else if path.extension().is_some_and(|it| it == extension) {
-                let text = fs::read_to_string(&path).expect("a source can be read");
-                found.push((path, text));
-            }
-        }
-    }
-    assert!(!found.is_empty(), "{folder} has sources");
-    found
-}
+use quorate_tidy::{all_sources, files, root, sources};
 
 /// The lines that are code.
 fn code(text: &str) -> impl Iterator<Item = &str> {
@@ -117,54 +92,6 @@ fn no_library_gives_stateright_a_timeout() {
         let has_timeout = code(&text).any(|line| line.contains(".timeout("));
         assert!(!has_timeout, "{} sets a timeout", path.display());
     }
-}
-
-#[test]
-fn every_protocol_page_says_what_it_guarantees() {
-    let headings = [
-        "**Source.**",
-        "**Guarantees.**",
-        "**Assumes.**",
-        "**Leaves out.**",
-    ];
-    let sources = [sources("src/protocols"), sources("src/papers")].concat();
-    for protocol in quorate_models::registry() {
-        let file = match protocol.name {
-            name if name.ends_with("_paper") => format!("papers/{}.rs", name.replace("_paper", "")),
-            "cap" => "papers/cap.rs".to_owned(),
-            "commit" => "two_phase_commit.rs".to_owned(),
-            "membership" => "membership/lib.rs".to_owned(),
-            name => format!("{name}.rs"),
-        };
-        let found = sources.iter().find(|(path, _)| path.ends_with(&file));
-        let (_, page) = found.expect("each protocol has its page");
-        let lines = page
-            .lines()
-            .map(|line| line.trim_start_matches("//!").trim());
-        let page = lines.collect::<Vec<_>>().join(" ");
-        // The atlas takes the protocol's title from this first heading.
-        assert!(page.starts_with("# "), "{} has no title", protocol.name);
-        for heading in headings {
-            assert!(page.contains(heading), "{} has no {heading}", protocol.name);
-        }
-        // Each property that a seeded bug violates is guaranteed here, or on the page in the book.
-        let book = root().join(format!("models/book/protocols/{}.md", protocol.name));
-        let page = page + &fs::read_to_string(book).expect("each protocol has a page in the book");
-        for bug in &protocol.bugs {
-            if let Expected::Violates { property, .. } = bug.expected {
-                let words = format!("*{property}*");
-                assert!(
-                    page.contains(&words),
-                    "{}'s page lacks {words}",
-                    protocol.name
-                );
-            }
-        }
-    }
-}
-
-fn all_sources() -> Vec<(PathBuf, String)> {
-    ["src", "models", "tests"].map(sources).concat()
 }
 
 /// The modules that a module names by `crate::` or `super::`, as paths without an extension.
@@ -395,44 +322,44 @@ fn the_readme_quotes_real_code() {
     }
 }
 
+/// The gate names the suites that a plain `cargo test` leaves out, so a new one could be forgotten.
 #[test]
-fn cited_worlds_and_bugs_exist() {
-    let mut texts = all_sources();
-    texts.extend(files("models/book", "md"));
-    let readme = root().join("README.md");
-    let text = fs::read_to_string(&readme).expect("the README can be read");
-    texts.push((readme, text));
-    for protocol in quorate_models::registry() {
-        let names: Vec<String> = protocol.checks().map(Check::name).collect();
-        for (path, text) in &texts {
-            for rest in text.split(&format!("`{}/", protocol.name)).skip(1) {
-                let name = rest.split('`').next().unwrap_or_default();
-                // Paths, patterns, and versions of formats such as `register/1`, are no citations.
-                let is_other =
-                    !name.starts_with(char::is_alphabetic) || name.contains(['.', '/', '*']);
-                let exists = is_other || names.iter().any(|known| known == name);
-                assert!(exists, "{} cites {}/{name}", path.display(), protocol.name);
+fn every_suite_is_in_a_stage_of_the_gate() {
+    let stages = fs::read_dir(root().join(".ci/stages")).expect("the stages can be listed");
+    let mut scripts = String::new();
+    for stage in stages {
+        let path = stage.expect("an entry can be read").path();
+        scripts += &fs::read_to_string(path).expect("a stage can be read");
+    }
+    // These commands do not run a whole suite.
+    let is_partial = |line: &&str| line.contains("--no-run") || line.contains("--ignored");
+    let commands = scripts.lines().filter(|line| !is_partial(line));
+    let words: Vec<&str> = commands.flat_map(str::split_whitespace).collect();
+    let mut manifests = ["src", "models", "tests"]
+        .map(|folder| files(folder, "toml"))
+        .concat();
+    let top = root().join("Cargo.toml");
+    let text = fs::read_to_string(&top).expect("the manifest can be read");
+    manifests.push((top, text));
+    let mut suites = 0;
+    for (path, text) in manifests {
+        for section in text.split("\n\n") {
+            if !section.contains("[[test]]") || !section.contains("\ntest = false") {
+                continue;
             }
+            let name = section
+                .split("name = \"")
+                .nth(1)
+                .and_then(|rest| rest.split('"').next());
+            let name = name.expect("a suite has a name");
+            let is_run = words.windows(2).any(|pair| pair == ["--test", name]);
+            assert!(
+                is_run,
+                "add `--test {name}` of {} to a stage",
+                path.display()
+            );
+            suites += 1;
         }
     }
-}
-
-#[test]
-fn every_counter_names_tests_that_exist() {
-    let list =
-        fs::read_to_string(root().join("models/book/internals/counters.md")).expect("the list");
-    let code = [sources("tests"), sources("models/simulator")].concat();
-    let code: String = code.iter().map(|(_, text)| text.to_lowercase()).collect();
-    let registry = quorate_models::registry();
-    for last_column in list.lines().filter_map(|line| line.rsplit('|').nth(1)) {
-        for name in last_column.split('`').skip(1).step_by(2) {
-            let exists = match name.split_once("::") {
-                Some((protocol, world)) => registry
-                    .iter()
-                    .any(|it| it.name == protocol && it.checks().any(|it| it.name() == world)),
-                None => code.contains(&name.replace('-', "")),
-            };
-            assert!(exists, "counters.md names {name}");
-        }
-    }
+    assert!(suites > 10, "suites are found");
 }

@@ -1,0 +1,93 @@
+//! The documents and comments against the registry: what they cite exists, and they name each
+//! promise.
+
+use std::fs;
+
+use quorate_checker::check::{Check, Expected};
+use quorate_tidy::{all_sources, files, root, sources};
+
+#[test]
+fn every_protocol_page_says_what_it_guarantees() {
+    let headings = [
+        "**Source.**",
+        "**Guarantees.**",
+        "**Assumes.**",
+        "**Leaves out.**",
+    ];
+    let sources = [sources("src/protocols"), sources("src/papers")].concat();
+    for protocol in quorate_models::registry() {
+        let file = match protocol.name {
+            name if name.ends_with("_paper") => format!("papers/{}.rs", name.replace("_paper", "")),
+            "cap" => "papers/cap.rs".to_owned(),
+            "commit" => "two_phase_commit.rs".to_owned(),
+            "membership" => "membership/lib.rs".to_owned(),
+            name => format!("{name}.rs"),
+        };
+        let found = sources.iter().find(|(path, _)| path.ends_with(&file));
+        let (_, page) = found.expect("each protocol has its page");
+        let lines = page
+            .lines()
+            .map(|line| line.trim_start_matches("//!").trim());
+        let page = lines.collect::<Vec<_>>().join(" ");
+        // The atlas takes the protocol's title from this first heading.
+        assert!(page.starts_with("# "), "{} has no title", protocol.name);
+        for heading in headings {
+            assert!(page.contains(heading), "{} has no {heading}", protocol.name);
+        }
+        // Each property that a seeded bug violates is guaranteed here, or on the page in the book.
+        let book = root().join(format!("models/book/protocols/{}.md", protocol.name));
+        let page = page + &fs::read_to_string(book).expect("each protocol has a page in the book");
+        for bug in &protocol.bugs {
+            if let Expected::Violates { property, .. } = bug.expected {
+                let words = format!("*{property}*");
+                assert!(
+                    page.contains(&words),
+                    "{}'s page lacks {words}",
+                    protocol.name
+                );
+            }
+        }
+    }
+}
+
+#[test]
+fn cited_worlds_and_bugs_exist() {
+    let mut texts = all_sources();
+    texts.extend(files("models/book", "md"));
+    let readme = root().join("README.md");
+    let text = fs::read_to_string(&readme).expect("the README can be read");
+    texts.push((readme, text));
+    for protocol in quorate_models::registry() {
+        let names: Vec<String> = protocol.checks().map(Check::name).collect();
+        for (path, text) in &texts {
+            for rest in text.split(&format!("`{}/", protocol.name)).skip(1) {
+                let name = rest.split('`').next().unwrap_or_default();
+                // Paths, patterns, and versions of formats such as `register/1`, are no citations.
+                let is_other =
+                    !name.starts_with(char::is_alphabetic) || name.contains(['.', '/', '*']);
+                let exists = is_other || names.iter().any(|known| known == name);
+                assert!(exists, "{} cites {}/{name}", path.display(), protocol.name);
+            }
+        }
+    }
+}
+
+#[test]
+fn every_counter_names_tests_that_exist() {
+    let list =
+        fs::read_to_string(root().join("models/book/internals/counters.md")).expect("the list");
+    let code = [sources("tests"), sources("models/simulator")].concat();
+    let code: String = code.iter().map(|(_, text)| text.to_lowercase()).collect();
+    let registry = quorate_models::registry();
+    for last_column in list.lines().filter_map(|line| line.rsplit('|').nth(1)) {
+        for name in last_column.split('`').skip(1).step_by(2) {
+            let exists = match name.split_once("::") {
+                Some((protocol, world)) => registry
+                    .iter()
+                    .any(|it| it.name == protocol && it.checks().any(|it| it.name() == world)),
+                None => code.contains(&name.replace('-', "")),
+            };
+            assert!(exists, "counters.md names {name}");
+        }
+    }
+}
