@@ -66,6 +66,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
+use quorate_values::kv::{FromOperation, Operation};
 use quorate_values::timeouts::{Timeout, spread};
 
 pub use quorate_values::operation_id::OperationId as RequestId;
@@ -203,6 +204,15 @@ pub enum Fallback {
     Within(u32),
 }
 
+/// The demands of a get on the age of its value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Demand {
+    /// The freshness that the get asks for.
+    pub need: Need,
+    /// The staleness that it accepts if the store does not answer.
+    pub fallback: Fallback,
+}
+
 /// Requests of the local application at a cache.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[expect(missing_docs, reason = "the types of the fields explain them")]
@@ -222,6 +232,33 @@ pub enum Call {
         key: String,
         value: String,
     },
+}
+
+impl FromOperation for Call {
+    /// A put ignores the demand, because it always goes to the store.
+    type Context = Demand;
+
+    fn from_operation(call_id: CallId, operation: Operation, demand: Demand) -> Option<Self> {
+        let Demand { need, fallback } = demand;
+        match operation {
+            Operation::Get { key } => Some(Self::Get {
+                call_id,
+                key,
+                need,
+                fallback,
+            }),
+            Operation::Put { key, value } => Some(Self::Put {
+                call_id,
+                key,
+                value,
+            }),
+            Operation::Delete { .. }
+            | Operation::CompareAndSwap { .. }
+            | Operation::Increment { .. }
+            | Operation::Exchange { .. }
+            | Operation::Batch(_) => None,
+        }
+    }
 }
 
 /// Messages between nodes.

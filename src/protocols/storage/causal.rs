@@ -75,6 +75,7 @@ use serde::{Deserialize, Serialize};
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Seq, State};
 use quorate_values::clock::{Dot, Stamp, Vector};
+use quorate_values::kv::{FromOperation, IntoReply, Operation, Reply};
 use quorate_values::timeouts::spread;
 
 mod durable;
@@ -281,6 +282,57 @@ impl Call {
                 key.len() <= KEY_BYTES_MAX && value.len() <= VALUE_BYTES_MAX
             }
             Self::Get { key, .. } => key.len() <= KEY_BYTES_MAX,
+        }
+    }
+}
+
+/// The store has no call that deletes. A delete writes the empty value, which reads as absent.
+impl FromOperation for Call {
+    /// The client's session token.
+    type Context = Vector;
+
+    fn from_operation(call_id: CallId, operation: Operation, token: Vector) -> Option<Self> {
+        let (key, value) = match operation {
+            Operation::Get { key } => {
+                return Some(Self::Get {
+                    call_id,
+                    token,
+                    key,
+                });
+            }
+            Operation::Put { key, value } => (key, value),
+            Operation::Delete { key } => (key, String::new()),
+            Operation::CompareAndSwap { .. }
+            | Operation::Increment { .. }
+            | Operation::Exchange { .. }
+            | Operation::Batch(_) => return None,
+        };
+        Some(Self::Put {
+            call_id,
+            token,
+            key,
+            value,
+        })
+    }
+}
+
+impl Event {
+    /// The token of a reply, which the client merges into that of its session.
+    pub fn token(&self) -> Option<&Vector> {
+        match self {
+            Self::Done { token, .. } | Self::Got { token, .. } => Some(token),
+            Self::Refused { .. } | Self::Sent(_) | Self::Delivered(_) => None,
+        }
+    }
+}
+
+impl IntoReply for Event {
+    fn into_reply(self) -> Option<Reply> {
+        match self {
+            Self::Done { .. } => Some(Reply::Done),
+            // A delete has left the empty value.
+            Self::Got { value, .. } => Some(Reply::Value(value.filter(|it| !it.is_empty()))),
+            Self::Refused { .. } | Self::Sent(_) | Self::Delivered(_) => None,
         }
     }
 }

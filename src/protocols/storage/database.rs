@@ -139,7 +139,7 @@ pub use commands::{Command, Proposal};
 pub use hints::{Cleanup, Hint};
 pub use leftovers::Leftovers;
 pub use level::{Level, UnknownLevel};
-pub use message::{Call, Event, Failure, Message, OperationId, Refusal, Reply, Timer};
+pub use message::{Call, CallContext, Event, Failure, Message, OperationId, Refusal, Reply, Timer};
 pub use operation::{Pending, Task};
 pub use placement::Placement;
 pub use read::Read;

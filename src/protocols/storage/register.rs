@@ -61,6 +61,7 @@ use serde::{Deserialize, Serialize};
 
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Quorums, State};
+use quorate_values::kv::{self, FromOperation, IntoReply, Reply};
 use quorate_values::timeouts::spread;
 
 pub use quorate_values::operation_id::OperationId as Operation;
@@ -129,6 +130,38 @@ pub enum Call {
         /// The key to read, at most [`KEY_BYTES_MAX`] bytes long.
         key: String,
     },
+}
+
+/// A register only reads and writes.
+///
+/// ```
+/// use quorate_storage::register::Call;
+/// use quorate_values::kv::{FromOperation, Operation};
+///
+/// let get = Call::from_operation(7, Operation::Get { key: "x".into() }, ());
+/// assert_eq!(get, Some(Call::Get { call_id: 7, key: "x".into() }));
+///
+/// let increment = Operation::Increment { key: "x".into(), by: 1 };
+/// assert_eq!(Call::from_operation(8, increment, ()), None);
+/// ```
+impl FromOperation for Call {
+    type Context = ();
+
+    fn from_operation(call_id: CallId, operation: kv::Operation, (): ()) -> Option<Self> {
+        match operation {
+            kv::Operation::Get { key } => Some(Self::Get { call_id, key }),
+            kv::Operation::Put { key, value } => Some(Self::Put {
+                call_id,
+                key,
+                value,
+            }),
+            kv::Operation::Delete { .. }
+            | kv::Operation::CompareAndSwap { .. }
+            | kv::Operation::Increment { .. }
+            | kv::Operation::Exchange { .. }
+            | kv::Operation::Batch(_) => None,
+        }
+    }
 }
 
 /// Messages between coordinators and replicas.
@@ -213,6 +246,16 @@ pub enum Event {
     },
     /// The call did not start and has no effect.
     Refused { call_id: CallId, refusal: Refusal },
+}
+
+impl IntoReply for Event {
+    fn into_reply(self) -> Option<Reply> {
+        match self {
+            Self::Done { .. } => Some(Reply::Done),
+            Self::Got { value, .. } => Some(Reply::Value(value)),
+            Self::Refused { .. } => None,
+        }
+    }
 }
 
 /// Reason to refuse a call.

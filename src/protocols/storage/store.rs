@@ -98,6 +98,7 @@ use serde::{Deserialize, Serialize};
 use crate::expired::Expired;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
+use quorate_values::kv::{FromOperation, IntoReply};
 use quorate_values::timeouts::spread;
 
 mod election;
@@ -426,10 +427,72 @@ impl Call {
     }
 }
 
+impl FromOperation for Call {
+    /// The request id, if the client may send the operation again.
+    type Context = Option<RequestId>;
+
+    fn from_operation(
+        call_id: CallId,
+        operation: Operation,
+        request_id: Option<RequestId>,
+    ) -> Option<Self> {
+        if let Some(request_id) = request_id {
+            return Some(Self::Command {
+                call_id,
+                request_id,
+                operation,
+            });
+        }
+        Some(match operation {
+            Operation::Get { key } => Self::Get { call_id, key },
+            Operation::Put { key, value } => Self::Put {
+                call_id,
+                key,
+                value,
+            },
+            Operation::CompareAndSwap { key, expected, new } => Self::CompareAndSwap {
+                call_id,
+                key,
+                expected,
+                new,
+            },
+            Operation::Delete { .. }
+            | Operation::Increment { .. }
+            | Operation::Exchange { .. }
+            | Operation::Batch(_) => Self::Apply { call_id, operation },
+        })
+    }
+}
+
 impl Event {
     /// The call that the event answers, if any.
     pub fn call_id(&self) -> Option<CallId> {
         Store::answered(self).map(|(call_id, _)| call_id)
+    }
+}
+
+/// A swap that fails has a reply, and a write whose outcome is unknown has none.
+///
+/// ```
+/// use quorate_storage::store::Event;
+/// use quorate_values::kv::{IntoReply, Reply};
+///
+/// assert_eq!(Event::Mismatched { call_id: 7 }.into_reply(), Some(Reply::Mismatched));
+/// assert_eq!(Event::Unknown { call_id: 8 }.into_reply(), None);
+/// ```
+impl IntoReply for Event {
+    fn into_reply(self) -> Option<Reply> {
+        match self {
+            Self::Done { .. } => Some(Reply::Done),
+            Self::Got { value, .. } => Some(Reply::Value(value)),
+            Self::Mismatched { .. } => Some(Reply::Mismatched),
+            Self::Replied { reply, .. } => Some(reply),
+            Self::Refused { .. }
+            | Self::Unknown { .. }
+            | Self::Promised { .. }
+            | Self::Elected { .. }
+            | Self::Decided { .. } => None,
+        }
     }
 }
 
@@ -457,6 +520,20 @@ pub struct Durable {
     pub vote: Option<NodeId>,
     /// The newest known record of each key.
     pub records: Map<String, Record>,
+}
+
+impl Durable {
+    /// The latest version of a key that this member knows to be decided. A client takes it as the
+    /// field `since` of a new request id.
+    pub fn decided_version(&self, key: &str) -> u64 {
+        self.records
+            .get(key)
+            .map_or(0, |record| match record.status {
+                Status::Committed => record.version,
+                // The leader that prepared this version knew the previous version to be decided.
+                Status::Prepared => record.version.saturating_sub(1),
+            })
+    }
 }
 
 /// One journal entry.

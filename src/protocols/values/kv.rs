@@ -12,8 +12,10 @@ use crate::ring::murmur3;
 use crate::transaction::{self, Action, Batch, Condition, Expiry, Outcome, Verdict};
 use quorate_machine::Map;
 
+mod calls;
 mod records;
 
+pub use calls::{FromOperation, IntoReply};
 pub use records::{Record, Records, Seen};
 
 /// The maximum number of clients whose last command a deployed store remembers. That many records

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::statements::{Assignment, Batch, Checkpoint, Client, Sequence, View};
 use quorate_machine::CallId;
-use quorate_values::kv::{Operation, Reply, RequestId};
+use quorate_values::kv::{IntoReply, Operation, Reply, RequestId};
 
 /// A call of the application. The event that answers it repeats the `call_id`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -59,6 +59,15 @@ pub enum Event {
     Replied { call_id: CallId, reply: Reply },
     /// A call was refused, and will have no effect.
     Refused { call_id: CallId, refusal: Refusal },
+}
+
+impl IntoReply for Event {
+    fn into_reply(self) -> Option<Reply> {
+        let Self::Replied { reply, .. } = self else {
+            return None;
+        };
+        Some(reply)
+    }
 }
 
 /// The reason why a call was refused.

@@ -6,6 +6,7 @@ use super::{
     Application, Entry, Index, KeyValues, MemberChange, Outcome, Position, RequestId, Term,
 };
 use quorate_machine::{CallId, NodeId, NodeSet};
+use quorate_values::kv::IntoReply;
 
 /// A call of the application. The event that answers it repeats the `call_id`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -36,6 +37,27 @@ pub enum Call<A: Application = KeyValues> {
         /// The voter that is to become leader.
         to: NodeId,
     },
+}
+
+impl<A: Application<Query = <A as Application>::Operation>> Call<A> {
+    /// The call that executes an operation of the application. With a request id, the operation
+    /// goes through the log, and its reply is recorded. Without one it must only read.
+    ///
+    /// This is Raft's form of [`FromOperation`](quorate_values::kv::FromOperation), which knows
+    /// only the operations of a key-value store.
+    pub fn new(call_id: CallId, operation: A::Operation, request_id: Option<RequestId>) -> Self {
+        match request_id {
+            Some(request_id) => Self::Command {
+                call_id,
+                request_id,
+                operation,
+            },
+            None => Self::Read {
+                call_id,
+                key: operation,
+            },
+        }
+    }
 }
 
 /// The timers of a node.
@@ -112,6 +134,15 @@ pub enum Event<A: Application = KeyValues> {
     Abandoned { call_id: CallId },
     /// The call was refused, and will have no effect.
     Refused { call_id: CallId, refusal: Refusal },
+}
+
+impl<A: Application> IntoReply<A::Reply> for Event<A> {
+    fn into_reply(self) -> Option<A::Reply> {
+        let Self::Replied { reply, .. } = self else {
+            return None;
+        };
+        Some(reply)
+    }
 }
 
 /// The reason why a call was refused.

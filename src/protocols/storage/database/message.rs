@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Accepted, Cell, Fence, Key, Level, Stamp, Token, Value, Version};
 use crate::expired::Excerpt;
 use quorate_machine::{CallId, Map, NodeId, NodeSet};
-use quorate_values::kv::{self, RequestId};
+use quorate_values::kv::{self, FromOperation, IntoReply, Operation, RequestId};
 use quorate_values::merkle::keyed::Place;
 pub use quorate_values::operation_id::OperationId;
 
@@ -46,10 +46,69 @@ pub enum Call {
         /// nodes it is sent. The field `since` is the [`moment`](super::moment) of some node's
         /// clock when the id was chosen.
         request_id: Option<RequestId>,
-        operation: kv::Operation,
+        operation: Operation,
     },
     /// Replaces the set of nodes that the failure detector suspects.
     Suspect { nodes: NodeSet },
+}
+
+/// The parts of a [`Call`] besides its operation. They depend on the way in which the cluster
+/// writes a key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(missing_docs, reason = "the fields are those of the calls")]
+pub enum CallContext {
+    /// The replicas agree on each operation, which becomes a [`Call::Transact`].
+    Agreed {
+        now: u64,
+        request_id: Option<RequestId>,
+    },
+    /// The last write wins. An operation becomes a [`Call::Read`] or a [`Call::Write`], so it
+    /// cannot depend on the previous value.
+    LastWriteWins {
+        now: u64,
+        level: Level,
+        token: Token,
+    },
+}
+
+impl FromOperation for Call {
+    type Context = CallContext;
+
+    fn from_operation(call_id: CallId, operation: Operation, context: CallContext) -> Option<Self> {
+        match context {
+            CallContext::Agreed { now, request_id } => Some(Self::Transact {
+                call_id,
+                now,
+                request_id,
+                operation,
+            }),
+            CallContext::LastWriteWins { now, level, token } => {
+                let write = match operation {
+                    Operation::Get { key } => {
+                        return Some(Self::Read {
+                            call_id,
+                            key,
+                            level,
+                            token,
+                        });
+                    }
+                    Operation::Put { key, value } => (key, Some(value)),
+                    Operation::Delete { key } => (key, None),
+                    Operation::CompareAndSwap { .. }
+                    | Operation::Increment { .. }
+                    | Operation::Exchange { .. }
+                    | Operation::Batch(_) => return None,
+                };
+                Some(Self::Write {
+                    call_id,
+                    now,
+                    writes: alloc::vec![write],
+                    level,
+                    token,
+                })
+            }
+        }
+    }
 }
 
 /// Messages between nodes. A coordinator's request carries the id of its operation, and the
@@ -278,6 +337,29 @@ pub enum Event {
     /// The coordinator gave up on the call. Unless `failure` is [`Failure::NoEffect`], a write may
     /// still take effect at any time, or never.
     Failed { call_id: CallId, failure: Failure },
+}
+
+impl Event {
+    /// The token of a read or a write, which the client merges into that of its session.
+    pub fn token(&self) -> Option<&Token> {
+        match self {
+            Self::Wrote { token, .. } | Self::Read { token, .. } => Some(token),
+            Self::Replied { .. } | Self::Refused { .. } | Self::Failed { .. } => None,
+        }
+    }
+}
+
+/// A reply has at most one value. A client of a cluster that keeps siblings must take them from the
+/// event instead.
+impl IntoReply for Event {
+    fn into_reply(self) -> Option<kv::Reply> {
+        match self {
+            Self::Wrote { .. } => Some(kv::Reply::Done),
+            Self::Read { values, .. } => Some(kv::Reply::Value(values.into_iter().next())),
+            Self::Replied { reply, .. } => Some(reply),
+            Self::Refused { .. } | Self::Failed { .. } => None,
+        }
+    }
 }
 
 /// Reason why a call was not begun.

@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::{Batch, Cell, Cursor, Digest, Key, Side, Tally};
 use quorate_machine::{CallId, NodeId};
 use quorate_values::clock::{Dot, Vector};
+use quorate_values::kv::{FromOperation, Operation};
 
 /// An operation of the local application. The event that answers repeats its `call_id`.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -29,6 +30,36 @@ pub enum Call {
     },
     /// Reads the values.
     Get { call_id: CallId, key: Key },
+}
+
+impl FromOperation for Call {
+    /// The versions that the operation overwrites, if it writes.
+    type Context = Overwrites;
+
+    fn from_operation(
+        call_id: CallId,
+        operation: Operation,
+        overwrites: Overwrites,
+    ) -> Option<Self> {
+        match operation {
+            Operation::Get { key } => Some(Self::Get { call_id, key }),
+            Operation::Put { key, value } => Some(Self::Put {
+                call_id,
+                key,
+                value,
+                overwrites,
+            }),
+            Operation::Delete { key } => Some(Self::Delete {
+                call_id,
+                key,
+                overwrites,
+            }),
+            Operation::CompareAndSwap { .. }
+            | Operation::Increment { .. }
+            | Operation::Exchange { .. }
+            | Operation::Batch(_) => None,
+        }
+    }
 }
 
 /// The versions that a write overwrites. With last-writer-wins, a write overwrites all earlier
