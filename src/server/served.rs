@@ -39,6 +39,7 @@ mod export;
 mod factory;
 mod health;
 pub(crate) mod imported;
+mod key_value;
 mod members;
 pub mod own;
 mod request_ids;

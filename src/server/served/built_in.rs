@@ -1,5 +1,10 @@
 //! The protocols that quorate serves with Redis's commands. Each has one file of glue, with its
 //! profile and its implementations of the traits. `register.rs` is the shortest.
+//!
+//! A store itself [turns an operation into its call](quorate_protocols::values::kv::FromOperation)
+//! and [an event into a reply](quorate_protocols::values::kv::IntoReply), so that simulations test
+//! the same code. The glue adds what is the server's own: sessions, the suffixes of keys, and the
+//! wording of refusals.
 
 use quorate_protocols::clients::batch::Batch;
 use quorate_protocols::clients::cache::Cache;

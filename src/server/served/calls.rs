@@ -115,8 +115,12 @@ pub trait Audit<M: Machine> {
 
 /// The answer to a command that the protocol does not support.
 pub(super) fn unsupported<M: Calls>(command: &Command, why: &str) -> Answer {
+    lacks::<M>(command.name(), why)
+}
+
+/// Like [`unsupported`], for a command of which only the [name](Command::name) is left.
+pub(super) fn lacks<M: Calls>(what: &str, why: &str) -> Answer {
     let name = M::NAME;
-    let what = command.name();
     let why = match what {
         "log" => "use log",
         "CALL" => "that is for protocols without Redis commands",

@@ -8,7 +8,7 @@
 use quorate_protocols::storage::gossip::VALUE_BYTES_MAX;
 use quorate_protocols::values::kv::{Digest, Record, Reply, RequestId};
 
-use super::{Answer, Command, IssuedId, request_ids};
+use super::{Answer, Command, IssuedId, key_value};
 
 /// The prefix of the keys that hold imported replies.
 pub(crate) const PREFIX: &str = "quorate:request:";
@@ -37,11 +37,11 @@ pub(crate) fn look_up(id: IssuedId) -> Command {
 /// protocols execute some commands as different operations.
 pub(crate) fn answer(command: &Command, entry: &[u8]) -> Answer {
     match (
-        request_ids::operation_or_batch(command.clone()),
+        key_value::operation_or_batch(command.clone()),
         serde_json::from_slice::<(Digest, Reply)>(entry),
     ) {
         (Ok(operation), Ok((digest, reply))) if digest == operation.digest() => {
-            request_ids::answer(reply).to(command)
+            key_value::answer(reply).to(command)
         }
         _ => Answer::Forgotten,
     }

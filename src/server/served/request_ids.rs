@@ -20,7 +20,7 @@ use super::calls::Calls;
 use super::commands::{Answer, Command};
 use crate::ParseError;
 use quorate_machine::{CallId, NodeId, State};
-use quorate_protocols::values::kv::{Operation, Record, Records, Reply, RequestId};
+use quorate_protocols::values::kv::{Operation, Record, Records, RequestId};
 
 /// The capability to recognise a repeated command by its request id, so that it takes effect once.
 pub trait RequestIds<M: Calls> {
@@ -179,81 +179,10 @@ pub(super) fn remembered(records: &Records<u64>, ballot: u64) -> Vec<RememberedR
         .collect()
 }
 
-/// Translates the reply of a key-value store. [`Answer::to`] then fits it to the command.
-pub(crate) fn answer(reply: Reply) -> Answer {
-    match reply {
-        Reply::Done => Answer::Done,
-        Reply::Mismatched => Answer::Swapped(false),
-        Reply::Value(value) => Answer::Value(value),
-        Reply::NotANumber => refused(
-            "the value is not an integer, or the sum does not fit 64 bits; nothing was changed",
-        ),
-        Reply::Conflict => refused(ANOTHER_COMMAND),
-        Reply::OverQuota => refused(
-            "the quota is used up, and nothing was changed: delete keys, or raise `quota_bytes`",
-        ),
-        Reply::Batch(verdicts) => Answer::Batch(verdicts),
-        // A member may have sent the command several times, so even this attempt may have run.
-        Reply::Forgotten => Answer::UnknownForGood,
-    }
-}
-
-/// Like [`answer`], for a store in which each call reaches the records only once. A command whose
-/// request id is forgotten is then certain to have had no effect in this attempt.
-pub(super) fn answer_of_one_attempt(reply: Reply) -> Answer {
-    if reply == Reply::Forgotten {
-        Answer::Forgotten
-    } else {
-        answer(reply)
-    }
-}
-
-/// The reason for refusing a command whose request id has been used for a different one.
-const ANOTHER_COMMAND: &str = "that request id names another command, and this one was not \
-    executed: get a new id for each command";
-
-fn refused(why: &str) -> Answer {
-    Answer::Refused(String::from(why))
-}
-
-/// Like [`operation`], but also converts a batch, for the protocols with a keyspace.
-pub(crate) fn operation_or_batch(command: Command) -> Result<Operation, Command> {
-    if let Command::Batch(batch) = command {
-        Ok(Operation::Batch(batch))
-    } else {
-        operation(command)
-    }
-}
-
 /// Makes a batch go through the log even if it only reads, so that its reply is recorded.
 pub(super) fn logged(mut operation: Operation) -> Operation {
     if let Operation::Batch(batch) = &mut operation {
         batch.is_logged = true;
     }
     operation
-}
-
-/// Converts a command into an operation on a key-value store.
-///
-/// # Errors
-///
-/// The command itself, if it is not such an operation.
-pub(crate) fn operation(command: Command) -> Result<Operation, Command> {
-    Ok(match command {
-        Command::Get { key } => Operation::Get { key },
-        Command::Set { key, value } => Operation::Put { key, value },
-        Command::Delete { key } => Operation::Delete { key },
-        Command::CompareAndSwap { key, expected, new } => {
-            Operation::CompareAndSwap { key, expected, new }
-        }
-        Command::Add { key, by } => Operation::Increment { key, by },
-        Command::Exchange { key, new, presence } => Operation::Exchange { key, new, presence },
-        Command::Members(_)
-        | Command::TransferLeadership(_)
-        | Command::Append { .. }
-        | Command::Page { .. }
-        | Command::Call(_)
-        | Command::Encoded(_)
-        | Command::Batch(_) => return Err(command),
-    })
 }

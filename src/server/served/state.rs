@@ -12,7 +12,7 @@ use quorate_runtime::Identity;
 
 use super::built_in::raft::{Front, PROFILE};
 use super::own::{NO_KEYS, parse, to_json};
-use super::{Answer, Command, Factory, FromSettings, imported, request_ids};
+use super::{Answer, Command, Factory, FromSettings, imported, key_value};
 use crate::settings::profile::{Data, Profile};
 
 /// The factory that serves the state machine `S` under `name`, with all operations of `raft`.
@@ -101,8 +101,8 @@ impl<S: StateMachine> Front for Whole<S> {
                 None => Answer::UnknownForGood,
             },
             Applied::Done => Answer::Done,
-            Applied::Conflict => request_ids::answer(Reply::Conflict),
-            Applied::Forgotten => request_ids::answer(Reply::Forgotten),
+            Applied::Conflict => key_value::answer(Reply::Conflict),
+            Applied::Forgotten => key_value::answer(Reply::Forgotten),
             Applied::OtherVersion(version) => Answer::Refused(format!(
                 "the state has version {version}, which lacks this command"
             )),

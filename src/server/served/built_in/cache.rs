@@ -11,16 +11,18 @@
 //! With a suffix, the answer includes the value's maximum age in milliseconds. A command such as
 //! `CONSISTENCY CURRENT` changes the default of a connection.
 
+use std::mem::take;
+
 use serde::Serialize;
 
 use crate::ParseError;
-use crate::served::calls::unsupported;
+use crate::served::key_value;
 use crate::served::{Answer, Calls, Command, FromSettings, Health, Members, Served, Stored};
 use crate::settings::Cluster;
 use crate::settings::profile::Profile;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 use quorate_protocols::clients::cache::{
-    Age, Cache, Call, Event, Fallback, KEPT_TICKS, LIFETIME_TICKS, Need, Reach, TICK_MS,
+    Age, Cache, Call, Demand, Event, Fallback, KEPT_TICKS, LIFETIME_TICKS, Need, Reach, TICK_MS,
 };
 use quorate_protocols::timeouts::Timeout;
 
@@ -49,12 +51,13 @@ impl Freshness {
         }
     }
 
-    fn need(self) -> (Need, Fallback) {
-        match self {
+    fn demand(self) -> Demand {
+        let (need, fallback) = match self {
             Self::Current => (Need::Current, Fallback::Never),
             Self::Cached => (Need::Cached, Fallback::Never),
             Self::Stale => (Need::Current, Fallback::Within(KEPT_TICKS)),
-        }
+        };
+        Demand { need, fallback }
     }
 }
 
@@ -162,55 +165,28 @@ impl Calls for Cache {
         call_id: CallId,
         client: &mut Client,
         _: &State<Self>,
-        command: Command,
+        mut command: Command,
     ) -> Result<Call, Answer> {
         client.age_tick_ms = None;
-        let call = match command {
-            Command::Get { key } => {
-                let (key, suffix) = split(key)?;
-                client.age_tick_ms = suffix.is_some().then_some(self.tick_ms);
-                let (need, fallback) = suffix.unwrap_or(client.default_need).need();
-                Call::Get {
-                    call_id,
-                    key,
-                    need,
-                    fallback,
-                }
+        let mut freshness = client.default_need;
+        if let Command::Get { key } = &mut command {
+            let (name, suffix) = split(take(key))?;
+            *key = name;
+            client.age_tick_ms = suffix.is_some().then_some(self.tick_ms);
+            freshness = suffix.unwrap_or(freshness);
+        } else if let Command::Set { key, value } = &command {
+            if key.len() > KEY_BYTES_MAX || value.len() > VALUE_BYTES_MAX {
+                return Err(too_long());
             }
-            Command::Set { key, value } => {
-                if key.len() > KEY_BYTES_MAX || value.len() > VALUE_BYTES_MAX {
-                    return Err(too_long());
-                }
-                let (name, ..) = split(key.clone())?;
-                if name != key {
-                    return Err(Answer::Refused(
-                        "writes always go to the store: leave out the @ and the word after it"
-                            .into(),
-                    ));
-                }
-                Call::Put {
-                    call_id,
-                    key,
-                    value,
-                }
-            }
-            Command::Delete { .. }
-            | Command::CompareAndSwap { .. }
-            | Command::Add { .. }
-            | Command::Exchange { .. } => {
-                return Err(unsupported::<Self>(
-                    &command,
-                    "it only puts and gets; use raft",
+            let (name, ..) = split(key.clone())?;
+            if name != *key {
+                return Err(Answer::Refused(
+                    "writes always go to the store: leave out the @ and the word after it".into(),
                 ));
             }
-            Command::Members(_)
-            | Command::TransferLeadership(_)
-            | Command::Append { .. }
-            | Command::Page { .. }
-            | Command::Call(_)
-            | Command::Encoded(_)
-            | Command::Batch(_) => return Err(unsupported::<Self>(&command, "use raft")),
-        };
+        }
+        let why = "it only puts and gets; use raft";
+        let call = key_value::call::<Self>(call_id, command, freshness.demand(), why)?;
         // Only caches accept clients' commands, so the store redirects the client to a cache.
         if self.me == self.store {
             return Err(Answer::NotLeader(self.caches.iter().next()));

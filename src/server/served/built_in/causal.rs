@@ -5,9 +5,10 @@
 
 use std::ops::Bound;
 
-use crate::served::calls::{decode_token, encode_token, unsupported};
+use crate::served::calls::{decode_token, encode_token};
 use crate::served::export::page_of_keys;
 use crate::served::health::format_vector;
+use crate::served::key_value;
 use crate::served::{
     Answer, Calls, Command, Export, FromSettings, Health, Progress, Rebuilder, Served, Sessions,
     Stored,
@@ -21,6 +22,7 @@ use quorate_protocols::storage::causal::{
 use quorate_protocols::storage::replace::Rebuild as _;
 use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::clock::Vector;
+use quorate_protocols::values::kv::IntoReply as _;
 
 pub(super) const PROFILE: Profile = Profile {
     replication: Replication::Local,
@@ -76,63 +78,31 @@ impl Calls for Causal {
         _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        let token = token.clone();
-        match command {
-            Command::Get { key } => Ok(Call::Get {
-                call_id,
-                token,
-                key,
-            }),
-            Command::Set { key, value } => Ok(Call::Put {
-                call_id,
-                token,
-                key,
-                value,
-            }),
-            Command::Delete { key } => Ok(Call::Put {
-                call_id,
-                token,
-                key,
-                value: String::new(),
-            }),
-            Command::CompareAndSwap { .. } | Command::Add { .. } | Command::Exchange { .. } => Err(
-                unsupported::<Self>(&command, "each member answers on its own; use raft"),
-            ),
-            Command::Members(_)
-            | Command::TransferLeadership(_)
-            | Command::Append { .. }
-            | Command::Page { .. }
-            | Command::Call(_)
-            | Command::Encoded(_)
-            | Command::Batch(_) => Err(unsupported::<Self>(&command, "use raft")),
-        }
+        let why = "each member answers on its own; use raft";
+        key_value::call::<Self>(call_id, command, token.clone(), why)
     }
 
     fn answer(event: Event, session: &mut Vector, _: &State<Self>) -> Answer {
-        match event {
-            Event::Done { token, .. } => {
-                session.merge(&token);
-                Answer::Done
+        if let Some(token) = event.token() {
+            session.merge(token);
+        }
+        let Event::Refused { refusal, .. } = event else {
+            let reply = event.into_reply();
+            return reply.map_or(Answer::Unknown, key_value::answer);
+        };
+        match refusal {
+            Refusal::TooLong => Answer::Refused(std::format!(
+                "a key has at most {KEY_BYTES_MAX} bytes and a value {VALUE_BYTES_MAX}"
+            )),
+            Refusal::UnknownMember => {
+                Answer::Refused("that session belongs to a cluster with other members".into())
             }
-            Event::Got { value, token, .. } => {
-                session.merge(&token);
-                Answer::Value(value.filter(|value| !value.is_empty()))
-            }
-            Event::Refused { refusal, .. } => match refusal {
-                Refusal::TooLong => Answer::Refused(std::format!(
-                    "a key has at most {KEY_BYTES_MAX} bytes and a value {VALUE_BYTES_MAX}"
-                )),
-                Refusal::UnknownMember => {
-                    Answer::Refused("that session belongs to a cluster with other members".into())
-                }
-                Refusal::Busy => Answer::Busy,
-                // Another member may have the updates that the client has seen.
-                Refusal::Behind => Answer::Unanswered,
-                Refusal::Exhausted => Answer::Refused(
-                    "this member has used up its update numbers: use another member".into(),
-                ),
-            },
-            Event::Sent(_) | Event::Delivered(_) => Answer::Unknown,
+            Refusal::Busy => Answer::Busy,
+            // Another member may have the updates that the client has seen.
+            Refusal::Behind => Answer::Unanswered,
+            Refusal::Exhausted => Answer::Refused(
+                "this member has used up its update numbers: use another member".into(),
+            ),
         }
     }
 }

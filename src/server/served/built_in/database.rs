@@ -25,7 +25,8 @@ use crate::clock::now;
 use crate::served::calls::{decode_token, encode_token, unsupported};
 use crate::served::export::page_of_keys;
 use crate::served::health::has_majority;
-use crate::served::request_ids::{self, remembered};
+use crate::served::key_value;
+use crate::served::request_ids::remembered;
 use crate::served::{
     Answer, Audit, Calls, Command, Export, FromSettings, Health, IssuedId, Members, Rebuilder,
     RememberedRequest, RequestIds, Served, Sessions, Stored,
@@ -36,8 +37,8 @@ use crate::settings::profile::{MemberChanges, Profile, Replication, Writes};
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::MemberChange;
 use quorate_protocols::storage::database::{
-    self, Conflicts, Failure, KEY_BYTES_MAX, Level, Stamp, Token, Tombstones, UnknownLevel,
-    VALUE_BYTES_MAX, moment, physical,
+    self, CallContext, Conflicts, Failure, KEY_BYTES_MAX, Level, Stamp, Token, Tombstones,
+    UnknownLevel, VALUE_BYTES_MAX, moment, physical,
 };
 use quorate_protocols::storage::expired::EXPIRED_MIN;
 use quorate_protocols::storage::rebalance::{
@@ -46,7 +47,9 @@ use quorate_protocols::storage::rebalance::{
 use quorate_protocols::storage::replace::Rebuild as _;
 use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::clock::HybridTime;
-use quorate_protocols::values::kv::{self, Operation, RequestId};
+use quorate_protocols::values::kv::{
+    self, FromOperation as _, IntoReply as _, Operation, RequestId,
+};
 use quorate_protocols::values::ring::Ring;
 
 /// The reason why a cluster in which the last write wins refuses a command.
@@ -87,42 +90,33 @@ fn take_level(key: &mut String) -> Result<Option<Level>, Answer> {
 /// Converts a command into an operation whose key has no level, and returns that level beside it.
 fn operation(mut command: Command) -> Result<(Operation, Option<Level>), Answer> {
     let level = command.key_mut().map(take_level).transpose()?.flatten();
-    match request_ids::operation(command) {
+    match key_value::operation(command) {
         Ok(operation) => Ok((operation, level)),
         Err(other) => Err(unsupported::<Rebalance>(&other, "use raft")),
+    }
+}
+
+/// Builds the call for an operation. Only a cluster in which the last write wins refuses any.
+fn database_call(
+    call_id: CallId,
+    operation: Operation,
+    context: CallContext,
+) -> Result<Call, Answer> {
+    match database::Call::from_operation(call_id, operation, context) {
+        Some(call) => Ok(Call::Database(call)),
+        None => Err(Answer::Refused(NEEDS_AGREEMENT.into())),
     }
 }
 
 /// Builds the call of a cluster in which the last write wins.
 fn plain_call(call_id: CallId, client: &Client, command: Command) -> Result<Call, Answer> {
     let (operation, level) = operation(command)?;
-    let level = level.unwrap_or(client.level);
-    let token = client.token.clone();
-    let write = match operation {
-        Operation::Get { key } => {
-            return Ok(Call::Database(database::Call::Read {
-                call_id,
-                key,
-                level,
-                token,
-            }));
-        }
-        Operation::Put { key, value } => (key, Some(value)),
-        Operation::Delete { key } => (key, None),
-        Operation::CompareAndSwap { .. }
-        | Operation::Increment { .. }
-        | Operation::Exchange { .. }
-        | Operation::Batch(_) => {
-            return Err(Answer::Refused(NEEDS_AGREEMENT.into()));
-        }
-    };
-    Ok(Call::Database(database::Call::Write {
-        call_id,
+    let context = CallContext::LastWriteWins {
         now: now(),
-        writes: std::vec![write],
-        level,
-        token,
-    }))
+        level: level.unwrap_or(client.level),
+        token: client.token.clone(),
+    };
+    database_call(call_id, operation, context)
 }
 
 /// Builds the call of a cluster with agreed writes. `now` is the time for its ballot.
@@ -135,12 +129,7 @@ fn agreed_call(
     let (operation, None | Some(Level::Quorum)) = operation(command)? else {
         return Err(Answer::Refused(ONE_LEVEL.into()));
     };
-    Ok(Call::Database(database::Call::Transact {
-        call_id,
-        now,
-        request_id,
-        operation,
-    }))
+    database_call(call_id, operation, CallContext::Agreed { now, request_id })
 }
 
 /// The settings on which all members must agree. Journals and datagrams carry a digest of the
@@ -449,21 +438,10 @@ impl Audit<Self> for Rebalance {
     }
 
     fn version(&self, event: &Event, key: &str) -> Option<Stamp> {
-        match event {
-            Event::Database(
-                database::Event::Wrote { token, .. } | database::Event::Read { token, .. },
-            ) => token.of(key).stamp,
-            Event::Database(
-                database::Event::Replied { .. }
-                | database::Event::Refused { .. }
-                | database::Event::Failed { .. },
-            )
-            | Event::Proposed { .. }
-            | Event::Decided { .. }
-            | Event::Refused { .. }
-            | Event::Learned { .. }
-            | Event::Streamed { .. } => None,
-        }
+        let Event::Database(event) = event else {
+            return None;
+        };
+        event.token()?.of(key).stamp
     }
 }
 
@@ -533,16 +511,16 @@ fn refused_change(refusal: Refusal) -> Answer {
 
 /// Translates an event of the database, and updates the client's token.
 fn answer(event: database::Event, client: &mut Client) -> Answer {
+    if let Some(token) = event.token() {
+        client.token.merge(token);
+    }
     match event {
-        database::Event::Wrote { token, .. } => {
-            client.token.merge(&token);
-            Answer::Done
+        database::Event::Wrote { .. }
+        | database::Event::Read { .. }
+        | database::Event::Replied { .. } => {
+            let reply = event.into_reply();
+            reply.map_or(Answer::Unknown, key_value::answer_of_one_attempt)
         }
-        database::Event::Read { values, token, .. } => {
-            client.token.merge(&token);
-            Answer::Value(values.into_iter().next())
-        }
-        database::Event::Replied { reply, .. } => request_ids::answer_of_one_attempt(reply),
         database::Event::Refused { refusal, .. } => match refusal {
             database::Refusal::Busy => Answer::Busy,
             database::Refusal::Unavailable => Answer::Refused(

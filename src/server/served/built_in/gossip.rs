@@ -6,9 +6,9 @@
 
 use std::ops::Bound;
 
-use crate::served::calls::unsupported;
 use crate::served::export::page_of_keys;
 use crate::served::health::format_vector;
+use crate::served::key_value;
 use crate::served::{
     Answer, Calls, Command, Export, FromSettings, Health, Progress, Rebuilder, Served, Stored,
 };
@@ -86,31 +86,8 @@ impl Calls for Gossip {
         _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        let overwrites = Overwrites::Local;
-        match command {
-            Command::Get { key } => Ok(Call::Get { call_id, key }),
-            Command::Set { key, value } => Ok(Call::Put {
-                call_id,
-                key,
-                value,
-                overwrites,
-            }),
-            Command::Delete { key } => Ok(Call::Delete {
-                call_id,
-                key,
-                overwrites,
-            }),
-            Command::CompareAndSwap { .. } | Command::Add { .. } | Command::Exchange { .. } => Err(
-                unsupported::<Self>(&command, "each member answers on its own; use raft"),
-            ),
-            Command::Members(_)
-            | Command::TransferLeadership(_)
-            | Command::Append { .. }
-            | Command::Page { .. }
-            | Command::Call(_)
-            | Command::Encoded(_)
-            | Command::Batch(_) => Err(unsupported::<Self>(&command, "use raft")),
-        }
+        let why = "each member answers on its own; use raft";
+        key_value::call::<Self>(call_id, command, Overwrites::Local, why)
     }
 
     fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {

@@ -15,6 +15,7 @@ use serde::Serialize;
 
 use crate::served::calls::unsupported;
 use crate::served::health::stored_watches;
+use crate::served::key_value;
 use crate::served::request_ids::{self, Serials};
 use crate::served::{
     Answer, Audit, Calls, Command, FromSettings, FullCopy, Health, IssuedId, Leadership, Members,
@@ -30,7 +31,7 @@ use quorate_protocols::consensus::pbft::{
 };
 use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::keyspace::Keyspace;
-use quorate_protocols::values::kv::{Operation, Records, Reply, Seen};
+use quorate_protocols::values::kv::{IntoReply as _, Operation, Records, Reply, Seen};
 use quorate_protocols::values::wall_clock::{Proposal, Witnesses};
 
 mod keys;
@@ -233,29 +234,22 @@ impl<K: MemberKeys> Calls for Pbft<K> {
     }
 
     fn answer(event: Event, _: &mut Serials, _: &State<Self>) -> Answer {
-        let reply = match event {
-            Event::Replied { reply, .. } => reply,
-            Event::Refused { refusal, .. } => {
-                return match refusal {
-                    Refusal::Busy => Answer::Busy,
-                    Refusal::TooLarge => Answer::Refused(std::format!(
-                        "key and values have at most {OPERATION_BYTES_MAX} bytes together"
-                    )),
-                };
-            }
-            Event::Prepared { .. }
-            | Event::Executed { .. }
-            | Event::Stabilised { .. }
-            | Event::Transferred { .. }
-            | Event::Entered { .. } => return Answer::Unknown,
+        let Event::Refused { refusal, .. } = event else {
+            let reply = event.into_reply();
+            return reply.map_or(Answer::Unknown, key_value::answer);
         };
-        request_ids::answer(reply)
+        match refusal {
+            Refusal::Busy => Answer::Busy,
+            Refusal::TooLarge => Answer::Refused(std::format!(
+                "key and values have at most {OPERATION_BYTES_MAX} bytes together"
+            )),
+        }
     }
 }
 
 /// Converts a command into an operation on the keyspace, or refuses it.
 fn operation<K: MemberKeys>(command: Command) -> Result<Operation, Answer> {
-    request_ids::operation_or_batch(command).map_err(|other| {
+    key_value::operation_or_batch(command).map_err(|other| {
         let why = "its members never change, and its view determines the primary";
         unsupported::<Pbft<K>>(&other, why)
     })
@@ -405,8 +399,8 @@ impl<K: MemberKeys> RequestIds<Self> for Pbft<K> {
         let sessions = &state.durable.service.sessions;
         let seen = sessions.look(&(id.issuer, id.client), request_id, &operation, u64::MAX);
         Err(match seen {
-            Seen::Done(reply) => request_ids::answer(reply.clone()),
-            Seen::Conflict => request_ids::answer(Reply::Conflict),
+            Seen::Done(reply) => key_value::answer(reply.clone()),
+            Seen::Conflict => key_value::answer(Reply::Conflict),
             Seen::Forgotten => Answer::Forgotten,
             Seen::Fresh => Answer::NotLeader(Some(id.issuer)),
         })

@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use crate::served::calls::unsupported;
 use crate::served::health::{has_majority, stored_watches};
+use crate::served::key_value;
 use crate::served::request_ids::{self, Serials, remembered};
 use crate::served::{
     Answer, Applied, Audit, Calls, Command, FromSettings, FullCopy, Health, IssuedId, Leadership,
@@ -22,7 +23,7 @@ use quorate_protocols::consensus::raft::{
 use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::wall_clock::Witnesses;
 use quorate_protocols::values::{
-    keyspace::Keyspace, kv::Operation, kv::Reply, transaction::BYTES_MAX,
+    keyspace::Keyspace, kv::IntoReply as _, kv::Operation, kv::Reply, transaction::BYTES_MAX,
 };
 use quorate_runtime::net::Membership;
 
@@ -93,14 +94,14 @@ pub trait Front: Application<Query = <Self as Application>::Operation> {
 
 impl Front for Keyspace {
     fn operation(&self, command: Command) -> Result<(Operation, bool), Answer> {
-        let operation = request_ids::operation_or_batch(command);
+        let operation = key_value::operation_or_batch(command);
         let operation = operation.map_err(|other| unsupported::<Server>(&other, ""))?;
         let is_read = operation.is_read();
         Ok((operation, is_read))
     }
 
     fn answer(reply: Reply) -> Answer {
-        request_ids::answer(reply)
+        key_value::answer(reply)
     }
 
     fn fit(answer: Answer, command: &Command) -> Answer {
@@ -217,38 +218,24 @@ impl<A: Front> Calls for Server<A> {
             return Ok(Call::Transfer { call_id, to });
         }
         let (operation, is_read) = operation(state, command)?;
-        if is_read {
-            let key = operation;
-            return Ok(Call::Read { call_id, key });
-        }
-        let request_id = serials.next(state.volatile.raft.commit.0);
-        Ok(Call::Command {
-            call_id,
-            request_id,
-            operation,
-        })
+        let request_id = (!is_read).then(|| serials.next(state.volatile.raft.commit.0));
+        Ok(Call::new(call_id, operation, request_id))
     }
 
     fn answer(event: Event<A>, _: &mut Serials, state: &State<Self>) -> Answer {
-        match event {
-            Event::Replied { reply, .. } => A::answer(reply),
-            Event::Refused { refusal, .. } => answer_refusal(refusal, state),
-            Event::Transferred { outcome, .. } => match outcome {
-                Outcome::Yielded => Answer::Done,
-                Outcome::TimedOut => Answer::Refused(
-                    "the other member did not take over in time; this node still leads. See that \
-                     the other member runs and has the log, or choose another one"
-                        .into(),
-                ),
-            },
-            Event::Abandoned { .. }
-            | Event::Elected { .. }
-            | Event::Proposed { .. }
-            | Event::Decided { .. }
-            | Event::Installed { .. }
-            | Event::Leased { .. }
-            | Event::LeaseEnded { .. }
-            | Event::Committed { .. } => Answer::Unknown,
+        if let Event::Refused { refusal, .. } = event {
+            return answer_refusal(refusal, state);
+        }
+        let Event::Transferred { outcome, .. } = event else {
+            return event.into_reply().map_or(Answer::Unknown, A::answer);
+        };
+        match outcome {
+            Outcome::Yielded => Answer::Done,
+            Outcome::TimedOut => Answer::Refused(
+                "the other member did not take over in time; this node still leads. See that the \
+                 other member runs and has the log, or choose another one"
+                    .into(),
+            ),
         }
     }
 
@@ -386,11 +373,8 @@ impl<A: Front> RequestIds<Self> for Server<A> {
         state: &State<Self>,
         command: Command,
     ) -> Result<Call<A>, Answer> {
-        Ok(Call::Command {
-            call_id,
-            request_id: id.request_id(),
-            operation: A::logged(operation(state, command)?.0),
-        })
+        let operation = A::logged(operation(state, command)?.0);
+        Ok(Call::new(call_id, operation, Some(id.request_id())))
     }
 
     fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {

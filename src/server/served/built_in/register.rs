@@ -2,8 +2,8 @@
 
 use std::ops::Bound;
 
-use crate::served::calls::unsupported;
 use crate::served::export::page_of_keys;
+use crate::served::key_value;
 use crate::served::{
     Answer, Calls, Command, Export, FromSettings, Health, Rebuilder, Served, Stored,
 };
@@ -15,6 +15,7 @@ use quorate_protocols::storage::register::{
 };
 use quorate_protocols::storage::replace::Rebuild as _;
 use quorate_protocols::timeouts::Timeout;
+use quorate_protocols::values::kv::IntoReply as _;
 
 pub(super) const PROFILE: Profile = Profile::new("register", 1..=64);
 
@@ -62,41 +63,21 @@ impl Calls for Register {
         _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        match command {
-            Command::Get { key } => Ok(Call::Get { call_id, key }),
-            Command::Set { key, value } => Ok(Call::Put {
-                call_id,
-                key,
-                value,
-            }),
-            Command::CompareAndSwap { .. }
-            | Command::Delete { .. }
-            | Command::Add { .. }
-            | Command::Exchange { .. } => {
-                let why = "a read/write register cannot support it (Herlihy 1991: its consensus \
-                    number is 1); use raft";
-                Err(unsupported::<Self>(&command, why))
-            }
-            Command::Members(_)
-            | Command::TransferLeadership(_)
-            | Command::Append { .. }
-            | Command::Page { .. }
-            | Command::Call(_)
-            | Command::Encoded(_)
-            | Command::Batch(_) => Err(unsupported::<Self>(&command, "use raft")),
-        }
+        let why = "a read/write register cannot support it (Herlihy 1991: its consensus number is \
+            1); use raft";
+        key_value::call::<Self>(call_id, command, (), why)
     }
 
     fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {
-        match event {
-            Event::Done { .. } => Answer::Done,
-            Event::Got { value, .. } => Answer::Value(value),
-            Event::Refused { refusal, .. } => match refusal {
-                Refusal::Busy => Answer::Busy,
-                Refusal::TooLong => Answer::Refused(std::format!(
-                    "a key has at most {KEY_BYTES_MAX} bytes and a value {VALUE_BYTES_MAX}"
-                )),
-            },
+        let Event::Refused { refusal, .. } = event else {
+            let reply = event.into_reply();
+            return reply.map_or(Answer::Unknown, key_value::answer);
+        };
+        match refusal {
+            Refusal::Busy => Answer::Busy,
+            Refusal::TooLong => Answer::Refused(std::format!(
+                "a key has at most {KEY_BYTES_MAX} bytes and a value {VALUE_BYTES_MAX}"
+            )),
         }
     }
 }

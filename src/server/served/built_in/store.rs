@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use crate::served::calls::unsupported;
 use crate::served::export::page_of_keys;
 use crate::served::health::has_majority;
-use crate::served::request_ids::{self, remembered};
+use crate::served::key_value;
+use crate::served::request_ids::remembered;
 use crate::served::{
     Answer, Calls, Command, Export, FromSettings, Health, IssuedId, Leadership, Rebuilder,
     RememberedRequest, RequestIds, Served, Stored,
@@ -17,9 +17,9 @@ use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::storage::expired::EXPIRED_MIN;
 use quorate_protocols::storage::replace::Rebuild as _;
 use quorate_protocols::storage::store::server::{SLOTS, Server};
-use quorate_protocols::storage::store::{Call, Event, Message, Refusal, Role, Status};
+use quorate_protocols::storage::store::{Call, Event, Message, Refusal, Role};
 use quorate_protocols::timeouts::Timeout;
-use quorate_protocols::values::kv::Operation;
+use quorate_protocols::values::kv::IntoReply as _;
 
 pub(super) const PROFILE: Profile = Profile {
     deduplication: Deduplication::AtAnyMember,
@@ -81,41 +81,18 @@ impl Calls for Server {
         _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        Ok(match operation(command)? {
-            Operation::Get { key } => Call::Get { call_id, key },
-            Operation::Put { key, value } => Call::Put {
-                call_id,
-                key,
-                value,
-            },
-            Operation::CompareAndSwap { key, expected, new } => Call::CompareAndSwap {
-                call_id,
-                key,
-                expected,
-                new,
-            },
-            operation @ (Operation::Delete { .. }
-            | Operation::Increment { .. }
-            | Operation::Exchange { .. }
-            | Operation::Batch(_)) => Call::Apply { call_id, operation },
-        })
+        key_value::call::<Self>(call_id, command, None, "use raft")
     }
 
     fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {
-        match event {
-            Event::Done { .. } => Answer::Done,
-            Event::Got { value, .. } => Answer::Value(value),
-            Event::Mismatched { .. } => Answer::Swapped(false),
-            Event::Replied { reply, .. } => request_ids::answer_of_one_attempt(reply),
-            Event::Refused { refusal, .. } => match refusal {
-                Refusal::NotLeader { leader } => Answer::NotLeader(leader),
-                Refusal::Busy => Answer::Busy,
-                Refusal::TooLong => Answer::Refused("key or value is too long".into()),
-            },
-            Event::Unknown { .. }
-            | Event::Promised { .. }
-            | Event::Elected { .. }
-            | Event::Decided { .. } => Answer::Unknown,
+        let Event::Refused { refusal, .. } = event else {
+            let reply = event.into_reply();
+            return reply.map_or(Answer::Unknown, key_value::answer_of_one_attempt);
+        };
+        match refusal {
+            Refusal::NotLeader { leader } => Answer::NotLeader(leader),
+            Refusal::Busy => Answer::Busy,
+            Refusal::TooLong => Answer::Refused("key or value is too long".into()),
         }
     }
 }
@@ -184,14 +161,8 @@ impl Health for Server {
 }
 
 impl RequestIds<Self> for Server {
-    /// The latest decided version of the key that this member knows.
     fn position(&self, state: &State<Self>, key: &str) -> u64 {
-        let record = state.durable.records.get(key);
-        record.map_or(0, |record| match record.status {
-            Status::Committed => record.version,
-            // The leader that prepared this version knew the previous version to be decided.
-            Status::Prepared => record.version.saturating_sub(1),
-        })
+        state.durable.decided_version(key)
     }
 
     fn call_once(
@@ -201,11 +172,7 @@ impl RequestIds<Self> for Server {
         _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        Ok(Call::Command {
-            call_id,
-            request_id: id.request_id(),
-            operation: operation(command)?,
-        })
+        key_value::call::<Self>(call_id, command, Some(id.request_id()), "use raft")
     }
 
     fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {
@@ -220,10 +187,6 @@ impl Export<Self> for Server {
     fn keys(&self, state: &State<Self>, start: Bound<String>) -> Vec<String> {
         page_of_keys(&state.durable.records, start)
     }
-}
-
-fn operation(command: Command) -> Result<Operation, Answer> {
-    request_ids::operation(command).map_err(|other| unsupported::<Server>(&other, "use raft"))
 }
 
 /// The leader that this node knows, which may be the node itself.
