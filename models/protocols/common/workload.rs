@@ -9,8 +9,9 @@
 //! The simulator of whole members sends the same [verbs](Verb) through the Redis port, and checks
 //! the replies by the same oracles.
 
+use quorate_machine::CallId;
 use quorate_simulation::{Attempt, Dice, Subject};
-use quorate_values::kv::{Operation, Presence, Reply, RequestId};
+use quorate_values::kv::{FromOperation, IntoReply, Operation, Presence, Reply, RequestId};
 
 pub mod linearizable;
 pub mod log;
@@ -208,12 +209,22 @@ pub fn request_id<S: Subject>(attempt: &Attempt<'_, S>) -> RequestId {
     }
 }
 
-/// A store's reply, unless it leaves the outcome unknown.
+/// The call that a store makes of an operation, here as when it is served.
+///
+/// # Panics
+///
+/// If the store cannot execute the operation, since then the workload does not suit it.
+pub fn call<C: FromOperation>(call_id: CallId, operation: Operation, context: C::Context) -> C {
+    C::from_operation(call_id, operation, context).expect("the store has this operation")
+}
+
+/// The reply in a store's event, unless it leaves the outcome unknown.
 ///
 /// # Panics
 ///
 /// If the store takes a request id for that of another command, since no client reuses one.
-pub fn known(reply: Reply) -> Option<Reply> {
+pub fn reply(event: impl IntoReply) -> Option<Reply> {
+    let reply = event.into_reply()?;
     assert_ne!(reply, Reply::Conflict, "a request id names one command");
     (reply != Reply::Forgotten).then_some(reply)
 }

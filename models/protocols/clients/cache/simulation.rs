@@ -2,7 +2,7 @@
 //! ages are measured in real time.
 
 use quorate_clients::cache::{
-    Age, Cache, Call, Durable, Event, Fallback, Need, Reach, RequestId, Timer,
+    Age, Cache, Call, Demand, Durable, Event, Fallback, Need, Reach, RequestId, Timer,
 };
 use quorate_simulation::{
     Attempt, Bug, Collection, Dice, Observer, Promises, Simulation, Subject, Tolerance, ms,
@@ -10,8 +10,8 @@ use quorate_simulation::{
 
 use super::Bug as Seeded;
 use crate::prelude::*;
-use crate::workload::WeakStore;
 use crate::workload::ordered::{Access, Freshness, Level, Observed, Order, Rule};
+use crate::workload::{self, WeakStore};
 
 /// The cache, as a subject of simulations. The first node is the store.
 #[derive(Clone, Copy, Debug)]
@@ -74,28 +74,14 @@ impl Subject for SimulatedCache {
 
     /// The four levels stand for the four kinds of get, from the one that is served most readily.
     fn call(&self, attempt: Attempt<'_, Self>) -> Call {
-        let call_id = attempt.call_id;
-        let operation = attempt.operation.operation;
-        let key = operation.key().clone();
-        let (need, fallback) = match attempt.operation.level {
+        let Access { operation, level } = attempt.operation;
+        let (need, fallback) = match level {
             Level::One => (Need::Cached, Fallback::Within(2)),
             Level::Two => (Need::Cached, Fallback::Never),
             Level::Quorum => (Need::Current, Fallback::Within(2)),
             Level::All => (Need::Current, Fallback::Never),
         };
-        match operation.values().next().cloned() {
-            Some(value) => Call::Put {
-                call_id,
-                key,
-                value,
-            },
-            None => Call::Get {
-                call_id,
-                key,
-                need,
-                fallback,
-            },
-        }
+        workload::call(attempt.call_id, operation, Demand { need, fallback })
     }
 
     fn reply(&self, event: Event) -> Option<Observed> {

@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use quorate_simulation::{Anomaly, Dice, Record, Workload};
-use quorate_values::kv::Operation;
+use quorate_values::kv::{IntoReply, Operation, Reply};
 use serde::{Deserialize, Serialize};
 
 use super::{Mix, Verb, delete_of_new_key, gets, probe};
@@ -91,6 +91,15 @@ impl Observed {
             freshness: Freshness::Usual,
             rank: None,
         }
+    }
+
+    /// The reply in the event of a store that returns at most one value, without a rank.
+    pub fn in_event(event: impl IntoReply) -> Option<Self> {
+        Some(if let Reply::Value(value) = event.into_reply()? {
+            Self::of(value)
+        } else {
+            Self::of([])
+        })
     }
 }
 

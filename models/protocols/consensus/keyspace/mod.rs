@@ -311,18 +311,8 @@ const PREFIX: [PrefixStep<Message, Timer>; 10] = [
 
 /// Converts a call of PBFT into the equivalent call of Raft.
 fn raft_call(call: pbft::Call) -> Call {
-    if call.operation.is_read() {
-        Call::Read {
-            call_id: call.call_id,
-            key: call.operation,
-        }
-    } else {
-        Call::Command {
-            call_id: call.call_id,
-            request_id: call.request_id,
-            operation: call.operation,
-        }
-    }
+    let request_id = (!call.operation.is_read()).then_some(call.request_id);
+    Call::new(call.call_id, call.operation, request_id)
 }
 
 /// A world of Raft members that begins after the election of n0. If `gives_up` is set, a member may

@@ -122,10 +122,7 @@ impl Subject for SimulatedPbft {
     }
 
     fn reply(&self, event: Event) -> Option<Reply> {
-        let Event::Replied { reply, .. } = event else {
-            return None;
-        };
-        workload::known(reply)
+        workload::reply(event)
     }
 
     /// The node that is only a client knows no position for its request ids. They expire once

@@ -118,26 +118,13 @@ impl Subject for SimulatedRaft {
     }
 
     fn call(&self, attempt: Attempt<'_, Self>) -> Call {
-        let request_id = workload::request_id(&attempt);
-        let Attempt {
-            call_id, operation, ..
-        } = attempt;
-        if operation.is_read() {
-            let key = operation;
-            return Call::Read { call_id, key };
-        }
-        Call::Command {
-            call_id,
-            request_id,
-            operation,
-        }
+        let is_read = attempt.operation.is_read();
+        let request_id = (!is_read).then(|| workload::request_id(&attempt));
+        Call::new(attempt.call_id, attempt.operation, request_id)
     }
 
     fn reply(&self, event: Event) -> Option<Reply> {
-        let Event::Replied { reply, .. } = event else {
-            return None;
-        };
-        workload::known(reply)
+        workload::reply(event)
     }
 
     fn operate(&self, dice: &mut Dice, member: &Member<Server>, call_id: CallId) -> Option<Call> {

@@ -8,8 +8,8 @@ use quorate_values::clock::Vector;
 
 use super::Bug as Seeded;
 use crate::prelude::*;
-use crate::workload::WeakStore;
 use crate::workload::ordered::{Observed, Order, Rule};
+use crate::workload::{self, WeakStore};
 
 /// The causal store, as a subject of simulations.
 #[derive(Clone, Copy, Debug)]
@@ -64,37 +64,15 @@ impl Subject for SimulatedCausal {
     }
 
     fn call(&self, attempt: Attempt<'_, Self>) -> Call {
-        let call_id = attempt.call_id;
         let mut token = Vector::new();
-        for (_, event) in attempt.session {
-            if let Event::Done { token: seen, .. } | Event::Got { token: seen, .. } = event {
-                token.merge(seen);
-            }
+        for seen in attempt.session.iter().filter_map(|(_, it)| it.token()) {
+            token.merge(seen);
         }
-        let operation = attempt.operation.operation;
-        let key = operation.key().clone();
-        match operation.values().next().cloned() {
-            Some(value) => Call::Put {
-                call_id,
-                token,
-                key,
-                value,
-            },
-            None => Call::Get {
-                call_id,
-                token,
-                key,
-            },
-        }
+        workload::call(attempt.call_id, attempt.operation.operation, token)
     }
 
     fn reply(&self, event: Event) -> Option<Observed> {
-        let value = if let Event::Got { value, .. } = event {
-            value
-        } else {
-            None
-        };
-        Some(Observed::of(value))
+        Observed::in_event(event)
     }
 
     fn tolerance(&self, cluster: &Simulation<Causal>) -> Tolerance {

@@ -11,8 +11,8 @@ use quorate_values::group::Group;
 
 use super::Bug as Seeded;
 use crate::prelude::*;
-use crate::workload::WeakStore;
 use crate::workload::ordered::{Observed, Order, Rule};
+use crate::workload::{self, WeakStore};
 
 /// Gossip, as a subject of simulations.
 #[derive(Clone, Copy, Debug)]
@@ -95,32 +95,17 @@ impl Subject for SimulatedGossip {
     }
 
     fn call(&self, attempt: Attempt<'_, Self>) -> Call {
-        let call_id = attempt.call_id;
         let operation = attempt.operation.operation;
-        let key = operation.key().clone();
         let on_key = attempt
             .session
             .iter()
-            .filter(|(it, _)| *it.operation.key() == key);
+            .filter(|(it, _)| it.operation.key() == operation.key());
         let read = on_key.rev().find_map(|(_, event)| match event {
             Event::Got { context, .. } => Some(Overwrites::Read(context.clone())),
             Event::Done { .. } | Event::Refused { .. } => None,
         });
         let overwrites = read.unwrap_or(Overwrites::Local);
-        match operation.values().next().cloned() {
-            Some(value) => Call::Put {
-                call_id,
-                key,
-                value,
-                overwrites,
-            },
-            None if operation.is_read() => Call::Get { call_id, key },
-            None => Call::Delete {
-                call_id,
-                key,
-                overwrites,
-            },
-        }
+        workload::call(attempt.call_id, operation, overwrites)
     }
 
     fn reply(&self, event: Event) -> Option<Observed> {

@@ -9,7 +9,8 @@ use quorate_simulation::{
     Tolerance, ms,
 };
 use quorate_storage::database::{
-    self, Accepted, Hints, Limits, Phase, Stamp, Task, Token, Tombstones, Turns, moment,
+    self, Accepted, CallContext, Hints, Limits, Phase, Stamp, Task, Token, Tombstones, Turns,
+    moment,
 };
 use quorate_storage::rebalance::{Call, Event, Message, Proposal, Rebalance, Stage, View};
 use quorate_values::kv::{Operation, Reply};
@@ -70,21 +71,19 @@ impl Subject for SimulatedDatabase {
     }
 
     fn call(&self, attempt: Attempt<'_, Self>) -> Call {
-        Call::Database(database::Call::Transact {
-            call_id: attempt.call_id,
-            now: attempt.now,
-            request_id: attempt
-                .may_be_retried
-                .then(|| workload::request_id(&attempt)),
-            operation: attempt.operation,
-        })
+        let request_id = attempt
+            .may_be_retried
+            .then(|| workload::request_id(&attempt));
+        let Attempt { call_id, now, .. } = attempt;
+        let context = CallContext::Agreed { now, request_id };
+        Call::Database(workload::call(call_id, attempt.operation, context))
     }
 
     fn reply(&self, event: Event) -> Option<Reply> {
-        let Event::Database(database::Event::Replied { reply, .. }) = event else {
+        let Event::Database(event) = event else {
             return None;
         };
-        workload::known(reply)
+        workload::reply(event)
     }
 
     fn operate(&self, dice: &mut Dice, member: &Member<Rebalance>, id: CallId) -> Option<Call> {
@@ -174,44 +173,30 @@ impl Subject for SimulatedLastWriteWins {
             token.merge(earlier);
         }
         let Access { operation, level } = attempt.operation;
-        let key = operation.key().clone();
         let level = match level {
             Level::One => database::Level::One,
             Level::Two => database::Level::Two,
             Level::Quorum => database::Level::Quorum,
             Level::All => database::Level::All,
         };
-        Call::Database(if operation.is_read() {
-            database::Call::Read {
-                call_id,
-                key,
-                level,
-                token,
-            }
-        } else {
-            let writes = vec![(key, operation.values().next().cloned())];
-            database::Call::Write {
-                call_id,
-                now,
-                writes,
-                level,
-                token,
-            }
-        })
+        let context = CallContext::LastWriteWins { now, level, token };
+        Call::Database(workload::call(call_id, operation, context))
     }
 
     /// The token of a reply has only the key of its call.
     fn reply(&self, event: Event) -> Option<Observed> {
-        let stamp = token_in(&event)?.seen.values().find_map(|it| it.stamp);
-        let rank = stamp.map(|it| [it.time.physical, it.time.counter.into(), it.writer.0]);
-        let values = if let Event::Database(database::Event::Read { values, .. }) = event {
-            values
-        } else {
-            Vec::new()
+        let Event::Database(event) = event else {
+            return None;
         };
+        // The translation into a reply would hide any further value.
+        if let database::Event::Read { values, .. } = &event {
+            assert!(values.len() <= 1, "one write wins: {event:?}");
+        }
+        let stamp = event.token()?.seen.values().find_map(|it| it.stamp);
+        let rank = stamp.map(|it| [it.time.physical, it.time.counter.into(), it.writer.0]);
         Some(Observed {
             rank,
-            ..Observed::of(values)
+            ..Observed::in_event(event)?
         })
     }
 
@@ -246,11 +231,10 @@ impl Observer<Rebalance> for Steps {
 }
 
 fn token_in(event: &Event) -> Option<&Token> {
-    use database::Event::{Read, Wrote};
-    let Event::Database(Wrote { token, .. } | Read { token, .. }) = event else {
+    let Event::Database(event) = event else {
         return None;
     };
-    Some(token)
+    event.token()
 }
 
 fn view(member: &Member<Rebalance>) -> View {

@@ -10,7 +10,7 @@ use quorate_values::kv::Reply;
 
 use super::refinement;
 use crate::prelude::*;
-use crate::workload::KeyValues;
+use crate::workload::{self, KeyValues};
 
 /// The served register, as a subject of simulations.
 #[derive(Clone, Copy, Debug)]
@@ -55,29 +55,12 @@ impl Subject for SimulatedRegister {
         Some(Arc::new(refinement()))
     }
 
-    fn call(
-        &self,
-        Attempt {
-            call_id, operation, ..
-        }: Attempt<'_, Self>,
-    ) -> Call {
-        let key = operation.key().clone();
-        match operation.values().next().cloned() {
-            Some(value) => Call::Put {
-                call_id,
-                key,
-                value,
-            },
-            None => Call::Get { call_id, key },
-        }
+    fn call(&self, attempt: Attempt<'_, Self>) -> Call {
+        workload::call(attempt.call_id, attempt.operation, ())
     }
 
     fn reply(&self, event: Event) -> Option<Reply> {
-        match event {
-            Event::Done { .. } => Some(Reply::Done),
-            Event::Got { value, .. } => Some(Reply::Value(value)),
-            Event::Refused { .. } => None,
-        }
+        workload::reply(event)
     }
 
     fn tolerance(&self, cluster: &Simulation<Register>) -> Tolerance {

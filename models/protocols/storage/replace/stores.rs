@@ -2,13 +2,15 @@
 #![allow(clippy::wildcard_enum_match_arm, reason = "most events answer no call")]
 
 use quorate_checker::picture::Picture;
-use quorate_machine::{CallId, NodeId};
+use quorate_machine::{CallId, Machine, NodeId};
 use quorate_storage::replace::Rebuild;
 use quorate_storage::{causal, database, gossip, rebalance, register, store};
 use quorate_values::clock::Vector;
-use quorate_values::kv::{self, Operation};
+use quorate_values::kv::{self, IntoReply, Operation};
 use quorate_values::ring::Rack;
 use serde::{Deserialize, Serialize};
+
+use crate::workload;
 
 pub(super) const KEY: &str = "x";
 /// An id that no call has.
@@ -50,28 +52,47 @@ pub(super) trait Convergent: Replica {
     fn values(durable: &Self::Durable) -> Option<Vec<String>>;
 }
 
+/// A put of `value`, or a get if there is none.
+fn put_or_get(value: Option<String>) -> Operation {
+    let key = KEY.into();
+    match value {
+        Some(value) => Operation::Put { key, value },
+        None => Operation::Get { key },
+    }
+}
+
+/// Like [`put_or_get`], for a store in which [`DELETED`] stands for a delete.
+fn write_or_get(value: Option<String>) -> Operation {
+    if value.as_deref() == Some(DELETED) {
+        Operation::Delete { key: KEY.into() }
+    } else {
+        put_or_get(value)
+    }
+}
+
+/// The answer to a put or a get. A refusal counts as an unknown outcome.
+fn answer<M: Machine<Event: IntoReply>>(event: M::Event) -> Option<(CallId, Reply)> {
+    let (call_id, _) = M::answered(&event)?;
+    let reply = match event.into_reply() {
+        Some(kv::Reply::Done) => Reply::Done,
+        Some(kv::Reply::Value(value)) => Reply::Got(value),
+        Some(_) => return None,
+        None => Reply::Unknown,
+    };
+    Some((call_id, reply))
+}
+
 impl Replica for register::Register {
     fn picture(&self, durable: &Self::Durable, volatile: Option<&Self::Volatile>) -> Picture {
         crate::register::picture::of_node(self, durable, volatile)
     }
 
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
-        match (KEY.into(), value) {
-            (key, Some(value)) => register::Call::Put {
-                call_id,
-                key,
-                value,
-            },
-            (key, None) => register::Call::Get { call_id, key },
-        }
+        workload::call(call_id, put_or_get(value), ())
     }
 
     fn reply(event: Self::Event) -> Option<(CallId, Reply)> {
-        Some(match event {
-            register::Event::Done { call_id } => (call_id, Reply::Done),
-            register::Event::Got { call_id, value } => (call_id, Reply::Got(value)),
-            register::Event::Refused { call_id, .. } => (call_id, Reply::Unknown),
-        })
+        answer::<Self>(event)
     }
 }
 
@@ -89,25 +110,14 @@ impl Replica for store::Store {
     }
 
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
-        match (KEY.into(), value) {
-            (key, Some(value)) => store::Call::Put {
-                call_id,
-                key,
-                value,
-            },
-            (key, None) => store::Call::Get { call_id, key },
-        }
+        workload::call(call_id, put_or_get(value), None)
     }
 
     fn reply(event: Self::Event) -> Option<(CallId, Reply)> {
-        use store::Event::{Done, Elected, Got, Refused, Unknown};
-        Some(match event {
-            Elected { term } => (NO_CALL, Reply::Elected(term.0)),
-            Done { call_id } => (call_id, Reply::Done),
-            Got { call_id, value } => (call_id, Reply::Got(value)),
-            Refused { call_id, .. } | Unknown { call_id } => (call_id, Reply::Unknown),
-            _ => return None,
-        })
+        if let store::Event::Elected { term } = event {
+            return Some((NO_CALL, Reply::Elected(term.0)));
+        }
+        answer::<Self>(event)
     }
 }
 
@@ -117,22 +127,7 @@ impl Replica for gossip::Gossip {
     }
 
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
-        let key = KEY.into();
-        let overwrites = gossip::Overwrites::Local;
-        match value {
-            Some(value) if value == DELETED => gossip::Call::Delete {
-                call_id,
-                key,
-                overwrites,
-            },
-            Some(value) => gossip::Call::Put {
-                call_id,
-                key,
-                value,
-                overwrites,
-            },
-            None => gossip::Call::Get { call_id, key },
-        }
+        workload::call(call_id, write_or_get(value), gossip::Overwrites::Local)
     }
 
     fn reply(event: Self::Event) -> Option<(CallId, Reply)> {
@@ -155,21 +150,7 @@ impl Replica for causal::Causal {
     }
 
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
-        let key = KEY.into();
-        let token = Vector::new();
-        match value {
-            Some(value) => causal::Call::Put {
-                call_id,
-                token,
-                key,
-                value,
-            },
-            None => causal::Call::Get {
-                call_id,
-                token,
-                key,
-            },
-        }
+        workload::call(call_id, put_or_get(value), Vector::new())
     }
 
     fn reply(event: Self::Event) -> Option<(CallId, Reply)> {
@@ -197,55 +178,22 @@ impl Replica for database::Database {
     }
 
     fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
-        use database::Call::{Read, Transact, Write};
-        let key = String::from(KEY);
         let now = 1;
-        let level = database::Level::Quorum;
-        let token = database::Token::default();
-        match (value, self.conflicts == database::Conflicts::Agreement) {
-            (None, false) => Read {
-                call_id,
-                key,
-                level,
-                token,
-            },
-            (value, false) => Write {
-                call_id,
-                now,
-                writes: vec![(key, value.filter(|it| it != DELETED))],
-                level,
-                token,
-            },
-            (value, true) => Transact {
-                call_id,
-                now,
-                request_id: None,
-                operation: match value {
-                    Some(value) => Operation::Put { key, value },
-                    None => Operation::Get { key },
-                },
-            },
+        if self.conflicts == database::Conflicts::Agreement {
+            let request_id = None;
+            let context = database::CallContext::Agreed { now, request_id };
+            return workload::call(call_id, put_or_get(value), context);
         }
+        let context = database::CallContext::LastWriteWins {
+            now,
+            level: database::Level::Quorum,
+            token: database::Token::default(),
+        };
+        workload::call(call_id, write_or_get(value), context)
     }
 
     fn reply(event: Self::Event) -> Option<(CallId, Reply)> {
-        use database::Event::{Failed, Read, Refused, Replied, Wrote};
-        Some(match event {
-            Wrote { call_id, .. }
-            | Replied {
-                call_id,
-                reply: kv::Reply::Done,
-            } => (call_id, Reply::Done),
-            Read {
-                call_id, values, ..
-            } => (call_id, Reply::Got(values.first().cloned())),
-            Replied {
-                call_id,
-                reply: kv::Reply::Value(value),
-            } => (call_id, Reply::Got(value)),
-            Refused { call_id, .. } | Failed { call_id, .. } => (call_id, Reply::Unknown),
-            Replied { .. } => return None,
-        })
+        answer::<Self>(event)
     }
 }
 

@@ -5,7 +5,7 @@
 //! terms. A member is *fenced* once a majority has promised a later term than its own.
 
 use quorate_storage::store::{Call, Event, Term};
-use quorate_values::kv::{Operation, Reply};
+use quorate_values::kv::{IntoReply as _, Operation};
 
 use super::Member;
 use super::properties::{FENCED, ONE_LEADER, ONE_VALUE};
@@ -67,9 +67,12 @@ impl History {
         NodeSet::first(self.promised.len()).majority() <= later
     }
 
-    fn returns(&mut self, call_id: CallId, reply: &Reply) {
+    fn returns(&mut self, call_id: CallId, event: &Event) {
+        self.has_read_a_value |= matches!(event, Event::Got { value: Some(_), .. });
+        self.has_mismatch |= matches!(event, Event::Mismatched { .. });
         self.violations.note(self.fenced.remove(&call_id), FENCED);
-        self.clients.replied(operation_id(call_id), reply);
+        let reply = event.clone().into_reply().expect("the event is a reply");
+        self.clients.replied(operation_id(call_id), &reply);
     }
 }
 
@@ -77,30 +80,26 @@ fn place(node: NodeId) -> usize {
     usize::try_from(node.0).expect("a member of this world")
 }
 
+/// The operation that a call asks for.
+pub(super) fn operation_of(call: &Call) -> Operation {
+    match call.clone() {
+        Call::Get { key, .. } => Operation::Get { key },
+        Call::Put { key, value, .. } => Operation::Put { key, value },
+        Call::CompareAndSwap {
+            key, expected, new, ..
+        } => Operation::CompareAndSwap { key, expected, new },
+        Call::Command { operation, .. } | Call::Apply { operation, .. } => operation,
+    }
+}
+
 impl<M: Member> Ghost<M> for History {
     fn on_call(&mut self, _: usize, node: NodeId, call: &Call) {
-        let (call_id, operation) = match call.clone() {
-            Call::Get { call_id, key } => (call_id, Operation::Get { key }),
-            Call::Put {
-                call_id,
-                key,
-                value,
-            } => (call_id, Operation::Put { key, value }),
-            Call::CompareAndSwap {
-                call_id,
-                key,
-                expected,
-                new,
-            } => (call_id, Operation::CompareAndSwap { key, expected, new }),
-            Call::Command {
-                call_id, operation, ..
-            }
-            | Call::Apply { call_id, operation } => (call_id, operation),
-        };
+        let call_id = call.id();
         if self.leaders.iter().any(|(_, leader)| *leader == node) && self.is_fenced(node) {
             self.fenced.insert(call_id);
         }
-        self.clients.asked(operation_id(call_id), operation);
+        self.clients
+            .asked(operation_id(call_id), operation_of(call));
     }
 
     fn on_event(&mut self, node: NodeId, event: &Event) {
@@ -131,16 +130,10 @@ impl<M: Member> Ghost<M> for History {
                 let differs = known.or_insert_with(first).1 != *value;
                 self.violations.note(differs, ONE_VALUE);
             }
-            Event::Done { call_id } => self.returns(*call_id, &Reply::Done),
-            Event::Got { call_id, value } => {
-                self.has_read_a_value |= value.is_some();
-                self.returns(*call_id, &Reply::Value(value.clone()));
-            }
-            Event::Mismatched { call_id } => {
-                self.has_mismatch = true;
-                self.returns(*call_id, &Reply::Mismatched);
-            }
-            Event::Replied { call_id, reply } => self.returns(*call_id, reply),
+            Event::Done { call_id }
+            | Event::Got { call_id, .. }
+            | Event::Mismatched { call_id }
+            | Event::Replied { call_id, .. } => self.returns(*call_id, event),
             Event::Refused { call_id, .. } => {
                 self.fenced.remove(call_id);
                 self.clients.refused(operation_id(*call_id));

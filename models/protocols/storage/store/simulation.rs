@@ -7,7 +7,7 @@ use quorate_simulation::{
     Attempt, Collection, Dice, Member, Promises, Retries, Simulation, Subject, Tolerance, ms,
 };
 use quorate_storage::store::server::Server;
-use quorate_storage::store::{Call, Event, Role, Status, Store, Timeouts};
+use quorate_storage::store::{Call, Event, Role, Store, Timeouts};
 use quorate_values::kv::{Operation, Reply};
 
 use super::refinement;
@@ -78,56 +78,18 @@ impl Subject for SimulatedStore {
     }
 
     fn position(&self, member: &Member<Server>, operation: &Operation) -> u64 {
-        let record = member.state.durable.records.get(operation.key());
-        record.map_or(0, |it| {
-            it.version - u64::from(it.status == Status::Prepared)
-        })
+        member.state.durable.decided_version(operation.key())
     }
 
     fn call(&self, attempt: Attempt<'_, Self>) -> Call {
-        let request_id = workload::request_id(&attempt);
-        let Attempt {
-            call_id, operation, ..
-        } = attempt;
-        if attempt.may_be_retried {
-            return Call::Command {
-                call_id,
-                request_id,
-                operation,
-            };
-        }
-        match operation {
-            Operation::Get { key } => Call::Get { call_id, key },
-            Operation::Put { key, value } => Call::Put {
-                call_id,
-                key,
-                value,
-            },
-            Operation::CompareAndSwap { key, expected, new } => Call::CompareAndSwap {
-                call_id,
-                key,
-                expected,
-                new,
-            },
-            operation @ (Operation::Delete { .. }
-            | Operation::Increment { .. }
-            | Operation::Exchange { .. }
-            | Operation::Batch(_)) => Call::Apply { call_id, operation },
-        }
+        let request_id = attempt
+            .may_be_retried
+            .then(|| workload::request_id(&attempt));
+        workload::call(attempt.call_id, attempt.operation, request_id)
     }
 
     fn reply(&self, event: Event) -> Option<Reply> {
-        match event {
-            Event::Done { .. } => Some(Reply::Done),
-            Event::Got { value, .. } => Some(Reply::Value(value)),
-            Event::Mismatched { .. } => Some(Reply::Mismatched),
-            Event::Replied { reply, .. } => workload::known(reply),
-            Event::Refused { .. }
-            | Event::Unknown { .. }
-            | Event::Promised { .. }
-            | Event::Elected { .. }
-            | Event::Decided { .. } => None,
-        }
+        workload::reply(event)
     }
 
     fn tolerance(&self, cluster: &Simulation<Server>) -> Tolerance {

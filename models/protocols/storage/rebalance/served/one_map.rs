@@ -11,7 +11,7 @@
 
 use quorate_checker::histories::Specification;
 use quorate_storage::database::{Call, Database, Event, Failure, Key, Value};
-use quorate_values::kv::{Reply, RequestId};
+use quorate_values::kv::{IntoReply as _, Reply, RequestId};
 
 use super::deployment::Stored;
 use crate::kv::OneStore;
@@ -227,8 +227,6 @@ impl Ghost<Variant<Database>> for OneMap {
         };
         self.has_failure |= matches!(event, Event::Refused { .. } | Event::Failed { .. });
         let answer = match event {
-            Event::Wrote { .. } => Some(Reply::Done),
-            Event::Read { values, .. } => Some(Reply::Value(values.first().cloned())),
             Event::Refused { .. }
             | Event::Failed {
                 failure: Failure::NoEffect,
@@ -244,7 +242,9 @@ impl Ghost<Variant<Database>> for OneMap {
                 open.and_modify(|open| open.has_timed_out = true);
                 return;
             }
-            Event::Replied { reply, .. } => Some(reply.clone()),
+            Event::Wrote { .. } | Event::Read { .. } | Event::Replied { .. } => {
+                event.clone().into_reply()
+            }
         };
         self.has_wrong_answer |= !register.end(call_id, answer.as_ref());
     }

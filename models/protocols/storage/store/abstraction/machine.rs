@@ -10,10 +10,12 @@ use quorate_machine::{CallId, Machine, Map, NodeSet};
 use quorate_proofs::{Value, pair};
 use quorate_storage::store::server::{self, Server};
 use quorate_storage::store::{
-    self, Action, Call, Durable, Event, Message, Operation, Purpose, Record, Reply, Status, Store,
-    Term, Work, Write,
+    self, Action, Call, Durable, Event, Message, Operation, Purpose, Record, Status, Store, Term,
+    Work, Write,
 };
+use quorate_values::kv::IntoReply as _;
 
+use super::super::history::operation_of;
 use super::{Answer, KeyPaxos, Member, Phase, Request, Role, Round, Said, Version};
 
 /// A [`Store`], or the [`Server`] that contains it.
@@ -205,7 +207,10 @@ fn round(term: Term, key: &str, work: &Work, held: &Version) -> Round {
         store::Phase::Preparing { prepared, purpose } => {
             let replies = match purpose {
                 Purpose::Finish => None,
-                Purpose::Request => Some(work.answers.iter().filter_map(reply).collect()),
+                Purpose::Request => {
+                    let answers = work.answers.iter().cloned();
+                    Some(answers.filter_map(Event::into_reply).collect())
+                }
             };
             let version = held.clone();
             (*prepared, Phase::Offering { version, replies })
@@ -281,23 +286,9 @@ fn answer(event: &Event, written: Option<Version>) -> Option<Answer> {
     let is_known = !matches!(event, Event::Unknown { .. });
     is_known.then(|| Answer {
         call_id,
-        reply: reply(event),
+        reply: event.clone().into_reply(),
         written,
     })
-}
-
-fn reply(event: &Event) -> Option<Reply> {
-    match event {
-        Event::Done { .. } => Some(Reply::Done),
-        Event::Got { value, .. } => Some(Reply::Value(value.clone())),
-        Event::Mismatched { .. } => Some(Reply::Mismatched),
-        Event::Replied { reply, .. } => Some(reply.clone()),
-        Event::Promised { .. }
-        | Event::Elected { .. }
-        | Event::Decided { .. }
-        | Event::Refused { .. }
-        | Event::Unknown { .. } => None,
-    }
 }
 
 /// The meaning of a request in a leader's queue.
@@ -320,14 +311,7 @@ fn queued(key: &str, request: &store::Request) -> Request {
 
 /// The meaning of a call.
 fn called(call: &Call) -> Request {
-    let operation = match call.clone() {
-        Call::Get { key, .. } => Operation::Get { key },
-        Call::Put { key, value, .. } => Operation::Put { key, value },
-        Call::CompareAndSwap {
-            key, expected, new, ..
-        } => Operation::CompareAndSwap { key, expected, new },
-        Call::Command { operation, .. } | Call::Apply { operation, .. } => operation,
-    };
+    let operation = operation_of(call);
     Request {
         call_id: call.id(),
         has_id: matches!(call, Call::Command { .. }) && !matches!(operation, Operation::Get { .. }),
