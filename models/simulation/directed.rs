@@ -6,6 +6,7 @@ use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, NodeId, State};
 
 use crate::cluster::Cluster;
+use crate::erased::typed;
 use crate::ms;
 use crate::subject::{ReplyOf, Subject};
 
@@ -35,7 +36,7 @@ impl<S: Subject> Cluster<'_, S> {
         call_id: CallId,
     ) -> <S::Machine as Machine>::Event {
         self.within(limit, |it| it.answers.contains_key(&call_id));
-        self.answers[&call_id].clone()
+        typed::<<S::Machine as Machine>::Event>(&self.answers[&call_id]).clone()
     }
 
     /// Like [`Cluster::await_answer`], for an answer that must be a reply.

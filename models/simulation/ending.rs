@@ -5,12 +5,11 @@ use std::time::Duration;
 use quorate_checker_core::action::Cut;
 use quorate_machine::{NodeId, NodeSet};
 
+use crate::clients::AnyCluster;
 use crate::cluster::Cluster;
 use crate::dice::Dice;
 use crate::ms;
-use crate::network::Member;
-use crate::subject::{Observer as _, Subject, Tolerance};
-use crate::workload::Workload as _;
+use crate::subject::{Subject, Tolerance};
 
 /// The time for which a cluster at rest is watched.
 const IDLE_TIME: Duration = ms(400);
@@ -23,15 +22,46 @@ const PERIODS_MAX: usize = 10;
 
 /// # Progress
 impl<S: Subject> Cluster<'_, S> {
+    /// Requires that all calls so far are answered within the time of a recovery.
+    pub fn assert_all_answered(&mut self) {
+        self.erased().assert_all_answered();
+    }
+
+    /// Requires that `count` writes get replies, one after the other, within the time of a
+    /// recovery. They are made in turn at those of `nodes` that must serve, and at each at least
+    /// once. A write that fails is made again.
+    pub fn assert_serves(&mut self, nodes: NodeSet, count: usize) {
+        self.erased().assert_serves(nodes, count);
+    }
+
+    /// Requires that the size of all nodes stops growing under a load that adds no live data, if
+    /// the cluster promises that.
+    pub fn assert_garbage_levels_off(&mut self, dice: &mut Dice) {
+        self.erased().assert_garbage_levels_off(dice);
+    }
+
+    /// Requires that the cluster finishes all its work, and then stays idle: no node writes to its
+    /// disk, so no leader changes, and few messages travel.
+    pub fn assert_comes_to_rest(&mut self) {
+        self.erased().assert_comes_to_rest();
+    }
+
+    /// Requires that a cluster at rest replies at once to the reads of the whole object, and to a
+    /// write at each node. One call may take longer, since work in the background can preempt it.
+    pub fn assert_serves_at_once(&mut self) {
+        self.erased().assert_serves_at_once();
+    }
+}
+
+/// The methods of [`Cluster`] with the same names are described there.
+impl dyn AnyCluster + '_ {
     /// The correct nodes at which clients must be served.
-    fn serving(&mut self) -> NodeSet {
-        let serving = self.subject.serving(&self.simulation);
-        let serving = serving.intersection(self.simulation.live());
+    fn correct_serving(&mut self) -> NodeSet {
+        let serving = self.serving().intersection(self.simulation().live());
         serving.difference(self.monitor().byzantine)
     }
 
-    /// Requires that all calls so far are answered within the time of a recovery.
-    pub fn assert_all_answered(&mut self) {
+    pub(crate) fn assert_all_answered(&mut self) {
         let recovery = self.promises.recovery;
         if !self.reaches(recovery, |it| it.unanswered().is_empty()) {
             let id = self.unanswered()[0];
@@ -39,20 +69,17 @@ impl<S: Subject> Cluster<'_, S> {
         }
     }
 
-    /// Requires that `count` writes get replies, one after the other, within the time of a
-    /// recovery. They are made in turn at those of `nodes` that must serve, and at each at least
-    /// once. A write that fails is made again.
-    pub fn assert_serves(&mut self, nodes: NodeSet, count: usize) {
+    pub(crate) fn assert_serves(&mut self, nodes: NodeSet, count: usize) {
         let recovery = self.promises.recovery;
-        let end = self.simulation.now + recovery;
+        let end = self.now() + recovery;
         let mut done = 0;
         loop {
             // The members may still be changing.
-            let serving = self.serving().intersection(nodes);
+            let serving = self.correct_serving().intersection(nodes);
             if done >= count.max(serving.len()).max(1) {
                 return;
             }
-            let time_left = end.saturating_sub(self.simulation.now);
+            let time_left = end.saturating_sub(self.now());
             let node = serving.iter().nth(done % serving.len().max(1));
             assert!(
                 !time_left.is_zero(),
@@ -61,7 +88,7 @@ impl<S: Subject> Cluster<'_, S> {
             let request = node.map(|node| self.call(node, self.workload.write(done), false));
             let request = request.filter(|request| {
                 self.reaches(time_left, |it| !it.is_waiting(*request));
-                self.reply(*request).is_some()
+                self.first_reply(*request).is_some()
             });
             match request {
                 Some(_) => done += 1,
@@ -76,36 +103,32 @@ impl<S: Subject> Cluster<'_, S> {
         let Some(limit) = self.promises.repair else {
             return;
         };
-        let Some(victim) = dice.any_node(self.simulation.live()) else {
+        let Some(victim) = dice.any_node(self.simulation().live()) else {
             return;
         };
         self.note(|| format!("{victim} crashes until the others have repaired that"));
-        self.simulation.crash(victim);
-        let unrepaired = |cluster: &Self| cluster.subject.unrepaired(&cluster.simulation);
-        if !self.reaches(limit, |it| unrepaired(it).is_none()) {
-            let work = unrepaired(self).unwrap_or_default();
+        self.simulation_mut().crash(victim);
+        if !self.reaches(limit, |it| it.unrepaired().is_none()) {
+            let work = self.unrepaired().unwrap_or_default();
             panic!("the survivors of a crash repair it: after {limit:?}, {work}");
         }
-        self.simulation.restart(victim);
+        self.simulation_mut().restart(victim);
     }
 
-    /// Requires that the size of all nodes stops growing under a load that adds no live data, if
-    /// the cluster promises that.
-    ///
     /// Garbage is freed in batches, so each period is measured by its least size. Tables fill up at
     /// first, and counters get longer. But a leak costs at least a byte for each write, in every
     /// period.
-    pub fn assert_garbage_levels_off(&mut self, dice: &mut Dice) {
+    pub(crate) fn assert_garbage_levels_off(&mut self, dice: &mut Dice) {
         let Some(collection) = self.promises.collection else {
             return;
         };
-        let all = self.simulation.live();
+        let all = self.simulation().live();
         if collection.survives_a_broken_link && all.len() >= 3 {
             let one = dice.any_node(all).expect("three nodes");
             let other = dice.any_node(all.difference(one.into()));
             let cut = Cut::Link(one, other.expect("three nodes"));
             self.note(|| format!("during the load, {cut}"));
-            self.simulation.cut(&cut);
+            self.simulation_mut().cut(&cut);
         }
         let mut sizes: Vec<usize> = Vec::new();
         let leak = WRITES_PER_PERIOD as usize;
@@ -118,15 +141,12 @@ impl<S: Subject> Cluster<'_, S> {
             let write = |_| -> usize {
                 self.churn(collection.frees_deleted_keys, dice);
                 self.run(collection.within / WRITES_PER_PERIOD);
-                self.simulation
-                    .members
-                    .values()
-                    .map(Member::footprint)
-                    .sum()
+                let nodes = self.simulation().live_nodes().into_iter();
+                nodes.map(|it| self.simulation().footprint(it)).sum()
             };
             sizes.extend((0..WRITES_PER_PERIOD).map(write).min());
         }
-        self.simulation.faults.cuts.clear();
+        self.simulation_mut().faults.cuts.clear();
         self.monitor()
             .tally
             .count("loads under which garbage levels off");
@@ -135,42 +155,37 @@ impl<S: Subject> Cluster<'_, S> {
     /// Overwrites a key at a random node, or perhaps deletes a new one. The call has no request id,
     /// since stores remember many of those on purpose.
     fn churn(&mut self, may_delete: bool, dice: &mut Dice) {
-        let number = self.operations.len();
+        let number = self.request_count();
         let delete = self.workload.delete(number);
         let operation = delete.filter(|_| may_delete && dice.one_in(2));
         let operation = operation.unwrap_or_else(|| self.workload.write(number));
-        if let Some(node) = dice.any_node(self.serving()) {
+        if let Some(node) = dice.any_node(self.correct_serving()) {
             self.call(node, operation, false);
         }
     }
 
-    /// Requires that the cluster finishes all its work, and then stays idle: no node writes to its
-    /// disk, so no leader changes, and few messages travel.
-    pub fn assert_comes_to_rest(&mut self) {
+    pub(crate) fn assert_comes_to_rest(&mut self) {
         let recovery = self.promises.recovery;
-        let unfinished = |cluster: &Self| cluster.subject.unfinished(&cluster.simulation);
-        if !self.reaches(recovery, |it| unfinished(it).is_none()) {
-            let work = unfinished(self).unwrap_or_default();
+        if !self.reaches(recovery, |it| it.unfinished().is_none()) {
+            let work = self.unfinished().unwrap_or_default();
             panic!("the cluster comes to rest: after {recovery:?}, {work}");
         }
         // The last messages of that work arrive.
         self.run(self.promises.latency);
-        self.observer.at_rest(&self.simulation);
-        let serving = self.serving();
-        let disks = |cluster: &Self| -> Vec<_> {
-            let disk = |node| cluster.simulation.members[&node].state.durable.clone();
-            serving.iter().map(disk).collect()
-        };
-        let before = disks(self);
-        let sent_before = self.simulation.traffic.messages;
+        self.observe_rest();
+        let serving = self.correct_serving();
+        let disks: Vec<_> = serving
+            .iter()
+            .map(|it| self.simulation().disk(it))
+            .collect();
+        let sent_before = self.simulation().traffic.messages;
         self.run(IDLE_TIME);
-        for ((node, before), after) in serving.iter().zip(before).zip(disks(self)) {
-            assert!(
-                before == after,
-                "an idle cluster writes nothing: {node} had {before:?}, and has {after:?}"
-            );
+        for (node, before) in serving.iter().zip(&disks) {
+            if let Some(write) = self.simulation().describe_write(node, &**before) {
+                panic!("an idle cluster writes nothing: {write}");
+            }
         }
-        let sent = (self.simulation.traffic.messages - sent_before) as u128;
+        let sent = (self.simulation().traffic.messages - sent_before) as u128;
         let nodes = self.monitor().nodes.len() as u128;
         let interval = self.promises.idle_interval;
         let per_link = interval.map_or(0, |it| IDLE_TIME.as_micros() / it.as_micros() + 1);
@@ -180,32 +195,25 @@ impl<S: Subject> Cluster<'_, S> {
         );
     }
 
-    /// Requires that a cluster at rest replies at once to the reads of the whole object, and to a
-    /// write at each node. One call may take longer, since work in the background can preempt it.
-    pub fn assert_serves_at_once(&mut self) {
-        let nodes: Vec<NodeId> = self.serving().iter().collect();
+    pub(crate) fn assert_serves_at_once(&mut self) {
+        let nodes: Vec<NodeId> = self.correct_serving().iter().collect();
         let writes = (0..nodes.len()).map(|number| self.workload.write(number));
-        let operations: Vec<_> = self
-            .workload
-            .reads(&self.operations)
-            .into_iter()
-            .chain(writes)
-            .collect();
+        let operations: Vec<_> = self.workload.reads().into_iter().chain(writes).collect();
         let mut limit = self.promises.recovery;
         for (operation, node) in operations.into_iter().zip(nodes.into_iter().cycle()) {
-            let start = self.simulation.now;
+            let start = self.now();
             let request = if self.workload.only_reads(&operation) {
-                self.read_finally(node, operation)
+                self.read_finally(node, operation.clone())
             } else {
-                self.call(node, operation, false)
+                self.call(node, operation.clone(), false)
             };
             self.reaches(limit, |it| !it.is_waiting(request));
             assert!(
-                self.reply(request).is_some(),
-                "a cluster at rest replies at once: {node} has no reply to {:?} in {limit:?}",
-                self.operations[request]
+                self.first_reply(request).is_some(),
+                "a cluster at rest replies at once: {node} has no reply to {operation:?} in \
+                 {limit:?}"
             );
-            if self.simulation.now > start + self.promises.latency {
+            if self.now() > start + self.promises.latency {
                 limit = self.promises.latency;
             }
         }
@@ -214,7 +222,7 @@ impl<S: Subject> Cluster<'_, S> {
     /// Lets one node fail for good, in a way that the protocol tolerates, and requires that the
     /// nodes which the failure does not touch serve. The node is `preferred` if it can be.
     pub(crate) fn assert_survives_a_failure(&mut self, preferred: NodeId, dice: &mut Dice) {
-        let (nodes, may_cut) = match self.subject.tolerance(&self.simulation) {
+        let (nodes, may_cut) = match self.tolerance() {
             Tolerance::Nothing => return,
             Tolerance::Crash(nodes) => (nodes, false),
             Tolerance::Cut(nodes) => (nodes, true),
@@ -223,7 +231,7 @@ impl<S: Subject> Cluster<'_, S> {
         let Some(victim) = preferred.or_else(|| dice.any_node(nodes)) else {
             return;
         };
-        let all = self.simulation.live();
+        let all = self.simulation().live();
         let mut untouched = all.difference(victim.into());
         let other = dice.any_node(nodes.intersection(untouched));
         if let Some(other) = other.filter(|_| may_cut && !dice.one_in(5)) {
@@ -244,11 +252,11 @@ impl<S: Subject> Cluster<'_, S> {
                 untouched.remove(other);
             }
             self.note(|| format!("for good, {cut}"));
-            self.simulation.cut(&cut);
+            self.simulation_mut().cut(&cut);
             self.monitor().tally.count("lasting cuts");
         } else {
             self.note(|| format!("{victim} crashes for good"));
-            self.simulation.crash(victim);
+            self.simulation_mut().crash(victim);
             self.monitor().tally.count("lasting crashes");
         }
         self.assert_serves(untouched, 2);

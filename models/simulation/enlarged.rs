@@ -28,9 +28,10 @@ use serde::{Deserialize, Serialize};
 use crate::dice::Dice;
 use crate::ms;
 use crate::nemesis::Nemesis;
-use crate::network::{FAST, Simulation};
+use crate::network::FAST;
 use crate::plan::{Failure, Path, Plan};
 use crate::schedule::{self, Action, Step};
+use crate::simulation::Simulation;
 use crate::tally::{Tally, beginning, kind_of};
 
 /// The number of inputs of each node after which a run ends. Only a protocol that never falls
@@ -367,7 +368,7 @@ impl Machine for Actor {
 struct Driver {
     stage: SharedStage,
     simulation: Simulation<Actor>,
-    nemesis: Nemesis<Actor>,
+    nemesis: Nemesis,
     /// Only one call in this many is made. A short script would otherwise end before the faults.
     calls_one_in: u64,
     /// Only one crash in this many happens in the world, whose budget is soon used up.

@@ -15,17 +15,25 @@
 //! There are two kinds of plans. A protocol that implements [`Subject`] draws its own limits, and
 //! gets clients with a rich workload. Any other protocol has a world, which is [`Enlarged`].
 //!
+//! The simulation is compiled once, in this crate, and handles calls, messages, timers and events
+//! as the checker's erased values. [`Simulation`] and [`Cluster`] are typed views of it. They hold
+//! only what has a protocol's types, such as the states of its nodes, and dereference to the rest:
+//! a [`Network`], and [`Clients`]. A generic function is compiled again for every protocol, so new
+//! logic belongs behind those views.
+//!
 //! Every check of a cluster panics if it fails, with a message of the form `promise: what was
 //! seen`. A directed test needs nothing more, and a [`Plan`] turns the panic into a [`Failure`].
 //!
 //! The book's page `models/book/internals/simulation.md` lists the faults, the checks and the
 //! limits.
 
+mod clients;
 mod cluster;
 mod dice;
 mod directed;
 mod ending;
 mod enlarged;
+mod erased;
 mod manual;
 mod monitor;
 mod nemesis;
@@ -33,20 +41,21 @@ mod network;
 mod plan;
 mod recording;
 mod schedule;
+mod simulation;
 mod subject;
 mod swarm;
 mod tally;
 mod workload;
 
+pub use clients::Clients;
 pub use cluster::Cluster;
 pub use dice::Dice;
 pub use enlarged::Enlarged;
 pub use manual::Manual;
 pub use monitor::Monitor;
-pub use network::{
-    FAST, Faults, Heartbeats, Interceptor, Member, Sent, Simulation, Speed, Traffic, encoded_bytes,
-};
+pub use network::{FAST, Faults, Network, Speed, Traffic};
 pub use plan::{Failure, Path, Plan};
+pub use simulation::{Heartbeats, Interceptor, Member, Rules, Sent, Simulation, encoded_bytes};
 pub use subject::{
     Adversary, Attempt, Bug, Collection, Observer, Promises, Retries, Subject, Tolerance,
 };

@@ -2,8 +2,10 @@
 
 use quorate_machine::{Input, Machine, NodeId, NodeSet, State};
 
+use crate::erased::typed;
 use crate::monitor::Monitor;
-use crate::network::{FAST, Simulation};
+use crate::network::FAST;
+use crate::simulation::Simulation;
 
 /// The number of deliveries in a row after which the nodes count as never falling silent.
 const DELIVERIES_MAX: usize = 100_000;
@@ -79,8 +81,8 @@ impl<M: Machine> Manual<M> {
 
     /// The timers that a node has set.
     pub fn timers(&self, node: u64) -> Vec<M::Timer> {
-        let timers = self.simulation.members[&NodeId(node)].timers.keys();
-        timers.cloned().collect()
+        let timers = self.simulation.timers(NodeId(node));
+        timers.iter().map(typed).cloned().collect()
     }
 
     /// Lets a node take a step. An input for a node that does not exist is lost.

@@ -1,39 +1,66 @@
 //! The checks of single steps, which need no knowledge of clients.
 
-use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::fmt;
 
-use quorate_checker_core::refinement::{Oracle, StateRef, Step};
-use quorate_machine::{Durable, Input, Machine, NodeId, NodeSet, Output, State};
-use serde::Serialize;
-use serde::de::DeserializeOwned;
+use quorate_checker_core::value::AnyValue;
+use quorate_machine::{NodeId, NodeSet};
 
+use crate::erased::{AnyInput, AnyOutput};
 use crate::tally::{Tally, kind_of};
 
-/// A step that a node has taken. Without an input, it is the node's boot.
-pub(crate) struct Taken<'a, M: Machine> {
+/// A step that a node has taken, as it looks from outside. Without an input, it is the node's boot.
+pub(crate) struct Observed<'a> {
     pub(crate) node: NodeId,
-    pub(crate) machine: &'a M,
-    pub(crate) before: StateRef<'a, M>,
-    pub(crate) input: Option<&'a Input<M>>,
-    pub(crate) after: &'a State<M>,
-    pub(crate) outputs: &'a [Output<M>],
+    pub(crate) input: Option<&'a AnyInput>,
+    pub(crate) outputs: &'a [AnyOutput],
 }
 
-/// Checks each step of each node of a [`Simulation`](crate::Simulation), and counts what happens.
+/// Prints the cause of the step, as a clause.
+impl fmt::Display for Observed<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let node = self.node;
+        match self.input {
+            Some(AnyInput::Call(call)) => write!(f, "{node} is called with {call:?}"),
+            Some(AnyInput::Message { from, message }) => {
+                write!(f, "{node} receives {message:?} from {from}")
+            }
+            Some(AnyInput::Timer(timer)) => write!(f, "{node} handles its timer {timer:?}"),
+            None => write!(f, "{node} starts"),
+        }
+    }
+}
+
+/// The same step from inside: the questions about it that need the type of the machine.
+pub(crate) trait AnyTaken {
+    /// Appends the step's changes to the node's journal. Returns true if there are any.
+    fn write_journal(&mut self) -> bool;
+    fn has_changed_memory(&self) -> bool;
+    /// The node's state after the step.
+    fn after(&self) -> &dyn fmt::Debug;
+    /// True if the node [may send](crate::Rules::fits) the message.
+    fn fits(&self, message: &AnyValue) -> bool;
+    /// True if the node's invariant holds after the step.
+    fn holds(&self) -> bool;
+    /// A [promise](crate::Rules::broken_promise) that the step has broken, if there is any.
+    fn broken_promise(&self) -> Option<&'static str>;
+    /// The verdict of the specification, if there is one.
+    fn refines(
+        &self,
+        monitor: &Monitor,
+        observed: &Observed<'_>,
+        may_crash: bool,
+    ) -> Option<Result<(), String>>;
+}
+
+/// Checks each step of each node of a [`Simulation`](crate::Simulation) against that simulation's
+/// [`Rules`](crate::Rules), and counts what happens.
 ///
 /// - The step refines the specification, and so would a crash right after it.
-/// - The node keeps its [invariant](Machine::holds).
+/// - The node keeps its [invariant](quorate_machine::Machine::holds).
 /// - It keeps the promises that its protocol makes about a node.
 /// - Its messages are within the limits of its settings.
 /// - The changes that it writes to its journal restore its disk.
-pub struct Monitor<M: Machine> {
-    /// The tie to the protocol's specification, if it has one.
-    pub oracle: Option<Arc<dyn Oracle<M>>>,
-    /// True if the machine may send this message, which must fit its transport.
-    pub fits: fn(&M, &M::Message) -> bool,
-    /// The protocol's [own promises](crate::Subject::broken_promise) about a node.
-    pub broken_promise: fn(&M, &M::Durable, &State<M>) -> Option<&'static str>,
+pub struct Monitor {
     /// False for a machine with a seeded bug, so that a promise to its users has to catch the bug.
     pub checks_invariant: bool,
     /// All nodes that exist.
@@ -42,158 +69,60 @@ pub struct Monitor<M: Machine> {
     pub byzantine: NodeSet,
     /// The kinds of messages and events so far.
     pub tally: Tally,
-    /// The disk of each node, as its journal restores it.
-    journals: BTreeMap<NodeId, M::Durable>,
 }
 
-impl<M: Machine> Monitor<M> {
-    /// A monitor of these nodes, without a specification and without limits.
+impl Monitor {
+    /// A monitor of these nodes.
     pub fn new(nodes: NodeSet) -> Self {
         Self {
-            oracle: None,
-            fits: |_, _| true,
-            broken_promise: |_, _, _| None,
             checks_invariant: true,
             nodes,
             byzantine: NodeSet::EMPTY,
             tally: Tally::default(),
-            journals: BTreeMap::new(),
         }
     }
 
-    pub(crate) fn check(&mut self, taken: &Taken<'_, M>) {
-        let Taken {
-            node,
-            machine,
-            after,
-            ..
-        } = *taken;
-        let has_written = self.write_journal(taken);
+    pub(crate) fn check(&mut self, step: &Observed<'_>, taken: &mut dyn AnyTaken) {
+        let node = step.node;
+        let has_written = taken.write_journal();
         if self.byzantine.contains(node) {
             return;
         }
-        for output in taken.outputs {
+        let mut has_spoken = false;
+        for output in step.outputs {
             match output {
-                Output::Send { message, .. } => {
+                AnyOutput::Send { message, .. } => {
                     self.tally.count(&kind_of("message", message));
-                    let fits = (self.fits)(machine, message);
                     assert!(
-                        fits,
+                        taken.fits(message),
                         "messages are within their limits: {node} sends {message:?}"
                     );
                 }
-                Output::Event(event) => self.tally.count(&kind_of("event", event)),
-                Output::SetTimer(_) | Output::CancelTimer(_) => {}
+                AnyOutput::Event(event) => self.tally.count(&kind_of("event", event)),
+                AnyOutput::SetTimer(_) | AnyOutput::CancelTimer(_) => continue,
             }
+            has_spoken = true;
         }
-        let has_changed = has_written || taken.before.volatile != Some(&after.volatile);
+        let has_changed = has_written || taken.has_changed_memory();
+        let after = taken.after();
         if self.checks_invariant && has_changed {
-            let holds = machine.holds(after);
             assert!(
-                holds,
-                "local invariants hold: {}, and has {after:?}",
-                cause(taken)
+                taken.holds(),
+                "local invariants hold: {step}, and has {after:?}"
             );
         }
-        if has_changed
-            && let Some(promise) = (self.broken_promise)(machine, taken.before.durable, after)
-        {
-            panic!("{promise}: {}, and has {after:?}", cause(taken));
+        if has_changed && let Some(promise) = taken.broken_promise() {
+            panic!("{promise}: {step}, and has {after:?}");
         }
-        self.check_refinement(taken, has_changed);
-    }
-
-    /// Appends the step's changes to the node's journal. Returns true if there are any.
-    fn write_journal(&mut self, taken: &Taken<'_, M>) -> bool {
-        let Taken { node, before, .. } = taken;
-        if taken.input.is_none() {
-            self.journals.insert(*node, before.durable.clone());
-        }
-        let changes = taken.after.durable.changes_since(before.durable);
-        let journal = self.journals.entry(*node).or_default();
-        changes.iter().for_each(|it| journal.apply(reencoded(it)));
-        !changes.is_empty()
-    }
-
-    /// Checks that a restart would find this disk. That takes time in proportion to the disk, so
-    /// it is not done at every step.
-    pub(crate) fn check_journal(&self, node: NodeId, disk: &M::Durable) {
-        let restored = &self.journals[&node];
-        assert!(
-            restored == disk,
-            "the journal restores the disk: {node} has {disk:?}, but restores {restored:?}"
-        );
-        let changes = disk.changes_since(restored);
-        assert!(
-            changes.is_empty(),
-            "nothing is written twice: {node} writes {changes:?}"
-        );
-    }
-
-    fn check_refinement(&mut self, taken: &Taken<'_, M>, has_changed: bool) {
-        let Some(oracle) = &self.oracle else {
-            return;
-        };
-        let mut step = Step {
-            machine: taken.machine,
-            node: taken.node,
-            nodes: self.nodes,
-            byzantine: self.byzantine,
-            before: StateRef { ..taken.before },
-            after: running(taken.after),
-            call: None,
-            received: None,
-            sent: Vec::new(),
-            events: Vec::new(),
-            may_crash: has_changed,
-        };
-        match taken.input {
-            Some(Input::Call(call)) => step.call = Some(call),
-            Some(Input::Message { from, message }) => step.received = Some((*from, message)),
-            Some(Input::Timer(_)) | None => {}
-        }
-        for output in taken.outputs {
-            match output {
-                Output::Send { to, message } => step.sent.push((*to, message)),
-                Output::Event(event) => step.events.push(event),
-                Output::SetTimer(_) | Output::CancelTimer(_) => {}
-            }
-        }
-        if !has_changed && step.sent.is_empty() && step.events.is_empty() {
+        if !has_changed && !has_spoken {
             return; // Every specification lets a node do nothing.
         }
+        let Some(verdict) = taken.refines(self, step, has_changed) else {
+            return;
+        };
         self.tally.count("steps refined");
-        if let Err(reason) = oracle.check(&step) {
-            panic!(
-                "each step refines the specification: when {}, {reason}",
-                cause(taken)
-            );
+        if let Err(reason) = verdict {
+            panic!("each step refines the specification: when {step}, {reason}");
         }
     }
-}
-
-pub(crate) fn running<M: Machine>(state: &State<M>) -> StateRef<'_, M> {
-    StateRef {
-        durable: &state.durable,
-        volatile: Some(&state.volatile),
-    }
-}
-
-/// The cause of a step, as a clause.
-fn cause<M: Machine>(taken: &Taken<'_, M>) -> String {
-    let node = taken.node;
-    match taken.input {
-        Some(Input::Call(call)) => format!("{node} is called with {call:?}"),
-        Some(Input::Message { from, message }) => {
-            format!("{node} receives {message:?} from {from}")
-        }
-        Some(Input::Timer(timer)) => format!("{node} handles its timer {timer:?}"),
-        None => format!("{node} starts"),
-    }
-}
-
-/// The value as it is read back from a journal.
-fn reencoded<T: Serialize + DeserializeOwned>(value: &T) -> T {
-    let decoded = postcard::to_stdvec(value).and_then(|bytes| postcard::from_bytes(&bytes));
-    decoded.unwrap_or_else(|error| panic!("the journal restores the disk: {error}"))
 }

@@ -5,13 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use quorate_checker_core::action::Cut;
-use quorate_machine::{Machine, NodeId, NodeSet};
+use quorate_checker_core::value::AnyValue;
+use quorate_machine::{NodeId, NodeSet};
 
 use crate::dice::Dice;
+use crate::erased::{AnyInput, AnySent};
 use crate::ms;
-use crate::network::{FAST, Faults, Sent, Simulation};
+use crate::network::{AnySimulation, FAST, Faults, Network};
 use crate::schedule::Action;
-use crate::subject::Adversary;
 use crate::tally::kind_of;
 
 /// The number of old messages that are kept, of which some arrive again much later.
@@ -35,6 +36,18 @@ fn any_cut(dice: &mut Dice, node: NodeId, all: NodeSet) -> Option<Cut> {
     ]))
 }
 
+/// An [`Adversary`](crate::Adversary) of any machine.
+#[derive(Clone)]
+pub(crate) struct AnyAdversary {
+    pub(crate) candidates: NodeSet,
+    pub(crate) count: usize,
+    pub(crate) lie: Rc<Lie>,
+    pub(crate) invent: Rc<Invent>,
+}
+
+type Lie = dyn Fn(NodeId, &AnyValue) -> AnyValue;
+type Invent = dyn Fn(&mut Dice, NodeId) -> AnyValue;
+
 /// The way in which the Byzantine nodes treat one receiver.
 #[derive(Clone, Copy, Debug)]
 enum Manner {
@@ -45,40 +58,46 @@ enum Manner {
 }
 
 /// The faults that depend on the content of messages, and what is remembered of the traffic.
-struct Links<M: Machine> {
+struct Links {
     dice: Dice,
     byzantine: NodeSet,
-    lie: Option<fn(NodeId, M::Message) -> M::Message>,
+    adversary: Option<AnyAdversary>,
     manners: BTreeMap<NodeId, Manner>,
     /// The kinds of messages that are lost, each with the receivers that miss them.
     lost_kinds: Vec<(String, NodeSet)>,
     /// A sample of all messages so far, each with its sender and its receiver.
-    old_messages: Vec<Sent<M>>,
+    old_messages: Vec<AnySent>,
     /// The senders of the latest messages. The most frequent one is usually the leader.
     senders: Vec<NodeId>,
 }
 
-impl<M: Machine> Links<M> {
-    fn pass(&mut self, from: NodeId, to: NodeId, message: M::Message) -> Vec<M::Message> {
+impl Links {
+    fn pass(&mut self, from: NodeId, to: NodeId, message: AnyValue) -> Vec<AnyValue> {
         if self.senders.len() == 64 {
             self.senders.drain(..32);
         }
         self.senders.push(from);
+        let sent = || AnySent {
+            from,
+            to,
+            message: message.clone(),
+        };
         // Few messages replace an old one, so that some outlive many terms.
         if self.old_messages.len() < OLD_MESSAGES_MAX {
-            self.old_messages.push((from, to, message.clone()));
+            self.old_messages.push(sent());
         } else if self.dice.one_in(4) {
             let place = self.dice.any_place(OLD_MESSAGES_MAX);
-            self.old_messages[place] = (from, to, message.clone());
+            self.old_messages[place] = sent();
         }
         let mut lost = self.lost_kinds.iter().filter(|it| it.1.contains(to));
         if lost.any(|(kind, _)| *kind == kind_of("message", &message)) {
             return Vec::new();
         }
-        let lie = self.lie.filter(|_| self.byzantine.contains(from));
+        let lie = self.adversary.as_ref().map(|it| &it.lie);
+        let lie = lie.filter(|_| self.byzantine.contains(from));
         match lie.zip(self.manners.get(&to)) {
-            Some((lie, Manner::Lie)) => vec![lie(from, message)],
-            Some((lie, Manner::Both)) => vec![lie(from, message.clone()), message],
+            Some((lie, Manner::Lie)) => vec![lie(from, &message)],
+            Some((lie, Manner::Both)) => vec![lie(from, &message), message],
             Some((_, Manner::Silence)) => Vec::new(),
             Some((_, Manner::Truth)) | None => vec![message],
         }
@@ -87,26 +106,25 @@ impl<M: Machine> Links<M> {
 
 /// Injects faults into one simulation, whose messages it intercepts. Each method that injects a
 /// fault returns a line for the log, or `None` if the fault is not possible.
-pub(crate) struct Nemesis<M: Machine> {
+pub(crate) struct Nemesis {
     nodes: NodeSet,
-    invent: Option<fn(&mut Dice, NodeId) -> M::Message>,
-    links: Rc<RefCell<Links<M>>>,
+    links: Rc<RefCell<Links>>,
 }
 
-impl<M: Machine> Nemesis<M> {
+impl Nemesis {
     /// The nemesis of a simulation with these `nodes`. The `adversary` controls the `byzantine`
     /// ones.
     pub(crate) fn new(
-        simulation: &mut Simulation<M>,
+        network: &mut Network,
         nodes: NodeSet,
         byzantine: NodeSet,
-        adversary: Option<&Adversary<M>>,
+        adversary: Option<AnyAdversary>,
         dice: Dice,
     ) -> Self {
         let links = Rc::new(RefCell::new(Links {
             dice,
             byzantine,
-            lie: adversary.map(|it| it.lie),
+            adversary,
             manners: BTreeMap::new(),
             lost_kinds: Vec::new(),
             old_messages: Vec::new(),
@@ -114,12 +132,8 @@ impl<M: Machine> Nemesis<M> {
         }));
         let shared = Rc::clone(&links);
         let pass = move |from, to, message| shared.borrow_mut().pass(from, to, message);
-        simulation.interceptor = Some(Box::new(pass));
-        Self {
-            nodes,
-            invent: adversary.map(|it| it.invent),
-            links,
-        }
+        network.nemesis = Some(Box::new(pass));
+        Self { nodes, links }
     }
 
     /// The node that has sent most of the latest messages.
@@ -139,7 +153,7 @@ impl<M: Machine> Nemesis<M> {
     /// the caller.
     pub(crate) fn inject(
         &self,
-        simulation: &mut Simulation<M>,
+        simulation: &mut (dyn AnySimulation + 'static),
         fault: Action,
         node: NodeId,
         dice: &mut Dice,
@@ -214,7 +228,7 @@ impl<M: Machine> Nemesis<M> {
     }
 
     /// Ends the faults of nodes and links. Byzantine nodes keep lying.
-    fn heal(&self, simulation: &mut Simulation<M>) -> String {
+    fn heal(&self, simulation: &mut (dyn AnySimulation + 'static)) -> String {
         simulation.heal();
         simulation.speed = FAST;
         self.links.borrow_mut().lost_kinds.clear();
@@ -226,7 +240,7 @@ impl<M: Machine> Nemesis<M> {
         let messages = &self.links.borrow().old_messages;
         let kinds: BTreeSet<String> = messages
             .iter()
-            .map(|it| kind_of("message", &it.2))
+            .map(|it| kind_of("message", &it.message))
             .collect();
         Vec::from_iter(kinds)
     }
@@ -257,15 +271,12 @@ impl<M: Machine> Nemesis<M> {
         Some(done)
     }
 
-    fn repeat_old_messages(
-        &self,
-        simulation: &mut Simulation<M>,
-        dice: &mut Dice,
-    ) -> Option<String> {
+    fn repeat_old_messages(&self, network: &mut Network, dice: &mut Dice) -> Option<String> {
         let links = self.links.borrow();
         let mut count = 0;
-        for (from, to, message) in links.old_messages.iter().filter(|_| dice.one_in(6)) {
-            simulation.inject(*from, *to, message.clone());
+        for old in links.old_messages.iter().filter(|_| dice.one_in(6)) {
+            let AnySent { from, to, message } = old.clone();
+            network.give(to, AnyInput::Message { from, message });
             count += 1;
         }
         (count > 0).then(|| format!("{count} old messages arrive again"))
@@ -282,16 +293,16 @@ impl<M: Machine> Nemesis<M> {
         Some(format!("{} tell {:?}", links.byzantine, links.manners))
     }
 
-    fn meddle(&self, simulation: &mut Simulation<M>, dice: &mut Dice) -> Option<String> {
+    fn meddle(&self, network: &mut Network, dice: &mut Dice) -> Option<String> {
         let links = self.links.borrow();
         let from = dice.any_node(links.byzantine)?;
         let to = dice.any_node(self.nodes)?;
         let message = match dice.pick(&links.old_messages).filter(|_| dice.one_in(2)) {
-            Some((_, _, overheard)) => overheard,
-            None => (self.invent?)(dice, from),
+            Some(overheard) => overheard.message,
+            None => (links.adversary.as_ref()?.invent)(dice, from),
         };
         let done = format!("{from} sends {to} {message:?}");
-        simulation.inject(from, to, message);
+        network.give(to, AnyInput::Message { from, message });
         Some(done)
     }
 }

@@ -5,17 +5,19 @@
 //! heartbeats are repeated meanwhile only on request. Computation takes no time, and a crash comes
 //! between two steps.
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::ops::{DerefMut, Range};
 use std::time::Duration;
 
 use quorate_checker_core::action::Cut;
-use quorate_checker_core::refinement::StateRef;
-use quorate_checker_core::variant::{Modification, handle_modified};
-use quorate_machine::{Coins, Input, Machine, NodeId, NodeSet, Outbox, Output, State, handle};
+use quorate_checker_core::value::AnyValue;
+use quorate_machine::{Coins, NodeId, NodeSet};
 
 use crate::dice::Dice;
-use crate::monitor::{Monitor, Taken, running};
+use crate::erased::{AnyInput, AnyOutput};
+use crate::monitor::Monitor;
+use crate::recording::{Happening, Recording};
 use crate::tally::kind_of;
 
 /// The speed of all links and disks.
@@ -64,26 +66,6 @@ pub struct Faults {
     pub bytes_per_second: Option<u32>,
 }
 
-/// The repetition of heartbeats, by which the runtime hides a slow disk: a node whose messages wait
-/// for a flush sends its last heartbeat to each peer again.
-#[derive(Clone, Copy, Debug)]
-pub struct Heartbeats<M: Machine> {
-    /// The time between two repetitions.
-    pub interval: Duration,
-    /// True if a message is a heartbeat.
-    pub is_heartbeat: fn(&M::Message) -> bool,
-}
-
-/// A message with its sender and its receiver.
-pub type Sent<M> = (NodeId, NodeId, <M as Machine>::Message);
-
-/// A step of a node, as a recording has it.
-pub(crate) enum Happening<M: Machine> {
-    Boot,
-    Crash,
-    Input(Input<M>),
-}
-
 /// The messages that all members have sent, including the lost ones.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Traffic {
@@ -93,418 +75,176 @@ pub struct Traffic {
     pub bytes: usize,
 }
 
-/// Sees each message with its sender and its receiver, and returns the messages that travel in its
-/// place. So it can observe, drop a certain kind, or lie for a Byzantine sender.
-pub type Interceptor<M> =
-    Box<dyn FnMut(NodeId, NodeId, <M as Machine>::Message) -> Vec<<M as Machine>::Message>>;
+/// The settings and the disk of a node that is down. Only its typed simulation can read them.
+pub(crate) type AnyStopped = Box<dyn Any>;
 
-/// A node that is up.
-pub struct Member<M: Machine> {
-    /// The node's settings.
-    pub machine: M,
-    /// The node's disk and memory.
-    pub state: State<M>,
+/// An [`Interceptor`](crate::Interceptor) of any machine.
+pub(crate) type AnyInterceptor = Box<dyn FnMut(NodeId, NodeId, AnyValue) -> Vec<AnyValue>>;
+
+/// The result of a step.
+pub(crate) struct Stepped {
+    pub(crate) outputs: Vec<AnyOutput>,
+    /// True if the step was asked to compare the disk, and has changed it.
+    pub(crate) has_written: bool,
+}
+
+/// The events of one step.
+pub(crate) struct Emitted {
+    pub(crate) node: NodeId,
+    pub(crate) events: Vec<AnyValue>,
+}
+
+/// All that a runtime would keep for one boot of a node.
+struct Process {
     /// A number that no other boot of any node has.
-    pub(crate) boot: u64,
-    /// The moment at which each running timer fires, which is its key in [`Simulation::agenda`].
-    pub(crate) timers: BTreeMap<M::Timer, Moment>,
+    boot: u64,
+    /// The moment at which each running timer fires, which is its key in [`Network::agenda`].
+    timers: BTreeMap<AnyValue, Moment>,
     /// The time at which all changes so far are on disk.
     flushed: Duration,
     /// The last heartbeat to each peer, if heartbeats are repeated.
-    heartbeats: BTreeMap<NodeId, M::Message>,
-}
-
-impl<M: Machine> Member<M> {
-    /// The size of all that the member keeps, on its disk and in its memory, in encoded bytes.
-    pub fn footprint(&self) -> usize {
-        encoded_bytes(&self.state.durable) + encoded_bytes(&self.state.volatile)
-    }
-}
-
-/// The size of a value in a message or a journal.
-pub fn encoded_bytes(value: &impl serde::Serialize) -> usize {
-    postcard::experimental::serialized_size(value).expect("plain data can be encoded")
+    heartbeats: BTreeMap<NodeId, AnyValue>,
 }
 
 /// A time, and a serial number that orders the inputs of one time.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Moment {
+struct Moment {
     time: Duration,
     serial: u64,
 }
 
-/// The nodes of a cluster, and everything between them. A new simulation has no faults.
-pub struct Simulation<M: Machine> {
+/// Everything between the nodes of a [`Simulation`](crate::Simulation), which dereferences to it.
+pub struct Network {
     /// The present speed of links and disks.
     pub speed: Speed,
     /// The longest random time that each message takes in addition. Without any, the same nodes
     /// always answer first, and so form every quorum.
     pub jitter: Duration,
-    /// The live members. Removing a member kills it.
-    pub members: BTreeMap<NodeId, Member<M>>,
     /// The present faults of the links.
     pub faults: Faults,
-    /// The function that sees each message before those faults do.
-    pub interceptor: Option<Interceptor<M>>,
     /// The checks of every step. Without a monitor, nothing is checked.
-    pub monitor: Option<Monitor<M>>,
-    /// A seeded bug of all members.
-    pub bug: Option<Arc<dyn Modification<M>>>,
-    /// The repetition of heartbeats during flushes, if there is any.
-    pub heartbeats: Option<Heartbeats<M>>,
-    /// All messages as their senders made them, if they are to be kept.
-    pub sent: Option<Vec<Sent<M>>>,
+    pub monitor: Option<Monitor>,
     /// The messages so far.
     pub traffic: Traffic,
     /// The time since the simulation began.
     pub now: Duration,
     /// Decides the fate of messages and the delays of timers. A test may use it too.
     pub dice: Dice,
+    /// The interceptor of a nemesis. It sees what the interceptor of a test has let pass.
+    pub(crate) nemesis: Option<AnyInterceptor>,
     /// The steps of all nodes, if they are to be kept.
-    pub(crate) recording: Option<Vec<(NodeId, Happening<M>)>>,
+    pub(crate) recording: Option<Recording>,
+    /// Decides the machines' own random choices.
+    pub(crate) coins: Coins,
+    /// The number of boots and inputs so far.
+    pub(crate) serial: u64,
+    /// The latest boot of each node. A test kills a member by removing it from its simulation, so
+    /// an entry here does not show that the node is up.
+    processes: BTreeMap<NodeId, Process>,
     /// The time until which each link with a limited rate is busy.
     busy_links: BTreeMap<(NodeId, NodeId), Duration>,
-    /// The members that have crashed and may restart, each with its disk.
-    crashed: BTreeMap<NodeId, (M, M::Durable)>,
-    /// Decides the machines' own random choices.
-    coins: Coins,
+    /// The members that have crashed and may restart.
+    crashed: BTreeMap<NodeId, AnyStopped>,
     /// The inputs that nodes have yet to receive, in order of time.
-    agenda: BTreeMap<Moment, (NodeId, Input<M>)>,
-    serial: u64,
+    agenda: BTreeMap<Moment, (NodeId, AnyInput)>,
 }
 
-impl<M: Machine> Simulation<M> {
-    /// Boots the machines with empty disks, as n0, n1 and so on. The seed determines the delays of
-    /// the timers, and every other random choice.
-    pub fn new(machines: impl IntoIterator<Item = M>, speed: Speed, seed: u64) -> Self {
-        let mut simulation = Self {
+impl Network {
+    pub(crate) fn new(speed: Speed, seed: u64) -> Self {
+        Self {
             speed,
             jitter: Duration::ZERO,
-            members: BTreeMap::new(),
             faults: Faults::default(),
-            interceptor: None,
             monitor: None,
-            bug: None,
-            heartbeats: None,
-            sent: None,
-            recording: None,
-            busy_links: BTreeMap::new(),
-            dice: Dice::new(seed),
             traffic: Traffic::default(),
             now: Duration::ZERO,
-            crashed: BTreeMap::new(),
+            dice: Dice::new(seed),
+            nemesis: None,
+            recording: None,
             coins: Coins::seeded(seed),
-            agenda: BTreeMap::new(),
             serial: 0,
-        };
-        simulation.start_all(machines);
-        simulation
-    }
-
-    pub(crate) fn start_all(&mut self, machines: impl IntoIterator<Item = M>) {
-        for (node, machine) in (0..).map(NodeId).zip(machines) {
-            self.start(node, machine, M::Durable::default());
+            processes: BTreeMap::new(),
+            busy_links: BTreeMap::new(),
+            crashed: BTreeMap::new(),
+            agenda: BTreeMap::new(),
         }
     }
 
-    /// The members that are up.
-    pub fn live(&self) -> NodeSet {
-        self.members.keys().copied().collect()
+    fn process(&mut self, node: NodeId) -> &mut Process {
+        self.processes.get_mut(&node).expect("the node has booted")
     }
 
-    /// Boots a member from a disk, in place of any member with that id. Returns the events of its
-    /// boot.
-    pub fn start(&mut self, node: NodeId, machine: M, disk: M::Durable) -> Vec<M::Event> {
-        self.crash(node);
-        self.crashed.remove(&node);
-        self.record(node, || Happening::Boot);
-        let mut durable = disk.clone();
-        let mut out = self.coins.outbox();
-        let boot = |durable: &mut M::Durable, out: &mut Outbox<M>| machine.boot(durable, out);
-        let volatile = match &self.bug {
-            Some(bug) => bug.boot(&boot, &mut durable, &mut out),
-            None => boot(&mut durable, &mut out),
-        };
-        let state = State { durable, volatile };
-        let outputs: Vec<Output<M>> = out.drain().collect();
-        if let Some(monitor) = &mut self.monitor {
-            monitor.check(&Taken {
-                node,
-                machine: &machine,
-                before: StateRef {
-                    durable: &disk,
-                    volatile: None,
-                },
-                input: None,
-                after: &state,
-                outputs: &outputs,
-            });
-        }
-        self.serial += 1;
-        let member = Member {
-            machine,
-            state,
-            boot: self.serial,
-            timers: BTreeMap::new(),
-            flushed: Duration::ZERO,
-            heartbeats: BTreeMap::new(),
-        };
-        self.members.insert(node, member);
-        self.perform(node, outputs)
+    /// The timers that a live node has set, sorted.
+    pub(crate) fn timers(&self, node: NodeId) -> Vec<AnyValue> {
+        self.processes[&node].timers.keys().cloned().collect()
     }
 
-    fn record(&mut self, node: NodeId, happening: impl FnOnce() -> Happening<M>) {
+    fn record(&mut self, node: NodeId, happening: impl FnOnce() -> Happening) {
         if let Some(recording) = &mut self.recording {
-            recording.push((node, happening()));
+            recording.push(node, happening());
         }
-    }
-
-    /// Checks that the journal of each live member restores its disk, if there is a monitor.
-    pub(crate) fn check_journals(&self) {
-        if let Some(monitor) = &self.monitor {
-            for (node, member) in &self.members {
-                monitor.check_journal(*node, &member.state.durable);
-            }
-        }
-    }
-
-    /// Stops a member, unless it is down. It keeps its disk, and the messages that it has sent.
-    pub fn crash(&mut self, node: NodeId) {
-        if let Some(member) = self.members.remove(&node) {
-            self.record(node, || Happening::Crash);
-            for moment in member.timers.values() {
-                self.agenda.remove(moment);
-            }
-            if let Some(monitor) = &self.monitor {
-                monitor.check_journal(node, &member.state.durable);
-            }
-            let remains = (member.machine, member.state.durable);
-            self.crashed.insert(node, remains);
-        }
-    }
-
-    /// Boots a member from its disk, whether it is up or has crashed.
-    pub fn restart(&mut self, node: NodeId) {
-        self.crash(node);
-        if let Some((machine, disk)) = self.crashed.remove(&node) {
-            self.start(node, machine, disk);
-        }
-    }
-
-    /// Cuts every link to and from a member.
-    pub fn isolate(&mut self, node: NodeId) {
-        self.cut(&Cut::Isolate(node));
-    }
-
-    /// Cuts these links, in addition to those that are cut.
-    pub fn cut(&mut self, cut: &Cut) {
-        let nodes = || self.members.keys().chain(self.crashed.keys()).copied();
-        let links = nodes().flat_map(|from| nodes().map(move |to| (from, to)));
-        let links: Vec<_> = links.filter(|(from, to)| cut.blocks(*from, *to)).collect();
-        self.faults.cuts.extend(links);
-    }
-
-    /// From now on, loses the messages for which `is_lost` is true, given their sender and their
-    /// receiver. This replaces the [interceptor](Simulation::interceptor).
-    pub fn lose(&mut self, mut is_lost: impl FnMut(NodeId, NodeId, &M::Message) -> bool + 'static) {
-        self.interceptor = Some(Box::new(move |from, to, message| {
-            Vec::from_iter((!is_lost(from, to, &message)).then_some(message))
-        }));
     }
 
     /// The time at which the last message that is under way will arrive, if any is.
     pub(crate) fn last_arrival(&self) -> Option<Duration> {
         let mut inputs = self.agenda.iter();
-        let last = inputs.rfind(|(_, (_, input))| matches!(input, Input::Message { .. }));
+        let last = inputs.rfind(|(_, (_, input))| matches!(input, AnyInput::Message { .. }));
         last.map(|(moment, _)| moment.time)
     }
 
-    /// Ends all faults, and restarts the crashed members. Late messages may still arrive.
-    pub fn heal(&mut self) {
-        self.faults = Faults::default();
-        while let Some((node, (machine, disk))) = self.crashed.pop_first() {
-            self.start(node, machine, disk);
-        }
+    /// Gives a node an input at this time, or at once if that has passed, whatever the faults.
+    pub(crate) fn give_at(&mut self, time: Duration, node: NodeId, input: AnyInput) {
+        self.schedule(time.max(self.now), node, input);
+    }
+
+    /// Gives a node an input at the current time, whatever the faults.
+    pub(crate) fn give(&mut self, node: NodeId, input: AnyInput) {
+        self.schedule(self.now, node, input);
+    }
+
+    fn schedule(&mut self, time: Duration, node: NodeId, input: AnyInput) -> Moment {
+        self.serial += 1;
+        let serial = self.serial;
+        let moment = Moment { time, serial };
+        self.agenda.insert(moment, (node, input));
+        moment
     }
 
     fn happens(&mut self, percent: u64) -> bool {
         percent > 0 && self.dice.below(100) < percent
     }
 
-    /// Delivers a message at the current time, whatever the faults and whoever `from` is.
-    pub fn inject(&mut self, from: NodeId, to: NodeId, message: M::Message) {
-        self.inject_at(self.now, from, to, message);
-    }
-
-    /// Like [`Simulation::inject`], at a later time.
-    pub fn inject_at(&mut self, time: Duration, from: NodeId, to: NodeId, message: M::Message) {
-        self.schedule(time.max(self.now), to, Input::Message { from, message });
-    }
-
-    /// Makes a call at the current time. `call` builds it from a number that no other call has.
-    pub fn call(&mut self, node: NodeId, call: impl FnOnce(u64) -> M::Call) {
-        self.schedule(self.now, node, Input::Call(call(self.serial)));
-    }
-
-    /// Runs until the time `end`, and passes each event to `on_event`, which may make new calls.
-    pub fn run_until(
-        &mut self,
-        end: Duration,
-        mut on_event: impl FnMut(&mut Self, NodeId, M::Event),
-    ) {
-        while let Some(first) = self.agenda.first_entry().filter(|it| it.key().time < end) {
-            self.now = first.key().time;
-            let (node, input) = first.remove();
-            for event in self.step(node, input) {
-                on_event(self, node, event);
-            }
-        }
-        self.now = end;
-    }
-
-    /// Runs for a while, and returns the events, each with its node.
-    pub fn run_for(&mut self, duration: Duration) -> Vec<(NodeId, M::Event)> {
-        let mut events = Vec::new();
-        self.run_until(self.now + duration, |_, node, it| events.push((node, it)));
-        events
-    }
-
-    /// Runs until the goal is reached, which must take at most `limit`. Returns the events.
-    ///
-    /// # Panics
-    ///
-    /// At the limit.
-    #[track_caller]
-    pub fn within(
-        &mut self,
-        limit: Duration,
-        goal: impl Fn(&Self) -> bool,
-    ) -> Vec<(NodeId, M::Event)> {
-        let end = self.now + limit;
-        let mut events = Vec::new();
-        while !goal(self) {
-            assert!(self.now < end, "not within {limit:?}");
-            events.extend(self.run_for(limit / 50));
-        }
-        events
-    }
-
-    pub(crate) fn step(&mut self, node: NodeId, input: Input<M>) -> Vec<M::Event> {
-        let Some(member) = self.members.get_mut(&node) else {
-            return Vec::new(); // The member is dead.
-        };
-        if let Some(recording) = &mut self.recording {
-            recording.push((node, Happening::Input(input.clone())));
-        }
-        let is_timer = matches!(input, Input::Timer(_));
-        if let Input::Timer(timer) = &input {
-            member.timers.remove(timer);
-        }
-        let disk_before = member.state.durable.clone();
-        // These copies are not free, so only a monitor gets them.
-        let watched = self
-            .monitor
-            .is_some()
-            .then(|| (member.state.clone(), input.clone()));
-        let Member { machine, state, .. } = member;
-        let mut out = self.coins.outbox();
-        match &self.bug {
-            Some(bug) => handle_modified(machine, &**bug, state, input, &mut out),
-            None => handle(machine, state, input, &mut out),
-        }
-        let outputs: Vec<Output<M>> = out.drain().collect();
-        if let Some((monitor, (before, input))) = self.monitor.as_mut().zip(watched) {
-            monitor.check(&Taken {
-                node,
-                machine,
-                before: running(&before),
-                input: Some(&input),
-                after: state,
-                outputs: &outputs,
-            });
-        }
-        // A change joins a flush that has not begun yet, or follows the one under way.
-        if member.flushed <= self.now + self.speed.flush && disk_before != member.state.durable {
-            self.occupy_disk(node, self.speed.flush);
-        }
-        if !is_timer && self.is_ambushed(&outputs) {
-            self.faults.ambushed = Some(node);
-        }
-        self.perform(node, outputs)
-    }
-
     /// Decides whether the node of a step with these outputs is ambushed.
-    fn is_ambushed(&mut self, outputs: &[Output<M>]) -> bool {
+    fn is_ambushed(&mut self, outputs: &[AnyOutput]) -> bool {
         let Some(count) = self.faults.ambush_one_in else {
             return false;
         };
         let sent = outputs.iter().filter_map(|output| match output {
-            Output::Send { message, .. } => Some(message),
-            Output::SetTimer(_) | Output::CancelTimer(_) | Output::Event(_) => None,
+            AnyOutput::Send { message, .. } => Some(message),
+            AnyOutput::SetTimer(_) | AnyOutput::CancelTimer(_) | AnyOutput::Event(_) => None,
         });
         let kinds = &self.faults.ambushed_kinds;
         let hit = sent.filter(|it| kinds.is_empty() || kinds.contains(&kind_of("message", it)));
         hit.count() > 1 && self.dice.one_in(count)
     }
 
-    /// Keeps the disk of a live node busy for this time, after the flush that is under way.
-    pub fn occupy_disk(&mut self, node: NodeId, time: Duration) {
-        let member = self.members.get_mut(&node).expect("a live node");
-        let start = member.flushed.max(self.now);
-        member.flushed = start + time;
-        let Some(interval) = self.heartbeats.as_ref().map(|it| it.interval) else {
-            return;
-        };
-        // All messages so far leave by `start`, and no later one leaves before the end.
-        let heartbeats = member.heartbeats.clone();
-        let tick = |count| interval * count;
-        let first = u32::try_from(start.as_nanos() / interval.as_nanos()).unwrap_or(u32::MAX);
-        for departure in (first + 1..).map(tick).take_while(|it| *it < start + time) {
-            for (to, message) in &heartbeats {
-                self.send(node, *to, message.clone(), departure);
-            }
-        }
-    }
-
-    /// Sends the messages and sets the timers among a node's outputs. Returns the events.
-    fn perform(
+    /// Lets the `messages` that travel in place of one of so many `bytes` meet the nemesis and the
+    /// faults of their link.
+    fn transmit(
         &mut self,
-        node: NodeId,
-        outputs: impl IntoIterator<Item = Output<M>>,
-    ) -> Vec<M::Event> {
-        let departure = self.members[&node].flushed.max(self.now);
-        let mut events = Vec::new();
-        for output in outputs {
-            match output {
-                Output::Send { to, message } => self.send(node, to, message, departure),
-                Output::SetTimer(timer) => self.set_timer(node, timer),
-                Output::CancelTimer(timer) => self.cancel_timer(node, &timer),
-                Output::Event(event) => events.push(event),
-            }
-        }
-        events
-    }
-
-    /// Puts a message on its link, where it meets the interceptor and the faults.
-    fn send(&mut self, from: NodeId, to: NodeId, message: M::Message, mut departure: Duration) {
-        let bytes = encoded_bytes(&message);
+        from: NodeId,
+        to: NodeId,
+        mut messages: Vec<AnyValue>,
+        bytes: usize,
+        mut departure: Duration,
+    ) {
         self.traffic.messages += 1;
         self.traffic.bytes += bytes;
-        if let Some(sent) = &mut self.sent {
-            sent.push((from, to, message.clone()));
+        if let Some(intercept) = &mut self.nemesis {
+            for message in std::mem::take(&mut messages) {
+                messages.append(&mut intercept(from, to, message));
+            }
         }
-        if self
-            .heartbeats
-            .as_ref()
-            .is_some_and(|it| (it.is_heartbeat)(&message))
-            && let Some(sender) = self.members.get_mut(&from)
-        {
-            sender.heartbeats.insert(to, message.clone());
-        }
-        let messages = match &mut self.interceptor {
-            Some(intercept) => intercept(from, to, message),
-            None => vec![message],
-        };
         let is_ambushed = self
             .faults
             .ambushed
@@ -527,7 +267,7 @@ impl<M: Machine> Simulation<M> {
             if self.happens(self.faults.lost_percent) {
                 continue;
             }
-            let input = Input::Message { from, message };
+            let input = AnyInput::Message { from, message };
             if self.happens(self.faults.repeated_percent) {
                 let time = self.dice.any_duration(late.clone());
                 self.schedule(time, to, input.clone());
@@ -539,30 +279,200 @@ impl<M: Machine> Simulation<M> {
         }
     }
 
-    fn schedule(&mut self, time: Duration, node: NodeId, input: Input<M>) -> Moment {
-        self.serial += 1;
-        let serial = self.serial;
-        let moment = Moment { time, serial };
-        self.agenda.insert(moment, (node, input));
-        moment
-    }
-
-    fn cancel_timer(&mut self, node: NodeId, timer: &M::Timer) {
-        if let Some(moment) = self.members.get_mut(&node).unwrap().timers.remove(timer) {
+    fn cancel_timer(&mut self, node: NodeId, timer: &AnyValue) {
+        if let Some(moment) = self.process(node).timers.remove(timer) {
             self.agenda.remove(&moment);
         }
     }
 
-    fn set_timer(&mut self, node: NodeId, timer: M::Timer) {
+    fn set_timer(&mut self, node: NodeId, timer: AnyValue, delay: Range<Duration>) {
         self.cancel_timer(node, &timer);
-        let machine = &self.members[&node].machine;
-        let delay = match &self.bug {
-            Some(bug) => bug.delay(machine, &timer),
-            None => machine.delay(&timer),
-        };
         let delay = self.dice.any_duration(delay);
-        let moment = self.schedule(self.now + delay, node, Input::Timer(timer.clone()));
-        let member = self.members.get_mut(&node).unwrap();
-        member.timers.insert(timer, moment);
+        let moment = self.schedule(self.now + delay, node, AnyInput::Timer(timer.clone()));
+        self.process(node).timers.insert(timer, moment);
+    }
+}
+
+/// A [`Simulation`](crate::Simulation) of any machine. The required methods are those that need the
+/// machine's type. Unless a method says otherwise, its node must be up.
+///
+/// Values are erased as in a world. States are not, since a world copies and hashes a node at each
+/// step, whereas a simulation changes it in place, and lets tests read and change it.
+pub(crate) trait AnySimulation: DerefMut<Target = Network> {
+    /// The nodes that are up, in order. There can be more than a [`NodeSet`] holds.
+    fn live_nodes(&self) -> Vec<NodeId>;
+    /// True if the node, which may be any, is up.
+    fn is_live(&self, node: NodeId) -> bool;
+    /// Boots a node that is down, and shows that step to the monitor.
+    fn boot(&mut self, node: NodeId, stopped: AnyStopped) -> Vec<AnyOutput>;
+    /// Lets a node handle an input, and shows that step to the monitor.
+    fn handle(&mut self, node: NodeId, input: &AnyInput, compares_disk: bool) -> Stepped;
+    /// Removes a node from the members.
+    fn stop(&mut self, node: NodeId) -> AnyStopped;
+    /// The settings of a node, with an empty disk.
+    fn replacement(&self, node: NodeId) -> AnyStopped;
+    /// The range of delays of a node's timer.
+    fn delay(&self, node: NodeId, timer: &AnyValue) -> Range<Duration>;
+    /// Shows a message to the test. Returns the messages that travel in its place.
+    fn intercept(&mut self, from: NodeId, to: NodeId, message: AnyValue) -> Vec<AnyValue>;
+    /// The time between two repetitions of heartbeats, if they are repeated.
+    fn heartbeat_interval(&self) -> Option<Duration>;
+    /// True if heartbeats are repeated, and this message is one.
+    fn is_heartbeat(&self, message: &AnyValue) -> bool;
+    /// Checks that a restart would find the node's disk. That takes time in proportion to the disk,
+    /// so it is not done at every step.
+    fn check_journal(&self, node: NodeId);
+    /// The [footprint](crate::Member::footprint) of a node.
+    fn footprint(&self, node: NodeId) -> usize;
+    /// A copy of a node's disk, for [`AnySimulation::describe_write`].
+    fn disk(&self, node: NodeId) -> Box<dyn Any>;
+    /// Says what a node's disk had and what it has, if it differs from the earlier copy.
+    fn describe_write(&self, node: NodeId, earlier: &dyn Any) -> Option<String>;
+}
+
+/// The methods of [`Simulation`](crate::Simulation) with the same names are described there.
+impl dyn AnySimulation {
+    pub(crate) fn live(&self) -> NodeSet {
+        self.live_nodes().into_iter().collect()
+    }
+
+    /// The number of the node's present boot, if it is up.
+    pub(crate) fn boot_number(&self, node: NodeId) -> Option<u64> {
+        self.is_live(node).then(|| self.processes[&node].boot)
+    }
+
+    pub(crate) fn start(&mut self, node: NodeId, stopped: AnyStopped) -> Vec<AnyValue> {
+        self.crash(node);
+        self.crashed.remove(&node);
+        self.record(node, || Happening::Boot);
+        let outputs = self.boot(node, stopped);
+        self.serial += 1;
+        let process = Process {
+            boot: self.serial,
+            timers: BTreeMap::new(),
+            flushed: Duration::ZERO,
+            heartbeats: BTreeMap::new(),
+        };
+        self.processes.insert(node, process);
+        self.perform(node, outputs)
+    }
+
+    pub(crate) fn crash(&mut self, node: NodeId) {
+        if !self.is_live(node) {
+            return;
+        }
+        self.record(node, || Happening::Crash);
+        for moment in std::mem::take(&mut self.process(node).timers).values() {
+            self.agenda.remove(moment);
+        }
+        if self.monitor.is_some() {
+            self.check_journal(node);
+        }
+        let stopped = self.stop(node);
+        self.crashed.insert(node, stopped);
+    }
+
+    pub(crate) fn restart(&mut self, node: NodeId) {
+        self.crash(node);
+        if let Some(stopped) = self.crashed.remove(&node) {
+            self.start(node, stopped);
+        }
+    }
+
+    pub(crate) fn cut(&mut self, cut: &Cut) {
+        let mut nodes = self.live_nodes();
+        nodes.extend(self.crashed.keys());
+        for &from in &nodes {
+            let blocked = nodes.iter().filter(|to| cut.blocks(from, **to));
+            self.faults.cuts.extend(blocked.map(|to| (from, *to)));
+        }
+    }
+
+    pub(crate) fn heal(&mut self) {
+        self.faults = Faults::default();
+        while let Some((node, stopped)) = self.crashed.pop_first() {
+            self.start(node, stopped);
+        }
+    }
+
+    /// Runs until a step emits events, and returns those. Returns `None` at the time `end`.
+    pub(crate) fn next_events(&mut self, end: Duration) -> Option<Emitted> {
+        while let Some(first) = self.agenda.first_entry().filter(|it| it.key().time < end) {
+            let (moment, (node, input)) = first.remove_entry();
+            self.now = moment.time;
+            let events = self.step(node, &input);
+            if !events.is_empty() {
+                return Some(Emitted { node, events });
+            }
+        }
+        self.now = end;
+        None
+    }
+
+    /// Lets a node take a step at once, and returns its events.
+    pub(crate) fn step(&mut self, node: NodeId, input: &AnyInput) -> Vec<AnyValue> {
+        if !self.is_live(node) {
+            return Vec::new();
+        }
+        self.record(node, || Happening::Input(input.clone()));
+        if let AnyInput::Timer(timer) = input {
+            self.process(node).timers.remove(timer);
+        }
+        // A change joins a flush that has not begun yet, or follows the one under way.
+        let needs_own_flush = self.processes[&node].flushed <= self.now + self.speed.flush;
+        let stepped = self.handle(node, input, needs_own_flush);
+        if stepped.has_written {
+            self.occupy_disk(node, self.speed.flush);
+        }
+        if !matches!(input, AnyInput::Timer(_)) && self.is_ambushed(&stepped.outputs) {
+            self.faults.ambushed = Some(node);
+        }
+        self.perform(node, stepped.outputs)
+    }
+
+    pub(crate) fn occupy_disk(&mut self, node: NodeId, time: Duration) {
+        assert!(self.is_live(node), "{node} is down");
+        let start = self.processes[&node].flushed.max(self.now);
+        self.process(node).flushed = start + time;
+        let Some(interval) = self.heartbeat_interval() else {
+            return;
+        };
+        // All messages so far leave by `start`, and no later one leaves before the end.
+        let heartbeats = self.processes[&node].heartbeats.clone();
+        let tick = |count| interval * count;
+        let first = u32::try_from(start.as_nanos() / interval.as_nanos()).unwrap_or(u32::MAX);
+        for departure in (first + 1..).map(tick).take_while(|it| *it < start + time) {
+            for (to, message) in &heartbeats {
+                self.send(node, *to, message.clone(), departure);
+            }
+        }
+    }
+
+    /// Sends the messages and sets the timers among a node's outputs. Returns the events.
+    fn perform(&mut self, node: NodeId, outputs: Vec<AnyOutput>) -> Vec<AnyValue> {
+        let departure = self.processes[&node].flushed.max(self.now);
+        let mut events = Vec::new();
+        for output in outputs {
+            match output {
+                AnyOutput::Send { to, message } => self.send(node, to, message, departure),
+                AnyOutput::SetTimer(timer) => {
+                    let delay = self.delay(node, &timer);
+                    self.set_timer(node, timer, delay);
+                }
+                AnyOutput::CancelTimer(timer) => self.cancel_timer(node, &timer),
+                AnyOutput::Event(event) => events.push(event),
+            }
+        }
+        events
+    }
+
+    /// Puts a message on its link, where it meets the interceptors and the faults.
+    fn send(&mut self, from: NodeId, to: NodeId, message: AnyValue, departure: Duration) {
+        let bytes = message.encode().len();
+        if self.is_heartbeat(&message) {
+            self.process(from).heartbeats.insert(to, message.clone());
+        }
+        let messages = self.intercept(from, to, message);
+        self.transmit(from, to, messages, bytes, departure);
     }
 }

@@ -10,92 +10,134 @@ use quorate_checker_core::action::Action;
 use quorate_checker_core::ghost::NoGhost;
 use quorate_checker_core::refinement::Oracle;
 use quorate_checker_core::state::Envelope;
-use quorate_checker_core::value::AnyValue;
 use quorate_checker_core::variant::{Modification, Variant};
 use quorate_checker_core::world::run::Run;
-use quorate_checker_core::world::{Byzantine, World};
-use quorate_machine::{Input, Machine, NodeId, NodeSet};
+use quorate_checker_core::world::{AnyWorld, Byzantine, World};
+use quorate_machine::{Machine, NodeId, NodeSet};
 
-use crate::network::{Happening, Sent};
+use crate::erased::{AnyInput, AnySent, typed};
 use crate::plan::Path;
 
-/// The messages that Byzantine nodes have sent in a run.
-struct Forgeries<M: Machine>(Vec<Sent<M>>);
+/// A step of a node, as a recording has it.
+pub(crate) enum Happening {
+    Boot,
+    Crash,
+    Input(AnyInput),
+}
 
-impl<M: Machine> Byzantine<Variant<M>> for Forgeries<M> {
+/// The steps of the correct nodes of a run, in order.
+pub(crate) struct Recording {
+    /// The name of the run's world.
+    name: String,
+    byzantine: NodeSet,
+    steps: Vec<(NodeId, Happening)>,
+}
+
+impl Recording {
+    pub(crate) fn new(name: String, byzantine: NodeSet) -> Self {
+        Self {
+            name,
+            byzantine,
+            steps: Vec::new(),
+        }
+    }
+
+    pub(crate) fn push(&mut self, node: NodeId, happening: Happening) {
+        if !self.byzantine.contains(node) {
+            self.steps.push((node, happening));
+        }
+    }
+
+    /// The messages of Byzantine nodes that have arrived, sorted and each once.
+    fn forgeries(&self) -> Forgeries {
+        let mut forged = Vec::new();
+        for (node, happening) in &self.steps {
+            if let Happening::Input(AnyInput::Message { from, message }) = happening
+                && self.byzantine.contains(*from)
+            {
+                forged.push(AnySent {
+                    from: *from,
+                    to: *node,
+                    message: message.clone(),
+                });
+            }
+        }
+        forged.sort_unstable();
+        forged.dedup();
+        Forgeries(forged)
+    }
+
+    /// A world of these machines in which the recorded run is possible.
+    pub(crate) fn world<M: Machine>(
+        &self,
+        machines: &[M],
+        bug: Option<&Arc<dyn Modification<M>>>,
+        oracle: Option<Arc<dyn Oracle<M>>>,
+    ) -> AnyWorld {
+        let variants = machines
+            .iter()
+            .map(|it| Variant::with(it.clone(), bug.cloned()));
+        let correct = NodeSet::first(machines.len()).difference(self.byzantine);
+        let mut world = World::new(&self.name, variants.collect(), NoGhost)
+            .describe("the calls and faults of one simulation")
+            .crashes(correct, u32::MAX);
+        for (node, happening) in &self.steps {
+            if let Happening::Input(AnyInput::Call(call)) = happening {
+                world = world.client_at(*node, [typed::<M::Call>(call).clone()]);
+            }
+        }
+        if !self.byzantine.is_empty() {
+            world = world.byzantine(self.byzantine, self.forgeries());
+        }
+        if let Some(oracle) = oracle {
+            world = world.refines::<M>(oracle);
+        }
+        world.into()
+    }
+
+    /// The path of the run in its [world](Recording::world). If a step violates refinement, an
+    /// invariant, or panics, the path has only the steps that are needed for that.
+    pub(crate) fn path(&self, world: AnyWorld) -> Box<Path> {
+        let mut run = Run::new(world);
+        let mut clients = 0..;
+        for (node, happening) in &self.steps {
+            let node = *node;
+            let action = match happening {
+                Happening::Boot => Action::Restart { node, lost: 0 },
+                Happening::Crash => Action::Crash(node),
+                Happening::Input(AnyInput::Call(_)) => Action::Call {
+                    client: clients.next().unwrap_or_default(),
+                    node,
+                },
+                Happening::Input(AnyInput::Timer(timer)) => Action::Fire {
+                    node,
+                    timer: timer.clone(),
+                },
+                Happening::Input(AnyInput::Message { from, message }) => {
+                    let is_forged = self.byzantine.contains(*from);
+                    Action::arrival(*from, node, message.clone(), is_forged)
+                }
+            };
+            // The first boots are not possible, since they have happened in the initial state.
+            if run.is_possible(&action) {
+                run.take(action, &mut |_| 0);
+            }
+        }
+        Path::shrunk(&run)
+    }
+}
+
+/// The messages that Byzantine nodes have sent in a run.
+struct Forgeries(Vec<AnySent>);
+
+impl<M: Machine> Byzantine<M> for Forgeries {
     fn forge(
         &self,
         me: NodeId,
         _: &mut dyn Iterator<Item = Envelope<'_, M::Message>>,
     ) -> Vec<(NodeId, M::Message)> {
-        let own = self.0.iter().filter(|(from, ..)| *from == me);
-        own.map(|(_, to, message)| (*to, message.clone())).collect()
+        let own = self.0.iter().filter(|it| it.from == me);
+        own.map(|it| (it.to, typed::<M::Message>(&it.message).clone()))
+            .collect()
     }
-}
-
-/// The path of a recorded run. If a step violates refinement, an invariant, or panics, the path
-/// has only the steps that are needed for that.
-pub(crate) fn path<M: Machine>(
-    name: &str,
-    machines: &[M],
-    bug: Option<Arc<dyn Modification<M>>>,
-    oracle: Option<Arc<dyn Oracle<M>>>,
-    byzantine: NodeSet,
-    recording: &[(NodeId, Happening<M>)],
-) -> Box<Path> {
-    let correct = || recording.iter().filter(|it| !byzantine.contains(it.0));
-    let variants = machines
-        .iter()
-        .map(|it| Variant::with(it.clone(), bug.clone()));
-    let mut world = World::new(name, variants.collect(), NoGhost)
-        .describe("the calls and faults of one simulation")
-        .crashes(
-            NodeSet::first(machines.len()).difference(byzantine),
-            u32::MAX,
-        );
-    let mut forged = Vec::new();
-    for (node, happening) in correct() {
-        match happening {
-            Happening::Input(Input::Call(call)) => world = world.client_at(*node, [call.clone()]),
-            Happening::Input(Input::Message { from, message }) if byzantine.contains(*from) => {
-                forged.push((*from, *node, message.clone()));
-            }
-            Happening::Input(_) | Happening::Boot | Happening::Crash => {}
-        }
-    }
-    if !byzantine.is_empty() {
-        forged.sort_unstable();
-        forged.dedup();
-        world = world.byzantine(byzantine, Forgeries::<M>(forged));
-    }
-    if let Some(oracle) = oracle {
-        world = world.refines::<M>(oracle);
-    }
-
-    let mut run = Run::new(world.into());
-    let mut clients = 0..;
-    for (node, happening) in correct() {
-        let node = *node;
-        let action = match happening {
-            Happening::Boot => Action::Restart { node, lost: 0 },
-            Happening::Crash => Action::Crash(node),
-            Happening::Input(Input::Call(_)) => Action::Call {
-                client: clients.next().unwrap_or_default(),
-                node,
-            },
-            Happening::Input(Input::Timer(timer)) => Action::Fire {
-                node,
-                timer: AnyValue::new(timer.clone()),
-            },
-            Happening::Input(Input::Message { from, message }) => {
-                let is_forged = byzantine.contains(*from);
-                Action::arrival(*from, node, AnyValue::new(message.clone()), is_forged)
-            }
-        };
-        // The first boots are not possible, since they have happened in the initial state.
-        if run.is_possible(&action) {
-            run.take(action, &mut |_| 0);
-        }
-    }
-    Path::shrunk(&run)
 }

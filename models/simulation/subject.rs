@@ -8,7 +8,7 @@ use quorate_checker_core::variant::Modification;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 
 use crate::dice::Dice;
-use crate::network::{Member, Simulation};
+use crate::simulation::{Member, Simulation};
 use crate::workload::Workload;
 
 /// The operations of a subject's clients.

@@ -10,14 +10,15 @@ use std::time::Duration;
 use quorate_checker_core::rules::guard::quietly;
 use quorate_machine::{NodeId, NodeSet};
 
+use crate::clients::AnyCluster;
 use crate::cluster::Cluster;
 use crate::dice::Dice;
 use crate::ms;
-use crate::nemesis::Nemesis;
+use crate::nemesis::{AnyAdversary, Nemesis};
 use crate::plan::{Failure, Plan};
-use crate::recording;
+use crate::recording::Recording;
 use crate::schedule::{self, Action, Step};
-use crate::subject::{Adversary, Bug, Retries, Subject};
+use crate::subject::{Retries, Subject};
 use crate::tally::Tally;
 
 /// The number of writes after Byzantine nodes have crashed. It is enough for a replica that was
@@ -52,14 +53,19 @@ pub trait Simulated: Sync {
     ///
     /// With the shrunk run, if a check fails. Also if the runs together lack a rare event.
     fn assert_holds(&self, seeds: Range<u64>) {
-        let tally = self.plan(Options::default()).search(seeds);
-        let tally = tally.unwrap_or_else(|failure| panic!("{failure}"));
-        let missing = tally.missing();
-        assert!(
-            missing.is_empty() && tally.of("replies") > 0,
-            "no run has a reply, or {missing:?}; they have {tally}"
-        );
+        assert_holds(&*self.plan(Options::default()), seeds);
     }
+}
+
+/// The body of [`Simulated::assert_holds`], which would be compiled again for each subject.
+fn assert_holds(plan: &dyn Plan, seeds: Range<u64>) {
+    let tally = plan.search(seeds);
+    let tally = tally.unwrap_or_else(|failure| panic!("{failure}"));
+    let missing = tally.missing();
+    assert!(
+        missing.is_empty() && tally.of("replies") > 0,
+        "no run has a reply, or {missing:?}; they have {tally}"
+    );
 }
 
 impl<S: Subject> Simulated for S {
@@ -73,24 +79,34 @@ impl<S: Subject> Simulated for S {
 
     fn plan(&self, options: Options<'_>) -> Box<dyn Plan + '_> {
         let mut bugs = self.bugs().into_iter();
-        Box::new(Swarm {
-            subject: self,
-            members: options.members,
-            bug: bugs.find(|bug| Some(bug.name) == options.bug),
-        })
+        let bug = bugs.find(|bug| Some(bug.name) == options.bug);
+        let bug = bug.map(|it| it.modification);
+        let members = options.members;
+        let swarm = Swarm {
+            has_bug: bug.is_some(),
+            rare_events: S::RARE_EVENTS,
+            cluster: Box::new(move |dice, seed| {
+                let mut cluster = Cluster::unstarted(self, self.machines(dice, members), seed);
+                cluster.simulation.bug.clone_from(&bug);
+                Box::new(cluster)
+            }),
+        };
+        swarm.into_plan()
     }
 }
 
-struct Swarm<'a, S: Subject> {
-    subject: &'a S,
-    members: Option<usize>,
-    bug: Option<Bug<S::Machine>>,
+/// Makes the cluster of a seed, in which no node has booted yet. The dice draw its machines.
+type DrawCluster<'a> = dyn Fn(&mut Dice, u64) -> Box<dyn AnyCluster + 'a> + Sync + 'a;
+
+struct Swarm<'a> {
+    cluster: Box<DrawCluster<'a>>,
+    has_bug: bool,
+    rare_events: &'static [&'static str],
 }
 
-/// All that a seed draws before its run begins.
-struct Drawn<S: Subject> {
-    machines: Vec<S::Machine>,
-    adversary: Option<Adversary<S::Machine>>,
+/// All that a seed draws for its cluster before the run begins.
+struct Drawn {
+    adversary: Option<AnyAdversary>,
     /// The f nodes whose failure a Byzantine protocol tolerates. They crash once the faults end.
     doomed: NodeSet,
     /// The doomed nodes, or none.
@@ -99,11 +115,17 @@ struct Drawn<S: Subject> {
     dice: Dice,
 }
 
-impl<S: Subject> Swarm<'_, S> {
-    fn draw(&self, seed: u64) -> Drawn<S> {
+impl<'a> Swarm<'a> {
+    /// The provided methods of [`Plan`] are compiled in the crate that makes this conversion, so it
+    /// is not left to generic code.
+    fn into_plan(self) -> Box<dyn Plan + 'a> {
+        Box::new(self)
+    }
+
+    fn draw(&self, seed: u64) -> (Box<dyn AnyCluster + 'a>, Drawn) {
         let mut dice = Dice::of_run(seed);
-        let machines = self.subject.machines(&mut dice.fork(), self.members);
-        let adversary = self.subject.adversary(&machines[0]);
+        let cluster = (self.cluster)(&mut dice.fork(), seed);
+        let adversary = cluster.adversary();
         let mut doomed = NodeSet::EMPTY;
         if let Some(adversary) = &adversary {
             for _ in 0..adversary.count {
@@ -113,26 +135,26 @@ impl<S: Subject> Swarm<'_, S> {
             }
         }
         let byzantine = dice.any_of(&[NodeSet::EMPTY, doomed, doomed]);
-        Drawn {
-            machines,
+        let drawn = Drawn {
             adversary,
             doomed,
             byzantine,
             steps: schedule::draw(&mut dice.fork(), !byzantine.is_empty()),
             dice,
-        }
+        };
+        (cluster, drawn)
     }
 
     /// Enters the events into a tally that some run must meet.
-    fn expect(&self, tally: &mut Tally, drawn: &Drawn<S>) {
+    fn expect(&self, tally: &mut Tally, cluster: &dyn AnyCluster, drawn: &Drawn) {
         let mut kinds = vec!["replies", "histories valid"];
-        kinds.extend(S::RARE_EVENTS);
+        kinds.extend(self.rare_events);
         let mut actions = Action::FAULTS.to_vec();
         actions.extend([Action::Ambush, Action::AmbushKinds]);
-        if self.subject.oracle().is_some() {
+        if cluster.has_oracle() {
             kinds.push("steps refined");
         }
-        let promises = self.subject.promises(&drawn.machines[0]);
+        let promises = cluster.promises;
         if promises.retries != Retries::Never {
             kinds.push("replies repeated");
         }
@@ -147,9 +169,10 @@ impl<S: Subject> Swarm<'_, S> {
     }
 }
 
-impl<S: Subject> Plan for Swarm<'_, S> {
+impl Plan for Swarm<'_> {
     fn steps(&self, seed: u64) -> usize {
-        self.draw(seed).steps.len()
+        let (_, drawn) = self.draw(seed);
+        drawn.steps.len()
     }
 
     fn follow(
@@ -158,54 +181,39 @@ impl<S: Subject> Plan for Swarm<'_, S> {
         is_kept: &dyn Fn(usize) -> bool,
         is_explained: bool,
     ) -> Result<Tally, Failure> {
-        let mut drawn = self.draw(seed);
-        let bug = self.bug.as_ref().map(|it| it.modification.clone());
-        let mut cluster = Cluster::unstarted(self.subject, &drawn.machines, seed);
-        cluster.simulation.bug.clone_from(&bug);
-        cluster.monitor().checks_invariant = bug.is_none();
+        let (mut cluster, mut drawn) = self.draw(seed);
+        let nodes = cluster.monitor().nodes;
+        cluster.monitor().checks_invariant = !self.has_bug;
         cluster.monitor().byzantine = drawn.byzantine;
-        cluster.simulation.jitter = drawn.dice.any_of(&[Duration::ZERO, ms(1), ms(1)]);
+        cluster.simulation_mut().jitter = drawn.dice.any_of(&[Duration::ZERO, ms(1), ms(1)]);
         if is_explained {
-            let machines = &drawn.machines;
-            cluster.log = Some(vec![format!(
-                "{} nodes like {:?}",
-                machines.len(),
-                machines[0]
-            )]);
-            cluster.simulation.recording = Some(Vec::new());
+            let settings = format!("{} nodes like {:?}", nodes.len(), cluster.first_machine());
+            cluster.log = Some(vec![settings]);
+            let recording = Recording::new(format!("seed-{seed}"), drawn.byzantine);
+            cluster.simulation_mut().recording = Some(recording);
         }
         let nemesis = Nemesis::new(
-            &mut cluster.simulation,
-            NodeSet::first(drawn.machines.len()),
+            cluster.simulation_mut(),
+            nodes,
             drawn.byzantine,
-            drawn.adversary.as_ref(),
+            drawn.adversary.clone(),
             drawn.dice.fork(),
         );
         let mut run = Run { cluster, nemesis };
         let outcome = quietly(&mut || {
-            run.cluster.simulation.start_all(drawn.machines.clone());
+            run.cluster.start_all();
             for (_, step) in drawn.steps.iter().enumerate().filter(|it| is_kept(it.0)) {
                 run.take(step);
             }
             run.end(drawn.doomed, &mut drawn.dice);
         });
         let Err(violation) = outcome else {
-            let mut tally = run.cluster.tally().clone();
-            self.expect(&mut tally, &drawn);
+            let mut tally = run.cluster.monitor().tally.clone();
+            self.expect(&mut tally, &*run.cluster, &drawn);
             return Ok(tally);
         };
-        let path = run.cluster.simulation.recording.take().map(|recording| {
-            let name = format!("seed-{seed}");
-            let oracle = self.subject.oracle();
-            recording::path(
-                &name,
-                &drawn.machines,
-                bug,
-                oracle,
-                drawn.byzantine,
-                &recording,
-            )
-        });
+        let recording = run.cluster.simulation_mut().recording.take();
+        let path = recording.map(|it| it.path(run.cluster.world(&it)));
         Err(Failure {
             seed,
             violation,
@@ -216,15 +224,15 @@ impl<S: Subject> Plan for Swarm<'_, S> {
 }
 
 /// A cluster that follows a schedule.
-struct Run<'a, S: Subject> {
-    cluster: Cluster<'a, S>,
-    nemesis: Nemesis<S::Machine>,
+struct Run<'a> {
+    cluster: Box<dyn AnyCluster + 'a>,
+    nemesis: Nemesis,
 }
 
-impl<S: Subject> Run<'_, S> {
+impl Run<'_> {
     /// Runs until the time of the step, and takes it.
     fn take(&mut self, step: &Step) {
-        let pause = step.at.saturating_sub(self.cluster.simulation.now);
+        let pause = step.at.saturating_sub(self.cluster.now());
         self.cluster.run(pause);
         self.act(step.action, &mut step.dice.clone());
     }
@@ -250,7 +258,7 @@ impl<S: Subject> Run<'_, S> {
         } else {
             let done = self
                 .nemesis
-                .inject(&mut self.cluster.simulation, action, victim, dice);
+                .inject(self.cluster.simulation_mut(), action, victim, dice);
             done.map(|line| self.cluster.note(|| line)).is_some()
         };
         if is_taken {
@@ -260,7 +268,7 @@ impl<S: Subject> Run<'_, S> {
 
     /// True if clients may call this node.
     fn is_usable(&mut self, node: NodeId) -> bool {
-        self.cluster.simulation.live().contains(node)
+        self.cluster.simulation().live().contains(node)
             && !self.cluster.monitor().byzantine.contains(node)
     }
 
@@ -275,7 +283,7 @@ impl<S: Subject> Run<'_, S> {
     /// Repeats one of the last few requests.
     fn retry(&mut self, node: NodeId, dice: &mut Dice) -> bool {
         let age = dice.any_of(&[1, 2, 3, 5, 8, 20]);
-        let request = self.cluster.operations.len().checked_sub(age);
+        let request = self.cluster.request_count().checked_sub(age);
         let request = request.filter(|_| self.is_usable(node));
         request
             .and_then(|it| self.cluster.retry(node, it))
@@ -294,14 +302,14 @@ impl<S: Subject> Run<'_, S> {
     /// Restarts a node with an empty disk. A Byzantine node may always forget what it has said.
     fn lose_disk(&mut self, dice: &mut Dice) -> bool {
         let cluster = &mut self.cluster;
-        let replaceable = cluster.subject.replaceable(&cluster.simulation);
+        let replaceable = cluster.replaceable();
         let nodes = replaceable.union(cluster.monitor().byzantine);
-        let Some(node) = dice.any_node(nodes.intersection(cluster.simulation.live())) else {
+        let Some(node) = dice.any_node(nodes.intersection(cluster.simulation().live())) else {
             return false;
         };
         cluster.note(|| format!("{node} restarts with an empty disk"));
-        let machine = cluster.simulation.members[&node].machine.clone();
-        cluster.simulation.start(node, machine, Default::default());
+        let replacement = cluster.simulation().replacement(node);
+        cluster.simulation_mut().start(node, replacement);
         true
     }
 
@@ -311,18 +319,20 @@ impl<S: Subject> Run<'_, S> {
         self.act(Action::Heal, dice);
         self.act(Action::OldMessages, dice);
         let cluster = &mut self.cluster;
-        let all = cluster.simulation.live();
-        cluster.simulation.jitter = Duration::ZERO;
+        let all = cluster.simulation().live();
+        cluster.simulation_mut().jitter = Duration::ZERO;
         cluster.assert_all_answered();
         cluster.assert_serves(all, 1);
         if !doomed.is_empty() {
             // Byzantine nodes could keep the others busy for ever, so only their end brings rest.
             cluster.note(|| format!("{doomed} crash for good"));
-            doomed.iter().for_each(|it| cluster.simulation.crash(it));
+            for node in doomed {
+                cluster.simulation_mut().crash(node);
+            }
             cluster.assert_serves(all, WRITES_WITHOUT_BYZANTINE);
         }
-        let last_arrival = cluster.simulation.last_arrival().unwrap_or_default();
-        cluster.run((last_arrival + ms(1)).saturating_sub(cluster.simulation.now));
+        let last_arrival = cluster.simulation().last_arrival().unwrap_or_default();
+        cluster.run((last_arrival + ms(1)).saturating_sub(cluster.now()));
         cluster.assert_survivors_repair(dice);
         if dice.one_in(RUNS_PER_LOAD) {
             cluster.assert_garbage_levels_off(dice);

@@ -3,13 +3,15 @@
 use std::fmt;
 use std::time::Duration;
 
+use quorate_checker_core::value::AnyValue;
 use quorate_machine::{NodeId, Value};
 
 use crate::dice::Dice;
+use crate::erased::typed;
 
 /// The operations of clients on one kind of object, such as a key-value store, and the oracle for
 /// their replies. All protocols that implement the object share its workload.
-pub trait Workload {
+pub trait Workload: 'static {
     /// An operation of a client.
     type Operation: Value;
     /// The reply to an operation.
@@ -48,6 +50,88 @@ pub trait Workload {
         history: &[Record<Self::Operation, Self::Reply>],
         skew: Duration,
     ) -> Result<bool, Anomaly>;
+}
+
+/// A [`Workload`] of any type, which remembers the earlier operations itself.
+pub(crate) trait AnyWorkload {
+    /// Adds an operation to the earlier ones.
+    fn remember(&mut self, operation: &AnyValue);
+    fn any(&self, dice: &mut Dice) -> AnyValue;
+    fn write(&self, number: usize) -> AnyValue;
+    fn delete(&self, number: usize) -> Option<AnyValue>;
+    fn reads(&self) -> Vec<AnyValue>;
+    fn only_reads(&self, operation: &AnyValue) -> bool;
+    fn has_sessions(&self) -> bool;
+    fn check(
+        &self,
+        history: &[Record<AnyValue, AnyValue>],
+        skew: Duration,
+    ) -> Result<bool, Anomaly>;
+}
+
+/// A workload with the operations so far.
+struct Remembering<W: Workload> {
+    workload: W,
+    earlier: Vec<W::Operation>,
+}
+
+/// Erases the type of a workload, of which no operation has been made yet.
+pub(crate) fn erase(workload: impl Workload) -> Box<dyn AnyWorkload> {
+    Box::new(Remembering {
+        workload,
+        earlier: Vec::new(),
+    })
+}
+
+impl<W: Workload> AnyWorkload for Remembering<W> {
+    fn remember(&mut self, operation: &AnyValue) {
+        self.earlier.push(typed::<W::Operation>(operation).clone());
+    }
+
+    fn any(&self, dice: &mut Dice) -> AnyValue {
+        AnyValue::new(self.workload.any(dice, &self.earlier))
+    }
+
+    fn write(&self, number: usize) -> AnyValue {
+        AnyValue::new(self.workload.write(number))
+    }
+
+    fn delete(&self, number: usize) -> Option<AnyValue> {
+        self.workload.delete(number).map(AnyValue::new)
+    }
+
+    fn reads(&self) -> Vec<AnyValue> {
+        let reads = self.workload.reads(&self.earlier);
+        reads.into_iter().map(AnyValue::new).collect()
+    }
+
+    fn only_reads(&self, operation: &AnyValue) -> bool {
+        self.workload.only_reads(typed(operation))
+    }
+
+    fn has_sessions(&self) -> bool {
+        self.workload.has_sessions()
+    }
+
+    fn check(
+        &self,
+        history: &[Record<AnyValue, AnyValue>],
+        skew: Duration,
+    ) -> Result<bool, Anomaly> {
+        let mut records = Vec::new();
+        for record in history {
+            let reply = record.reply.as_ref();
+            records.push(Record {
+                node: record.node,
+                session: record.session,
+                operation: typed::<W::Operation>(&record.operation).clone(),
+                called: record.called,
+                reply: reply.map(|(time, reply)| (*time, typed::<W::Reply>(reply).clone())),
+                is_final: record.is_final,
+            });
+        }
+        self.workload.check(&records, skew)
+    }
 }
 
 /// The workload of a protocol whose replies follow from its events, so that its

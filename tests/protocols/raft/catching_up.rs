@@ -63,7 +63,7 @@ fn during_a_transfer(configure: impl Fn(&mut Server)) -> (Cluster, [NodeId; 3]) 
         configure(server);
     });
     // To refine a step takes time in proportion to the log, which is long here.
-    cluster.monitor().oracle = None;
+    cluster.simulation.rules.oracle = None;
     let roles @ [_, _, lagging] = cluster.roles();
     cluster.simulation.crash(lagging);
     write(&mut cluster, KEYS, 4);

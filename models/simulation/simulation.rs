@@ -1,0 +1,537 @@
+//! The typed view of a simulation: its members, and the conversion of their inputs and outputs.
+//!
+//! This file is compiled once for each machine, so it decides nothing: see [`crate::network`] and
+//! [`crate::monitor`]. All code that copies, compares or prints a whole state stands here, because
+//! the compiler optimises those derived functions anew for each module that uses them.
+
+use std::any::Any;
+use std::collections::BTreeMap;
+use std::fmt::Debug;
+use std::ops::{Deref, DerefMut, Range};
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_checker_core::action::Cut;
+use quorate_checker_core::refinement::{Oracle, StateRef, Step};
+use quorate_checker_core::value::AnyValue;
+use quorate_checker_core::variant::{Modification, handle_modified};
+use quorate_machine::{Durable, Input, Machine, NodeId, NodeSet, Outbox, Output, State, handle};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use crate::erased::{AnyInput, AnyOutput, typed};
+use crate::monitor::{AnyTaken, Monitor, Observed};
+use crate::network::{AnySimulation, AnyStopped, Network, Speed, Stepped};
+
+/// The repetition of heartbeats, by which the runtime hides a slow disk: a node whose messages wait
+/// for a flush sends its last heartbeat to each peer again.
+#[derive(Clone, Copy, Debug)]
+pub struct Heartbeats<M: Machine> {
+    /// The time between two repetitions.
+    pub interval: Duration,
+    /// True if a message is a heartbeat.
+    pub is_heartbeat: fn(&M::Message) -> bool,
+}
+
+/// A message with its sender and its receiver.
+pub type Sent<M> = (NodeId, NodeId, <M as Machine>::Message);
+
+/// Sees each message with its sender and its receiver, and returns the messages that travel in its
+/// place. So it can observe, drop a certain kind, or lie for a Byzantine sender.
+pub type Interceptor<M> =
+    Box<dyn FnMut(NodeId, NodeId, <M as Machine>::Message) -> Vec<<M as Machine>::Message>>;
+
+/// A node that is up.
+pub struct Member<M: Machine> {
+    /// The node's settings.
+    pub machine: M,
+    /// The node's disk and memory.
+    pub state: State<M>,
+    /// The disk as the node's journal restores it. It is kept up to date only under a monitor.
+    journal: M::Durable,
+}
+
+impl<M: Machine> Member<M> {
+    /// The size of all that the member keeps, on its disk and in its memory, in encoded bytes.
+    pub fn footprint(&self) -> usize {
+        // The encoder is compiled for worlds anyway, which the counter of `encoded_bytes` is not.
+        encoded(&self.state.durable).len() + encoded(&self.state.volatile).len()
+    }
+}
+
+/// The size of a value in a message or a journal.
+pub fn encoded_bytes(value: &impl Serialize) -> usize {
+    postcard::experimental::serialized_size(value).expect("plain data can be encoded")
+}
+
+fn encoded(value: &impl Serialize) -> Vec<u8> {
+    postcard::to_stdvec(value).expect("plain data can be encoded")
+}
+
+/// The value as it is read back from a journal.
+fn reencoded<T: Serialize + DeserializeOwned>(value: &T) -> T {
+    let decoded = postcard::to_stdvec(value).and_then(|bytes| postcard::from_bytes(&bytes));
+    decoded.unwrap_or_else(|error| panic!("the journal restores the disk: {error}"))
+}
+
+/// A node that is down.
+struct Stopped<M: Machine> {
+    machine: M,
+    disk: M::Durable,
+}
+
+/// The promises about each step of a machine, which a [`Monitor`] checks.
+pub struct Rules<M: Machine> {
+    /// The tie to the protocol's specification, if it has one.
+    pub oracle: Option<Arc<dyn Oracle<M>>>,
+    /// True if the machine may send this message, which must fit its transport.
+    pub fits: fn(&M, &M::Message) -> bool,
+    /// The protocol's [own promises](crate::Subject::broken_promise) about a node.
+    pub broken_promise: fn(&M, &M::Durable, &State<M>) -> Option<&'static str>,
+}
+
+/// The nodes of a cluster, and the [`Network`] between them. A new simulation has no faults.
+pub struct Simulation<M: Machine> {
+    /// The live members. Removing a member kills it.
+    pub members: BTreeMap<NodeId, Member<M>>,
+    /// The function that sees each message before the faults of the links do.
+    pub interceptor: Option<Interceptor<M>>,
+    /// The rules that the monitor checks, if there is one. A new simulation has no specification
+    /// and no limits.
+    pub rules: Rules<M>,
+    /// A seeded bug of all members.
+    pub bug: Option<Arc<dyn Modification<M>>>,
+    /// The repetition of heartbeats during flushes, if there is any.
+    pub heartbeats: Option<Heartbeats<M>>,
+    /// All messages as their senders made them, if they are to be kept.
+    pub sent: Option<Vec<Sent<M>>>,
+    network: Network,
+}
+
+impl<M: Machine> Deref for Simulation<M> {
+    type Target = Network;
+
+    fn deref(&self) -> &Network {
+        &self.network
+    }
+}
+
+impl<M: Machine> DerefMut for Simulation<M> {
+    fn deref_mut(&mut self) -> &mut Network {
+        &mut self.network
+    }
+}
+
+impl<M: Machine> Simulation<M> {
+    /// Boots the machines with empty disks, as n0, n1 and so on. The seed determines the delays of
+    /// the timers, and every other random choice.
+    pub fn new(machines: impl IntoIterator<Item = M>, speed: Speed, seed: u64) -> Self {
+        let mut simulation = Self {
+            members: BTreeMap::new(),
+            interceptor: None,
+            rules: Rules {
+                oracle: None,
+                fits: |_, _| true,
+                broken_promise: |_, _, _| None,
+            },
+            bug: None,
+            heartbeats: None,
+            sent: None,
+            network: Network::new(speed, seed),
+        };
+        simulation.start_all(machines);
+        simulation
+    }
+
+    pub(crate) fn erased(&mut self) -> &mut (dyn AnySimulation + 'static) {
+        self
+    }
+
+    pub(crate) fn start_all(&mut self, machines: impl IntoIterator<Item = M>) {
+        for (node, machine) in (0..).map(NodeId).zip(machines) {
+            let disk = M::Durable::default();
+            self.erased()
+                .start(node, Box::new(Stopped { machine, disk }));
+        }
+    }
+
+    /// The members that are up.
+    pub fn live(&self) -> NodeSet {
+        <dyn AnySimulation>::live(self)
+    }
+
+    /// Boots a member from a disk, in place of any member with that id. Returns the events of its
+    /// boot.
+    pub fn start(&mut self, node: NodeId, machine: M, disk: M::Durable) -> Vec<M::Event> {
+        let events = self
+            .erased()
+            .start(node, Box::new(Stopped { machine, disk }));
+        events.iter().map(typed).cloned().collect()
+    }
+
+    /// Stops a member, unless it is down. It keeps its disk, and the messages that it has sent.
+    pub fn crash(&mut self, node: NodeId) {
+        self.erased().crash(node);
+    }
+
+    /// Boots a member from its disk, whether it is up or has crashed.
+    pub fn restart(&mut self, node: NodeId) {
+        self.erased().restart(node);
+    }
+
+    /// Cuts every link to and from a member.
+    pub fn isolate(&mut self, node: NodeId) {
+        self.cut(&Cut::Isolate(node));
+    }
+
+    /// Cuts these links, in addition to those that are cut.
+    pub fn cut(&mut self, cut: &Cut) {
+        self.erased().cut(cut);
+    }
+
+    /// From now on, loses the messages for which `is_lost` is true, given their sender and their
+    /// receiver. This replaces the [interceptor](Simulation::interceptor).
+    pub fn lose(&mut self, mut is_lost: impl FnMut(NodeId, NodeId, &M::Message) -> bool + 'static) {
+        self.interceptor = Some(Box::new(move |from, to, message| {
+            Vec::from_iter((!is_lost(from, to, &message)).then_some(message))
+        }));
+    }
+
+    /// Ends all faults, and restarts the crashed members. Late messages may still arrive.
+    pub fn heal(&mut self) {
+        self.erased().heal();
+    }
+
+    /// Keeps the disk of a live node busy for this time, after the flush that is under way.
+    pub fn occupy_disk(&mut self, node: NodeId, time: Duration) {
+        self.erased().occupy_disk(node, time);
+    }
+
+    /// Delivers a message at the current time, whatever the faults and whoever `from` is.
+    pub fn inject(&mut self, from: NodeId, to: NodeId, message: M::Message) {
+        self.inject_at(self.now, from, to, message);
+    }
+
+    /// Like [`Simulation::inject`], at a later time.
+    pub fn inject_at(&mut self, time: Duration, from: NodeId, to: NodeId, message: M::Message) {
+        let message = AnyValue::new(message);
+        self.give_at(time, to, AnyInput::Message { from, message });
+    }
+
+    /// Makes a call at the current time. `call` builds it from a number that no other call has.
+    pub fn call(&mut self, node: NodeId, call: impl FnOnce(u64) -> M::Call) {
+        let call = AnyValue::new(call(self.serial));
+        self.give(node, AnyInput::Call(call));
+    }
+
+    /// Runs until the time `end`, and passes each event to `on_event`, which may make new calls.
+    pub fn run_until(
+        &mut self,
+        end: Duration,
+        mut on_event: impl FnMut(&mut Self, NodeId, M::Event),
+    ) {
+        while let Some(emitted) = self.erased().next_events(end) {
+            for event in &emitted.events {
+                on_event(self, emitted.node, typed::<M::Event>(event).clone());
+            }
+        }
+    }
+
+    /// Runs for a while, and returns the events, each with its node.
+    pub fn run_for(&mut self, duration: Duration) -> Vec<(NodeId, M::Event)> {
+        let mut events = Vec::new();
+        self.run_until(self.now + duration, |_, node, it| events.push((node, it)));
+        events
+    }
+
+    /// Runs until the goal is reached, which must take at most `limit`. Returns the events.
+    ///
+    /// # Panics
+    ///
+    /// At the limit.
+    #[track_caller]
+    pub fn within(
+        &mut self,
+        limit: Duration,
+        goal: impl Fn(&Self) -> bool,
+    ) -> Vec<(NodeId, M::Event)> {
+        let end = self.now + limit;
+        let mut events = Vec::new();
+        while !goal(self) {
+            assert!(self.now < end, "not within {limit:?}");
+            events.extend(self.run_for(limit / 50));
+        }
+        events
+    }
+
+    /// Lets a node take a step at once, and returns its events.
+    pub(crate) fn step(&mut self, node: NodeId, input: Input<M>) -> Vec<M::Event> {
+        let input = match input {
+            Input::Call(call) => AnyInput::Call(AnyValue::new(call)),
+            Input::Message { from, message } => AnyInput::Message {
+                from,
+                message: AnyValue::new(message),
+            },
+            Input::Timer(timer) => AnyInput::Timer(AnyValue::new(timer)),
+        };
+        let events = self.erased().step(node, &input);
+        events.iter().map(typed).cloned().collect()
+    }
+}
+
+fn erase_outputs<M: Machine>(mut out: Outbox<M>) -> Vec<AnyOutput> {
+    let mut outputs = Vec::new();
+    for output in out.drain() {
+        outputs.push(match output {
+            Output::Send { to, message } => AnyOutput::Send {
+                to,
+                message: AnyValue::new(message),
+            },
+            Output::SetTimer(timer) => AnyOutput::SetTimer(AnyValue::new(timer)),
+            Output::CancelTimer(timer) => AnyOutput::CancelTimer(AnyValue::new(timer)),
+            Output::Event(event) => AnyOutput::Event(AnyValue::new(event)),
+        });
+    }
+    outputs
+}
+
+impl<M: Machine> AnySimulation for Simulation<M> {
+    fn live_nodes(&self) -> Vec<NodeId> {
+        self.members.keys().copied().collect()
+    }
+
+    fn is_live(&self, node: NodeId) -> bool {
+        self.members.contains_key(&node)
+    }
+
+    fn boot(&mut self, node: NodeId, stopped: AnyStopped) -> Vec<AnyOutput> {
+        let Stopped::<M> { machine, disk } = *stopped.downcast().expect(ONE_MACHINE);
+        let mut durable = disk.clone();
+        let mut out = self.coins.outbox();
+        let boot = |durable: &mut M::Durable, out: &mut Outbox<M>| machine.boot(durable, out);
+        let volatile = match &self.bug {
+            Some(bug) => bug.boot(&boot, &mut durable, &mut out),
+            None => boot(&mut durable, &mut out),
+        };
+        let outputs = erase_outputs(out);
+        let mut member = Member {
+            machine,
+            state: State { durable, volatile },
+            journal: disk.clone(),
+        };
+        if let Some(monitor) = &mut self.network.monitor {
+            let observed = Observed {
+                node,
+                input: None,
+                outputs: &outputs,
+            };
+            let mut taken = Taken {
+                rules: &self.rules,
+                disk_before: &disk,
+                memory_before: None,
+                member: &mut member,
+            };
+            monitor.check(&observed, &mut taken);
+        }
+        self.members.insert(node, member);
+        outputs
+    }
+
+    fn handle(&mut self, node: NodeId, input: &AnyInput, compares_disk: bool) -> Stepped {
+        let member = self.members.get_mut(&node).expect("a live node");
+        let disk_before = member.state.durable.clone();
+        // This copy is not free, so only a monitor gets it.
+        let is_watched = self.network.monitor.is_some();
+        let memory_before = is_watched.then(|| member.state.volatile.clone());
+        let own_input = match input {
+            AnyInput::Call(call) => Input::Call(typed::<M::Call>(call).clone()),
+            AnyInput::Message { from, message } => Input::Message {
+                from: *from,
+                message: typed::<M::Message>(message).clone(),
+            },
+            AnyInput::Timer(timer) => Input::Timer(typed::<M::Timer>(timer).clone()),
+        };
+        let Member { machine, state, .. } = member;
+        let mut out = self.network.coins.outbox();
+        match &self.bug {
+            Some(bug) => handle_modified(machine, &**bug, state, own_input, &mut out),
+            None => handle(machine, state, own_input, &mut out),
+        }
+        let outputs = erase_outputs(out);
+        if let Some(monitor) = &mut self.network.monitor {
+            let observed = Observed {
+                node,
+                input: Some(input),
+                outputs: &outputs,
+            };
+            let mut taken = Taken {
+                rules: &self.rules,
+                disk_before: &disk_before,
+                memory_before: memory_before.as_ref(),
+                member,
+            };
+            monitor.check(&observed, &mut taken);
+        }
+        Stepped {
+            outputs,
+            has_written: compares_disk && disk_before != member.state.durable,
+        }
+    }
+
+    fn stop(&mut self, node: NodeId) -> AnyStopped {
+        let Member { machine, state, .. } = self.members.remove(&node).expect("a live node");
+        let disk = state.durable;
+        Box::new(Stopped { machine, disk })
+    }
+
+    fn replacement(&self, node: NodeId) -> AnyStopped {
+        Box::new(Stopped {
+            machine: self.members[&node].machine.clone(),
+            disk: M::Durable::default(),
+        })
+    }
+
+    fn delay(&self, node: NodeId, timer: &AnyValue) -> Range<Duration> {
+        let machine = &self.members[&node].machine;
+        match &self.bug {
+            Some(bug) => bug.delay(machine, typed(timer)),
+            None => machine.delay(typed(timer)),
+        }
+    }
+
+    fn intercept(&mut self, from: NodeId, to: NodeId, message: AnyValue) -> Vec<AnyValue> {
+        let copy = || typed::<M::Message>(&message).clone();
+        if let Some(sent) = &mut self.sent {
+            sent.push((from, to, copy()));
+        }
+        let Some(intercept) = &mut self.interceptor else {
+            return vec![message];
+        };
+        let mut messages = Vec::new();
+        for message in intercept(from, to, copy()) {
+            messages.push(AnyValue::new(message));
+        }
+        messages
+    }
+
+    fn heartbeat_interval(&self) -> Option<Duration> {
+        self.heartbeats.as_ref().map(|it| it.interval)
+    }
+
+    fn is_heartbeat(&self, message: &AnyValue) -> bool {
+        let heartbeats = self.heartbeats.as_ref();
+        heartbeats.is_some_and(|it| (it.is_heartbeat)(typed(message)))
+    }
+
+    fn check_journal(&self, node: NodeId) {
+        let Member { state, journal, .. } = &self.members[&node];
+        let disk = &state.durable;
+        assert!(
+            journal == disk,
+            "the journal restores the disk: {node} has {disk:?}, but restores {journal:?}"
+        );
+        let changes = disk.changes_since(journal);
+        assert!(
+            changes.is_empty(),
+            "nothing is written twice: {node} writes {changes:?}"
+        );
+    }
+
+    fn footprint(&self, node: NodeId) -> usize {
+        self.members[&node].footprint()
+    }
+
+    fn disk(&self, node: NodeId) -> Box<dyn Any> {
+        Box::new(self.members[&node].state.durable.clone())
+    }
+
+    fn describe_write(&self, node: NodeId, earlier: &dyn Any) -> Option<String> {
+        let before: &M::Durable = earlier.downcast_ref().expect(ONE_MACHINE);
+        let after = &self.members[&node].state.durable;
+        (before != after).then(|| format!("{node} had {before:?}, and has {after:?}"))
+    }
+}
+
+const ONE_MACHINE: &str = "the nodes of a simulation have one type";
+
+/// A member just after a step, with its state before that step.
+struct Taken<'a, M: Machine> {
+    rules: &'a Rules<M>,
+    disk_before: &'a M::Durable,
+    /// `None` if the step is a boot.
+    memory_before: Option<&'a M::Volatile>,
+    member: &'a mut Member<M>,
+}
+
+impl<M: Machine> AnyTaken for Taken<'_, M> {
+    fn write_journal(&mut self) -> bool {
+        let changes = self.member.state.durable.changes_since(self.disk_before);
+        for change in &changes {
+            self.member.journal.apply(reencoded(change));
+        }
+        !changes.is_empty()
+    }
+
+    fn has_changed_memory(&self) -> bool {
+        self.memory_before != Some(&self.member.state.volatile)
+    }
+
+    fn after(&self) -> &dyn Debug {
+        &self.member.state
+    }
+
+    fn fits(&self, message: &AnyValue) -> bool {
+        (self.rules.fits)(&self.member.machine, typed(message))
+    }
+
+    fn holds(&self) -> bool {
+        self.member.machine.holds(&self.member.state)
+    }
+
+    fn broken_promise(&self) -> Option<&'static str> {
+        (self.rules.broken_promise)(&self.member.machine, self.disk_before, &self.member.state)
+    }
+
+    fn refines(
+        &self,
+        monitor: &Monitor,
+        observed: &Observed<'_>,
+        may_crash: bool,
+    ) -> Option<Result<(), String>> {
+        let oracle = self.rules.oracle.as_ref()?;
+        let mut step = Step {
+            machine: &self.member.machine,
+            node: observed.node,
+            nodes: monitor.nodes,
+            byzantine: monitor.byzantine,
+            before: StateRef {
+                durable: self.disk_before,
+                volatile: self.memory_before,
+            },
+            after: StateRef {
+                durable: &self.member.state.durable,
+                volatile: Some(&self.member.state.volatile),
+            },
+            call: None,
+            received: None,
+            sent: Vec::new(),
+            events: Vec::new(),
+            may_crash,
+        };
+        match observed.input {
+            Some(AnyInput::Call(call)) => step.call = Some(typed(call)),
+            Some(AnyInput::Message { from, message }) => {
+                step.received = Some((*from, typed(message)));
+            }
+            Some(AnyInput::Timer(_)) | None => {}
+        }
+        for output in observed.outputs {
+            match output {
+                AnyOutput::Send { to, message } => step.sent.push((*to, typed(message))),
+                AnyOutput::Event(event) => step.events.push(typed(event)),
+                AnyOutput::SetTimer(_) | AnyOutput::CancelTimer(_) => {}
+            }
+        }
+        Some(oracle.check(&step))
+    }
+}
