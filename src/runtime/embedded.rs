@@ -284,7 +284,7 @@ pub fn start<M: Machine>(
     let waker = transport.waker();
     let io = Io {
         transport,
-        flush: Writer::start(journal, move || drop(waker.wake()))?,
+        flush: Box::new(Writer::start(journal, move || drop(waker.wake()))?),
         recorder: (),
     };
     let event_loop = EventLoop::boot(machine, options.node, durable, io, random()?)?;

@@ -1,7 +1,8 @@
 //! The event loop of a node, on any socket, disk and clock.
 //!
 //! [`start`](crate::start) runs the loop on a real socket, disk and clock, and `quorate-simulator`
-//! runs it on simulated ones.
+//! runs it on simulated ones. The socket and the disk are trait objects, so that the loop is
+//! compiled once for each machine, whatever it runs on.
 //!
 //! # The disk before the network
 //!
@@ -14,11 +15,12 @@
 //! To prevent that, the node repeats its last heartbeats while it waits. This is safe, because
 //! machines tolerate duplicated messages.
 
+use std::any::Any;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::journal::{BATCHES_IN_FLIGHT_MAX, Flush, JournalError};
-use crate::net::{Class, Received, Socket, Transport};
+use crate::net::{Class, Received, Transport};
 use crate::runner::{Effect, Interceptor, InvariantViolation, Runner};
 use crate::statistics::Histogram;
 use quorate_machine::{Input, Machine, NodeId, Output, Sealed, State};
@@ -101,20 +103,32 @@ impl<M: Machine> Observer<M> for () {}
 
 /// A node's connections to the outside.
 #[derive(Debug)]
-pub struct Io<F, S, R = ()> {
+pub struct Io<M: Machine, R = ()> {
     /// The socket, and the addresses of the members.
-    pub transport: Transport<S>,
+    pub transport: Transport,
     /// Writes the changes of each batch to the disk, and makes them durable.
-    pub flush: F,
+    pub flush: Box<dyn Flush<M>>,
     /// The [`Observer`] of all inputs and outputs.
     pub recorder: R,
 }
 
+impl<M: Machine, R> Io<M, R> {
+    /// The [`Io::flush`] as its own type, for a caller that drives a simulated disk.
+    ///
+    /// # Panics
+    ///
+    /// If it is not of the type `F`.
+    pub fn flush_mut<F: Flush<M>>(&mut self) -> &mut F {
+        let flush: &mut dyn Any = &mut *self.flush;
+        flush.downcast_mut().expect("the flush is of this type")
+    }
+}
+
 /// A node with its I/O.
 #[derive(Debug)]
-pub struct EventLoop<M: Machine, F, S, R = ()> {
+pub struct EventLoop<M: Machine, R = ()> {
     runner: Runner<M>,
-    io: Io<F, S, R>,
+    io: Io<M, R>,
     /// Returns true for a heartbeat: a short message that is worth repeating while the disk or the
     /// link holds back new messages. By default, no message is a heartbeat.
     pub is_heartbeat: fn(&M::Message) -> bool,
@@ -132,7 +146,7 @@ struct Heartbeat<T> {
     last_sent: Duration,
 }
 
-impl<M: Machine, F: Flush<M>, S: Socket, R: Observer<M>> EventLoop<M, F, S, R> {
+impl<M: Machine, R: Observer<M>> EventLoop<M, R> {
     /// Boots `machine` as `me` from `durable`, the content of its disk, at time zero. `seed`
     /// decides the delays of timers and the machine's random choices.
     ///
@@ -144,7 +158,7 @@ impl<M: Machine, F: Flush<M>, S: Socket, R: Observer<M>> EventLoop<M, F, S, R> {
         machine: M,
         me: NodeId,
         durable: M::Durable,
-        mut io: Io<F, S, R>,
+        mut io: Io<M, R>,
         seed: u64,
     ) -> Result<Self, Stop> {
         let (mut runner, sealed) = Runner::boot_unchecked(machine, me, durable.clone(), seed);
@@ -292,12 +306,12 @@ impl<M: Machine, F: Flush<M>, S: Socket, R: Observer<M>> EventLoop<M, F, S, R> {
     }
 
     /// The node's transport, disk and recorder.
-    pub fn io(&self) -> &Io<F, S, R> {
+    pub fn io(&self) -> &Io<M, R> {
         &self.io
     }
 
     /// The node's transport, disk and recorder, for changing them.
-    pub fn io_mut(&mut self) -> &mut Io<F, S, R> {
+    pub fn io_mut(&mut self) -> &mut Io<M, R> {
         &mut self.io
     }
 

@@ -73,7 +73,7 @@ use std::fmt;
 
 use crate::Identity;
 use quorate_machine::{Durable, NodeId};
-use std::io::{self, ErrorKind, Read, Seek, Write};
+use std::io::{self, ErrorKind, Write};
 use std::path::{Path, PathBuf};
 
 mod directory;
@@ -82,15 +82,14 @@ mod format;
 mod storage;
 mod stream;
 
-pub use directory::Directory;
-use directory::{make_directory, write_zeros};
+use directory::{Directory, make_directory, write_zeros};
 pub use flush::{BATCHES_IN_FLIGHT_MAX, Flush, JournalStatistics, Writer};
 use format::{
-    HEADER_BYTES_MAX, VERSION, WORD_BYTES, check_header, encode_header, encode_record, measure,
-    record_bytes, replay, restore, write_record,
+    Apply, HEADER_BYTES_MAX, VERSION, WORD_BYTES, check_header, encode_header, encode_record,
+    measure, record_bytes, replay, restore, write_record,
 };
-pub use storage::{FileName, Storage};
-use stream::{Window, blocks};
+pub use storage::{FileName, Fill, ReadSeek, Storage};
+use stream::{Source, Window, blocks};
 
 // Public only for the simulator, which runs group commit without a thread, and for
 // `quorate salvage`, which reads a journal without changing it.
@@ -117,10 +116,10 @@ const CHANGES_MAX: usize = 4096;
 const REPLACE: &str = "put the original back; with less than it acknowledged, the node must not \
     take part under its id";
 
-/// An open journal. A journal in a [`Directory`] is locked for as long as it is open.
+/// An open journal. A journal in a directory is locked for as long as it is open.
 #[derive(Debug)]
-pub struct Journal<S = Directory> {
-    storage: S,
+pub struct Journal {
+    storage: Box<dyn Storage>,
     place: PathBuf,
     identity: Identity,
     /// The number of the segment that is being written.
@@ -146,9 +145,9 @@ pub struct Journal<S = Directory> {
 
 /// A journal that was opened, with its content.
 #[derive(Debug)]
-pub struct Recovered<D, S = Directory> {
+pub struct Recovered<D> {
     /// The journal, ready for further commits.
-    pub journal: Journal<S>,
+    pub journal: Journal,
     /// The state after all its records.
     pub durable: D,
     /// Bytes of a torn record that were cut off.
@@ -159,8 +158,8 @@ pub struct Recovered<D, S = Directory> {
 /// growing until then.
 #[must_use = "the journal grows until one is written"]
 #[derive(Debug)]
-pub struct Snapshot<D, S = Directory> {
-    storage: S,
+pub struct Snapshot<D> {
+    storage: Box<dyn Storage>,
     place: PathBuf,
     identity: Identity,
     number: u64,
@@ -351,6 +350,14 @@ impl Journal {
         directory: &Path,
         identity: &Identity,
     ) -> Result<Recovered<D>, JournalError> {
+        recovering(|apply| Self::recover_directory(directory, identity, apply))
+    }
+
+    fn recover_directory(
+        directory: &Path,
+        identity: &Identity,
+        apply: Apply<'_>,
+    ) -> Result<Recovered<()>, JournalError> {
         // This check comes before the lock, because locking creates a file, and a directory that
         // was named by mistake must be left unchanged.
         let names = names(directory).map_err(Problem::Unusable);
@@ -358,10 +365,10 @@ impl Journal {
             return Err(fails(directory)(Problem::Missing));
         }
         let storage = Directory::lock(directory).map_err(fails(directory))?;
-        let recovered = Self::open_on(storage, directory.into(), identity)?;
-        let taken = recovered.journal.storage.take_over();
+        let opened = Self::recover(storage.share(), directory.into(), identity, apply)?;
+        let taken = storage.take_over();
         taken.map_err(|error| fails(directory)(Problem::Unwritable(error)))?;
-        Ok(recovered)
+        Ok(opened)
     }
 
     /// Writes `durable`, the state of this journal, as a new journal in another directory.
@@ -376,10 +383,10 @@ impl Journal {
     }
 }
 
-fn make(directory: &Path) -> Result<Directory, JournalError> {
+fn make(directory: &Path) -> Result<Box<dyn Storage>, JournalError> {
     let made = make_directory(directory).map_err(Problem::Unusable);
-    made.and_then(|()| Directory::lock(directory))
-        .map_err(fails(directory))
+    let locked = made.and_then(|()| Directory::lock(directory));
+    Ok(Box::new(locked.map_err(fails(directory))?))
 }
 
 fn fails(path: &Path) -> impl Fn(Problem) -> JournalError + use<> {
@@ -390,10 +397,27 @@ fn fails(path: &Path) -> impl Fn(Problem) -> JournalError + use<> {
     }
 }
 
+/// Builds the durable state from the records that `recover` reads. All the rest of recovery is the
+/// same for every type of state, and is compiled only once.
+fn recovering<D: Durable>(
+    recover: impl FnOnce(Apply<'_>) -> Result<Recovered<()>, JournalError>,
+) -> Result<Recovered<D>, JournalError> {
+    let mut durable = D::default();
+    let recovered = recover(&mut |source, length| apply_record(source, length, &mut durable))?;
+    Ok(Recovered {
+        journal: recovered.journal,
+        durable,
+        torn_bytes: recovered.torn_bytes,
+    })
+}
+
+fn apply_record<D: Durable>(source: Source<'_>, length: usize, durable: &mut D) -> Option<()> {
+    stream::decode(source, length, |change| durable.apply(change))
+}
+
 /// The part of a journal read so far.
 #[derive(Default)]
-struct Found<D> {
-    durable: D,
+struct Found {
     commits: u64,
     snapshot_bytes: u64,
     /// Length of all segments but the last.
@@ -406,14 +430,15 @@ struct Found<D> {
     length: usize,
 }
 
-impl<D: Durable> Found<D> {
+impl Found {
     /// Reads the file `name`, which must be the journal's next file, and applies its records.
     fn read(
         &mut self,
-        storage: &impl Storage,
+        storage: &dyn Storage,
         place: &Path,
         identity: &Identity,
         name: FileName,
+        apply: Apply<'_>,
     ) -> Result<(), JournalError> {
         let fails = fails(&place.join(name.to_string()));
         let file = storage.read(name).and_then(Window::new).map_err(|error| {
@@ -423,14 +448,15 @@ impl<D: Durable> Found<D> {
                 Problem::Unusable(error)
             })
         })?;
-        self.take(file, identity, name).map_err(fails)
+        self.take(file, identity, name, apply).map_err(fails)
     }
 
     fn take(
         &mut self,
-        mut file: Window<impl Read + Seek>,
+        mut file: Window<'_>,
         identity: &Identity,
         name: FileName,
+        apply: Apply<'_>,
     ) -> Result<(), Problem> {
         let header = file.read(0, HEADER_BYTES_MAX).map_err(Problem::Unusable)?;
         let (header_bytes, commits) = check_header(header, identity)?;
@@ -439,7 +465,7 @@ impl<D: Durable> Found<D> {
         }
         match name {
             FileName::Snapshot(_) => {
-                restore(&mut file, header_bytes, &mut self.durable)?;
+                restore(&mut file, header_bytes, apply)?;
                 self.commits = commits;
                 self.snapshot_bytes = file.length() as u64;
             }
@@ -447,7 +473,7 @@ impl<D: Durable> Found<D> {
                 if commits != self.commits {
                     return Err(damaged(0, "commits are missing before it"));
                 }
-                let replayed = replay(&mut file, header_bytes, commits, &mut self.durable)?;
+                let replayed = replay(&mut file, header_bytes, commits, apply)?;
                 self.commits = replayed.commits;
                 self.earlier_bytes += self.end as u64;
                 self.end = replayed.end;
@@ -459,14 +485,14 @@ impl<D: Durable> Found<D> {
     }
 }
 
-impl<S: Storage> Journal<S> {
+impl Journal {
     /// Creates a journal in `storage`. Error messages name its directory as `place`.
     ///
     /// # Errors
     ///
     /// If there is a journal already, which is never changed, or if it cannot be written.
     pub fn create_on(
-        storage: S,
+        storage: Box<dyn Storage>,
         place: PathBuf,
         identity: &Identity,
     ) -> Result<Self, JournalError> {
@@ -475,7 +501,7 @@ impl<S: Storage> Journal<S> {
 
     /// Creates a journal whose commit count starts at `commits` instead of 0.
     fn begin(
-        mut storage: S,
+        mut storage: Box<dyn Storage>,
         place: PathBuf,
         identity: &Identity,
         commits: u64,
@@ -484,7 +510,7 @@ impl<S: Storage> Journal<S> {
         if !names.map_err(fails(&place))?.is_empty() {
             return Err(fails(&place)(Problem::Exists));
         }
-        let begun = begin_segment(&mut storage, identity, 1, commits, no_record);
+        let begun = begin_segment(&mut *storage, identity, 1, commits, &no_record);
         let extent = begun.map_err(|error| fails(&place)(Problem::Unwritable(error)))?;
         Ok(Self::at(storage, place, identity, 1, extent, commits))
     }
@@ -492,7 +518,7 @@ impl<S: Storage> Journal<S> {
     /// Builds a `Journal` that continues in the segment with the number `segment`. That segment's
     /// last record ends at the offset `end`, and its file has `length` bytes.
     fn at(
-        storage: S,
+        storage: Box<dyn Storage>,
         place: PathBuf,
         identity: &Identity,
         segment: u64,
@@ -526,10 +552,20 @@ impl<S: Storage> Journal<S> {
     /// If the journal is missing, belongs to another node, or is damaged. Its files are then left
     /// unchanged.
     pub fn open_on<D: Durable>(
-        mut storage: S,
+        storage: Box<dyn Storage>,
         place: PathBuf,
         identity: &Identity,
-    ) -> Result<Recovered<D, S>, JournalError> {
+    ) -> Result<Recovered<D>, JournalError> {
+        recovering(|apply| Self::recover(storage, place, identity, apply))
+    }
+
+    /// Opens the journal in `storage`, and passes each of its records to `apply`.
+    fn recover(
+        mut storage: Box<dyn Storage>,
+        place: PathBuf,
+        identity: &Identity,
+        apply: Apply<'_>,
+    ) -> Result<Recovered<()>, JournalError> {
         let names = storage.names().map_err(Problem::Unusable);
         let names = names.map_err(fails(&place))?;
         if names.is_empty() {
@@ -540,12 +576,24 @@ impl<S: Storage> Journal<S> {
         let segments = || names.iter().filter_map(|name| name.segment());
         let first = first.or(segments().min()).unwrap_or(1);
         let last = segments().max().unwrap_or(0);
-        let mut found: Found<D> = Found::default();
+        let mut found = Found::default();
         if first != 1 {
-            found.read(&storage, &place, identity, FileName::Snapshot(first))?;
+            found.read(
+                &*storage,
+                &place,
+                identity,
+                FileName::Snapshot(first),
+                apply,
+            )?;
         }
         for number in first..=last.max(first) {
-            found.read(&storage, &place, identity, FileName::Segment(number))?;
+            found.read(
+                &*storage,
+                &place,
+                identity,
+                FileName::Segment(number),
+                apply,
+            )?;
         }
         let name = FileName::Segment(last);
         if found.length < found.end + WORD_BYTES {
@@ -555,9 +603,9 @@ impl<S: Storage> Journal<S> {
             )));
         }
         let end = found.end as u64;
-        let tidied = erase(&mut storage, name, found.end, found.torn_bytes);
+        let tidied = erase(&mut *storage, name, found.end, found.torn_bytes);
         tidied
-            .and_then(|()| remove_before(&mut storage, first))
+            .and_then(|()| remove_before(&mut *storage, first))
             .map_err(|error| fails(&place.join(name.to_string()))(Problem::Unwritable(error)))?;
         let extent = (end, found.length as u64);
         let mut journal = Self::at(storage, place, identity, last, extent, found.commits);
@@ -565,7 +613,7 @@ impl<S: Storage> Journal<S> {
         journal.snapshot_bytes = found.snapshot_bytes;
         Ok(Recovered {
             journal,
-            durable: found.durable,
+            durable: (),
             torn_bytes: found.torn_bytes,
         })
     }
@@ -616,15 +664,15 @@ impl<S: Storage> Journal<S> {
     /// # Errors
     ///
     /// If the segment cannot be written.
-    pub fn begin_snapshot<D>(&mut self, durable: D) -> Result<Snapshot<D, S>, JournalError> {
+    pub fn begin_snapshot<D>(&mut self, durable: D) -> Result<Snapshot<D>, JournalError> {
         self.guarded(|journal| {
-            journal.next_segment(no_record)?;
+            journal.next_segment(&no_record)?;
             journal.covered_bytes = journal.earlier_bytes;
             journal.snapshot_running = true;
             Ok(())
         })?;
         Ok(Snapshot {
-            storage: self.storage.clone(),
+            storage: self.storage.share(),
             place: self.place.clone(),
             identity: self.identity.clone(),
             number: self.segment,
@@ -648,7 +696,8 @@ impl<S: Storage> Journal<S> {
                 encode_record(number, changes, length, offset, &mut journal.record)?;
                 journal.append()?;
             } else {
-                journal.next_segment(|file, offset| write_record(file, number, changes, offset))?;
+                journal
+                    .next_segment(&|file, offset| write_record(file, number, changes, offset))?;
                 // A record this long is mostly a state that the node has received. A snapshot right
                 // now would write it all again while the node is catching up, and free nothing.
                 journal.snapshot_bytes = journal.snapshot_bytes.max(length as u64);
@@ -661,10 +710,10 @@ impl<S: Storage> Journal<S> {
     /// Continues in a new segment. `first_record` is as for [`begin_segment`].
     fn next_segment(
         &mut self,
-        first_record: impl FnOnce(&mut dyn Write, usize) -> io::Result<usize>,
+        first_record: &dyn Fn(&mut dyn Write, usize) -> io::Result<usize>,
     ) -> io::Result<()> {
         let number = self.segment + 1;
-        let storage = &mut self.storage;
+        let storage = &mut *self.storage;
         let (end, length) =
             begin_segment(storage, &self.identity, number, self.commits, first_record)?;
         storage.trim(FileName::Segment(self.segment), self.end)?;
@@ -739,7 +788,7 @@ impl<S: Storage> Journal<S> {
     }
 }
 
-impl<D: Durable, S: Storage> Snapshot<D, S> {
+impl<D: Durable> Snapshot<D> {
     /// Makes the snapshot durable, and removes the files that it covers.
     ///
     /// # Errors
@@ -766,7 +815,7 @@ impl<D: Durable, S: Storage> Snapshot<D, S> {
         let mut changes = changes.into_iter();
         let header = encode_header(&identity, commits);
         let mut end = header.len();
-        let written = storage.create(name, |file| {
+        let fill: Fill<'_> = Box::new(|file| {
             file.write_all(&header)?;
             for left in (0..records).rev() {
                 let part: Vec<_> = changes.by_ref().take(CHANGES_MAX).collect();
@@ -774,8 +823,8 @@ impl<D: Durable, S: Storage> Snapshot<D, S> {
             }
             Ok(())
         });
-        let written = written.and_then(|()| {
-            remove_before(&mut storage, number)?;
+        let written = storage.create(name, fill).and_then(|()| {
+            remove_before(&mut *storage, number)?;
             Ok(WrittenSnapshot { bytes: end as u64 })
         });
         written.map_err(|error| JournalError {
@@ -790,20 +839,21 @@ impl<D: Durable, S: Storage> Snapshot<D, S> {
 ///
 /// `first_record` may write a record at the offset that it is given, and returns the offset at
 /// which its output ends.
-fn begin_segment<S: Storage>(
-    storage: &mut S,
+fn begin_segment(
+    storage: &mut dyn Storage,
     identity: &Identity,
     number: u64,
     commits: u64,
-    first_record: impl FnOnce(&mut dyn Write, usize) -> io::Result<usize>,
+    first_record: &dyn Fn(&mut dyn Write, usize) -> io::Result<usize>,
 ) -> io::Result<(u64, u64)> {
     let header = encode_header(identity, commits);
     let mut end = 0;
-    storage.create(FileName::Segment(number), |file| {
+    let fill: Fill<'_> = Box::new(|file| {
         file.write_all(&header)?;
         end = first_record(file, header.len())? as u64;
         write_zeros(file, AHEAD_BYTES_MIN)
-    })?;
+    });
+    storage.create(FileName::Segment(number), fill)?;
     Ok((end, end + AHEAD_BYTES_MIN))
 }
 
@@ -817,12 +867,7 @@ fn no_record(_: &mut dyn Write, offset: usize) -> io::Result<usize> {
 }
 
 /// Overwrites `count` bytes of a torn record with zeros, and flushes the file to disk.
-fn erase<S: Storage>(
-    storage: &mut S,
-    name: FileName,
-    offset: usize,
-    count: usize,
-) -> io::Result<()> {
+fn erase(storage: &mut dyn Storage, name: FileName, offset: usize, count: usize) -> io::Result<()> {
     if count == 0 {
         return Ok(());
     }
@@ -833,7 +878,7 @@ fn erase<S: Storage>(
 }
 
 /// Removes the files that the snapshot of this number covers.
-fn remove_before<S: Storage>(storage: &mut S, number: u64) -> io::Result<()> {
+fn remove_before(storage: &mut dyn Storage, number: u64) -> io::Result<()> {
     for name in storage.names()? {
         if name.number() < number {
             storage.remove(name)?;

@@ -21,9 +21,8 @@ use quorate_protocols::values::transaction::Batch;
 use quorate_protocols::values::wall_clock::{Doubt, Proposal, Witnesses};
 use quorate_protocols::values::{bytes::Bytes, group::Group, keyspace::Keyspace};
 use quorate_runtime::Histogram;
-use quorate_runtime::journal::Flush;
 use quorate_runtime::net::Roster;
-use quorate_runtime::net::{MEMBERS_MAX, Membership, Socket};
+use quorate_runtime::net::{MEMBERS_MAX, Membership};
 use quorate_runtime::{EventLoop, Io, Stop};
 use recording::Recorder;
 use requests::{REQUESTS_MAX, Reply, Request, RequestKind, RequestTable};
@@ -62,8 +61,12 @@ const OWN_CONNECTION: u64 = 0;
 const UPGRADE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// A member of a cluster.
-pub struct Member<M: Served, F, S> {
-    event_loop: EventLoop<M, F, S, Watch>,
+///
+/// A copy of this code takes seconds to compile. So the machine is the only type parameter, here
+/// and in the methods: `quorate serve`, Maelstrom and the simulator then share one copy for each
+/// machine.
+pub struct Member<M: Served> {
+    event_loop: EventLoop<M, Watch>,
     requests: RequestTable<M>,
     batches: Histogram,
     changes: ChangeLog,
@@ -170,7 +173,7 @@ pub struct Seeds {
     pub client_ids: u64,
 }
 
-impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
+impl<M: Served> Member<M> {
     /// Boots the member `node` from `durable`, the content of its disk, at time zero.
     ///
     /// # Errors
@@ -180,7 +183,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         machine: M,
         node: NodeId,
         mut durable: M::Durable,
-        io: Io<F, S, Option<Recorder>>,
+        io: Io<M, Option<Recorder>>,
         seeds: Seeds,
     ) -> Result<Self, Stop> {
         // The boot count of a new disk starts at the current time, so that it exceeds the count of
@@ -347,8 +350,8 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     pub fn run_batch(
         &mut self,
         now: Duration,
-        requests: impl Iterator<Item = Request>,
-        clock: impl Fn() -> Duration,
+        requests: &mut dyn Iterator<Item = Request>,
+        clock: &dyn Fn() -> Duration,
     ) -> Result<Option<Chaos>, Stop> {
         self.now = now;
         let exclusion = self.exclusion();
@@ -360,10 +363,10 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
             roster.set_membership(membership);
         }
         self.requests.watch_clock(now);
-        self.exchange_notes(&clock);
+        self.exchange_notes(clock);
         self.report_standing(now, exclusion.is_none());
         let is_stranded = self.awaits_the_future();
-        if (self.barrier.is_some() || is_stranded) && !self.drain(&clock)? {
+        if (self.barrier.is_some() || is_stranded) && !self.drain(clock)? {
             return Ok(None);
         }
         if is_stranded {
@@ -414,7 +417,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
         // Clock probes from other members are answered at once, because any delay makes the
         // comparison of clocks less precise. The probes for a new batch leave at once too.
         let is_urgent = self.event_loop.io().transport.has_notes() || !self.held.is_empty();
-        if is_urgent && self.exchange_notes(&clock) {
+        if is_urgent && self.exchange_notes(clock) {
             self.event_loop.io_mut().transport.flush();
         }
         self.answer(clock, events)?;
@@ -450,7 +453,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
 
     /// Takes the notes of the other members, exchanges clock probes with them, and checks whether
     /// this member's clock can be trusted. Returns false if the member has no clock guard.
-    fn exchange_notes(&mut self, uptime: impl Fn() -> Duration) -> bool {
+    fn exchange_notes(&mut self, uptime: &dyn Fn() -> Duration) -> bool {
         let witnesses = self.clock_witnesses();
         let awaited = self.awaited_round();
         let me = self.event_loop.node_id();
@@ -610,13 +613,13 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     /// # Errors
     ///
     /// If the node must stop.
-    pub fn drain(&mut self, clock: impl Fn() -> Duration) -> Result<bool, Stop> {
+    pub fn drain(&mut self, clock: &dyn Fn() -> Duration) -> Result<bool, Stop> {
         let events = self.event_loop.release(clock())?;
         self.answer(clock, events)?;
         Ok(self.event_loop.io().flush.in_flight() == 0)
     }
 
-    fn answer(&mut self, clock: impl Fn() -> Duration, events: Vec<M::Event>) -> Result<(), Stop> {
+    fn answer(&mut self, clock: &dyn Fn() -> Duration, events: Vec<M::Event>) -> Result<(), Stop> {
         for event in events {
             let Some(due) = self.requests.on_event(event, self.event_loop.state()) else {
                 continue;
@@ -650,12 +653,12 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
     }
 
     /// The event loop that runs this member's machine, and owns its transport and its disk.
-    pub fn event_loop(&self) -> &EventLoop<M, F, S, Watch> {
+    pub fn event_loop(&self) -> &EventLoop<M, Watch> {
         &self.event_loop
     }
 
     /// The event loop, mutably.
-    pub fn event_loop_mut(&mut self) -> &mut EventLoop<M, F, S, Watch> {
+    pub fn event_loop_mut(&mut self) -> &mut EventLoop<M, Watch> {
         &mut self.event_loop
     }
 
@@ -1114,9 +1117,7 @@ impl<M: Served, F: Flush<M>, S: Socket> Member<M, F, S> {
 
 /// The facts that determine a member's standing. Returns `None` if the member does not know who
 /// is reachable: without a roster, and in a cluster of more than 64.
-fn facts_of<M: Served, F: Flush<M>, S: Socket>(
-    event_loop: &EventLoop<M, F, S, Watch>,
-) -> Option<Facts<'_, M>> {
+fn facts_of<M: Served>(event_loop: &EventLoop<M, Watch>) -> Option<Facts<'_, M>> {
     let transport = &event_loop.io().transport;
     Some(Facts {
         machine: event_loop.machine(),

@@ -2,18 +2,20 @@
 //!
 //! It lets a test step a node itself.
 
+use std::marker::PhantomData;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use quorate_machine::{Machine, NodeId, State};
-use quorate_runtime::net::{Counters, Refusal, Transport, Udp};
+use quorate_runtime::net::{Counters, Refusal, Transport};
 use quorate_runtime::{EventLoop, Io, Stop};
 use quorate_server::member::inline_disk::{Disk, Inline};
 
 /// A node on a UDP socket and a disk.
 #[derive(Debug)]
 pub(crate) struct BlockingNode<M: Machine, D> {
-    event_loop: EventLoop<M, Inline<M, D>, Udp>,
+    event_loop: EventLoop<M>,
+    disk: PhantomData<D>,
     started: Instant,
 }
 
@@ -34,7 +36,7 @@ impl<M: Machine, D: Disk<M::Durable>> BlockingNode<M, D> {
     ) -> Result<(Self, Vec<M::Event>), Stop> {
         let io = Io {
             transport,
-            flush: Inline::new(disk),
+            flush: Box::new(Inline::new(disk)),
             recorder: (),
         };
         let started = Instant::now();
@@ -43,6 +45,7 @@ impl<M: Machine, D: Disk<M::Durable>> BlockingNode<M, D> {
         Ok((
             Self {
                 event_loop,
+                disk: PhantomData,
                 started,
             },
             events,
@@ -83,8 +86,8 @@ impl<M: Machine, D: Disk<M::Durable>> BlockingNode<M, D> {
         self.event_loop.io_mut().transport.first_drops()
     }
 
-    pub(crate) fn disk(&self) -> &D {
-        self.event_loop.io().flush.disk()
+    pub(crate) fn disk(&mut self) -> &D {
+        self.event_loop.io_mut().flush_mut::<Inline<M, D>>().disk()
     }
 
     fn until_timer(&self) -> Option<Duration> {

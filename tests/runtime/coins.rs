@@ -60,7 +60,7 @@ fn serve(seed: u64) -> (Vec<usize>, Recording) {
     let members = [(ME, socket.local_addr().unwrap())].into();
     let io = Io {
         transport: Transport::new(socket, &Identity::new(0, "dice", &(), ME), members).unwrap(),
-        flush: Inline::new(NoDisk),
+        flush: Box::new(Inline::new(NoDisk)),
         recorder: Recorder::begin(file.reopen().unwrap(), String::new(), 0).unwrap(),
     };
     let mut node = EventLoop::boot(member(), ME, Vec::new(), io, seed).unwrap();

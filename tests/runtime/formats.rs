@@ -203,10 +203,15 @@ impl Socket for Mailbox {
     }
 }
 
-fn transport(protocol: BuiltIn, cluster: &Cluster, id: usize) -> Transport<Mailbox> {
+fn transport(protocol: BuiltIn, cluster: &Cluster, id: usize) -> Transport {
     let identity = (protocol.visit(FormatsOf).identity)(cluster, NodeId(id as u64));
-    Transport::with_socket(Mailbox::default(), &identity, cluster.members.clone(), 0)
-        .with_keys(secret(id), cluster.public_keys.clone())
+    Transport::with_socket(
+        Box::new(Mailbox::default()),
+        &identity,
+        cluster.members.clone(),
+        0,
+    )
+    .with_keys(secret(id), cluster.public_keys.clone())
 }
 
 #[test]
@@ -235,12 +240,13 @@ fn the_handshake_of_the_last_releases_is_answered() {
         // The latest folder may be that of this very version.
         for folder in folders(protocol.name()).iter().rev().take(2) {
             let mut transport = transport(protocol, &cluster, 0);
-            transport.socket_mut().received = Some(fs::read(folder.join("handshake")).unwrap());
+            transport.socket_mut::<Mailbox>().received =
+                Some(fs::read(folder.join("handshake")).unwrap());
             let received = transport.receive::<()>().unwrap();
             let why = transport.first_drops();
             assert_eq!(received, Received::Part, "{}: {why:?}", folder.display());
             transport.flush();
-            assert!(!transport.socket_mut().sent.is_empty());
+            assert!(!transport.socket_mut::<Mailbox>().sent.is_empty());
         }
     }
 }
@@ -352,5 +358,9 @@ fn record(protocol: BuiltIn, folder: &Path) {
     let mut opener = transport(protocol, &members.cluster, 1);
     opener.send(NodeId(0), &());
     opener.flush();
-    fs::write(folder.join("handshake"), &opener.socket_mut().sent[0]).unwrap();
+    fs::write(
+        folder.join("handshake"),
+        &opener.socket_mut::<Mailbox>().sent[0],
+    )
+    .unwrap();
 }

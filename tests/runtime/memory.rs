@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{self, Cursor, Read, Seek, SeekFrom, Write};
 use std::path::PathBuf;
-use std::rc::Rc;
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use quorate_machine::{Durable, Input, NodeId, NodeSet, State};
 use quorate_protocols::consensus::pbft;
@@ -15,7 +15,7 @@ use quorate_protocols::consensus::raft::server::{Call, Server, Timer};
 use quorate_protocols::consensus::raft::{self, Index, Operation, RequestId};
 use quorate_protocols::values::{bytes::Bytes, keyspace::Keyspace};
 use quorate_runtime::journal::{
-    FileName, Journal, JournalError, Problem, RECORD_BYTES_MAX, Recovered, Storage,
+    FileName, Fill, Journal, JournalError, Problem, RECORD_BYTES_MAX, ReadSeek, Recovered, Storage,
 };
 use serde::{Deserialize, Deserializer, Serialize};
 
@@ -24,7 +24,7 @@ use crate::identity;
 /// Files in memory, which note the longest single read or write.
 #[derive(Clone, Default)]
 struct Files {
-    content: Rc<RefCell<BTreeMap<FileName, Vec<u8>>>>,
+    content: Arc<Mutex<BTreeMap<FileName, Vec<u8>>>>,
 }
 
 thread_local! {
@@ -66,16 +66,20 @@ impl Write for Watched {
 }
 
 impl Files {
+    fn content(&self) -> MutexGuard<'_, BTreeMap<FileName, Vec<u8>>> {
+        self.content.try_lock().unwrap()
+    }
+
     fn edit(&self, name: FileName, edit: impl FnOnce(&mut Vec<u8>)) {
-        edit(self.content.borrow_mut().get_mut(&name).unwrap());
+        edit(self.content().get_mut(&name).unwrap());
     }
 
-    fn journal(&self) -> Journal<Self> {
-        Journal::create_on(self.clone(), PathBuf::new(), &identity(1)).unwrap()
+    fn journal(&self) -> Journal {
+        Journal::create_on(self.share(), PathBuf::new(), &identity(1)).unwrap()
     }
 
-    fn open<D: Durable>(&self) -> Result<Recovered<D, Self>, JournalError> {
-        Journal::open_on(self.clone(), PathBuf::new(), &identity(1))
+    fn open<D: Durable>(&self) -> Result<Recovered<D>, JournalError> {
+        Journal::open_on(self.share(), PathBuf::new(), &identity(1))
     }
 
     fn assert_damaged(&self) {
@@ -85,12 +89,17 @@ impl Files {
 }
 
 impl Storage for Files {
-    fn names(&self) -> io::Result<Vec<FileName>> {
-        Ok(self.content.borrow().keys().copied().collect())
+    fn share(&self) -> Box<dyn Storage> {
+        Box::new(self.clone())
     }
 
-    fn read(&self, name: FileName) -> io::Result<impl Read + Seek> {
-        Ok(Watched(Cursor::new(self.content.borrow()[&name].clone())))
+    fn names(&self) -> io::Result<Vec<FileName>> {
+        Ok(self.content().keys().copied().collect())
+    }
+
+    fn read(&self, name: FileName) -> io::Result<Box<dyn ReadSeek + '_>> {
+        let file = Cursor::new(self.content()[&name].clone());
+        Ok(Box::new(Watched(file)))
     }
 
     fn write(&mut self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -108,14 +117,10 @@ impl Storage for Files {
         self.trim(name, to)
     }
 
-    fn create(
-        &mut self,
-        name: FileName,
-        fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-    ) -> io::Result<()> {
+    fn create(&mut self, name: FileName, fill: Fill<'_>) -> io::Result<()> {
         let mut file = Watched(Cursor::default());
         fill(&mut file)?;
-        self.content.borrow_mut().insert(name, file.0.into_inner());
+        self.content().insert(name, file.0.into_inner());
         Ok(())
     }
 
@@ -125,7 +130,7 @@ impl Storage for Files {
     }
 
     fn remove(&mut self, name: FileName) -> io::Result<()> {
-        self.content.borrow_mut().remove(&name);
+        self.content().remove(&name);
         Ok(())
     }
 }
@@ -169,7 +174,7 @@ fn random(length: usize) -> Bytes {
     Bytes::from(&bytes)
 }
 
-fn commit(journal: &mut Journal<Files>, values: &[Bytes]) {
+fn commit(journal: &mut Journal, values: &[Bytes]) {
     journal.commit(values).unwrap();
 }
 
@@ -346,7 +351,7 @@ fn the_checkpoints_of_a_restarted_pbft_replica_share_their_values() {
     let files = Files::default();
     let mut journal = files.journal();
     journal.compact(&durable).unwrap();
-    assert!(files.content.borrow()[&FileName::Snapshot(2)].len() < 101_000);
+    assert!(files.content()[&FileName::Snapshot(2)].len() < 101_000);
     assert_eq!(files.open::<pbft::Durable>().unwrap().durable, durable);
 }
 

@@ -72,15 +72,8 @@ impl Socket for SimulatedSocket {
     }
 }
 
-pub(crate) type SimulatedTransport = Transport<SimulatedSocket>;
-
 /// Gives a transport the roster of the journal in `data`.
-pub(crate) fn with_roster(
-    node: SimulatedTransport,
-    id: u64,
-    data: &Path,
-    start: Start,
-) -> SimulatedTransport {
+pub(crate) fn with_roster(node: Transport, id: u64, data: &Path, start: Start) -> Transport {
     let roster = open_journal::<u64>(data, &identity(id), start)
         .unwrap()
         .roster;
@@ -126,7 +119,7 @@ pub(crate) struct Delivery {
 }
 
 struct Running {
-    transport: SimulatedTransport,
+    transport: Transport,
     started_at: Duration,
     /// The time at which the node's link has sent all queued packets.
     link_free_at: Duration,
@@ -172,24 +165,25 @@ impl Network {
     }
 
     /// A transport without keys.
-    pub(crate) fn transport(&mut self, identity: &Identity) -> SimulatedTransport {
+    pub(crate) fn transport(&mut self, identity: &Identity) -> Transport {
         let members = (0..self.members).map(|id| (NodeId(id), address(id)));
         let socket = SimulatedSocket::default();
-        Transport::with_socket(socket, identity, members.collect(), self.rng.u64(..))
+        Transport::with_socket(
+            Box::new(socket),
+            identity,
+            members.collect(),
+            self.rng.u64(..),
+        )
     }
 
     /// A transport that knows the public keys of all members.
-    pub(crate) fn transport_with_key(
-        &mut self,
-        identity: &Identity,
-        own: SecretKey,
-    ) -> SimulatedTransport {
+    pub(crate) fn transport_with_key(&mut self, identity: &Identity, own: SecretKey) -> Transport {
         let public = (0..self.members).map(|id| (NodeId(id), secret(id).public()));
         self.transport(identity).with_keys(own, public.collect())
     }
 
     /// Runs a transport at the address of `id`, in place of any that ran there.
-    pub(crate) fn start(&mut self, id: u64, transport: SimulatedTransport) {
+    pub(crate) fn start(&mut self, id: u64, transport: Transport) {
         let running = Running {
             transport,
             started_at: self.now,
@@ -212,7 +206,7 @@ impl Network {
         self.running.remove(&id);
     }
 
-    pub(crate) fn node(&mut self, id: u64) -> &mut SimulatedTransport {
+    pub(crate) fn node(&mut self, id: u64) -> &mut Transport {
         let running = self.running.get_mut(&id).unwrap();
         running
             .transport
@@ -269,7 +263,10 @@ impl Network {
 
     pub(crate) fn inject_from(&mut self, from: SocketAddr, to: u64, bytes: &[u8]) {
         let datagram = (from, bytes.to_vec());
-        self.node(to).socket_mut().inbox.push_back(datagram);
+        self.node(to)
+            .socket_mut::<SimulatedSocket>()
+            .inbox
+            .push_back(datagram);
         self.turn(to);
     }
 
@@ -277,7 +274,11 @@ impl Network {
     pub(crate) fn intercept(&mut self, from: u64, to: u64, message: &str) -> Vec<Vec<u8>> {
         self.send(from, to, message);
         self.node(from).flush();
-        let outbox = self.node(from).socket_mut().outbox.drain(..);
+        let outbox = self
+            .node(from)
+            .socket_mut::<SimulatedSocket>()
+            .outbox
+            .drain(..);
         outbox.map(|(_, bytes)| bytes).collect()
     }
 
@@ -309,7 +310,11 @@ impl Network {
             for packet in self.in_flight.remove(&next).unwrap_or_default() {
                 if let Some(running) = self.running.get_mut(&packet.to) {
                     let datagram = (address(packet.from), packet.bytes);
-                    running.transport.socket_mut().inbox.push_back(datagram);
+                    running
+                        .transport
+                        .socket_mut::<SimulatedSocket>()
+                        .inbox
+                        .push_back(datagram);
                     due.push(packet.to);
                 }
             }
@@ -335,7 +340,8 @@ impl Network {
             }
         }
         self.node(id).flush();
-        for (to, bytes) in std::mem::take(&mut self.node(id).socket_mut().outbox) {
+        for (to, bytes) in std::mem::take(&mut self.node(id).socket_mut::<SimulatedSocket>().outbox)
+        {
             self.transmit(id, u64::from(to.port() - FIRST_PORT), bytes);
         }
     }

@@ -2,9 +2,9 @@
 
 use quorate_machine::NodeId;
 use quorate_runtime::Identity;
-use quorate_runtime::net::{DATAGRAM_BYTES_MAX, Refusal, Wire};
+use quorate_runtime::net::{DATAGRAM_BYTES_MAX, Refusal, Transport, Wire};
 
-use crate::network::{Network, SECOND, SimulatedTransport, identity, ms, secret, text};
+use crate::network::{Network, SECOND, identity, ms, secret, text};
 use crate::plain::Plain as _;
 use crate::wire::mutated;
 
@@ -13,7 +13,7 @@ const ANSWERS_PER_SECOND_MAX: u64 = 16;
 
 /// Runs `impostor` at the address of n0 beside n1, which has keys. No message may pass either way.
 #[track_caller]
-fn assert_refused(refusal: Refusal, impostor: impl Fn(&mut Network) -> SimulatedTransport) {
+fn assert_refused(refusal: Refusal, impostor: impl Fn(&mut Network) -> Transport) {
     for (from, to) in [(0, 1), (1, 0)] {
         let mut network = Network::new(3, 1);
         let node = impostor(&mut network);

@@ -1,13 +1,12 @@
 //! The simulated disk of a node: its durable content, the writes in progress, and the effect of a
 //! power cut on them.
 
-use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::io;
-use std::rc::Rc;
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use fastrand::Rng;
-use quorate_runtime::journal::{FileName, Storage};
+use quorate_runtime::journal::{FileName, Fill, ReadSeek, Storage};
 
 use super::Bug;
 
@@ -115,19 +114,19 @@ impl Content {
 
 /// A handle to a simulated disk. Clones share the same content.
 #[derive(Clone, Debug, Default)]
-pub(super) struct SimulatedDisk(Rc<RefCell<Content>>);
+pub(super) struct SimulatedDisk(Arc<Mutex<Content>>);
 
 impl SimulatedDisk {
     /// An empty disk.
     pub(super) fn new(bug: Option<Bug>) -> Self {
         let disk = Self::default();
-        disk.0.borrow_mut().bug = bug;
+        disk.content().bug = bug;
         disk
     }
 
     /// Completes the flush in progress, which makes all pending changes durable.
     pub(super) fn complete(&self) {
-        if self.0.borrow().bug != Some(Bug::NoFlush) {
+        if self.content().bug != Some(Bug::NoFlush) {
             self.write_all();
         }
     }
@@ -135,11 +134,11 @@ impl SimulatedDisk {
     /// Writes everything that the operating system has buffered, after the process ended.
     pub(super) fn write_back(&self) {
         self.write_all();
-        self.0.borrow_mut().next_write_fails = false;
+        self.content().next_write_fails = false;
     }
 
     fn write_all(&self) {
-        let mut content = self.0.borrow_mut();
+        let mut content = self.content();
         for change in std::mem::take(&mut content.pending) {
             content.apply(change);
         }
@@ -148,7 +147,7 @@ impl SimulatedDisk {
     /// Cuts the power at a random point in the pending changes. Changes after that point are lost.
     /// Changes before the last completed flush are durable, and the changes in between are torn.
     pub(super) fn lose_power(&self, rng: &mut Rng) {
-        let mut content = self.0.borrow_mut();
+        let mut content = self.content();
         let mut begun = std::mem::take(&mut content.pending);
         // The moment between a write and its flush is the one that can tear, so it is preferred.
         let is_write = |change: &Change| matches!(change, Change::Write { .. });
@@ -171,7 +170,7 @@ impl SimulatedDisk {
 
     /// True if a write in progress has more than one sector, so that a power cut can tear it.
     pub(super) fn can_tear(&self) -> bool {
-        self.0.borrow().pending.iter().any(|change| {
+        self.content().pending.iter().any(|change| {
             matches!(change, Change::Write { offset, bytes, .. }
                 if offset % SECTOR + bytes.len() > SECTOR)
         })
@@ -179,17 +178,17 @@ impl SimulatedDisk {
 
     /// Makes the next write fail.
     pub(super) fn fail_next_write(&self) {
-        self.0.borrow_mut().next_write_fails = true;
+        self.content().next_write_fails = true;
     }
 
     /// Withdraws the failure of the next write, if that write has not come yet.
     pub(super) fn spare_next_write(&self) {
-        self.0.borrow_mut().next_write_fails = false;
+        self.content().next_write_fails = false;
     }
 
     /// Flips a bit of a record in the journal. Returns false if the chosen file has no record yet.
     pub(super) fn flip_bit(&self, rng: &mut Rng) -> bool {
-        let mut content = self.0.borrow_mut();
+        let mut content = self.content();
         // Files older than the last snapshot are never read again.
         let snapshots = content.durable.keys().map(|name| match name {
             FileName::Snapshot(number) => *number,
@@ -212,7 +211,7 @@ impl SimulatedDisk {
 
     /// Erases a file from `offset` on, and all later files.
     pub(super) fn truncate(&self, name: FileName, offset: usize) {
-        let durable = &mut self.0.borrow_mut().durable;
+        let durable = &mut self.content().durable;
         match (name, durable.get_mut(&name)) {
             (FileName::Segment(number), Some(file)) => {
                 let from = offset.min(file.len());
@@ -226,28 +225,33 @@ impl SimulatedDisk {
 
     /// True if there is no file, as for a node that never ran.
     pub(super) fn is_empty(&self) -> bool {
-        self.0.borrow().durable.is_empty()
+        self.content().durable.is_empty()
     }
 
     /// Removes all files.
     pub(super) fn erase(&self) {
-        let mut content = self.0.borrow_mut();
+        let mut content = self.content();
         content.durable.clear();
         content.pending.clear();
     }
 
     /// The number of bytes that power cuts kept from being written.
     pub(super) fn lost_bytes(&self) -> u64 {
-        self.0.borrow().lost_bytes
+        self.content().lost_bytes
+    }
+
+    fn content(&self) -> MutexGuard<'_, Content> {
+        // A run has only one thread, so waiting for the lock would be waiting forever.
+        self.0.try_lock().expect("the content is not in use")
     }
 
     fn enqueue(&self, change: Change) {
-        self.0.borrow_mut().pending.push(change);
+        self.content().pending.push(change);
     }
 
     /// Enqueues a change that ends with a flush, which may fail.
     fn enqueue_flush(&self, change: Change) -> io::Result<()> {
-        if std::mem::take(&mut self.0.borrow_mut().next_write_fails) {
+        if std::mem::take(&mut self.content().next_write_fails) {
             return Err(io::Error::other("the simulated disk failed"));
         }
         self.enqueue(change);
@@ -260,14 +264,18 @@ fn position(offset: u64) -> io::Result<usize> {
 }
 
 impl Storage for SimulatedDisk {
-    fn names(&self) -> io::Result<Vec<FileName>> {
-        Ok(self.0.borrow().durable.keys().copied().collect())
+    fn share(&self) -> Box<dyn Storage> {
+        Box::new(self.clone())
     }
 
-    fn read(&self, name: FileName) -> io::Result<impl io::Read + io::Seek> {
-        let content = self.0.borrow();
+    fn names(&self) -> io::Result<Vec<FileName>> {
+        Ok(self.content().durable.keys().copied().collect())
+    }
+
+    fn read(&self, name: FileName) -> io::Result<Box<dyn ReadSeek + '_>> {
+        let content = self.content();
         let file = content.durable.get(&name).cloned().map(io::Cursor::new);
-        file.ok_or_else(|| io::ErrorKind::NotFound.into())
+        Ok(Box::new(file.ok_or(io::ErrorKind::NotFound)?))
     }
 
     fn write(&mut self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -291,21 +299,17 @@ impl Storage for SimulatedDisk {
         self.enqueue_flush(Change::Grow { name, from, to })
     }
 
-    fn create(
-        &mut self,
-        name: FileName,
-        fill: impl FnOnce(&mut dyn io::Write) -> io::Result<()>,
-    ) -> io::Result<()> {
+    fn create(&mut self, name: FileName, fill: Fill<'_>) -> io::Result<()> {
         let mut content = Vec::new();
         fill(&mut content)?;
         if self.is_empty() {
             // This is the first file of a new node. Nothing depends on it yet, so a crash during
             // its creation need not be simulated.
-            self.0.borrow_mut().apply(Change::Create { name, content });
-        } else if self.0.borrow().bug == Some(Bug::RenameBeforeFlush) {
+            self.content().apply(Change::Create { name, content });
+        } else if self.content().bug == Some(Bug::RenameBeforeFlush) {
             // The name is durable before the content is.
             let zeros = vec![0; content.len()];
-            self.0.borrow_mut().apply(Change::Create {
+            self.content().apply(Change::Create {
                 name,
                 content: zeros,
             });

@@ -13,13 +13,13 @@ use super::disk::SimulatedDisk;
 /// state changes and the outputs of one iteration of the event loop.
 #[derive(Debug)]
 pub(super) struct SimulatedFlush<M: Machine> {
-    journal: Journal<SimulatedDisk>,
+    journal: Journal,
     disk: SimulatedDisk,
     commit_queue: CommitQueue<M>,
     queue: VecDeque<PendingBatch<M>>,
     /// The flush in progress: the number of its batches, and their outputs.
     flushing: Option<(usize, Vec<Output<M>>)>,
-    snapshot: Option<Snapshot<M::Durable, SimulatedDisk>>,
+    snapshot: Option<Snapshot<M::Durable>>,
     failure: Option<JournalError>,
     submitted: usize,
     /// The durable state of the previous batch, which a seeded bug writes into snapshots.
@@ -28,11 +28,7 @@ pub(super) struct SimulatedFlush<M: Machine> {
 }
 
 impl<M: Machine> SimulatedFlush<M> {
-    pub(super) fn new(
-        journal: Journal<SimulatedDisk>,
-        disk: SimulatedDisk,
-        bug: Option<Bug>,
-    ) -> Self {
+    pub(super) fn new(journal: Journal, disk: SimulatedDisk, bug: Option<Bug>) -> Self {
         Self {
             journal,
             disk,
@@ -61,7 +57,7 @@ impl<M: Machine> SimulatedFlush<M> {
     }
 
     fn write(&mut self, first: PendingBatch<M>) -> Result<(), JournalError> {
-        let group = write_group(&mut self.journal, first, || self.queue.pop_front())?;
+        let group = write_group(&mut self.journal, first, &mut || self.queue.pop_front())?;
         let early = group.outputs.iter().filter(|it| self.leaves_early(it));
         let early = early.cloned().collect();
         self.commit_queue.complete(0, early);

@@ -149,7 +149,7 @@ impl<M: Served> Deployment for Factory<M> {
         let bug = boot.bug.filter(|it| !is_new || *it != Bug::BootForgotten);
         let io = Io {
             transport: transport(&self.identity(cluster, node), &boot),
-            flush: SimulatedFlush::new(journal, boot.disk, bug),
+            flush: Box::new(SimulatedFlush::new(journal, boot.disk, bug)),
             recorder: (boot.recorder)().map_err(StartError::Stopped)?,
         };
         let mut rng = about(boot.seed, "boot");
@@ -195,8 +195,8 @@ impl<M: Served> Deployment for Factory<M> {
 fn open_journal<M: Served>(
     factory: &Factory<M>,
     boot: &Boot<'_>,
-) -> Result<(Journal<SimulatedDisk>, M::Durable), JournalError> {
-    let disk = boot.disk.clone();
+) -> Result<(Journal, M::Durable), JournalError> {
+    let disk = Box::new(boot.disk.clone());
     let identity = factory.identity(boot.cluster, boot.node);
     let place = boot.node.to_string().into();
     let (mut journal, durable) = if disk.is_empty() {
@@ -220,9 +220,9 @@ fn open_journal<M: Served>(
     Ok((journal, durable))
 }
 
-fn transport(identity: &quorate_runtime::Identity, boot: &Boot<'_>) -> Transport<SimulatedSocket> {
+fn transport(identity: &quorate_runtime::Identity, boot: &Boot<'_>) -> Transport {
     let members = &boot.cluster.members;
-    let socket = SimulatedSocket::default();
+    let socket = Box::new(SimulatedSocket::default());
     let transport = Transport::with_socket(socket, identity, members.clone(), boot.seed);
     if !boot.setup.has_keys {
         return transport;
@@ -232,7 +232,7 @@ fn transport(identity: &quorate_runtime::Identity, boot: &Boot<'_>) -> Transport
     transport.with_keys(key(boot.node), public.collect())
 }
 
-impl<M: Served> Process for SimulatedMember<M, SimulatedFlush<M>, SimulatedSocket> {
+impl<M: Served> Process for SimulatedMember<M> {
     fn connect(&mut self) -> ClientEnd {
         SimulatedMember::connect(self)
     }
@@ -248,28 +248,33 @@ impl<M: Served> Process for SimulatedMember<M, SimulatedFlush<M>, SimulatedSocke
 
     fn begin_io(&mut self, now: Duration) -> Activity {
         let io = self.member.event_loop_mut().io_mut();
-        let had_snapshot = io.flush.has_snapshot();
-        let begins_flush = io.flush.begin();
+        let flush: &mut SimulatedFlush<M> = io.flush_mut();
+        let had_snapshot = flush.has_snapshot();
+        let begins_flush = flush.begin();
         Activity {
             begins_flush,
-            begins_snapshot: !had_snapshot && io.flush.has_snapshot(),
-            sends_early: begins_flush && io.flush.sends_early(),
-            sent: io.transport.socket_mut().take_sent(),
+            begins_snapshot: !had_snapshot && flush.has_snapshot(),
+            sends_early: begins_flush && flush.sends_early(),
+            sent: io.transport.socket_mut::<SimulatedSocket>().take_sent(),
             due: self.wakes_at(now),
         }
     }
 
     fn deliver(&mut self, datagram: Vec<u8>, from: SocketAddr) -> bool {
         let transport = &mut self.member.event_loop_mut().io_mut().transport;
-        transport.socket_mut().deliver(datagram, from)
+        transport
+            .socket_mut::<SimulatedSocket>()
+            .deliver(datagram, from)
     }
 
     fn complete_flush(&mut self) {
-        self.member.event_loop_mut().io_mut().flush.complete();
+        let io = self.member.event_loop_mut().io_mut();
+        io.flush_mut::<SimulatedFlush<M>>().complete();
     }
 
     fn write_snapshot(&mut self) {
-        self.member.event_loop_mut().io_mut().flush.write_snapshot();
+        let io = self.member.event_loop_mut().io_mut();
+        io.flush_mut::<SimulatedFlush<M>>().write_snapshot();
     }
 
     fn status(&self) -> Vec<(&'static str, String)> {

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use quorate_checker::replay::{Bytes, EncodedMachine, EncodedOutput, LocalInput, Outcome, Stepped};
 use quorate_machine::{Coins, Durable, Machine, NodeId, Outbox, State};
 use quorate_runtime::journal::{Journal, Problem};
-use quorate_runtime::net::{Transport, Udp};
+use quorate_runtime::net::Transport;
 use quorate_runtime::{EventLoop, Io};
 use quorate_server::member::inline_disk::Inline;
 use serde::{Deserialize, Serialize};
@@ -231,7 +231,7 @@ pub(crate) fn run_node(
     let members: BTreeMap<NodeId, SocketAddr> = (0..).map(NodeId).zip(members).collect();
     let io = Io {
         transport: Transport::new(socket, &identity, members).map_err(message)?,
-        flush: Inline::new(journal),
+        flush: Box::new(Inline::new(journal)),
         recorder: (),
     };
     let node = identity.node;
@@ -245,10 +245,11 @@ pub(crate) fn run_node(
     serve(event_loop.map_err(|stop| stop.to_string())?, &mut stream)
 }
 
-type ReplayLoop = EventLoop<Replayed, Inline<Replayed, Journal>, Udp>;
-
 /// Takes the steps that the controller asks for, and reports the outcome of each.
-fn serve(mut event_loop: ReplayLoop, stream: &mut BufReader<TcpStream>) -> Result<(), String> {
+fn serve(
+    mut event_loop: EventLoop<Replayed>,
+    stream: &mut BufReader<TcpStream>,
+) -> Result<(), String> {
     let booted_at = Instant::now();
     let mut input = None;
     loop {

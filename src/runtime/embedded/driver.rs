@@ -8,9 +8,7 @@ use std::time::{Duration, Instant};
 use quorate_machine::{CallId, Machine};
 
 use crate::event_loop::{EventLoop, Stop};
-use crate::journal::{Flush as _, Writer};
 use crate::locked;
-use crate::net::Udp;
 
 /// The maximum number of calls that may wait for the event loop. The same limit applies separately
 /// to the calls that wait for their answers.
@@ -64,7 +62,7 @@ pub(super) struct Shared<M: Machine> {
 
 /// The state of the node's thread: the event loop, and the application's calls and subscriptions.
 pub(super) struct Driver<M: Machine> {
-    event_loop: EventLoop<M, Writer<M>, Udp>,
+    event_loop: EventLoop<M>,
     requests: flume::Receiver<Request<M>>,
     shared: Arc<Shared<M>>,
     call_timeout: Duration,
@@ -78,7 +76,7 @@ pub(super) struct Driver<M: Machine> {
 
 impl<M: Machine> Driver<M> {
     pub(super) fn new(
-        event_loop: EventLoop<M, Writer<M>, Udp>,
+        event_loop: EventLoop<M>,
         requests: flume::Receiver<Request<M>>,
         shared: Arc<Shared<M>>,
         call_timeout: Duration,

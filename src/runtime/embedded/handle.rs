@@ -11,8 +11,6 @@ use quorate_machine::{CallId, Machine, NodeId};
 
 use super::driver::{CALLS_MAX, Driver, Outcome, Request, Shared, Subscriber};
 use crate::event_loop::{EventLoop, Stop};
-use crate::journal::Writer;
-use crate::net::Udp;
 use crate::{locked, random};
 
 /// The maximum number of events that are queued for one subscriber.
@@ -88,12 +86,12 @@ pub struct Handle<M: Machine> {
 
 impl<M: Machine> Handle<M> {
     pub(super) fn spawn(
-        event_loop: EventLoop<M, Writer<M>, Udp>,
+        mut event_loop: EventLoop<M>,
         call_timeout: Duration,
         byzantine_max: usize,
     ) -> io::Result<Self> {
         let node = event_loop.node_id();
-        let waker = event_loop.io().transport.waker();
+        let waker = event_loop.io_mut().transport.waker();
         let (requests, received) = flume::bounded(CALLS_MAX);
         let shared = Arc::new(Shared {
             is_stopping: AtomicBool::new(false),

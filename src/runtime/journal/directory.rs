@@ -1,11 +1,11 @@
 //! A journal's storage in a directory of the file system, with its lock.
 
 use std::fs::{self, File, OpenOptions, TryLockError};
-use std::io::{self, ErrorKind, Read, Seek, SeekFrom, Write};
+use std::io::{self, ErrorKind, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::{FileName, Problem, Storage};
+use super::{FileName, Fill, Problem, ReadSeek, Storage};
 use crate::files;
 
 /// The number of bytes after which a snapshot is flushed while it is written, so that a commit
@@ -32,7 +32,7 @@ pub fn names(directory: &Path) -> io::Result<Vec<FileName>> {
 
 /// A locked directory. The lock is held until the last clone is dropped.
 #[derive(Debug)]
-pub struct Directory {
+pub(super) struct Directory {
     place: Arc<Place>,
     /// The file written last, kept open.
     file: Option<(FileName, File)>,
@@ -99,12 +99,16 @@ impl Directory {
 }
 
 impl Storage for Directory {
+    fn share(&self) -> Box<dyn Storage> {
+        Box::new(self.clone())
+    }
+
     fn names(&self) -> io::Result<Vec<FileName>> {
         names(&self.place.root)
     }
 
-    fn read(&self, name: FileName) -> io::Result<impl Read + Seek> {
-        File::open(self.path(name))
+    fn read(&self, name: FileName) -> io::Result<Box<dyn ReadSeek + '_>> {
+        Ok(Box::new(File::open(self.path(name))?))
     }
 
     fn write(&mut self, name: FileName, offset: u64, bytes: &[u8]) -> io::Result<()> {
@@ -124,11 +128,7 @@ impl Storage for Directory {
         file.sync_all()
     }
 
-    fn create(
-        &mut self,
-        name: FileName,
-        fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-    ) -> io::Result<()> {
+    fn create(&mut self, name: FileName, fill: Fill<'_>) -> io::Result<()> {
         let path = self.path(name);
         files::write_atomically(&path, &path.with_extension("new"), |file| {
             match name {

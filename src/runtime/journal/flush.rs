@@ -5,12 +5,13 @@
 //! [`Writer`] has a thread of its own, so that the event loop keeps running while the disk is busy.
 //! All batches sealed meanwhile are written and flushed together, which is *group commit*.
 
+use std::any::Any;
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use super::{Journal, JournalError, Problem, Storage, WrittenSnapshot};
+use super::{Journal, JournalError, Problem, WrittenSnapshot};
 use crate::locked;
 use crate::statistics::Histogram;
 use quorate_machine::{Machine, Output, Sealed};
@@ -24,7 +25,7 @@ use std::thread::{self, JoinHandle};
 pub const BATCHES_IN_FLIGHT_MAX: usize = 64;
 
 /// Makes batches durable.
-pub trait Flush<M: Machine> {
+pub trait Flush<M: Machine>: Any + Send {
     /// Queues a batch to be written. `durable` is the durable state after the batch.
     ///
     /// # Errors
@@ -50,6 +51,12 @@ pub trait Flush<M: Machine> {
     /// The measurements of the journal, if there are any.
     fn statistics(&self) -> Option<JournalStatistics> {
         None
+    }
+}
+
+impl<M: Machine> fmt::Debug for dyn Flush<M> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Flush({} in flight)", self.in_flight())
     }
 }
 
@@ -197,10 +204,10 @@ pub struct Group<M: Machine> {
 /// # Errors
 ///
 /// If the disk fails. The node must stop.
-pub fn write_group<M: Machine, S: Storage>(
-    journal: &mut Journal<S>,
+pub fn write_group<M: Machine>(
+    journal: &mut Journal,
     first: PendingBatch<M>,
-    mut next: impl FnMut() -> Option<PendingBatch<M>>,
+    next: &mut dyn FnMut() -> Option<PendingBatch<M>>,
 ) -> Result<Group<M>, JournalError> {
     let PendingBatch {
         mut sealed,
@@ -280,11 +287,6 @@ impl<M: Machine> Writer<M> {
             queue: CommitQueue::default(),
             behind: Vec::new(),
         })
-    }
-
-    /// The journal's directory.
-    pub fn place(&self) -> &Path {
-        &self.place
     }
 
     /// Adds a batch with [`CommitQueue::push`], and hands it to the thread if it has to be written.
@@ -383,7 +385,7 @@ fn write_all<M: Machine>(
             end_snapshot(&mut journal, join_snapshot(taken), stats);
         }
         let began = Instant::now();
-        let group = write_group(&mut journal, first, || batches.try_recv().ok())?;
+        let group = write_group(&mut journal, first, &mut || batches.try_recv().ok())?;
         stats.measure(began.elapsed(), group.count);
         stats.update(&journal);
         let is_dropped = done.send(Ok((group.count, group.outputs))).is_err();

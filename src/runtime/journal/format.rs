@@ -1,15 +1,15 @@
 //! Encoding and validation of headers and records.
 
-use std::io::{self, Read, Seek, Write};
+use std::io::{self, Write};
 use std::ops::Range;
 
 use postcard::ser_flavors::Size;
 use serde::Serialize;
 
-use super::stream::{self, BLOCK_BYTES, Window, blocks, unencodable};
+use super::stream::{self, BLOCK_BYTES, Source, Window, blocks, unencodable};
 use super::{Problem, damaged};
 use crate::Identity;
-use quorate_machine::{Durable, NodeId};
+use quorate_machine::NodeId;
 
 const MAGIC: [u8; 8] = *b"quorate\n";
 pub(super) const VERSION: u32 = 4;
@@ -91,13 +91,16 @@ pub(super) struct Replayed {
     pub(super) torn_bytes: usize,
 }
 
-/// Applies the records of a segment to `durable`. `commits` is the number of commits before the
-/// segment.
-pub(super) fn replay<D: Durable>(
-    file: &mut Window<impl Read + Seek>,
+/// A function that [decodes](stream::decode) the changes of a record, given their length, and
+/// applies them to the durable state. It is the only part of recovery that knows the state's type.
+pub(super) type Apply<'a> = &'a mut dyn FnMut(Source<'_>, usize) -> Option<()>;
+
+/// Applies the records of a segment. `commits` is the number of commits before the segment.
+pub(super) fn replay(
+    file: &mut Window<'_>,
     header_bytes: usize,
     mut commits: u64,
-    durable: &mut D,
+    apply: Apply<'_>,
 ) -> Result<Replayed, Problem> {
     let written = written(file).map_err(Problem::Unusable)?;
     let end = written.next_multiple_of(WORD_BYTES).min(file.length());
@@ -117,7 +120,7 @@ pub(super) fn replay<D: Durable>(
         if record.number != commits.wrapping_add(1) {
             return Err(damaged(offset, "a commit is missing, or there twice"));
         }
-        record.apply(file, durable)?;
+        record.apply(file, apply)?;
         commits = record.number;
         offset = record.end();
     }
@@ -130,10 +133,10 @@ pub(super) fn replay<D: Durable>(
 
 /// Applies the records of a snapshot. A snapshot gets its name only when it is complete, so it is
 /// never torn.
-pub(super) fn restore<D: Durable>(
-    file: &mut Window<impl Read + Seek>,
+pub(super) fn restore(
+    file: &mut Window<'_>,
     header_bytes: usize,
-    durable: &mut D,
+    apply: Apply<'_>,
 ) -> Result<(), Problem> {
     let mut offset = header_bytes;
     let mut left = None;
@@ -143,7 +146,7 @@ pub(super) fn restore<D: Durable>(
         if left.is_some_and(|left| record.number != left - 1) {
             return Err(damaged(offset, "a record is missing, or there twice"));
         }
-        record.apply(file, durable)?;
+        record.apply(file, apply)?;
         left = Some(record.number);
         offset = record.end();
     }
@@ -171,7 +174,7 @@ impl Record {
     /// whitened. Returns the appended bytes.
     fn read<'a>(
         &self,
-        file: &mut Window<impl Read + Seek>,
+        file: &mut Window<'_>,
         block: Range<usize>,
         buffer: &'a mut Vec<u8>,
     ) -> io::Result<&'a [u8]> {
@@ -185,11 +188,7 @@ impl Record {
     }
 
     /// Applies the changes of a record that [`check_record`] has accepted.
-    fn apply<D: Durable>(
-        &self,
-        file: &mut Window<impl Read + Seek>,
-        durable: &mut D,
-    ) -> Result<(), Problem> {
+    fn apply(&self, file: &mut Window<'_>, apply: Apply<'_>) -> Result<(), Problem> {
         let mut blocks = blocks(self.offset..self.end());
         // A long record is read a second time here, and a faulty disk may answer differently.
         let mut checksum = crc32fast::Hasher::new();
@@ -203,7 +202,7 @@ impl Record {
         };
         // The padding is shorter than a word, so the last block holds part of the changes too.
         // Decoding therefore reads every block, and the checksum covers the whole record.
-        let decoded = stream::decode(&mut source, self.length, |change| durable.apply(change));
+        let decoded = apply(&mut source, self.length);
         let how = match (failure, decoded) {
             (Some(error), _) => return Err(Problem::Unusable(error)),
             (None, None) => "its checksum is right but not its content",
@@ -224,12 +223,7 @@ struct Fault {
 impl Fault {
     /// True if an interrupted write of the record at `offset` explains the fault. `end` is the
     /// offset from which the file has only zeros.
-    fn is_torn(
-        &self,
-        file: &mut Window<impl Read + Seek>,
-        offset: usize,
-        end: usize,
-    ) -> io::Result<bool> {
+    fn is_torn(&self, file: &mut Window<'_>, offset: usize, end: usize) -> io::Result<bool> {
         if file.length() < self.wrong.end || !self.lacks_a_sector(file, offset)? {
             return Ok(false);
         }
@@ -243,11 +237,7 @@ impl Fault {
 
     /// True if some sector of the invalid range was never written, and so holds only zeros. Bytes
     /// before `offset`, where the record begins, are ignored.
-    fn lacks_a_sector(
-        &self,
-        file: &mut Window<impl Read + Seek>,
-        offset: usize,
-    ) -> io::Result<bool> {
+    fn lacks_a_sector(&self, file: &mut Window<'_>, offset: usize) -> io::Result<bool> {
         let first = self.wrong.start / SECTOR_BYTES * SECTOR_BYTES;
         for sector in (first..self.wrong.end).step_by(SECTOR_BYTES) {
             let start = offset.max(sector);
@@ -262,10 +252,7 @@ impl Fault {
 
 /// Verifies both checksums of the record at `offset`. Nothing of a record may be applied before
 /// that, because a torn record must leave no trace.
-fn check_record(
-    file: &mut Window<impl Read + Seek>,
-    offset: usize,
-) -> io::Result<Result<Record, Fault>> {
+fn check_record(file: &mut Window<'_>, offset: usize) -> io::Result<Result<Record, Fault>> {
     let body = offset + RECORD_HEADER_BYTES;
     let fault = |how, wrong| Ok(Err(Fault { how, wrong }));
     const WORDS_BYTES: usize = RECORD_HEADER_BYTES.next_multiple_of(WORD_BYTES);
@@ -305,7 +292,7 @@ pub(super) fn record_bytes(length: usize) -> usize {
 }
 
 /// The length of a file up to its last byte that is not zero.
-fn written(file: &mut Window<impl Read + Seek>) -> io::Result<usize> {
+fn written(file: &mut Window<'_>) -> io::Result<usize> {
     // Whole sectors are tested at once, because most of a segment may be zeros.
     let is_written = |sector: &[u8]| sector != &[0; SECTOR_BYTES][..sector.len()];
     for block in blocks(0..file.length()).rev() {

@@ -54,9 +54,19 @@ impl fmt::Display for FileName {
     }
 }
 
-/// The storage for the files of a journal: a directory, or a simulated disk. A clone refers to the
-/// same files, and is used to write a snapshot on another thread.
-pub trait Storage: Clone {
+/// A file that is open for reading.
+pub trait ReadSeek: Read + Seek {}
+
+impl<T: Read + Seek> ReadSeek for T {}
+
+/// A function that writes the content of a new file.
+pub type Fill<'a> = Box<dyn FnOnce(&mut dyn Write) -> io::Result<()> + 'a>;
+
+/// The storage for the files of a journal: a directory, or a simulated disk.
+pub trait Storage: Send + Sync {
+    /// Another handle of the same files, with which a snapshot is written on another thread.
+    fn share(&self) -> Box<dyn Storage>;
+
     /// The names of the existing files.
     ///
     /// # Errors
@@ -69,7 +79,7 @@ pub trait Storage: Clone {
     /// # Errors
     ///
     /// If the file is missing or cannot be read.
-    fn read(&self, name: FileName) -> io::Result<impl Read + Seek>;
+    fn read(&self, name: FileName) -> io::Result<Box<dyn ReadSeek + '_>>;
 
     /// Writes within a file. The bytes are durable after the next `sync`. A crash before that may
     /// keep all, some or none of them.
@@ -99,11 +109,7 @@ pub trait Storage: Clone {
     /// # Errors
     ///
     /// If `fill` fails, or the file may not be durable.
-    fn create(
-        &mut self,
-        name: FileName,
-        fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-    ) -> io::Result<()>;
+    fn create(&mut self, name: FileName, fill: Fill<'_>) -> io::Result<()>;
 
     /// Truncates a segment to `length`, the end of its last record, and makes the new length
     /// durable.
@@ -126,4 +132,10 @@ pub trait Storage: Clone {
     ///
     /// If the file cannot be removed.
     fn remove(&mut self, name: FileName) -> io::Result<()>;
+}
+
+impl fmt::Debug for dyn Storage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Storage")
+    }
 }

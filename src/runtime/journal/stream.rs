@@ -1,27 +1,29 @@
 //! Reading and writing in blocks, so that no file and no long record is ever in memory as a whole.
 
 use std::cell::OnceCell;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, SeekFrom};
 use std::ops::Range;
 
 use postcard::{de_flavors, ser_flavors};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize as _, Serialize};
 
+use super::ReadSeek;
+
 /// The unit of reading and writing, in bytes. A multiple of a sector, and so of a word.
 pub(super) const BLOCK_BYTES: usize = 1 << 18;
 
 /// A file of which one block is in memory.
-pub(super) struct Window<R> {
-    file: R,
+pub(super) struct Window<'a> {
+    file: Box<dyn ReadSeek + 'a>,
     length: usize,
     /// The offset of `block` in the file.
     start: usize,
     block: Vec<u8>,
 }
 
-impl<R: Read + Seek> Window<R> {
-    pub(super) fn new(mut file: R) -> io::Result<Self> {
+impl<'a> Window<'a> {
+    pub(super) fn new(mut file: Box<dyn ReadSeek + 'a>) -> io::Result<Self> {
         let length = usize::try_from(file.seek(SeekFrom::End(0))?).map_err(io::Error::other)?;
         Ok(Self {
             file,

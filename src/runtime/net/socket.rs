@@ -1,6 +1,8 @@
 //! Datagram sockets: the `Socket` trait, and its implementations with UDP sockets of the operating
 //! system.
 
+use std::any::Any;
+use std::fmt;
 use std::io::{self, ErrorKind, IoSliceMut};
 use std::net::{SocketAddr, UdpSocket};
 use std::ops::Range;
@@ -18,7 +20,7 @@ const DATAGRAM: Token = Token(usize::MAX - 1);
 const WOKEN: Token = Token(usize::MAX - 2);
 
 /// A non-blocking, unreliable datagram socket.
-pub trait Socket {
+pub trait Socket: Any + Send {
     /// Reads the next datagram into `buffer`, and returns its length and its sender. A datagram
     /// longer than `buffer` is truncated.
     ///
@@ -45,6 +47,12 @@ pub trait Socket {
         datagrams
             .chunks(length)
             .try_for_each(|it| self.send(it, to))
+    }
+}
+
+impl fmt::Debug for dyn Socket {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("Socket")
     }
 }
 

@@ -1,11 +1,13 @@
 //! The transport: one socket, the addresses of the members, and the choice of how to reach each.
 
+use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use mio::Waker;
 use quorate_machine::{NodeId, NodeSet};
 use serde::Serialize;
@@ -20,7 +22,9 @@ use super::roster::Roster;
 use super::session::{Class, Item};
 use super::sessions::{Arrived, Packets, Sessions};
 use super::socket::{Socket, Udp, is_nothing};
-use super::wire::{self, DATAGRAM_BYTES_MAX, Form, LENGTH_BYTES, PAYLOAD_BYTES_MAX, Wire};
+use super::wire::{
+    self, DATAGRAM_BYTES_MAX, Form, LENGTH_BYTES, PAYLOAD_BYTES_MAX, Unsendable, Wire,
+};
 use crate::Identity;
 
 /// The size of the largest cluster in which every member keeps a session with every other.
@@ -61,8 +65,8 @@ struct Coalesced {
 /// [`send`](Self::send), then [`flush`](Self::flush). Repeat this no later than at the time that
 /// [`wakes_at`](Self::wakes_at) returns.
 #[derive(Debug)]
-pub struct Transport<S = Udp> {
-    socket: S,
+pub struct Transport {
+    socket: Box<dyn Socket>,
     me: NodeId,
     wire: Wire,
     sessions: Sessions,
@@ -92,7 +96,7 @@ impl Transport {
         members: BTreeMap<NodeId, SocketAddr>,
     ) -> io::Result<Self> {
         let seed = crate::random()?;
-        let socket = Udp::new(socket)?;
+        let socket = Box::new(Udp::new(socket)?);
         Ok(Self::with_socket(socket, identity, members, seed))
     }
 
@@ -102,8 +106,12 @@ impl Transport {
     /// # Errors
     ///
     /// If polling fails.
+    ///
+    /// # Panics
+    ///
+    /// If the socket is not a [`Udp`]. Whoever brings another kind of socket must wait for it.
     pub fn wait(&mut self, longest: Duration) -> io::Result<()> {
-        let is_idle = self.socket.is_drained() && !self.has_messages();
+        let is_idle = self.socket_mut::<Udp>().is_drained() && !self.has_messages();
         self.wait_until_woken(if is_idle { longest } else { Duration::ZERO })
     }
 
@@ -114,22 +122,20 @@ impl Transport {
     ///
     /// If polling fails.
     pub(crate) fn wait_until_woken(&mut self, longest: Duration) -> io::Result<()> {
-        self.socket.wait(longest)
+        self.socket_mut::<Udp>().wait(longest)
     }
 
     /// A handle that ends a wait from any thread.
-    pub(crate) fn waker(&self) -> Arc<Waker> {
-        self.socket.waker()
+    pub(crate) fn waker(&mut self) -> Arc<Waker> {
+        self.socket_mut::<Udp>().waker()
     }
-}
 
-impl<S: Socket> Transport<S> {
     /// Like [`Transport::new`], but for any socket.
     ///
     /// Given the same `seed`, inputs and times, two transports send datagrams of the same lengths
     /// at the same times. Their encrypted contents differ. Each start of a node needs a new seed.
     pub fn with_socket(
-        socket: S,
+        socket: Box<dyn Socket>,
         identity: &Identity,
         members: BTreeMap<NodeId, SocketAddr>,
         seed: u64,
@@ -273,8 +279,13 @@ impl<S: Socket> Transport<S> {
 
     /// The underlying socket, for a caller that waits on it or, in a simulation, moves its
     /// datagrams.
-    pub fn socket_mut(&mut self) -> &mut S {
-        &mut self.socket
+    ///
+    /// # Panics
+    ///
+    /// If `S` is not the type of the socket with which the transport was made.
+    pub fn socket_mut<S: Socket>(&mut self) -> &mut S {
+        let socket: &mut dyn Any = &mut *self.socket;
+        socket.downcast_mut().expect("the socket is of this type")
     }
 
     /// Drops all traffic `to` some members and `from` some, in place of any earlier cut. This
@@ -297,6 +308,26 @@ impl<S: Socket> Transport<S> {
     ///
     /// If the socket fails.
     pub fn receive<T: Serialize + DeserializeOwned>(&mut self) -> io::Result<Received<T>> {
+        let (from, encoded) = match self.receive_encoded()? {
+            Received::Nothing => return Ok(Received::Nothing),
+            Received::Dropped => return Ok(Received::Dropped),
+            Received::Part => return Ok(Received::Part),
+            Received::Message { from, message } => (from, message),
+        };
+        Ok(match wire::decode(&encoded) {
+            Ok(message) => {
+                self.counters.messages_in += 1;
+                Received::Message { from, message }
+            }
+            Err(refusal) => {
+                self.count_drop_from(refusal, from);
+                Received::Dropped
+            }
+        })
+    }
+
+    /// The part of [`Transport::receive`] that is the same for all types of messages.
+    fn receive_encoded(&mut self) -> io::Result<Received<Bytes>> {
         if self.sessions.outputs.messages.is_empty() {
             // One byte more than the longest datagram, to detect longer ones.
             let mut buffer = [0; DATAGRAM_BYTES_MAX + 1];
@@ -321,23 +352,24 @@ impl<S: Socket> Transport<S> {
             return Ok(Received::Dropped);
         }
         let from = arrived.from;
-        let decoded = if arrived.is_compressed {
-            compress::expand(&arrived.payload).and_then(|encoded| wire::decode(&encoded))
+        let encoded = if arrived.is_compressed {
+            compress::expand(&arrived.payload).map(Bytes::from)
         } else {
-            wire::decode(&arrived.payload)
+            Ok(arrived.payload)
         };
-        Ok(match decoded {
-            Ok(message) => {
-                self.counters.messages_in += 1;
-                Received::Message { from, message }
-            }
+        Ok(match encoded {
+            Ok(message) => Received::Message { from, message },
             Err(refusal) => {
-                let known = self.sessions.found_at.get(&from);
-                let address = known.or(self.sessions.gate.addresses.get(&from));
-                self.count_drop(refusal, address.copied());
+                self.count_drop_from(refusal, from);
                 Received::Dropped
             }
         })
+    }
+
+    fn count_drop_from(&mut self, refusal: Refusal, from: NodeId) {
+        let known = self.sessions.found_at.get(&from);
+        let address = known.or(self.sessions.gate.addresses.get(&from));
+        self.count_drop(refusal, address.copied());
     }
 
     fn count_drop(&mut self, refusal: Refusal, address: Option<SocketAddr>) {
@@ -430,6 +462,17 @@ impl<S: Socket> Transport<S> {
 
     /// Like [`Transport::send`], but for a message that is a heartbeat, or is new in some revision.
     pub fn send_as<T: Serialize>(&mut self, to: NodeId, message: &T, class: Class) {
+        self.send_packed(to, class, &|| wire::pack(message));
+    }
+
+    /// The part of [`Transport::send_as`] that is the same for all types of messages. `pack` is
+    /// called only if the message may leave.
+    fn send_packed(
+        &mut self,
+        to: NodeId,
+        class: Class,
+        pack: &dyn Fn() -> Result<(Form, Vec<u8>), Unsendable>,
+    ) {
         let is_rejected = self.roster().is_some_and(|roster| roster.rejects(to));
         if is_rejected || self.is_muted || self.sessions.cut_to.contains(to) {
             self.counters.messages_cut += 1;
@@ -444,7 +487,7 @@ impl<S: Socket> Transport<S> {
             self.counters.messages_withheld += 1;
             return;
         }
-        match wire::pack(message) {
+        match pack() {
             Ok((form, payload)) => self.send_payload(to, form, &payload, class),
             Err(why) => {
                 if self.counters.messages_unsendable == 0 {

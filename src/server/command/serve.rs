@@ -17,7 +17,7 @@ use std::thread::JoinHandle;
 use std::time::Instant;
 
 use quorate_machine::NodeId;
-use quorate_runtime::journal::{Flush as _, JournalError, Problem, Writer};
+use quorate_runtime::journal::{JournalError, Problem, Writer};
 use quorate_runtime::net::Transport;
 use quorate_runtime::{Identity, Io, OpenedJournal, Start, Stop};
 use tokio::sync::Notify;
@@ -40,7 +40,7 @@ use crate::settings::keys::{KeyError, SecretKey};
 use crate::settings::profile::Profile;
 use crate::settings::timeouts;
 use crate::settings::{Cluster, ConfigurationError, LocalMember, Network, Settings};
-use driver::{Alarm, Deployed, Driver};
+use driver::{Alarm, Driver};
 use reload::Reloader;
 pub(super) use reload::Source;
 use socket::MemberSocket;
@@ -300,7 +300,7 @@ impl Serving<'_> {
         let _context = runtime.enter();
         let started = Instant::now();
         let identity = factory.identity(cluster, node);
-        let mut member: Deployed<M> =
+        let mut member: Member<M> =
             self.boot(machine, &identity, socket, secret.as_ref(), started)?;
         let (reloads, reloader) = reloader
             .start(Arc::clone(&control.reload))
@@ -451,12 +451,13 @@ impl Serving<'_> {
         socket: UdpSocket,
         secret: Option<&SecretKey>,
         started: Instant,
-    ) -> Result<Deployed<M>, ServeError> {
+    ) -> Result<Member<M>, ServeError> {
         let Self { cluster, local, .. } = self;
         let node = local.node;
         let socket = MemberSocket::new(socket).map_err(ServeError::System)?;
         let seed = random().map_err(ServeError::System)?;
-        let transport = Transport::with_socket(socket, identity, cluster.members.clone(), seed);
+        let transport =
+            Transport::with_socket(Box::new(socket), identity, cluster.members.clone(), seed);
         let seeds = Seeds {
             timer_delays: random().map_err(ServeError::System)?,
             client_ids: random().map_err(ServeError::System)?,
@@ -484,7 +485,7 @@ impl Serving<'_> {
             Writer::start(journal, move || wake.notify_one()).map_err(ServeError::System)?;
         let io = Io {
             transport,
-            flush,
+            flush: Box::new(flush),
             recorder,
         };
         let mut member = Member::with_machine(machine, node, durable, io, seeds)
@@ -494,7 +495,7 @@ impl Serving<'_> {
     }
 }
 
-fn ready_line<M: Served>(cluster: &Cluster, local: &LocalMember, member: &Deployed<M>) -> String {
+fn ready_line<M: Served>(cluster: &Cluster, local: &LocalMember, member: &Member<M>) -> String {
     let writer = &member.event_loop().io().flush;
     let clients = local
         .clients
@@ -521,7 +522,7 @@ fn ready_line<M: Served>(cluster: &Cluster, local: &LocalMember, member: &Deploy
         local.node,
         cluster.protocol.name,
         local.listen,
-        writer.place().display(),
+        local.data.display(),
         status.join(", "),
     )
 }

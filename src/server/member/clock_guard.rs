@@ -10,7 +10,7 @@ use std::time::Duration;
 use quorate_machine::NodeId;
 use quorate_protocols::values::transaction::Batch;
 use quorate_protocols::values::wall_clock::{Comparison, Doubt, Message, Proposal, Witnesses};
-use quorate_runtime::net::{Socket, Transport};
+use quorate_runtime::net::Transport;
 
 use super::notes::Note;
 use crate::clock::{self, millis};
@@ -54,13 +54,13 @@ impl ClockGuard {
 
     /// Answers the probes of other members, sends its own, and then reads and checks the clock.
     /// `awaited` is the latest round of probes for which a batch waits, if any does.
-    pub(crate) fn advance<S: Socket>(
+    pub(crate) fn advance(
         &mut self,
-        transport: &mut Transport<S>,
+        transport: &mut Transport,
         received: Vec<(NodeId, Message)>,
         witnesses: Witnesses,
         awaited: Option<u64>,
-        uptime: impl Fn() -> Duration,
+        uptime: &dyn Fn() -> Duration,
     ) {
         self.witnesses = witnesses;
         self.clock = clock::now();

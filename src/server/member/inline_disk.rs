@@ -3,10 +3,10 @@
 //! instead, which has a thread of its own.
 
 use quorate_machine::{Durable, Machine, Output, Sealed};
-use quorate_runtime::journal::{Flush, Journal, JournalError, Storage};
+use quorate_runtime::journal::{Flush, Journal, JournalError};
 
 /// Makes changes durable.
-pub trait Disk<D: Durable> {
+pub trait Disk<D: Durable>: Send + 'static {
     /// Makes `changes` durable atomically: after a crash either all or none of them are there, and
     /// all of them once this has returned.
     ///
@@ -24,7 +24,7 @@ pub trait Disk<D: Durable> {
     fn tidy(&mut self, durable: &D) -> Result<(), JournalError>;
 }
 
-impl<D: Durable, S: Storage> Disk<D> for Journal<S> {
+impl<D: Durable> Disk<D> for Journal {
     fn commit(&mut self, changes: &[D::Change]) -> Result<(), JournalError> {
         Journal::commit(self, changes)
     }

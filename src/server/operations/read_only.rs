@@ -1,12 +1,14 @@
 //! Reads the journal of a member that does not run, without changing its directory.
 
 use std::fs::{File, TryLockError};
-use std::io::{self, ErrorKind, Read, Seek, Write};
-use std::path::Path;
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
 
 use quorate_machine::Durable;
 use quorate_runtime::Identity;
-use quorate_runtime::journal::{self, FileName, Journal, JournalError, Problem, Storage};
+use quorate_runtime::journal::{
+    self, FileName, Fill, Journal, JournalError, Problem, ReadSeek, Storage,
+};
 
 /// Reads the state in a journal, whose directory may be read-only.
 ///
@@ -20,7 +22,10 @@ pub(super) fn read<D: Durable>(directory: &Path, identity: &Identity) -> Result<
     };
     let _lock = lock(directory).map_err(fails)?;
     let names = journal::names(directory).map_err(|error| fails(Problem::Unusable(error)))?;
-    let storage = Untouched { directory, names };
+    let storage = Box::new(Untouched {
+        directory: directory.into(),
+        names,
+    });
     Ok(Journal::open_on(storage, directory.into(), identity)?.durable)
 }
 
@@ -42,18 +47,22 @@ fn lock(directory: &Path) -> Result<Option<File>, Problem> {
 /// A directory that is only read. Opening a journal erases a torn record and removes the files that
 /// a snapshot covers; here those repairs are skipped.
 #[derive(Clone, Debug)]
-struct Untouched<'a> {
-    directory: &'a Path,
+struct Untouched {
+    directory: PathBuf,
     names: Vec<FileName>,
 }
 
-impl Storage for Untouched<'_> {
+impl Storage for Untouched {
+    fn share(&self) -> Box<dyn Storage> {
+        Box::new(self.clone())
+    }
+
     fn names(&self) -> io::Result<Vec<FileName>> {
         Ok(self.names.clone())
     }
 
-    fn read(&self, name: FileName) -> io::Result<impl Read + Seek> {
-        File::open(self.directory.join(name.to_string()))
+    fn read(&self, name: FileName) -> io::Result<Box<dyn ReadSeek + '_>> {
+        Ok(Box::new(File::open(self.directory.join(name.to_string()))?))
     }
 
     fn write(&mut self, _: FileName, _: u64, _: &[u8]) -> io::Result<()> {
@@ -68,11 +77,7 @@ impl Storage for Untouched<'_> {
         Err(ErrorKind::ReadOnlyFilesystem.into())
     }
 
-    fn create(
-        &mut self,
-        _: FileName,
-        _: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-    ) -> io::Result<()> {
+    fn create(&mut self, _: FileName, _: Fill<'_>) -> io::Result<()> {
         Err(ErrorKind::ReadOnlyFilesystem.into())
     }
 

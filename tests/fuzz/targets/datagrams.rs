@@ -53,7 +53,7 @@ impl Visitor for Cases {
         let mut opener = sender.transport_with_keys(local(1).secret(&cluster).unwrap());
         opener.send(RECEIVER, &());
         opener.flush();
-        let handshake = opener.socket_mut().sent.take().unwrap();
+        let handshake = opener.socket_mut::<Inbox>().sent.take().unwrap();
 
         let secret = local(0).secret(&cluster).unwrap();
         let frames = Case {
@@ -134,17 +134,22 @@ struct Member {
 
 impl Member {
     /// A new transport without keys.
-    fn transport(&self) -> Transport<Inbox> {
+    fn transport(&self) -> Transport {
         let inbox = Inbox {
             datagram: None,
             sender: self.cluster.members[&SENDER],
             sent: None,
         };
-        Transport::with_socket(inbox, &self.identity, self.cluster.members.clone(), 0)
+        Transport::with_socket(
+            Box::new(inbox),
+            &self.identity,
+            self.cluster.members.clone(),
+            0,
+        )
     }
 
     /// A new transport that knows the public keys of all members.
-    fn transport_with_keys(&self, secret: SecretKey) -> Transport<Inbox> {
+    fn transport_with_keys(&self, secret: SecretKey) -> Transport {
         let public = self.cluster.public_keys.clone();
         self.transport().with_keys(secret, public)
     }
@@ -152,11 +157,11 @@ impl Member {
 
 /// Gives the datagrams to the transport. They count as accepted if any message is decoded.
 fn deliver<M: Served>(
-    mut transport: Transport<Inbox>,
+    mut transport: Transport,
     datagrams: impl IntoIterator<Item = Vec<u8>>,
 ) -> Outcome {
     for datagram in datagrams {
-        transport.socket_mut().datagram = Some(datagram);
+        transport.socket_mut::<Inbox>().datagram = Some(datagram);
         while !matches!(
             transport.receive::<M::Message>().unwrap(),
             Received::Nothing

@@ -6,7 +6,7 @@ use std::{fs, io};
 
 use quorate_machine::{Durable, NodeId};
 use quorate_runtime::Identity;
-use quorate_runtime::journal::{FileName, Journal, Storage};
+use quorate_runtime::journal::{FileName, Fill, Journal, ReadSeek, Storage};
 use quorate_server::served::{BuiltIn, Factory, FromSettings, Served, Visitor};
 use quorate_server::settings::Cluster;
 use tempfile::TempDir;
@@ -54,7 +54,7 @@ impl Visitor for Cases {
         let name = self.cluster.protocol.name;
         let identity = M::identity(&self.cluster, NodeId(0));
         let files = Files([(FileName::Segment(1), self.segment.clone())].into());
-        let recovered = Journal::open_on::<M::Durable>(files, PathBuf::new(), &identity);
+        let recovered = Journal::open_on::<M::Durable>(Box::new(files), PathBuf::new(), &identity);
         let state = recovered.unwrap().durable;
         let compacted = self.directory.path().join("compacted");
         let mut journal = Journal::create(&compacted, &identity).unwrap();
@@ -76,7 +76,7 @@ fn segments<M: Served>(name: &str, identity: Identity, seed: Vec<u8>, state: M::
         is_sealed: true,
         run: Box::new(move |input| {
             let files = Files([(FileName::Segment(1), input.to_vec())].into());
-            let opened = Journal::open_on::<M::Durable>(files, PathBuf::new(), &identity);
+            let opened = Journal::open_on::<M::Durable>(Box::new(files), PathBuf::new(), &identity);
             let Ok(recovered) = opened else {
                 return Outcome::Refused;
             };
@@ -107,7 +107,8 @@ fn snapshots<M: Served>(name: &str, identity: Identity, compacted: &Path) -> Cas
                 (FileName::Snapshot(2), input.to_vec()),
                 (FileName::Segment(2), segment.clone()),
             ]));
-            let opens = Journal::open_on::<M::Durable>(files, PathBuf::new(), &identity).is_ok();
+            let opens =
+                Journal::open_on::<M::Durable>(Box::new(files), PathBuf::new(), &identity).is_ok();
             if input == seed {
                 assert!(opens, "the unchanged snapshot is refused");
                 Outcome::Accepted
@@ -145,11 +146,14 @@ fn changes<M: Served>(name: &str, state: M::Durable) -> Case {
 struct Files(BTreeMap<FileName, Vec<u8>>);
 
 impl Storage for Files {
+    fn share(&self) -> Box<dyn Storage> {
+        Box::new(self.clone())
+    }
     fn names(&self) -> io::Result<Vec<FileName>> {
         Ok(self.0.keys().copied().collect())
     }
-    fn read(&self, name: FileName) -> io::Result<impl io::Read + io::Seek> {
-        Ok(io::Cursor::new(&self.0[&name]))
+    fn read(&self, name: FileName) -> io::Result<Box<dyn ReadSeek + '_>> {
+        Ok(Box::new(io::Cursor::new(&self.0[&name])))
     }
     fn write(&mut self, _: FileName, _: u64, _: &[u8]) -> io::Result<()> {
         Ok(())
@@ -160,11 +164,7 @@ impl Storage for Files {
     fn grow(&mut self, _: FileName, _: u64, _: u64) -> io::Result<()> {
         unreachable!("recovery grows nothing")
     }
-    fn create(
-        &mut self,
-        _: FileName,
-        _: impl FnOnce(&mut dyn io::Write) -> io::Result<()>,
-    ) -> io::Result<()> {
+    fn create(&mut self, _: FileName, _: Fill<'_>) -> io::Result<()> {
         unreachable!("recovery creates nothing")
     }
     fn remove(&mut self, _: FileName) -> io::Result<()> {

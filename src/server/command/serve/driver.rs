@@ -15,7 +15,6 @@ use std::time::{Duration, Instant};
 
 use quorate_machine::NodeId;
 use quorate_runtime::Stop;
-use quorate_runtime::journal::Writer;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
 use tokio::time::Sleep;
@@ -38,13 +37,10 @@ const OBSTACLE_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval at which the member verifies its own certificate, which may expire while it runs.
 const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A member with a real socket and a real disk.
-pub(super) type Deployed<M> = Member<M, Writer<M>, MemberSocket>;
-
 /// A member, and the sources of its input.
 pub(super) struct Driver<M: Served> {
     pub(super) node: NodeId,
-    pub(super) member: Deployed<M>,
+    pub(super) member: Member<M>,
     pub(super) started: Instant,
     pub(super) listener: Listener,
     pub(super) connections: Arc<Connections>,
@@ -67,7 +63,9 @@ impl<M: Served> Driver<M> {
         let until = started.elapsed() + SESSION_WAIT_MAX;
         loop {
             self.member
-                .run_batch(started.elapsed(), std::iter::empty(), || started.elapsed())?;
+                .run_batch(started.elapsed(), &mut std::iter::empty(), &|| {
+                    started.elapsed()
+                })?;
             let transport = &self.member.event_loop().io().transport;
             if until <= started.elapsed() || transport.all_connected() {
                 return Ok(());
@@ -129,11 +127,12 @@ impl<M: Served> Driver<M> {
         let batches = member.event_loop().io().transport.counters.batches;
         let now = self.started.elapsed();
         let requests = self.admin_requests.try_iter();
-        let requests = requests.chain(self.listener.requests());
-        if let Some(chaos) = member.run_batch(now, requests, || self.started.elapsed())? {
+        let clock = || self.started.elapsed();
+        let chaos = member.run_batch(now, &mut requests.chain(self.listener.requests()), &clock)?;
+        if let Some(chaos) = chaos {
             tracing::warn!(node = %self.node, event = "chaos", "a client asked to {chaos}");
             let transport = &mut member.event_loop_mut().io_mut().transport;
-            let faults = &mut transport.socket_mut().faults;
+            let faults = &mut transport.socket_mut::<MemberSocket>().faults;
             faults.inject(chaos);
             let (to, from) = faults.cuts();
             transport.cut(to, from);
@@ -174,7 +173,10 @@ impl<M: Served> Driver<M> {
     /// member's start.
     async fn wait(&mut self, due: Option<Duration>) -> io::Result<()> {
         let transport = &mut self.member.event_loop_mut().io_mut().transport;
-        let delayed = transport.socket_mut().send_delayed().unwrap_or(WAIT_MAX);
+        let delayed = transport
+            .socket_mut::<MemberSocket>()
+            .send_delayed()
+            .unwrap_or(WAIT_MAX);
         if self.member.waits_for_disk() {
             // Only the disk can help: no input would be taken, and no timer would fire.
             return self.alarm.wait(delayed, None).await;
@@ -191,7 +193,7 @@ impl<M: Served> Driver<M> {
 
     /// Waits until everything so far is durable and sent.
     async fn settle(&mut self) -> Result<(), Stop> {
-        while !self.member.drain(|| self.started.elapsed())? {
+        while !self.member.drain(&|| self.started.elapsed())? {
             self.alarm.wait(WAIT_MAX, None).await?;
         }
         Ok(())

@@ -62,9 +62,6 @@ pub(super) enum Started<A> {
 /// The maximum number of requests in progress. Further ones are refused.
 const WAITING_MAX: usize = 1024;
 
-/// A member on Maelstrom's network.
-type MaelstromMember<M> = Member<M, Inline<M, NodeDisk>, MaelstromSocket>;
-
 /// The node's storage.
 enum NodeDisk {
     /// No storage, for a node that is never restarted.
@@ -104,7 +101,7 @@ fn open<D: Durable>(directory: &Path, identity: &Identity) -> Result<(NodeDisk, 
 /// A member, and the requests that it has not answered.
 pub(super) struct MachineNode<W: MachineWorkload> {
     workload: W,
-    member: MaelstromMember<W::Machine>,
+    member: Member<W::Machine>,
     /// The requests in progress, by the number of their simulated connection. As with TCP clients,
     /// each connection has one request at a time.
     waiting: BTreeMap<u64, Waiting<W::RequestKind>>,
@@ -152,12 +149,12 @@ impl<W: MachineWorkload> MachineNode<W> {
         };
         let io = Io {
             transport: Transport::with_socket(
-                MaelstromSocket::of(&cluster),
+                Box::new(MaelstromSocket::of(&cluster)),
                 &identity,
                 cluster.members.clone(),
                 random().map_err(|error| failed(&error))?,
             ),
-            flush: Inline::new(disk),
+            flush: Box::new(Inline::new(disk)),
             recorder: None,
         };
         let number = || random().map_err(|error| failed(&error));
@@ -201,7 +198,7 @@ impl<W: MachineWorkload> MachineNode<W> {
         };
         // Run a batch at once, so that the next request sees the effect of this one.
         self.member
-            .run_batch(now, std::iter::once(request), || now)?;
+            .run_batch(now, &mut std::iter::once(request), &|| now)?;
         self.settle(now)
     }
 
@@ -249,7 +246,7 @@ impl<W: MachineWorkload> MachineNode<W> {
             reply_to: answer,
         };
         self.member
-            .run_batch(now, std::iter::once(request), || now)
+            .run_batch(now, &mut std::iter::once(request), &|| now)
             .map(drop)
     }
 }
@@ -257,7 +254,9 @@ impl<W: MachineWorkload> MachineNode<W> {
 impl<W: MachineWorkload> InitializedNode for MachineNode<W> {
     fn receive(&mut self, from: NodeId, datagram: Vec<u8>) {
         let transport = &mut self.member.event_loop_mut().io_mut().transport;
-        transport.socket_mut().deliver(from, datagram);
+        transport
+            .socket_mut::<MaelstromSocket>()
+            .deliver(from, datagram);
     }
 
     fn handle_request(
@@ -283,7 +282,8 @@ impl<W: MachineWorkload> InitializedNode for MachineNode<W> {
     }
 
     fn run_batch(&mut self, now: Duration) -> Result<(), Stop> {
-        self.member.run_batch(now, std::iter::empty(), || now)?;
+        self.member
+            .run_batch(now, &mut std::iter::empty(), &|| now)?;
         self.settle(now)?;
         let drops = self
             .member
@@ -306,7 +306,10 @@ impl<W: MachineWorkload> InitializedNode for MachineNode<W> {
 
     fn take_output(&mut self) -> Vec<Output> {
         let transport = &mut self.member.event_loop_mut().io_mut().transport;
-        let datagrams = transport.socket_mut().take_output().into_iter();
+        let datagrams = transport
+            .socket_mut::<MaelstromSocket>()
+            .take_output()
+            .into_iter();
         let datagrams = datagrams.map(|(to, datagram)| Output::Datagram(to, datagram));
         let mut output = std::mem::take(&mut self.output);
         output.extend(datagrams);

@@ -73,8 +73,6 @@ use patience::Patience;
 use pipeline::Pending;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::bytes::Bytes;
-use quorate_runtime::journal::Flush;
-use quorate_runtime::net::Socket;
 use single_keys::{TEXT_NAMES, texts};
 
 mod buffers;
@@ -250,11 +248,7 @@ impl Listener {
 
     /// Acts on the batch that the member has run at the uptime `now`: delivers its replies, and
     /// submits the chores of a leader.
-    pub(crate) fn follow<M: Served, F: Flush<M>, S: Socket>(
-        &mut self,
-        member: &Member<M, F, S>,
-        now: Duration,
-    ) {
+    pub(crate) fn follow<M: Served>(&mut self, member: &Member<M>, now: Duration) {
         self.shared.has_keyspace.set(member.keyspace().is_some());
         self.deliver_replies();
         self.chores.advance();

@@ -13,8 +13,6 @@ use std::time::Duration;
 use std::{fmt, io, iter};
 
 use quorate_runtime::Stop;
-use quorate_runtime::journal::Flush;
-use quorate_runtime::net::Socket;
 use tokio::runtime::{Builder, Runtime};
 
 use super::listener::{ConnectionSettings, Listener, WAIT_MAX};
@@ -35,9 +33,9 @@ const TURN: Duration = Duration::from_micros(50);
 pub type Relay = Box<dyn FnMut(&mut dyn Iterator<Item = Request>) -> Option<Request>>;
 
 /// A member with a Redis port in memory. Commands are answered within [`CALL_TIMEOUT`].
-pub struct SimulatedMember<M: Served, F, S> {
+pub struct SimulatedMember<M: Served> {
     /// The member behind the port.
-    pub member: Member<M, F, S>,
+    pub member: Member<M>,
     /// The way from the port to the member. A simulator replaces it to seed a bug of the port.
     pub relay: Relay,
     listener: Listener,
@@ -64,7 +62,7 @@ impl Wake for Flag {
     }
 }
 
-impl<M: Served, F: Flush<M>, S: Socket> SimulatedMember<M, F, S> {
+impl<M: Served> SimulatedMember<M> {
     /// Opens the port of a member of `cluster`. `random` draws the numbers from which the ids of
     /// its clients are made.
     ///
@@ -72,7 +70,7 @@ impl<M: Served, F: Flush<M>, S: Socket> SimulatedMember<M, F, S> {
     ///
     /// If the settings name a password or a certificate that cannot be read.
     pub fn new(
-        member: Member<M, F, S>,
+        member: Member<M>,
         cluster: &Cluster,
         random: impl Fn() -> u64 + 'static,
     ) -> io::Result<Self> {
@@ -128,8 +126,9 @@ impl<M: Served, F: Flush<M>, S: Socket> SimulatedMember<M, F, S> {
         self.run_tasks();
         let mut of_port = self.listener.requests();
         let relay = &mut self.relay;
-        let requests = others.chain(iter::from_fn(move || relay(&mut of_port)));
-        self.member.run_batch(now, requests, || now)?;
+        let relayed = iter::from_fn(move || relay(&mut of_port));
+        self.member
+            .run_batch(now, &mut others.chain(relayed), &|| now)?;
         self.listener.follow(&self.member, now);
         self.run_tasks();
         Ok(())
@@ -165,7 +164,7 @@ impl<M: Served, F: Flush<M>, S: Socket> SimulatedMember<M, F, S> {
     }
 }
 
-impl<M: Served, F, S> fmt::Debug for SimulatedMember<M, F, S> {
+impl<M: Served> fmt::Debug for SimulatedMember<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "SimulatedMember({} connections)", self.tasks.len())
     }
