@@ -22,7 +22,7 @@ use quorate_protocols::values::wall_clock::{Doubt, Proposal, Witnesses};
 use quorate_protocols::values::{bytes::Bytes, group::Group, keyspace::Keyspace};
 use quorate_runtime::Histogram;
 use quorate_runtime::net::Roster;
-use quorate_runtime::net::{MEMBERS_MAX, Membership};
+use quorate_runtime::net::{MEMBERS_MAX, Membership, Transport};
 use quorate_runtime::{EventLoop, Io, Stop};
 use recording::Recorder;
 use requests::{REQUESTS_MAX, Reply, Request, RequestKind, RequestTable};
@@ -34,6 +34,7 @@ mod chaos;
 mod clock_guard;
 mod comparison;
 mod departure;
+mod hosted;
 pub mod inline_disk;
 pub(crate) mod metrics;
 pub mod notes;
@@ -46,6 +47,7 @@ mod value;
 mod watch;
 
 pub use chaos::Chaos;
+pub(crate) use hosted::Hosted;
 pub use metrics::{CommandMetrics, summary};
 pub use value::Value;
 pub use watch::{TypeCounts, Watch};
@@ -79,7 +81,7 @@ pub struct Member<M: Served> {
     barrier: Option<Request>,
     clock_guard: Option<ClockGuard>,
     held: Vec<Held>,
-    /// The members that the settings list, if the caller has [said so](Member::set_listed).
+    /// The members that the settings list, if the caller has [said so](Hosted::set_listed).
     listed: NodeSet,
     /// The reason why clients cannot use this member's port, if there is one.
     port_fault: Option<String>,
@@ -248,43 +250,6 @@ impl<M: Served> Member<M> {
         own.chain(self.event_loop.wakes_at()).min()
     }
 
-    /// Sets the members that the settings list. They are told of this member's standing.
-    pub(crate) fn set_listed(&mut self, listed: NodeSet) {
-        self.listed = listed;
-    }
-
-    /// Sets the reason why clients cannot use this member's port. With one, the member is not
-    /// ready, which halts a rolling restart. The other members still count on it.
-    pub(crate) fn set_port_fault(&mut self, fault: Option<String>) {
-        if let (None, Some(why)) = (&self.port_fault, &fault) {
-            let node = self.event_loop.node_id();
-            tracing::error!(%node, event = "certificate_invalid", "{why}");
-        }
-        self.port_fault = fault;
-    }
-
-    /// Begins to stop, unless that has begun: see [`departure`]. Keep running batches until
-    /// [`Member::has_left`] is true.
-    pub(crate) fn leave(&mut self, now: Duration) {
-        let node = self.event_loop.node_id();
-        self.departure.get_or_insert_with(|| {
-            tracing::info!(%node, event = "stopping", "{node} was asked to stop");
-            Departure::new(node, now)
-        });
-    }
-
-    /// True if the member was asked to stop and has handed over, so that its port is to close.
-    pub(crate) fn is_draining(&self) -> bool {
-        self.departure.as_ref().is_some_and(Departure::is_draining)
-    }
-
-    /// True if the member was asked to stop, and has nothing left to wait for except its disk.
-    pub(crate) fn has_left(&self, now: Duration, has_clients: bool) -> bool {
-        let is_idle = !has_clients && self.requests.waiting() == 0 && self.held.is_empty();
-        let departure = self.departure.as_ref();
-        departure.is_some_and(|it| it.is_over(now, is_idle, self.requests.timeout))
-    }
-
     /// Takes the next step of stopping. Returns the call that transfers the leadership, if one is
     /// due.
     fn depart(&mut self, now: Duration) -> Result<Option<M::Call>, Stop> {
@@ -324,11 +289,6 @@ impl<M: Served> Member<M> {
         command.map_or(Ok(None), |it| {
             self.call(now, OWN_CONNECTION, (None, it), sync_channel(1).0)
         })
-    }
-
-    /// The leader, if the protocol has leaders and this member knows one.
-    pub(crate) fn leader(&self) -> Option<NodeId> {
-        self.event_loop.machine().leadership(self.state())?.leader
     }
 
     /// The members that this one has found to have applied other data.
@@ -492,11 +452,6 @@ impl<M: Served> Member<M> {
         }
     }
 
-    /// True if another member will not catch up unless something is written.
-    pub(crate) fn needs_a_write(&self, now: Duration) -> bool {
-        M::NEEDS_WRITES_TO_CATCH_UP && self.standing.has_idle_laggard(now)
-    }
-
     fn facts(&self) -> Option<Facts<'_, M>> {
         facts_of(&self.event_loop)
     }
@@ -504,11 +459,6 @@ impl<M: Served> Member<M> {
     /// The latest round of probes for which a batch waits, if any does.
     fn awaited_round(&self) -> Option<u64> {
         self.held.iter().map(|held| held.first_round).max()
-    }
-
-    /// The reason why the member's clock cannot be trusted for timestamps now, if there is one.
-    pub(crate) fn clock_doubt(&self) -> Option<Doubt> {
-        self.clock_guard.as_ref()?.doubt()
     }
 
     /// Takes a command from a client. A batch of transactions first gets its timestamp.
@@ -636,22 +586,6 @@ impl<M: Served> Member<M> {
         Ok(())
     }
 
-    /// Sets the time for which the member keeps a call that has no reply yet.
-    pub(crate) fn set_call_timeout(&mut self, timeout: Duration) {
-        self.requests.timeout = timeout;
-    }
-
-    /// Counts the duration of a batch, which the caller measures.
-    pub(crate) fn record_batch_time(&mut self, time: Duration) {
-        self.batches.time(time);
-    }
-
-    /// True while the member takes no input until a flush has ended.
-    pub(crate) fn waits_for_disk(&self) -> bool {
-        let is_held = self.barrier.is_some() && 0 < self.event_loop.io().flush.in_flight();
-        is_held || !self.event_loop.has_room()
-    }
-
     /// The event loop that runs this member's machine, and owns its transport and its disk.
     pub fn event_loop(&self) -> &EventLoop<M, Watch> {
         &self.event_loop
@@ -665,12 +599,6 @@ impl<M: Served> Member<M> {
     /// The state in memory.
     pub fn state(&self) -> &State<M> {
         self.event_loop.state()
-    }
-
-    /// The keyspace, if the protocol has one.
-    pub(crate) fn keyspace(&self) -> Option<&Keyspace> {
-        let transactions = self.event_loop.machine().as_transactions()?;
-        Some(transactions.keyspace(self.state()))
     }
 
     fn clock_witnesses(&self) -> Option<Witnesses> {
@@ -687,30 +615,6 @@ impl<M: Served> Member<M> {
         self.event_loop.io().transport.roster()
     }
 
-    /// The reason why this member must take no part, according to the other members' reports.
-    /// Returns `None` if it may take part.
-    pub(crate) fn exclusion(&self) -> Option<Exclusion> {
-        let me = self.event_loop.node_id();
-        let machine = self.event_loop.machine();
-        let is_quorum = |members| machine.is_quorum(self.state(), members);
-        if let Some((leader, position)) = machine.contradiction(self.state()) {
-            return Some(Exclusion::Contradicted(me, leader, position));
-        } else if self.comparison.must_stop(self.now, me, is_quorum) {
-            return Some(Exclusion::Differs(me, self.differing()));
-        }
-        let roster = self.roster()?;
-        let own = self.membership();
-        let reported = roster
-            .reported_membership()
-            .filter(|it| own.is_some_and(|own| own.index <= it.index));
-        let counts = |node: &NodeId| reported.or(own).is_none_or(|it| it.nodes.contains(*node));
-        let byzantine_max = machine.as_members().map_or(0, Members::byzantine_max);
-        if roster.rejecting().filter(counts).count() > byzantine_max {
-            return Some(Exclusion::Rejected(me));
-        }
-        (!reported?.nodes.contains(me)).then_some(Exclusion::Removed(me))
-    }
-
     /// True if the member reaches enough others to serve a command. If the transport has no roster,
     /// which tracks who is reachable, all members count as reachable.
     fn can_serve(&self) -> bool {
@@ -725,22 +629,6 @@ impl<M: Served> Member<M> {
             }
             .serves_with(all),
             None => machine.is_ready(state, all),
-        }
-    }
-
-    /// The reason why clients should use another member now, if there is one.
-    pub(crate) fn unreadiness(&self) -> Option<String> {
-        if let Some(exclusion) = self.exclusion() {
-            Some(exclusion.to_string())
-        } else if self.departure.is_some() {
-            Some(format!("{} is stopping", self.event_loop.node_id()))
-        } else if self.port_fault.is_some() {
-            self.port_fault.clone()
-        } else if self.can_serve() {
-            self.standing.lag(&self.facts()?)
-        } else {
-            let links = self.missing_links().unwrap_or_default();
-            Some(format!("too few members answer or none leads{links}"))
         }
     }
 
@@ -774,11 +662,6 @@ impl<M: Served> Member<M> {
                 let left = roster.reachable().difference(absent);
                 self.event_loop.machine().is_quorum(self.state(), left)
             })
-    }
-
-    /// True if this member reaches a quorum now, but would not without `nodes`.
-    pub(crate) fn depends_on(&self, nodes: NodeSet) -> bool {
-        self.has_quorum_without(NodeSet::EMPTY) && !self.has_quorum_without(nodes)
     }
 
     /// Returns a refusal if `command` would add a node that rejects the current journal of some
@@ -912,12 +795,6 @@ impl<M: Served> Member<M> {
         let keys = export.keys(state, after.map_or(Bound::Unbounded, Bound::Excluded));
         let pair = |key| [Value::Bulk(key), Value::Nil];
         Value::Array(keys.into_iter().flat_map(pair).collect())
-    }
-
-    /// True if the links to and from `node` have lately worked.
-    pub(crate) fn reaches(&self, node: NodeId) -> bool {
-        self.roster()
-            .is_some_and(|it| it.reachable().contains(node))
     }
 
     /// The machine's status and the member's view of the other members, as names with values.
@@ -1112,6 +989,151 @@ impl<M: Served> Member<M> {
     /// The counts of the items that the machine keeps besides live data, such as tombstones.
     fn stored(&self) -> Vec<Stored> {
         self.event_loop.machine().stored(self.state())
+    }
+}
+
+impl<M: Served> Hosted for Member<M> {
+    fn run_batch(
+        &mut self,
+        now: Duration,
+        requests: &mut dyn Iterator<Item = Request>,
+        clock: &dyn Fn() -> Duration,
+    ) -> Result<Option<Chaos>, Stop> {
+        Member::run_batch(self, now, requests, clock)
+    }
+
+    fn drain(&mut self, clock: &dyn Fn() -> Duration) -> Result<bool, Stop> {
+        Member::drain(self, clock)
+    }
+
+    fn wakes_at(&self) -> Option<Duration> {
+        Member::wakes_at(self)
+    }
+
+    fn node_id(&self) -> NodeId {
+        self.event_loop.node_id()
+    }
+
+    fn transport(&self) -> &Transport {
+        &self.event_loop.io().transport
+    }
+
+    fn transport_mut(&mut self) -> &mut Transport {
+        &mut self.event_loop.io_mut().transport
+    }
+
+    fn commits(&self) -> Option<u64> {
+        self.event_loop.io().flush.commits()
+    }
+
+    fn machine_status(&self) -> Vec<(&'static str, String)> {
+        M::status(self.state())
+    }
+
+    fn set_listed(&mut self, listed: NodeSet) {
+        self.listed = listed;
+    }
+
+    fn set_port_fault(&mut self, fault: Option<String>) {
+        if let (None, Some(why)) = (&self.port_fault, &fault) {
+            let node = self.event_loop.node_id();
+            tracing::error!(%node, event = "certificate_invalid", "{why}");
+        }
+        self.port_fault = fault;
+    }
+
+    fn set_call_timeout(&mut self, timeout: Duration) {
+        self.requests.timeout = timeout;
+    }
+
+    fn record_batch_time(&mut self, time: Duration) {
+        self.batches.time(time);
+    }
+
+    fn leave(&mut self, now: Duration) {
+        let node = self.event_loop.node_id();
+        self.departure.get_or_insert_with(|| {
+            tracing::info!(%node, event = "stopping", "{node} was asked to stop");
+            Departure::new(node, now)
+        });
+    }
+
+    fn is_draining(&self) -> bool {
+        self.departure.as_ref().is_some_and(Departure::is_draining)
+    }
+
+    fn has_left(&self, now: Duration, has_clients: bool) -> bool {
+        let is_idle = !has_clients && self.requests.waiting() == 0 && self.held.is_empty();
+        let departure = self.departure.as_ref();
+        departure.is_some_and(|it| it.is_over(now, is_idle, self.requests.timeout))
+    }
+
+    fn waits_for_disk(&self) -> bool {
+        let is_held = self.barrier.is_some() && 0 < self.event_loop.io().flush.in_flight();
+        is_held || !self.event_loop.has_room()
+    }
+
+    fn unreadiness(&self) -> Option<String> {
+        if let Some(exclusion) = self.exclusion() {
+            Some(exclusion.to_string())
+        } else if self.departure.is_some() {
+            Some(format!("{} is stopping", self.event_loop.node_id()))
+        } else if self.port_fault.is_some() {
+            self.port_fault.clone()
+        } else if self.can_serve() {
+            self.standing.lag(&self.facts()?)
+        } else {
+            let links = self.missing_links().unwrap_or_default();
+            Some(format!("too few members answer or none leads{links}"))
+        }
+    }
+
+    fn exclusion(&self) -> Option<Exclusion> {
+        let me = self.event_loop.node_id();
+        let machine = self.event_loop.machine();
+        let is_quorum = |members| machine.is_quorum(self.state(), members);
+        if let Some((leader, position)) = machine.contradiction(self.state()) {
+            return Some(Exclusion::Contradicted(me, leader, position));
+        } else if self.comparison.must_stop(self.now, me, is_quorum) {
+            return Some(Exclusion::Differs(me, self.differing()));
+        }
+        let roster = self.roster()?;
+        let own = self.membership();
+        let reported = roster
+            .reported_membership()
+            .filter(|it| own.is_some_and(|own| own.index <= it.index));
+        let counts = |node: &NodeId| reported.or(own).is_none_or(|it| it.nodes.contains(*node));
+        let byzantine_max = machine.as_members().map_or(0, Members::byzantine_max);
+        if roster.rejecting().filter(counts).count() > byzantine_max {
+            return Some(Exclusion::Rejected(me));
+        }
+        (!reported?.nodes.contains(me)).then_some(Exclusion::Removed(me))
+    }
+
+    fn leader(&self) -> Option<NodeId> {
+        self.event_loop.machine().leadership(self.state())?.leader
+    }
+
+    fn keyspace(&self) -> Option<&Keyspace> {
+        let transactions = self.event_loop.machine().as_transactions()?;
+        Some(transactions.keyspace(self.state()))
+    }
+
+    fn clock_doubt(&self) -> Option<Doubt> {
+        self.clock_guard.as_ref()?.doubt()
+    }
+
+    fn needs_a_write(&self, now: Duration) -> bool {
+        M::NEEDS_WRITES_TO_CATCH_UP && self.standing.has_idle_laggard(now)
+    }
+
+    fn depends_on(&self, nodes: NodeSet) -> bool {
+        self.has_quorum_without(NodeSet::EMPTY) && !self.has_quorum_without(nodes)
+    }
+
+    fn reaches(&self, node: NodeId) -> bool {
+        self.roster()
+            .is_some_and(|it| it.reachable().contains(node))
     }
 }
 

@@ -25,9 +25,9 @@ use tokio::task::{LocalSet, spawn_local};
 use tracing_appender::non_blocking::ErrorCounter;
 
 use crate::member::metrics::CommandMetrics;
-use crate::member::recording;
+use crate::member::recording::{self, Recorder};
 use crate::member::requests::REQUESTS_MAX;
-use crate::member::{Member, Seeds};
+use crate::member::{Hosted, Member, Seeds};
 use crate::operations::bootstrap;
 use crate::ports::admin::{self, Admin};
 use crate::ports::connections::{Connections, EXTRA_SLOTS};
@@ -266,6 +266,24 @@ pub(super) struct Serving<'a> {
 impl Serving<'_> {
     /// Runs the member on this thread until [`Control::stop`] is set.
     pub(super) fn run<M: Served>(self, factory: &Factory<M>) -> Result<(), ServeError> {
+        let machine = factory
+            .configured(self.cluster, self.local)
+            .map_err(ServeError::Configuration)?;
+        let node = self.local.node;
+        let factory = factory.clone();
+        self.run_member(
+            Box::new(move |cluster| factory.identity(cluster, node)),
+            Box::new(|boot| self.boot(machine, boot)),
+        )
+    }
+
+    /// The part of [`Serving::run`] that is the same for all machines. `identify` computes the
+    /// member's labels, and `boot` opens its journal and boots its machine.
+    fn run_member(
+        &self,
+        identify: Box<dyn Fn(&Cluster) -> Identity + Send>,
+        boot: Box<dyn FnOnce(Boot) -> Result<Box<dyn Hosted>, ServeError> + '_>,
+    ) -> Result<(), ServeError> {
         let Self {
             cluster,
             local,
@@ -273,9 +291,6 @@ impl Serving<'_> {
             control,
             ..
         } = self;
-        let machine = factory
-            .configured(cluster, local)
-            .map_err(ServeError::Configuration)?;
         let secret = match cluster.network {
             Network::Hostile => Some(local.secret(cluster).map_err(ServeError::Configuration)?),
             Network::Trusted => None,
@@ -286,7 +301,7 @@ impl Serving<'_> {
             .map_err(|error| ServeError::Listen(local.listen, error))?;
         let ports = Ports::bind(cluster, local, options)?;
         let node = local.node;
-        let identifying = factory.clone();
+        let identity = identify(cluster);
         let reloader = Reloader {
             me: node,
             source: Arc::clone(&self.source),
@@ -294,14 +309,13 @@ impl Serving<'_> {
             cluster: Arc::clone(&ports.settings.cluster),
             admission: Arc::clone(&ports.settings.admission),
             protocols: self.protocols.to_vec(),
-            identity: Box::new(move |cluster| identifying.identity(cluster, node)),
+            identity: identify,
         };
         let runtime = crate::single_threaded_runtime().map_err(ServeError::System)?;
         let _context = runtime.enter();
         let started = Instant::now();
-        let identity = factory.identity(cluster, node);
-        let mut member: Member<M> =
-            self.boot(machine, &identity, socket, secret.as_ref(), started)?;
+        let mut member = boot(self.prepare(identity, socket, secret, started)?)?;
+        member.set_listed(cluster.members.keys().copied().collect());
         let (reloads, reloader) = reloader
             .start(Arc::clone(&control.reload))
             .map_err(ServeError::System)?;
@@ -339,9 +353,9 @@ impl Serving<'_> {
     }
 
     /// Connects to the other members, opens the client port, and runs the event loop to its end.
-    async fn drive<M: Served>(
+    async fn drive(
         &self,
-        mut driver: Driver<M>,
+        mut driver: Driver,
         port: Option<TcpListener>,
         reloader: JoinHandle<()>,
     ) -> Result<(), ServeError> {
@@ -349,7 +363,7 @@ impl Serving<'_> {
         driver.await_sessions().await.map_err(stopped)?;
         driver
             .listener
-            .follow(&driver.member, driver.started.elapsed());
+            .follow(&*driver.member, driver.started.elapsed());
         let listener = &driver.listener;
         if let Some(port) = port {
             listener
@@ -357,7 +371,7 @@ impl Serving<'_> {
                 .map_err(ServeError::System)?;
         }
         let ready = Ready {
-            summary: ready_line(self.cluster, self.local, &driver.member),
+            summary: ready_line(self.cluster, self.local, &*driver.member),
             clients: listener.accept_local(),
             checksum: self.cluster.checksum(),
             reloader,
@@ -443,64 +457,85 @@ fn clients_max(node: NodeId, limits: ConnectionLimits) -> io::Result<usize> {
     Ok(granted)
 }
 
+/// The parts of a booting member that do not depend on its machine.
+struct Boot {
+    identity: Identity,
+    /// The transport, still without its roster.
+    transport: Transport,
+    seeds: Seeds,
+    started: Instant,
+}
+
 impl Serving<'_> {
-    fn boot<M: Served>(
+    fn prepare(
         &self,
-        machine: M,
-        identity: &Identity,
+        identity: Identity,
         socket: UdpSocket,
-        secret: Option<&SecretKey>,
+        secret: Option<SecretKey>,
         started: Instant,
-    ) -> Result<Member<M>, ServeError> {
-        let Self { cluster, local, .. } = self;
-        let node = local.node;
-        let socket = MemberSocket::new(socket).map_err(ServeError::System)?;
+    ) -> Result<Boot, ServeError> {
+        let cluster = self.cluster;
+        let socket = Box::new(MemberSocket::new(socket).map_err(ServeError::System)?);
         let seed = random().map_err(ServeError::System)?;
-        let transport =
-            Transport::with_socket(Box::new(socket), identity, cluster.members.clone(), seed);
+        let mut transport =
+            Transport::with_socket(socket, &identity, cluster.members.clone(), seed);
+        if let Some(secret) = secret {
+            transport = transport.with_keys(secret, cluster.public_keys.clone());
+        }
         let seeds = Seeds {
             timer_delays: random().map_err(ServeError::System)?,
             client_ids: random().map_err(ServeError::System)?,
         };
+        Ok(Boot {
+            identity,
+            transport,
+            seeds,
+            started,
+        })
+    }
+
+    fn boot<M: Served>(&self, machine: M, boot: Boot) -> Result<Box<dyn Hosted>, ServeError> {
+        let Self { cluster, local, .. } = self;
+        let node = local.node;
         let OpenedJournal {
             journal,
             durable,
             roster,
-        } = bootstrap::open_journal(&local.data, identity, self.options.start)
+        } = bootstrap::open_journal(&local.data, &boot.identity, self.options.start)
             .map_err(ServeError::Journal)?;
         // The recording must be a new file, so it is created after all that a member may wait for.
-        let recorder = match &self.options.record {
-            None => None,
-            Some(path) => Some(
-                recording::create(path, self.settings, started)
-                    .map_err(|error| ServeError::Recording(path.clone(), error))?,
-            ),
-        };
-        let mut transport = transport.with_roster(roster);
-        if let Some(secret) = secret {
-            transport = transport.with_keys(secret.clone(), cluster.public_keys.clone());
-        }
+        let recorder = self.recorder(boot.started)?;
         let wake = Arc::clone(&self.control.wake);
         let flush =
             Writer::start(journal, move || wake.notify_one()).map_err(ServeError::System)?;
         let io = Io {
-            transport,
+            transport: boot.transport.with_roster(roster),
             flush: Box::new(flush),
             recorder,
         };
-        let mut member = Member::with_machine(machine, node, durable, io, seeds)
+        let member = Member::with_machine(machine, node, durable, io, boot.seeds)
             .map_err(|stop| ServeError::Stopped(node, stop))?;
-        member.set_listed(cluster.members.keys().copied().collect());
-        Ok(member.comparing_clocks(cluster.clock_tolerance_ms))
+        Ok(Box::new(
+            member.comparing_clocks(cluster.clock_tolerance_ms),
+        ))
+    }
+
+    /// Begins the recording, if the options ask for one.
+    fn recorder(&self, started: Instant) -> Result<Option<Recorder>, ServeError> {
+        let Some(path) = &self.options.record else {
+            return Ok(None);
+        };
+        recording::create(path, self.settings, started)
+            .map(Some)
+            .map_err(|error| ServeError::Recording(path.clone(), error))
     }
 }
 
-fn ready_line<M: Served>(cluster: &Cluster, local: &LocalMember, member: &Member<M>) -> String {
-    let writer = &member.event_loop().io().flush;
+fn ready_line(cluster: &Cluster, local: &LocalMember, member: &dyn Hosted) -> String {
     let clients = local
         .clients
         .map_or_else(String::new, |at| format!(", clients at {at}"));
-    let status = M::status(member.state()).into_iter();
+    let status = member.machine_status().into_iter();
     let mut status: Vec<String> = status
         .map(|(what, value)| format!("{what} {value}"))
         .collect();
@@ -510,7 +545,7 @@ fn ready_line<M: Served>(cluster: &Cluster, local: &LocalMember, member: &Member
     };
     status.insert(
         status.len().min(1),
-        format!("journal commits {}", writer.commits().unwrap_or(0)),
+        format!("journal commits {}", member.commits().unwrap_or(0)),
     );
     let members = if cluster.is_large() {
         format!("n0 to n{}", cluster.members.len() - 1)

@@ -47,7 +47,6 @@
 //!   round trip, and election timeouts begin at 150 ms. For slower networks, set `--timer-factor`
 //!   to 1 for each 40 ms of `--latency`.
 
-use std::marker::PhantomData;
 use std::time::{Duration, Instant};
 
 use serde_json::{Value, json};
@@ -57,6 +56,8 @@ use self::message::{Code, Failure, Message, Reply, Requester, error_line, line, 
 use self::socket::NodeNames;
 use self::stores::Stored;
 use self::workloads::{Counter, Echo, Elements, Ids};
+use crate::member::{Hosted, Member};
+use crate::served::maelstrom::Convergent;
 use crate::served::{BuiltIn, Factory, FromSettings, Visitor, maelstrom};
 use crate::settings::profile::Profile;
 use quorate_machine::NodeId;
@@ -186,19 +187,18 @@ pub(crate) struct Options {
 }
 
 impl Options {
-    fn boot<W: MachineWorkload + 'static>(
+    /// Starts a node of a workload that runs on the convergent store.
+    fn convergent<W: MachineWorkload<Member = Member<Convergent>> + 'static>(
         &self,
-        factory: &Factory<W::Machine>,
         workload: W,
         names: &NodeNames,
     ) -> Result<Box<dyn InitializedNode>, Failure> {
-        let node = MachineNode::boot(factory, workload, names, self.data.as_deref())?;
-        Ok(Box::new(node))
+        let member = machine_node::boot(&maelstrom::convergent(), names, self.data.as_deref())?;
+        Ok(Box::new(MachineNode::new(workload, member)))
     }
 
     /// Starts the node that `names` describes, at time zero.
     fn node(&self, names: &NodeNames) -> Result<Box<dyn InitializedNode>, Failure> {
-        let convergent = maelstrom::convergent();
         Ok(match self.workload {
             Workload::LinKv | Workload::TxnListAppend | Workload::TxnRwRegister => {
                 let unsupported = || {
@@ -214,10 +214,10 @@ impl Options {
                 };
                 maelstrom::visit_linearizable(self.protocol, boot).ok_or_else(unsupported)??
             }
-            Workload::Broadcast => self.boot(&convergent, Elements::BROADCAST, names)?,
-            Workload::GSet => self.boot(&convergent, Elements::G_SET, names)?,
+            Workload::Broadcast => self.convergent(Elements::BROADCAST, names)?,
+            Workload::GSet => self.convergent(Elements::G_SET, names)?,
             Workload::PnCounter | Workload::GCounter => {
-                self.boot(&convergent, Counter::of(names.me()), names)?
+                self.convergent(Counter::of(names.me()), names)?
             }
             Workload::UniqueIds => Box::new(Ids::of(names.me())),
             Workload::Echo => Box::new(Echo::default()),
@@ -238,9 +238,10 @@ impl Visitor for BootStore<'_> {
         let workload = Stored {
             workload: self.options.workload,
             protocol: factory.profile(),
-            machine: PhantomData,
         };
-        self.options.boot(&factory, workload, self.names)
+        let member: Box<dyn Hosted> =
+            machine_node::boot(&factory, self.names, self.options.data.as_deref())?;
+        Ok(Box::new(MachineNode::new(workload, member)))
     }
 }
 

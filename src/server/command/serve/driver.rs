@@ -21,12 +21,11 @@ use tokio::time::Sleep;
 
 use super::reload::Reloads;
 use super::socket::MemberSocket;
-use crate::member::Member;
+use crate::member::Hosted;
 use crate::member::requests::Request;
 use crate::member::summary;
 use crate::ports::connections::Connections;
 use crate::ports::redis::listener::{Listener, WAIT_MAX};
-use crate::served::Served;
 
 /// The maximum time that a starting member waits for encrypted sessions with the others.
 const SESSION_WAIT_MAX: Duration = Duration::from_millis(50);
@@ -38,9 +37,9 @@ const OBSTACLE_INTERVAL: Duration = Duration::from_millis(100);
 const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A member, and the sources of its input.
-pub(super) struct Driver<M: Served> {
+pub(super) struct Driver {
     pub(super) node: NodeId,
-    pub(super) member: Member<M>,
+    pub(super) member: Box<dyn Hosted>,
     pub(super) started: Instant,
     pub(super) listener: Listener,
     pub(super) connections: Arc<Connections>,
@@ -53,7 +52,7 @@ pub(super) struct Driver<M: Served> {
     pub(super) iterated: Arc<Notify>,
 }
 
-impl<M: Served> Driver<M> {
+impl Driver {
     /// Opens encrypted sessions with the running members, before this member reports that it is
     /// ready. Until then they may send in the sessions of its previous process, which it cannot
     /// decrypt. The wait is short, because some members may be down.
@@ -66,7 +65,7 @@ impl<M: Served> Driver<M> {
                 .run_batch(started.elapsed(), &mut std::iter::empty(), &|| {
                     started.elapsed()
                 })?;
-            let transport = &self.member.event_loop().io().transport;
+            let transport = self.member.transport();
             if until <= started.elapsed() || transport.all_connected() {
                 return Ok(());
             }
@@ -117,27 +116,27 @@ impl<M: Served> Driver<M> {
         self.listener.deliver_replies();
         // The connections send their last answers.
         yield_now().await;
-        let counters = summary(&self.member.event_loop().io().transport.counters);
+        let counters = summary(&self.member.transport().counters);
         tracing::info!(node = %node, event = "stopped", "{node} stopped as requested: {counters}");
         Ok(())
     }
 
     fn run_batch(&mut self) -> Result<(), Stop> {
-        let member = &mut self.member;
-        let batches = member.event_loop().io().transport.counters.batches;
+        let member = &mut *self.member;
+        let batches = member.transport().counters.batches;
         let now = self.started.elapsed();
         let requests = self.admin_requests.try_iter();
         let clock = || self.started.elapsed();
         let chaos = member.run_batch(now, &mut requests.chain(self.listener.requests()), &clock)?;
         if let Some(chaos) = chaos {
             tracing::warn!(node = %self.node, event = "chaos", "a client asked to {chaos}");
-            let transport = &mut member.event_loop_mut().io_mut().transport;
+            let transport = member.transport_mut();
             let faults = &mut transport.socket_mut::<MemberSocket>().faults;
             faults.inject(chaos);
             let (to, from) = faults.cuts();
             transport.cut(to, from);
         }
-        if batches < member.event_loop().io().transport.counters.batches {
+        if batches < member.transport().counters.batches {
             member.record_batch_time(self.started.elapsed().saturating_sub(now));
         }
         self.listener.follow(member, now);
@@ -156,7 +155,7 @@ impl<M: Served> Driver<M> {
             self.member
                 .set_listed(cluster.members.keys().copied().collect());
         }
-        let transport = &mut self.member.event_loop_mut().io_mut().transport;
+        let transport = self.member.transport_mut();
         if let Some(cluster) = reloaded {
             transport.set_members(&cluster.members, &cluster.public_keys);
         }
@@ -172,7 +171,7 @@ impl<M: Served> Driver<M> {
     /// Lets the connections' tasks run until there is input, or until `due`, which counts from the
     /// member's start.
     async fn wait(&mut self, due: Option<Duration>) -> io::Result<()> {
-        let transport = &mut self.member.event_loop_mut().io_mut().transport;
+        let transport = self.member.transport_mut();
         let delayed = transport
             .socket_mut::<MemberSocket>()
             .send_delayed()
@@ -181,7 +180,7 @@ impl<M: Served> Driver<M> {
             // Only the disk can help: no input would be taken, and no timer would fire.
             return self.alarm.wait(delayed, None).await;
         }
-        let transport = &mut self.member.event_loop_mut().io_mut().transport;
+        let transport = self.member.transport_mut();
         let longest = if transport.has_messages() || self.listener.has_requests() {
             Duration::ZERO
         } else {

@@ -8,11 +8,11 @@ use super::socket::{MaelstromSocket, NodeNames};
 use super::{InitializedNode, Output};
 use crate::member::inline_disk::{Disk, Inline, NoDisk};
 use crate::member::requests::{self, CALL_TIMEOUT, Request};
-use crate::member::{Member, Seeds};
+use crate::member::{Hosted, Member, Seeds};
 use crate::random;
 use crate::served::{Answer, Command, Factory, Served};
 use crate::settings::advice::ForOperators;
-use quorate_machine::{Durable, Machine, NodeId, State};
+use quorate_machine::{Durable, NodeId};
 use quorate_runtime::Identity;
 use quorate_runtime::journal::{Journal, JournalError, Recovered};
 use quorate_runtime::net::Transport;
@@ -22,12 +22,14 @@ use std::sync::mpsc::{Receiver, TryRecvError, sync_channel};
 
 /// A workload that a machine executes.
 pub(super) trait MachineWorkload {
-    type Machine: Served;
+    /// The member that executes the commands. A workload that never reads the machine's state has
+    /// `dyn Hosted`, so that its node is compiled once for all machines.
+    type Member: Hosted + ?Sized;
     /// The information about a request that is needed later to build its reply.
     type RequestKind;
 
     /// Translates a Maelstrom request into a command for the machine, or answers it directly from
-    /// `state`.
+    /// the state of `member`.
     ///
     /// # Errors
     ///
@@ -35,7 +37,7 @@ pub(super) trait MachineWorkload {
     fn begin(
         &self,
         request: &Message,
-        state: &State<Self::Machine>,
+        member: &Self::Member,
     ) -> Result<Started<Self::RequestKind>, Failure>;
 
     /// Translates the machine's answer into a reply.
@@ -47,7 +49,7 @@ pub(super) trait MachineWorkload {
         &self,
         request_kind: &Self::RequestKind,
         answer: Answer,
-        state: &State<Self::Machine>,
+        member: &Self::Member,
     ) -> Result<Reply, Failure>;
 }
 
@@ -98,10 +100,52 @@ fn open<D: Durable>(directory: &Path, identity: &Identity) -> Result<(NodeDisk, 
     }
 }
 
+/// Starts the member that `names` describes, at time zero, from its journal in `data` if there
+/// is one.
+///
+/// # Errors
+///
+/// If the protocol does not support the cluster, the journal cannot be used, or the member
+/// fails to boot.
+pub(super) fn boot<M: Served>(
+    factory: &Factory<M>,
+    names: &NodeNames,
+    data: Option<&Path>,
+) -> Result<Box<Member<M>>, Failure> {
+    let cluster = names.cluster(factory.profile())?;
+    let me = names.me();
+    let identity = factory.identity(&cluster, me);
+    let failed = |why: &dyn ToString| Failure::new(Code::Crash, &why.to_string());
+    let (disk, durable) = match data {
+        Some(data) => {
+            let directory = data.join(me.0.to_string());
+            open(&directory, &identity).map_err(|error| failed(&ForOperators(&error)))?
+        }
+        None => (NodeDisk::Nothing, M::Durable::default()),
+    };
+    let io = Io {
+        transport: Transport::with_socket(
+            Box::new(MaelstromSocket::of(&cluster)),
+            &identity,
+            cluster.members.clone(),
+            random().map_err(|error| failed(&error))?,
+        ),
+        flush: Box::new(Inline::new(disk)),
+        recorder: None,
+    };
+    let number = || random().map_err(|error| failed(&error));
+    let seeds = Seeds {
+        timer_delays: number()?,
+        client_ids: number()?,
+    };
+    let member = Member::with_machine(factory.machine(&cluster, me), me, durable, io, seeds);
+    member.map(Box::new).map_err(|stop| failed(&stop))
+}
+
 /// A member, and the requests that it has not answered.
 pub(super) struct MachineNode<W: MachineWorkload> {
     workload: W,
-    member: Member<W::Machine>,
+    member: Box<W::Member>,
     /// The requests in progress, by the number of their simulated connection. As with TCP clients,
     /// each connection has one request at a time.
     waiting: BTreeMap<u64, Waiting<W::RequestKind>>,
@@ -120,57 +164,15 @@ struct Waiting<A> {
 }
 
 impl<W: MachineWorkload> MachineNode<W> {
-    /// Starts the member that `names` describes, at time zero, from its journal in `data` if there
-    /// is one.
-    ///
-    /// # Errors
-    ///
-    /// If the protocol does not support the cluster, the journal cannot be used, or the member
-    /// fails to boot.
-    pub(super) fn boot(
-        factory: &Factory<W::Machine>,
-        workload: W,
-        names: &NodeNames,
-        data: Option<&Path>,
-    ) -> Result<Self, Failure> {
-        let cluster = names.cluster(factory.profile())?;
-        let me = names.me();
-        let identity = factory.identity(&cluster, me);
-        let failed = |why: &dyn ToString| Failure::new(Code::Crash, &why.to_string());
-        let (disk, durable) = match data {
-            Some(data) => {
-                let directory = data.join(me.0.to_string());
-                open(&directory, &identity).map_err(|error| failed(&ForOperators(&error)))?
-            }
-            None => (
-                NodeDisk::Nothing,
-                <W::Machine as Machine>::Durable::default(),
-            ),
-        };
-        let io = Io {
-            transport: Transport::with_socket(
-                Box::new(MaelstromSocket::of(&cluster)),
-                &identity,
-                cluster.members.clone(),
-                random().map_err(|error| failed(&error))?,
-            ),
-            flush: Box::new(Inline::new(disk)),
-            recorder: None,
-        };
-        let number = || random().map_err(|error| failed(&error));
-        let seeds = Seeds {
-            timer_delays: number()?,
-            client_ids: number()?,
-        };
-        let member = Member::with_machine(factory.machine(&cluster, me), me, durable, io, seeds);
-        Ok(Self {
+    pub(super) fn new(workload: W, member: Box<W::Member>) -> Self {
+        Self {
             workload,
-            member: member.map_err(|stop| failed(&stop))?,
+            member,
             waiting: BTreeMap::new(),
             idle: Vec::new(),
             connections: 0,
             output: Vec::new(),
-        })
+        }
     }
 
     fn command(
@@ -211,7 +213,7 @@ impl<W: MachineWorkload> MachineNode<W> {
                 Ok(requests::Reply::Answer(answer)) => {
                     self.idle.push(*connection);
                     self.workload
-                        .reply(&waiting.request_kind, answer, self.member.state())
+                        .reply(&waiting.request_kind, answer, &self.member)
                 }
                 Ok(requests::Reply::Value(_)) => {
                     late.push(*connection);
@@ -253,7 +255,7 @@ impl<W: MachineWorkload> MachineNode<W> {
 
 impl<W: MachineWorkload> InitializedNode for MachineNode<W> {
     fn receive(&mut self, from: NodeId, datagram: Vec<u8>) {
-        let transport = &mut self.member.event_loop_mut().io_mut().transport;
+        let transport = self.member.transport_mut();
         transport
             .socket_mut::<MaelstromSocket>()
             .deliver(from, datagram);
@@ -266,7 +268,7 @@ impl<W: MachineWorkload> InitializedNode for MachineNode<W> {
         request: Message,
     ) -> Result<(), Stop> {
         let begun = if self.waiting.len() < WAITING_MAX {
-            self.workload.begin(&request, self.member.state())
+            self.workload.begin(&request, &self.member)
         } else {
             Err(failure(Answer::Busy))
         };
@@ -285,12 +287,7 @@ impl<W: MachineWorkload> InitializedNode for MachineNode<W> {
         self.member
             .run_batch(now, &mut std::iter::empty(), &|| now)?;
         self.settle(now)?;
-        let drops = self
-            .member
-            .event_loop_mut()
-            .io_mut()
-            .transport
-            .first_drops();
+        let drops = self.member.transport_mut().first_drops();
         for (refusal, _) in drops {
             let what = format!("dropped a datagram: {refusal}; further ones are only counted");
             self.output.push(Output::Log(what));
@@ -300,12 +297,12 @@ impl<W: MachineWorkload> InitializedNode for MachineNode<W> {
 
     fn wakes_at(&self) -> Option<Duration> {
         let late = self.waiting.values().map(|waiting| waiting.until).min();
-        let due = self.member.event_loop().wakes_at();
+        let due = self.member.wakes_at();
         due.into_iter().chain(late).min()
     }
 
     fn take_output(&mut self) -> Vec<Output> {
-        let transport = &mut self.member.event_loop_mut().io_mut().transport;
+        let transport = self.member.transport_mut();
         let datagrams = transport
             .socket_mut::<MaelstromSocket>()
             .take_output()

@@ -1,22 +1,19 @@
 //! The workloads of linearizable stores: `lin-kv`, `txn-list-append` and `txn-rw-register`.
 
-use std::marker::PhantomData;
-
-use quorate_machine::State;
 use quorate_protocols::values::transaction::{Action, Batch, Condition, Expiry, Outcome, Step};
 use serde_json::Value;
 
 use super::Workload;
 use super::machine_node::{MachineWorkload, Started, failure, unexpected};
 use super::message::{Code, Failure, Message, Reply};
-use crate::served::{Answer, Command, Served};
+use crate::member::Hosted;
+use crate::served::{Answer, Command};
 use crate::settings::profile::Profile;
 
-/// A workload, and the protocol that serves it with machines of type `M`.
-pub(super) struct Stored<M> {
+/// A workload, and the protocol that serves it.
+pub(super) struct Stored {
     pub(super) workload: Workload,
     pub(super) protocol: Profile,
-    pub(super) machine: PhantomData<M>,
 }
 
 fn transaction(steps: Vec<Step>) -> Command {
@@ -27,7 +24,7 @@ fn parse(json: &[u8]) -> Result<Value, Failure> {
     serde_json::from_slice(json).map_err(|_| unexpected())
 }
 
-impl<M> Stored<M> {
+impl Stored {
     fn has_lists(&self) -> bool {
         self.workload == Workload::TxnListAppend
     }
@@ -69,11 +66,11 @@ impl<M> Stored<M> {
     }
 }
 
-impl<M: Served> MachineWorkload for Stored<M> {
-    type Machine = M;
+impl MachineWorkload for Stored {
+    type Member = dyn Hosted;
     type RequestKind = Message;
 
-    fn begin(&self, request: &Message, _: &State<M>) -> Result<Started<Message>, Failure> {
+    fn begin(&self, request: &Message, _: &Self::Member) -> Result<Started<Message>, Failure> {
         let key = || request.json("key");
         let command = match (request.kind(), self.workload == Workload::LinKv) {
             ("read", true) => Command::Get { key: key()? },
@@ -109,7 +106,12 @@ impl<M: Served> MachineWorkload for Stored<M> {
         Ok(Started::Command(command, request.clone()))
     }
 
-    fn reply(&self, request: &Message, mut answer: Answer, _: &State<M>) -> Result<Reply, Failure> {
+    fn reply(
+        &self,
+        request: &Message,
+        mut answer: Answer,
+        _: &Self::Member,
+    ) -> Result<Reply, Failure> {
         if let Answer::Batch(verdicts) = &answer {
             answer = match (request.kind(), verdicts.first().map(|it| it.as_deref())) {
                 ("txn", Some(Ok(outcomes))) => {

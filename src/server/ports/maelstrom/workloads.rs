@@ -8,6 +8,7 @@ use super::machine_node::{MachineWorkload, Started, done};
 use super::message::{Code, Failure, Message, Reply, Requester};
 use super::{InitializedNode, Output};
 use crate::clock::now;
+use crate::member::Member;
 use crate::served::maelstrom::{Convergent, keys, values};
 use crate::served::{Answer, Command};
 use quorate_machine::{NodeId, State};
@@ -43,10 +44,11 @@ impl Elements {
 }
 
 impl MachineWorkload for Elements {
-    type Machine = Convergent;
+    type Member = Member<Convergent>;
     type RequestKind = ();
 
-    fn begin(&self, request: &Message, state: &State<Convergent>) -> Result<Started<()>, Failure> {
+    fn begin(&self, request: &Message, member: &Self::Member) -> Result<Started<()>, Failure> {
+        let state = member.state();
         match request.kind() {
             kind if kind == self.add => {
                 let key = request.json(self.element)?;
@@ -63,7 +65,7 @@ impl MachineWorkload for Elements {
         }
     }
 
-    fn reply(&self, (): &(), answer: Answer, _: &State<Convergent>) -> Result<Reply, Failure> {
+    fn reply(&self, (): &(), answer: Answer, _: &Self::Member) -> Result<Reply, Failure> {
         done(answer, self.added)
     }
 }
@@ -121,10 +123,11 @@ impl Counter {
 }
 
 impl MachineWorkload for Counter {
-    type Machine = Convergent;
+    type Member = Member<Convergent>;
     type RequestKind = ();
 
-    fn begin(&self, request: &Message, state: &State<Convergent>) -> Result<Started<()>, Failure> {
+    fn begin(&self, request: &Message, member: &Self::Member) -> Result<Started<()>, Failure> {
+        let state = member.state();
         match request.kind() {
             "add" => {
                 let command = self.added(state, request.number("delta")?)?;
@@ -138,7 +141,7 @@ impl MachineWorkload for Counter {
         }
     }
 
-    fn reply(&self, (): &(), answer: Answer, _: &State<Convergent>) -> Result<Reply, Failure> {
+    fn reply(&self, (): &(), answer: Answer, _: &Self::Member) -> Result<Reply, Failure> {
         done(answer, "add_ok")
     }
 }

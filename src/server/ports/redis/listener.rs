@@ -56,10 +56,10 @@ use tokio::time::timeout_at;
 
 use crate::member::metrics::CommandMetrics;
 use crate::member::requests::{Reply, Request, RequestKind};
-use crate::member::{Chaos, Member, Value};
+use crate::member::{Chaos, Hosted, Value};
 use crate::ports::connections::{self, Connections, Role, Slot};
 use crate::ports::redis::resp::Version;
-use crate::served::{Answer, Command, MemberChange, Served};
+use crate::served::{Answer, Command, MemberChange};
 use crate::settings::Cluster;
 use crate::settings::connections::OWN_BYTES;
 use crate::settings::credentials::Admission;
@@ -248,11 +248,11 @@ impl Listener {
 
     /// Acts on the batch that the member has run at the uptime `now`: delivers its replies, and
     /// submits the chores of a leader.
-    pub(crate) fn follow<M: Served>(&mut self, member: &Member<M>, now: Duration) {
+    pub(crate) fn follow(&mut self, member: &dyn Hosted, now: Duration) {
         self.shared.has_keyspace.set(member.keyspace().is_some());
         self.deliver_replies();
         self.chores.advance();
-        if member.leader() == Some(member.event_loop().node_id())
+        if member.leader() == Some(member.node_id())
             && let Some(keyspace) = member.keyspace()
         {
             let is_clock_trusted = member.clock_doubt().is_none();

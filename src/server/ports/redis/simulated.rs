@@ -18,7 +18,7 @@ use tokio::runtime::{Builder, Runtime};
 use super::listener::{ConnectionSettings, Listener, WAIT_MAX};
 pub use super::listener::{FORGOTTEN, NOT_THIS_ATTEMPT};
 use crate::member::requests::{CALL_TIMEOUT, Request};
-use crate::member::{CommandMetrics, Member};
+use crate::member::{CommandMetrics, Hosted as _, Member};
 use crate::ports::connections::Connections;
 pub use crate::ports::stream::ClientEnd;
 use crate::ports::stream::Stream;
