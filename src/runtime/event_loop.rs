@@ -16,7 +16,6 @@
 //! machines tolerate duplicated messages.
 
 use std::any::Any;
-use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::journal::{BATCHES_IN_FLIGHT_MAX, Flush, JournalError};
@@ -134,12 +133,14 @@ pub struct EventLoop<M: Machine, R = ()> {
     pub is_heartbeat: fn(&M::Message) -> bool,
     /// Returns the [revision](Class::revision) of a message. By default, every revision has it.
     pub revision_of: fn(&M::Message) -> u32,
-    heartbeats: BTreeMap<NodeId, Heartbeat<M::Message>>,
+    /// Sorted by receiver. A `BTreeMap` would be compiled again for each machine, which is slow.
+    heartbeats: Vec<Heartbeat<M::Message>>,
 }
 
 /// The last heartbeat to one node.
 #[derive(Debug)]
 struct Heartbeat<T> {
+    to: NodeId,
     message: T,
     class: Class,
     first_sent: Duration,
@@ -175,7 +176,7 @@ impl<M: Machine, R: Observer<M>> EventLoop<M, R> {
             io,
             is_heartbeat: |_| false,
             revision_of: |_| 0,
-            heartbeats: BTreeMap::new(),
+            heartbeats: Vec::new(),
         };
         event_loop.submit(sealed)?;
         Ok(event_loop)
@@ -247,12 +248,12 @@ impl<M: Machine, R: Observer<M>> EventLoop<M, R> {
         if self.io.flush.in_flight() == 0 {
             return;
         }
-        for (to, heartbeat) in &mut self.heartbeats {
+        for heartbeat in &mut self.heartbeats {
             if heartbeat.last_sent + REPEAT <= now && now < heartbeat.first_sent + REPEAT_MAX {
                 heartbeat.last_sent = now;
                 self.io
                     .transport
-                    .send_as(*to, &heartbeat.message, heartbeat.class);
+                    .send_as(heartbeat.to, &heartbeat.message, heartbeat.class);
             }
         }
     }
@@ -391,12 +392,16 @@ impl<M: Machine, R: Observer<M>> EventLoop<M, R> {
         self.io.transport.send_as(to, &message, class);
         if class.is_heartbeat {
             let heartbeat = Heartbeat {
+                to,
                 message,
                 class,
                 first_sent: now,
                 last_sent: now,
             };
-            self.heartbeats.insert(to, heartbeat);
+            match self.heartbeats.binary_search_by_key(&to, |it| it.to) {
+                Ok(place) => self.heartbeats[place] = heartbeat,
+                Err(place) => self.heartbeats.insert(place, heartbeat),
+            }
         }
     }
 }

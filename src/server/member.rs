@@ -4,7 +4,7 @@
 //! that are persisted together. A `Batch` *of transactions* is a client command that enters the
 //! replicated log with a timestamp.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::fmt;
 use std::ops::Bound;
 use std::time::Duration;
@@ -73,7 +73,8 @@ pub struct Member<M: Served> {
     batches: Histogram,
     changes: ChangeLog,
     /// The copy of the state that each connection is exporting, with its keys if that is all data.
-    exports: BTreeMap<u64, (State<M>, Option<Keyspace>)>,
+    /// Nothing depends on their order, and a `BTreeMap` for each machine is slow to compile.
+    exports: HashMap<u64, (State<M>, Option<Keyspace>)>,
     /// For each connection with a `FETCH` in progress, the bytes that it has not been sent yet.
     fetches: BTreeMap<u64, std::vec::IntoIter<u8>>,
     /// A request that may run only when all earlier batches are durable: a step of `quorate
@@ -212,7 +213,7 @@ impl<M: Served> Member<M> {
             requests: RequestTable::new(seeds.client_ids),
             batches: Histogram::default(),
             changes,
-            exports: BTreeMap::new(),
+            exports: HashMap::new(),
             fetches: BTreeMap::new(),
             barrier: None,
             clock_guard: None,

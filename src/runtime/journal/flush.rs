@@ -231,15 +231,39 @@ pub fn write_group<M: Machine>(
     })
 }
 
-type Finished<M> = Result<(usize, Vec<Output<M>>), JournalError>;
+/// A value on its way between the event loop and the journal's thread. Its type is erased, because
+/// the code of a channel is long, and would be compiled twice for each machine.
+struct Parcel(Box<dyn Any + Send>);
+
+impl Parcel {
+    fn of(content: impl Any + Send) -> Self {
+        Self(Box::new(content))
+    }
+
+    fn open<T: Any>(self) -> T {
+        *self.0.downcast().expect("each channel carries one type")
+    }
+}
+
+/// The [`Group`] that has become durable, without its snapshot, or the reason why none will.
+type Finished = Result<Parcel, JournalError>;
+
+/// Starts a thread. `run` is boxed, so that the code for this is not compiled for each machine.
+fn spawn<T: Send + 'static>(
+    name: &str,
+    run: Box<dyn FnOnce() -> T + Send>,
+) -> io::Result<JoinHandle<T>> {
+    thread::Builder::new().name(name.into()).spawn(run)
+}
 
 /// A journal written by a thread of its own, with a second thread while a snapshot is written.
 pub struct Writer<M: Machine> {
     place: PathBuf,
     stats: Arc<JournalStats>,
-    /// The channel to the thread. Dropping the writer sets it to `None`, which ends the thread.
-    batches: Option<SyncSender<PendingBatch<M>>>,
-    finished: Receiver<Finished<M>>,
+    /// The channel that carries each [`PendingBatch`] to the thread. Dropping the writer sets it to
+    /// `None`, which ends the thread.
+    batches: Option<SyncSender<Parcel>>,
+    finished: Receiver<Finished>,
     thread: Option<JoinHandle<()>>,
     queue: CommitQueue<M>,
     /// The latest batches, if they change nothing and only wait for earlier writes. They are kept
@@ -277,7 +301,7 @@ impl<M: Machine> Writer<M> {
                 wake();
             }
         };
-        let thread = thread::Builder::new().name("journal".into()).spawn(write)?;
+        let thread = spawn("journal", Box::new(write))?;
         Ok(Self {
             place,
             stats,
@@ -299,6 +323,7 @@ impl<M: Machine> Writer<M> {
         let Some(batch) = self.queue.push(sealed, durable, needs_snapshot)? else {
             return Ok(());
         };
+        let batch = Parcel::of(batch);
         if let Some(Ok(())) = self.batches.as_ref().map(|batches| batches.send(batch)) {
             return Ok(());
         }
@@ -328,8 +353,8 @@ impl<M: Machine> Flush<M> for Writer<M> {
 
     fn finished(&mut self) -> Result<Vec<Output<M>>, JournalError> {
         while let Ok(finished) = self.finished.try_recv() {
-            let (count, outputs) = finished?;
-            self.queue.complete(count, outputs);
+            let group: Group<M> = finished?.open();
+            self.queue.complete(group.count, group.outputs);
         }
         if self.queue.in_flight() == 0 {
             for clean in self.behind.drain(..) {
@@ -374,8 +399,8 @@ impl<M: Machine> Drop for Writer<M> {
 /// Writes group after group until the sender is dropped or the disk fails.
 fn write_all<M: Machine>(
     mut journal: Journal,
-    batches: &Receiver<PendingBatch<M>>,
-    done: &SyncSender<Finished<M>>,
+    batches: &Receiver<Parcel>,
+    done: &SyncSender<Finished>,
     stats: &JournalStats,
     wake: &(impl Fn() + Send),
 ) -> Result<(), JournalError> {
@@ -385,18 +410,19 @@ fn write_all<M: Machine>(
             end_snapshot(&mut journal, join_snapshot(taken), stats);
         }
         let began = Instant::now();
-        let group = write_group(&mut journal, first, &mut || batches.try_recv().ok())?;
+        let mut next = || batches.try_recv().ok().map(Parcel::open);
+        let mut group = write_group::<M>(&mut journal, first.open(), &mut next)?;
+        let to_snapshot = group.snapshot.take();
         stats.measure(began.elapsed(), group.count);
         stats.update(&journal);
-        let is_dropped = done.send(Ok((group.count, group.outputs))).is_err();
+        let is_dropped = done.send(Ok(Parcel::of(group))).is_err();
         wake();
         if is_dropped {
             break;
         }
-        if let Some(durable) = group.snapshot {
+        if let Some(durable) = to_snapshot {
             let begun = journal.begin_snapshot(durable)?;
-            let named = thread::Builder::new().name("snapshot".into());
-            match named.spawn(move || begun.write()) {
+            match spawn("snapshot", Box::new(move || begun.write())) {
                 Ok(thread) => snapshot = Some(thread),
                 Err(error) => end_snapshot(&mut journal, Err(error.to_string()), stats),
             }

@@ -61,10 +61,9 @@ impl Driver {
         self.settle().await?;
         let until = started.elapsed() + SESSION_WAIT_MAX;
         loop {
+            let clock = || started.elapsed();
             self.member
-                .run_batch(started.elapsed(), &mut std::iter::empty(), &|| {
-                    started.elapsed()
-                })?;
+                .run_batch(clock(), &mut std::iter::empty(), &clock)?;
             let transport = self.member.transport();
             if until <= started.elapsed() || transport.all_connected() {
                 return Ok(());
