@@ -85,7 +85,7 @@ pub(crate) type AnyInterceptor = Box<dyn FnMut(NodeId, NodeId, AnyValue) -> Vec<
 pub(crate) struct Stepped {
     pub(crate) outputs: Vec<AnyOutput>,
     /// True if the step was asked to compare the disk, and has changed it.
-    pub(crate) has_written: bool,
+    pub(crate) needs_flush: bool,
 }
 
 /// The events of one step.
@@ -305,7 +305,8 @@ pub(crate) trait AnySimulation: DerefMut<Target = Network> {
     fn is_live(&self, node: NodeId) -> bool;
     /// Boots a node that is down, and shows that step to the monitor.
     fn boot(&mut self, node: NodeId, stopped: AnyStopped) -> Vec<AnyOutput>;
-    /// Lets a node handle an input, and shows that step to the monitor.
+    /// Lets a node handle an input, and shows that step to the monitor. The disk is compared with
+    /// its earlier content only if `compares_disk` is true, because that is slow.
     fn handle(&mut self, node: NodeId, input: &AnyInput, compares_disk: bool) -> Stepped;
     /// Removes a node from the members.
     fn stop(&mut self, node: NodeId) -> AnyStopped;
@@ -319,8 +320,8 @@ pub(crate) trait AnySimulation: DerefMut<Target = Network> {
     fn heartbeat_interval(&self) -> Option<Duration>;
     /// True if heartbeats are repeated, and this message is one.
     fn is_heartbeat(&self, message: &AnyValue) -> bool;
-    /// Checks that a restart would find the node's disk. That takes time in proportion to the disk,
-    /// so it is not done at every step.
+    /// Checks that a restart would find the node's disk, if there is a monitor. That takes time in
+    /// proportion to the disk, so it is not done at every step.
     fn check_journal(&self, node: NodeId);
     /// The [footprint](crate::Member::footprint) of a node.
     fn footprint(&self, node: NodeId) -> usize;
@@ -365,9 +366,7 @@ impl dyn AnySimulation {
         for moment in std::mem::take(&mut self.process(node).timers).values() {
             self.agenda.remove(moment);
         }
-        if self.monitor.is_some() {
-            self.check_journal(node);
-        }
+        self.check_journal(node);
         let stopped = self.stop(node);
         self.crashed.insert(node, stopped);
     }
@@ -421,7 +420,7 @@ impl dyn AnySimulation {
         // A change joins a flush that has not begun yet, or follows the one under way.
         let needs_own_flush = self.processes[&node].flushed <= self.now + self.speed.flush;
         let stepped = self.handle(node, input, needs_own_flush);
-        if stepped.has_written {
+        if stepped.needs_flush {
             self.occupy_disk(node, self.speed.flush);
         }
         if !matches!(input, AnyInput::Timer(_)) && self.is_ambushed(&stepped.outputs) {

@@ -1,8 +1,9 @@
 //! The typed view of a simulation: its members, and the conversion of their inputs and outputs.
 //!
-//! This file is compiled once for each machine, so it decides nothing: see [`crate::network`] and
-//! [`crate::monitor`]. All code that copies, compares or prints a whole state stands here, because
-//! the compiler optimises those derived functions anew for each module that uses them.
+//! This file is compiled once for each machine, so the rules of a simulation are elsewhere: see
+//! [`crate::network`] and [`crate::monitor`]. All code that copies, compares or prints a whole
+//! state stands here, such as the check of the journal, because the compiler optimises those
+//! derived functions anew for each module that uses them.
 
 use std::any::Any;
 use std::collections::BTreeMap;
@@ -54,7 +55,7 @@ pub struct Member<M: Machine> {
 impl<M: Machine> Member<M> {
     /// The size of all that the member keeps, on its disk and in its memory, in encoded bytes.
     pub fn footprint(&self) -> usize {
-        // The encoder is compiled for worlds anyway, which the counter of `encoded_bytes` is not.
+        // `encoded_bytes` would compile a second serialiser for the whole state.
         encoded(&self.state.durable).len() + encoded(&self.state.volatile).len()
     }
 }
@@ -374,7 +375,7 @@ impl<M: Machine> AnySimulation for Simulation<M> {
         }
         Stepped {
             outputs,
-            has_written: compares_disk && disk_before != member.state.durable,
+            needs_flush: compares_disk && disk_before != member.state.durable,
         }
     }
 
@@ -424,6 +425,10 @@ impl<M: Machine> AnySimulation for Simulation<M> {
     }
 
     fn check_journal(&self, node: NodeId) {
+        // Only a monitor keeps the journal up to date.
+        if self.monitor.is_none() {
+            return;
+        }
         let Member { state, journal, .. } = &self.members[&node];
         let disk = &state.durable;
         assert!(

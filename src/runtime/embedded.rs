@@ -281,7 +281,7 @@ pub fn start<M: Machine>(
     if let Security::Keys { secret, public } = options.security {
         transport = transport.with_keys(secret, public);
     }
-    let waker = transport.waker();
+    let waker = transport.waker()?;
     let io = Io {
         transport,
         flush: Box::new(Writer::start(journal, move || drop(waker.wake()))?),

@@ -91,7 +91,7 @@ impl<M: Machine> Handle<M> {
         byzantine_max: usize,
     ) -> io::Result<Self> {
         let node = event_loop.node_id();
-        let waker = event_loop.io_mut().transport.waker();
+        let waker = event_loop.io_mut().transport.waker()?;
         let (requests, received) = flume::bounded(CALLS_MAX);
         let shared = Arc::new(Shared {
             is_stopping: AtomicBool::new(false),

@@ -105,13 +105,9 @@ impl Transport {
     ///
     /// # Errors
     ///
-    /// If polling fails.
-    ///
-    /// # Panics
-    ///
-    /// If the socket is not a [`Udp`]. Whoever brings another kind of socket must wait for it.
+    /// If polling fails, or if the socket is not a [`Udp`].
     pub fn wait(&mut self, longest: Duration) -> io::Result<()> {
-        let is_idle = self.socket_mut::<Udp>().is_drained() && !self.has_messages();
+        let is_idle = self.udp()?.is_drained() && !self.has_messages();
         self.wait_until_woken(if is_idle { longest } else { Duration::ZERO })
     }
 
@@ -120,14 +116,22 @@ impl Transport {
     ///
     /// # Errors
     ///
-    /// If polling fails.
+    /// The same as for [`Transport::wait`].
     pub(crate) fn wait_until_woken(&mut self, longest: Duration) -> io::Result<()> {
-        self.socket_mut::<Udp>().wait(longest)
+        self.udp()?.wait(longest)
     }
 
     /// A handle that ends a wait from any thread.
-    pub(crate) fn waker(&mut self) -> Arc<Waker> {
-        self.socket_mut::<Udp>().waker()
+    pub(crate) fn waker(&mut self) -> io::Result<Arc<Waker>> {
+        Ok(self.udp()?.waker())
+    }
+
+    fn udp(&mut self) -> io::Result<&mut Udp> {
+        let socket: &mut dyn Any = &mut *self.socket;
+        socket.downcast_mut().ok_or_else(|| {
+            let advice = "a transport can wait only for a `Udp`: wait for your own socket yourself";
+            io::Error::new(io::ErrorKind::Unsupported, advice)
+        })
     }
 
     /// Like [`Transport::new`], but for any socket.

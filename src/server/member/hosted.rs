@@ -12,8 +12,8 @@ use super::{Chaos, Exclusion};
 
 /// A [`Member`](super::Member) with the type of its machine erased.
 ///
-/// The code that hosts a member, such as the tasks of `quorate serve` and a node under Maelstrom,
-/// uses only this trait. It is thus compiled once, and not for each machine.
+/// The tasks of `quorate serve`, and Maelstrom's workloads of linearizable stores, use only this
+/// trait. They are thus compiled once, and not for each machine.
 pub(crate) trait Hosted {
     /// See [`Member::run_batch`](super::Member::run_batch).
     fn run_batch(

@@ -4,7 +4,8 @@
 //! A store itself [turns an operation into its call](quorate_protocols::values::kv::FromOperation)
 //! and [an event into a reply](quorate_protocols::values::kv::IntoReply), so that simulations test
 //! the same code. The glue adds what is the server's own: sessions, the suffixes of keys, and the
-//! wording of refusals.
+//! wording of refusals. Only gossip and the cache have their events translated here, because those
+//! say more than a reply can.
 
 use quorate_protocols::clients::batch::Batch;
 use quorate_protocols::clients::cache::Cache;

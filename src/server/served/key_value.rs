@@ -6,7 +6,7 @@
 //! ```
 //!
 //! The left half is the same for all stores. The right half belongs to each protocol, so that its
-//! simulation and its worlds use it too: see [`FromOperation`].
+//! simulation uses it too: see [`FromOperation`].
 
 use quorate_machine::CallId;
 use quorate_protocols::values::kv::{FromOperation, Operation, Reply};

@@ -145,7 +145,8 @@ pub(crate) fn encode(value: &impl serde::Serialize) -> Vec<u8> {
     encoding(value).expect(ENCODABLE)
 }
 
-const ENCODABLE: &str = "the search has tested that the value has an encoding";
+/// A search tests this before it encodes a value. In a simulation, this panic is the test.
+const ENCODABLE: &str = "plain data can be encoded";
 
 impl AnyValue {
     /// Erases the type of a value.

@@ -2,8 +2,11 @@
 //!
 //! Each store has calls and events that suit its protocol, while all clients speak of an
 //! [`Operation`] and its [`Reply`]. A store translates between the two once, beside those types.
-//! The server, the simulation and the worlds all use that translation, so a mistake in it is a
-//! mistake that the checks can find.
+//! The server and the simulation use that translation, and so do some worlds, so a mistake in it is
+//! a mistake that the checks can find.
+//!
+//! Gossip and the cache have no [`IntoReply`]. Their simulations check the siblings or the age of a
+//! value, which a `Reply` cannot hold.
 
 use quorate_machine::CallId;
 

@@ -26,6 +26,9 @@ pub(super) const PROFILE: Profile = Profile {
     ..Profile::new("store", 1..=64)
 };
 
+/// The reason for refusing an operation. It is empty, because the store executes all of them.
+const HAS_EVERY_OPERATION: &str = "";
+
 impl FromSettings for Server {
     const VERSION: &'static str = "store/2";
     const REVISION: u32 = 1;
@@ -81,7 +84,7 @@ impl Calls for Server {
         _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        key_value::call::<Self>(call_id, command, None, "use raft")
+        key_value::call::<Self>(call_id, command, None, HAS_EVERY_OPERATION)
     }
 
     fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {
@@ -172,7 +175,7 @@ impl RequestIds<Self> for Server {
         _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        key_value::call::<Self>(call_id, command, Some(id.request_id()), "use raft")
+        key_value::call::<Self>(call_id, command, Some(id.request_id()), HAS_EVERY_OPERATION)
     }
 
     fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {
