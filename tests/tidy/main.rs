@@ -331,8 +331,12 @@ fn every_suite_is_in_a_stage_of_the_gate() {
         let path = stage.expect("an entry can be read").path();
         scripts += &fs::read_to_string(path).expect("a stage can be read");
     }
-    // These commands do not run a whole suite.
-    let is_partial = |line: &&str| line.contains("--no-run") || line.contains("--ignored");
+    // These lines do not run a whole suite.
+    let is_partial = |line: &&str| {
+        ["#", "--no-run", "--ignored"]
+            .iter()
+            .any(|it| line.contains(it))
+    };
     let commands = scripts.lines().filter(|line| !is_partial(line));
     let words: Vec<&str> = commands.flat_map(str::split_whitespace).collect();
     let mut manifests = ["src", "models", "tests"]

@@ -19,6 +19,7 @@ enter() {
     export CARGO_BUILD_TARGET_DIR=$folder/target
 }
 
+# The arguments are further options for the build with the feature `deploy`.
 build() {
     cd "$root"
     rm -rf "$folder"/{package,ours,without-deploy}
@@ -60,8 +61,7 @@ build() {
 
     measure "quorate: adding the feature proofs" cargo build -q --bin election --features quorate/proofs
     sed -i.old 's/\["checker"\]/["checker", "deploy"]/' Cargo.toml
-    # The tests turn on further features of tokio. With `teller`, they share this build of the server.
-    measure "quorate: adding the feature deploy" cargo build -q --bin lock --features teller
+    measure "quorate: adding the feature deploy" cargo build -q --bin lock "$@"
     cp Cargo.toml.old Cargo.toml
 }
 
@@ -88,7 +88,8 @@ compare() {
 case ${1-} in
 --build)
     folder=$(realpath -m "${2:?--build needs a folder}")
-    build
+    # The tests turn on further features of tokio. With `teller`, they reuse the build of the server.
+    build --features teller
     "$root/.ci/clippy-after-build" --features all-tests
     cargo test -q --no-run --features all-tests
     ;;
