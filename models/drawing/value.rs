@@ -23,45 +23,48 @@ pub(crate) struct Tree<'a> {
     pub(crate) tail: &'a str,
 }
 
-/// A character of the text that is not inside a string literal.
-struct Scanned {
-    /// The offset in bytes.
-    at: usize,
-    letter: char,
-    /// The number of brackets around the character.
-    depth: i32,
-}
-
-/// The characters of `text` that are not inside a string literal, each with its byte offset and its
-/// bracket depth.
-fn scan(text: &str) -> impl Iterator<Item = Scanned> {
+/// The offsets of those bytes of `text` that are among the ASCII characters `wanted`, and that
+/// stand outside all string literals and brackets. The outermost brackets count as outside.
+///
+/// Every text is scanned once for each level of its brackets, and this crate is not optimised. With
+/// the adapters of iterators in place of this loop, the scan took most of the time of the atlas.
+fn outermost(text: &str, wanted: &[u8]) -> Vec<usize> {
+    let bytes = text.as_bytes();
+    let mut offsets = Vec::new();
     let mut depth = 0;
     let mut is_quoted = false;
     let mut is_escaped = false;
-    text.char_indices().filter_map(move |(at, letter)| {
-        is_quoted ^= letter == '"' && !is_escaped;
-        is_escaped = letter == '\\' && !is_escaped;
-        (!is_quoted).then(|| {
-            let around = depth - i32::from(matches!(letter, ')' | ']' | '}'));
-            depth = around + i32::from(matches!(letter, '(' | '[' | '{'));
-            Scanned {
-                at,
-                letter,
-                depth: around,
+    let mut at = 0;
+    while at < bytes.len() {
+        let byte = bytes[at];
+        is_quoted ^= byte == b'"' && !is_escaped;
+        is_escaped = byte == b'\\' && !is_escaped;
+        if !is_quoted {
+            if matches!(byte, b')' | b']' | b'}') {
+                depth -= 1;
             }
-        })
-    })
+            if depth == 0 && wanted.contains(&byte) {
+                offsets.push(at);
+            }
+            if matches!(byte, b'(' | b'[' | b'{') {
+                depth += 1;
+            }
+        }
+        at += 1;
+    }
+    offsets
 }
 
-/// Splits a text at the separators that are outside all brackets.
+/// Splits a text at the separators that are outside all brackets. A separator is ASCII, and not
+/// empty.
 fn split<'a>(text: &'a str, separator: &str) -> Vec<&'a str> {
     let mut parts = Vec::new();
     let mut start = 0;
-    for Scanned { at, .. } in
-        scan(text).filter(|it| it.depth == 0 && text[it.at..].starts_with(separator))
-    {
-        parts.push(&text[start..at]);
-        start = at + separator.len();
+    for at in outermost(text, &separator.as_bytes()[..1]) {
+        if text[at..].starts_with(separator) {
+            parts.push(&text[start..at]);
+            start = at + separator.len();
+        }
     }
     parts.extend(Some(&text[start..]).filter(|_| !text.is_empty()));
     parts
@@ -92,9 +95,7 @@ impl<'a> Tree<'a> {
             head: text,
             ..Self::default()
         };
-        let mut brackets = scan(text)
-            .filter(|it| it.depth == 0 && "([{}])".contains(it.letter))
-            .map(|it| it.at);
+        let mut brackets = outermost(text, b"([{}])").into_iter();
         if let (Some(open), Some(close)) = (brackets.next(), brackets.next()) {
             let start = close - text[open + 1..close].trim_start().len();
             let inner = text[start..close].trim_end();
