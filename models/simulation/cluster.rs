@@ -14,7 +14,6 @@ use quorate_machine::{CallId, Machine, NodeId, NodeSet};
 
 use crate::clients::{AnyAttempt, AnyCluster, Clients, next_pause};
 use crate::dice::Dice;
-use crate::erased::typed;
 use crate::monitor::Monitor;
 use crate::nemesis::AnyAdversary;
 use crate::network::{AnySimulation, FAST};
@@ -147,7 +146,7 @@ impl<'a, S: Subject> Cluster<'a, S> {
 
     /// The first reply to a request, if it has any.
     pub fn reply(&self, request: usize) -> Option<&ReplyOf<S>> {
-        self.first_reply(request).map(typed)
+        self.first_reply(request).map(AnyValue::typed)
     }
 
     /// Lets time pass.
@@ -209,28 +208,28 @@ impl<S: Subject> AnyCluster for Cluster<'_, S> {
     }
 
     fn answered(&self, event: &AnyValue) -> Option<(CallId, Answer<()>)> {
-        S::Machine::answered(typed(event))
+        S::Machine::answered(event.typed())
     }
 
     fn accepts(&self, node: NodeId, operation: &AnyValue) -> bool {
         let machine = &self.simulation.members[&node].machine;
-        self.subject.accepts(machine, typed(operation))
+        self.subject.accepts(machine, operation.typed())
     }
 
     fn position(&self, node: NodeId, operation: &AnyValue) -> u64 {
         let member = &self.simulation.members[&node];
-        self.subject.position(member, typed(operation))
+        self.subject.position(member, operation.typed())
     }
 
     fn call_of(&self, attempt: &AnyAttempt) -> AnyValue {
         let mut session = Vec::new();
         for (operation, event) in &attempt.session {
-            session.push((typed(operation), typed(event)));
+            session.push((operation.typed(), event.typed()));
         }
         AnyValue::new(self.subject.call(Attempt {
             call_id: attempt.call_id,
             now: attempt.now,
-            operation: typed::<OperationOf<S>>(&attempt.operation).clone(),
+            operation: attempt.operation.typed::<OperationOf<S>>().clone(),
             session,
             client: attempt.client,
             since: attempt.since,
@@ -239,7 +238,7 @@ impl<S: Subject> AnyCluster for Cluster<'_, S> {
     }
 
     fn reply_in(&self, event: &AnyValue) -> Option<AnyValue> {
-        let event: &<S::Machine as Machine>::Event = typed(event);
+        let event: &<S::Machine as Machine>::Event = event.typed();
         self.subject.reply(event.clone()).map(AnyValue::new)
     }
 
@@ -279,11 +278,12 @@ impl<S: Subject> AnyCluster for Cluster<'_, S> {
 
     fn observe_call(&mut self, session: u64, call: &AnyValue) {
         self.observer
-            .on_call(&self.simulation, session, typed(call));
+            .on_call(&self.simulation, session, call.typed());
     }
 
     fn observe_event(&mut self, node: NodeId, event: &AnyValue) {
-        self.observer.on_event(&self.simulation, node, typed(event));
+        self.observer
+            .on_event(&self.simulation, node, event.typed());
     }
 
     fn observe_rest(&self) {
@@ -297,7 +297,7 @@ fn erase_adversary<M: Machine>(adversary: &Adversary<M>) -> AnyAdversary {
         candidates: adversary.candidates,
         count: adversary.count,
         lie: Rc::new(move |from, message| {
-            AnyValue::new(lie(from, typed::<M::Message>(message).clone()))
+            AnyValue::new(lie(from, message.typed::<M::Message>().clone()))
         }),
         invent: Rc::new(move |dice, from| AnyValue::new(invent(dice, from))),
     }

@@ -6,7 +6,6 @@ use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, NodeId, State};
 
 use crate::cluster::Cluster;
-use crate::erased::typed;
 use crate::ms;
 use crate::subject::{ReplyOf, Subject};
 
@@ -36,7 +35,9 @@ impl<S: Subject> Cluster<'_, S> {
         call_id: CallId,
     ) -> <S::Machine as Machine>::Event {
         self.within(limit, |it| it.answers.contains_key(&call_id));
-        typed::<<S::Machine as Machine>::Event>(&self.answers[&call_id]).clone()
+        self.answers[&call_id]
+            .typed::<<S::Machine as Machine>::Event>()
+            .clone()
     }
 
     /// Like [`Cluster::await_answer`], for an answer that must be a reply.

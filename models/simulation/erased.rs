@@ -1,4 +1,7 @@
 //! The inputs and outputs of any machine, made of the checker's erased values.
+//!
+//! The checker's own inputs and outputs do not fit a simulation. Its inputs borrow envelopes that
+//! stand in a world's queues, and its outputs keep sends and timers apart, without their order.
 
 use quorate_checker_core::value::AnyValue;
 use quorate_machine::NodeId;
@@ -25,11 +28,4 @@ pub(crate) struct AnySent {
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
     pub(crate) message: AnyValue,
-}
-
-/// The value behind an erased one, which must have the type `T`.
-pub(crate) fn typed<T: 'static>(value: &AnyValue) -> &T {
-    value
-        .get()
-        .expect("the values of a simulation have one type each")
 }

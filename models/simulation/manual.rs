@@ -1,8 +1,8 @@
 //! A simulation in which time stands still, and a test delivers each message by hand.
 
+use quorate_checker_core::value::AnyValue;
 use quorate_machine::{Input, Machine, NodeId, NodeSet, State};
 
-use crate::erased::typed;
 use crate::monitor::Monitor;
 use crate::network::FAST;
 use crate::simulation::Simulation;
@@ -82,7 +82,7 @@ impl<M: Machine> Manual<M> {
     /// The timers that a node has set.
     pub fn timers(&self, node: u64) -> Vec<M::Timer> {
         let timers = self.simulation.timers(NodeId(node));
-        timers.iter().map(typed).cloned().collect()
+        timers.iter().map(AnyValue::typed).cloned().collect()
     }
 
     /// Lets a node take a step. An input for a node that does not exist is lost.

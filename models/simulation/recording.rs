@@ -15,7 +15,7 @@ use quorate_checker_core::world::run::Run;
 use quorate_checker_core::world::{AnyWorld, Byzantine, World};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
-use crate::erased::{AnyInput, AnySent, typed};
+use crate::erased::{AnyInput, AnySent};
 use crate::plan::Path;
 
 /// A step of a node, as a recording has it.
@@ -83,7 +83,7 @@ impl Recording {
             .crashes(correct, u32::MAX);
         for (node, happening) in &self.steps {
             if let Happening::Input(AnyInput::Call(call)) = happening {
-                world = world.client_at(*node, [typed::<M::Call>(call).clone()]);
+                world = world.client_at(*node, [call.typed::<M::Call>().clone()]);
             }
         }
         if !self.byzantine.is_empty() {
@@ -137,7 +137,7 @@ impl<M: Machine> Byzantine<M> for Forgeries {
         _: &mut dyn Iterator<Item = Envelope<'_, M::Message>>,
     ) -> Vec<(NodeId, M::Message)> {
         let own = self.0.iter().filter(|it| it.from == me);
-        own.map(|it| (it.to, typed::<M::Message>(&it.message).clone()))
+        own.map(|it| (it.to, it.message.typed::<M::Message>().clone()))
             .collect()
     }
 }

@@ -20,7 +20,7 @@ use quorate_machine::{Durable, Input, Machine, NodeId, NodeSet, Outbox, Output, 
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::erased::{AnyInput, AnyOutput, typed};
+use crate::erased::{AnyInput, AnyOutput};
 use crate::monitor::{AnyTaken, Monitor, Observed};
 use crate::network::{AnySimulation, AnyStopped, Network, Speed, Stepped};
 
@@ -167,7 +167,7 @@ impl<M: Machine> Simulation<M> {
         let events = self
             .erased()
             .start(node, Box::new(Stopped { machine, disk }));
-        events.iter().map(typed).cloned().collect()
+        events.iter().map(AnyValue::typed).cloned().collect()
     }
 
     /// Stops a member, unless it is down. It keeps its disk, and the messages that it has sent.
@@ -233,7 +233,7 @@ impl<M: Machine> Simulation<M> {
     ) {
         while let Some(emitted) = self.erased().next_events(end) {
             for event in &emitted.events {
-                on_event(self, emitted.node, typed::<M::Event>(event).clone());
+                on_event(self, emitted.node, event.typed::<M::Event>().clone());
             }
         }
     }
@@ -276,7 +276,7 @@ impl<M: Machine> Simulation<M> {
             Input::Timer(timer) => AnyInput::Timer(AnyValue::new(timer)),
         };
         let events = self.erased().step(node, &input);
-        events.iter().map(typed).cloned().collect()
+        events.iter().map(AnyValue::typed).cloned().collect()
     }
 }
 
@@ -345,12 +345,12 @@ impl<M: Machine> AnySimulation for Simulation<M> {
         let is_watched = self.network.monitor.is_some();
         let memory_before = is_watched.then(|| member.state.volatile.clone());
         let own_input = match input {
-            AnyInput::Call(call) => Input::Call(typed::<M::Call>(call).clone()),
+            AnyInput::Call(call) => Input::Call(call.typed::<M::Call>().clone()),
             AnyInput::Message { from, message } => Input::Message {
                 from: *from,
-                message: typed::<M::Message>(message).clone(),
+                message: message.typed::<M::Message>().clone(),
             },
-            AnyInput::Timer(timer) => Input::Timer(typed::<M::Timer>(timer).clone()),
+            AnyInput::Timer(timer) => Input::Timer(timer.typed::<M::Timer>().clone()),
         };
         let Member { machine, state, .. } = member;
         let mut out = self.network.coins.outbox();
@@ -395,13 +395,13 @@ impl<M: Machine> AnySimulation for Simulation<M> {
     fn delay(&self, node: NodeId, timer: &AnyValue) -> Range<Duration> {
         let machine = &self.members[&node].machine;
         match &self.bug {
-            Some(bug) => bug.delay(machine, typed(timer)),
-            None => machine.delay(typed(timer)),
+            Some(bug) => bug.delay(machine, timer.typed()),
+            None => machine.delay(timer.typed()),
         }
     }
 
     fn intercept(&mut self, from: NodeId, to: NodeId, message: AnyValue) -> Vec<AnyValue> {
-        let copy = || typed::<M::Message>(&message).clone();
+        let copy = || message.typed::<M::Message>().clone();
         if let Some(sent) = &mut self.sent {
             sent.push((from, to, copy()));
         }
@@ -421,7 +421,7 @@ impl<M: Machine> AnySimulation for Simulation<M> {
 
     fn is_heartbeat(&self, message: &AnyValue) -> bool {
         let heartbeats = self.heartbeats.as_ref();
-        heartbeats.is_some_and(|it| (it.is_heartbeat)(typed(message)))
+        heartbeats.is_some_and(|it| (it.is_heartbeat)(message.typed()))
     }
 
     fn check_journal(&self, node: NodeId) {
@@ -486,7 +486,7 @@ impl<M: Machine> AnyTaken for Taken<'_, M> {
     }
 
     fn fits(&self, message: &AnyValue) -> bool {
-        (self.rules.fits)(&self.member.machine, typed(message))
+        (self.rules.fits)(&self.member.machine, message.typed())
     }
 
     fn holds(&self) -> bool {
@@ -524,16 +524,16 @@ impl<M: Machine> AnyTaken for Taken<'_, M> {
             may_crash,
         };
         match observed.input {
-            Some(AnyInput::Call(call)) => step.call = Some(typed(call)),
+            Some(AnyInput::Call(call)) => step.call = Some(call.typed()),
             Some(AnyInput::Message { from, message }) => {
-                step.received = Some((*from, typed(message)));
+                step.received = Some((*from, message.typed()));
             }
             Some(AnyInput::Timer(_)) | None => {}
         }
         for output in observed.outputs {
             match output {
-                AnyOutput::Send { to, message } => step.sent.push((*to, typed(message))),
-                AnyOutput::Event(event) => step.events.push(typed(event)),
+                AnyOutput::Send { to, message } => step.sent.push((*to, message.typed())),
+                AnyOutput::Event(event) => step.events.push(event.typed()),
                 AnyOutput::SetTimer(_) | AnyOutput::CancelTimer(_) => {}
             }
         }

@@ -7,7 +7,6 @@ use quorate_checker_core::value::AnyValue;
 use quorate_machine::{NodeId, Value};
 
 use crate::dice::Dice;
-use crate::erased::typed;
 
 /// The operations of clients on one kind of object, such as a key-value store, and the oracle for
 /// their replies. All protocols that implement the object share its workload.
@@ -85,7 +84,7 @@ pub(crate) fn erase(workload: impl Workload) -> Box<dyn AnyWorkload> {
 
 impl<W: Workload> AnyWorkload for Remembering<W> {
     fn remember(&mut self, operation: &AnyValue) {
-        self.earlier.push(typed::<W::Operation>(operation).clone());
+        self.earlier.push(operation.typed::<W::Operation>().clone());
     }
 
     fn any(&self, dice: &mut Dice) -> AnyValue {
@@ -106,7 +105,7 @@ impl<W: Workload> AnyWorkload for Remembering<W> {
     }
 
     fn only_reads(&self, operation: &AnyValue) -> bool {
-        self.workload.only_reads(typed(operation))
+        self.workload.only_reads(operation.typed())
     }
 
     fn has_sessions(&self) -> bool {
@@ -124,9 +123,9 @@ impl<W: Workload> AnyWorkload for Remembering<W> {
             records.push(Record {
                 node: record.node,
                 session: record.session,
-                operation: typed::<W::Operation>(&record.operation).clone(),
+                operation: record.operation.typed::<W::Operation>().clone(),
                 called: record.called,
-                reply: reply.map(|(time, reply)| (*time, typed::<W::Reply>(reply).clone())),
+                reply: reply.map(|(time, reply)| (*time, reply.typed::<W::Reply>().clone())),
                 is_final: record.is_final,
             });
         }

@@ -17,6 +17,8 @@ pub trait Calls: Machine {
     /// True if writes get their timestamps from the wall clock. The member then refuses writes for
     /// a while after its clock has jumped far ahead.
     const STAMPS_WRITES: bool = false;
+    /// The reason, with advice, that a client is given for an operation that the protocol lacks.
+    const WHY_LACKING: &'static str = "use raft";
     /// The state that a member keeps for a connection, from one command to the next.
     type Session;
 

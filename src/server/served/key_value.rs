@@ -56,16 +56,16 @@ fn refused(why: &str) -> Answer {
 /// # Errors
 ///
 /// The refusal of a command that is no operation on a key, or of an operation that this store
-/// cannot execute. The latter gives `why` as its reason.
+/// cannot execute.
 pub(super) fn call<M: Calls<Call: FromOperation>>(
     call_id: CallId,
     command: Command,
     context: <M::Call as FromOperation>::Context,
-    why: &str,
 ) -> Result<M::Call, Answer> {
     let what = command.name();
     let operation = operation(command).map_err(|other| unsupported::<M>(&other, "use raft"))?;
-    M::Call::from_operation(call_id, operation, context).ok_or_else(|| lacks::<M>(what, why))
+    let call = M::Call::from_operation(call_id, operation, context);
+    call.ok_or_else(|| lacks::<M>(what, M::WHY_LACKING))
 }
 
 /// Like [`operation`], but also converts a batch, for the protocols with a keyspace.

@@ -160,7 +160,7 @@ impl AnyValue {
     }
 
     /// Downcasts the value. Panics unless it has the type `T`.
-    pub(crate) fn typed<T: 'static>(&self) -> &T {
+    pub fn typed<T: 'static>(&self) -> &T {
         self.get().expect("values of one world have one type each")
     }
 

@@ -146,6 +146,7 @@ impl Served for Cache {
 
 impl Calls for Cache {
     const NAME: &'static str = "cache";
+    const WHY_LACKING: &'static str = "it only puts and gets; use raft";
     type Session = Client;
 
     fn session(_: u64) -> Client {
@@ -185,8 +186,7 @@ impl Calls for Cache {
                 ));
             }
         }
-        let why = "it only puts and gets; use raft";
-        let call = key_value::call::<Self>(call_id, command, freshness.demand(), why)?;
+        let call = key_value::call::<Self>(call_id, command, freshness.demand())?;
         // Only caches accept clients' commands, so the store redirects the client to a cache.
         if self.me == self.store {
             return Err(Answer::NotLeader(self.caches.iter().next()));

@@ -65,6 +65,7 @@ impl Served for Causal {
 
 impl Calls for Causal {
     const NAME: &'static str = "causal";
+    const WHY_LACKING: &'static str = "each member answers on its own; use raft";
     type Session = Vector;
 
     fn session(_: u64) -> Vector {
@@ -78,8 +79,7 @@ impl Calls for Causal {
         _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        let why = "each member answers on its own; use raft";
-        key_value::call::<Self>(call_id, command, token.clone(), why)
+        key_value::call::<Self>(call_id, command, token.clone())
     }
 
     fn answer(event: Event, session: &mut Vector, _: &State<Self>) -> Answer {

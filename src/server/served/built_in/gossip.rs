@@ -75,6 +75,7 @@ impl Served for Gossip {
 
 impl Calls for Gossip {
     const NAME: &'static str = "gossip";
+    const WHY_LACKING: &'static str = "each member answers on its own; use raft";
     type Session = ();
 
     fn session(_: u64) {}
@@ -86,8 +87,7 @@ impl Calls for Gossip {
         _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        let why = "each member answers on its own; use raft";
-        key_value::call::<Self>(call_id, command, Overwrites::Local, why)
+        key_value::call::<Self>(call_id, command, Overwrites::Local)
     }
 
     fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {

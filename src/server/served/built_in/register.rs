@@ -52,6 +52,8 @@ impl Served for Register {
 
 impl Calls for Register {
     const NAME: &'static str = "register";
+    const WHY_LACKING: &'static str = "a read/write register cannot support it (Herlihy 1991: its \
+        consensus number is 1); use raft";
     type Session = ();
 
     fn session(_: u64) {}
@@ -63,9 +65,7 @@ impl Calls for Register {
         _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        let why = "a read/write register cannot support it (Herlihy 1991: its consensus number is \
-            1); use raft";
-        key_value::call::<Self>(call_id, command, (), why)
+        key_value::call::<Self>(call_id, command, ())
     }
 
     fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {

@@ -26,9 +26,6 @@ pub(super) const PROFILE: Profile = Profile {
     ..Profile::new("store", 1..=64)
 };
 
-/// The reason for refusing an operation. It is empty, because the store executes all of them.
-const HAS_EVERY_OPERATION: &str = "";
-
 impl FromSettings for Server {
     const VERSION: &'static str = "store/2";
     const REVISION: u32 = 1;
@@ -84,7 +81,7 @@ impl Calls for Server {
         _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        key_value::call::<Self>(call_id, command, None, HAS_EVERY_OPERATION)
+        key_value::call::<Self>(call_id, command, None)
     }
 
     fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {
@@ -175,7 +172,7 @@ impl RequestIds<Self> for Server {
         _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        key_value::call::<Self>(call_id, command, Some(id.request_id()), HAS_EVERY_OPERATION)
+        key_value::call::<Self>(call_id, command, Some(id.request_id()))
     }
 
     fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {
