@@ -344,7 +344,7 @@ impl Collect<'_> {
     fn run<M: Served>(mut self, audit: Option<&dyn Audit<M>>) -> Result<(), String> {
         let booted_at = self.recording.header.booted_at_us;
         let mut last = None;
-        let mut keys: BTreeMap<CallId, String> = BTreeMap::new();
+        let mut quorum_calls: BTreeSet<CallId> = BTreeSet::new();
         let mut versions: BTreeMap<CallId, Stamp> = BTreeMap::new();
         while let Some(entry) = self
             .recording
@@ -357,8 +357,8 @@ impl Collect<'_> {
                     call_id,
                     command,
                 } => {
-                    if let Some(key) = quorum_key(&command) {
-                        keys.insert(call_id, key.to_owned());
+                    if quorum_key(&command).is_some() {
+                        quorum_calls.insert(call_id);
                     }
                     let at_us = (booted_at + at_us).saturating_sub(self.clock_error_us);
                     (at_us, call_id, EventKind::Request(command))
@@ -376,8 +376,8 @@ impl Collect<'_> {
                     let Some(audit) = audit else { continue };
                     for event in outputs.into_iter().filter_map(event::<M>) {
                         if let Some((call_id, _)) = M::answered(&event)
-                            && let Some(key) = keys.remove(&call_id)
-                            && let Some(version) = audit.version(&event, &key)
+                            && quorum_calls.remove(&call_id)
+                            && let Some(version) = audit.version(&event)
                         {
                             versions.insert(call_id, version);
                         }

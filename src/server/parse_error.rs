@@ -30,8 +30,8 @@ pub enum ParseError {
     },
     /// The protocol has no sessions that a client could take to another member.
     #[error(
-        "this cluster has no sessions: only causal has them, and database where the last write \
-         wins; to repeat a command safely, use REQUESTID and ONCE"
+        "this cluster has no sessions: only causal has them; to read your own writes from \
+         database, read and write at QUORUM; to repeat a command safely, use REQUESTID and ONCE"
     )]
     NoSessions,
     /// The text is not a request id.

@@ -15,8 +15,8 @@ mod interruptions;
 mod limits;
 mod options;
 mod ring_changes;
-mod sessions;
 mod siblings;
+mod stamps;
 pub(crate) mod strategies;
 mod upkeep;
 

@@ -211,7 +211,7 @@ fn the_counter_of_a_stamp_carries_until_its_48_bits_of_time_end() {
         })
     };
     let end = (1 << 48) - 1;
-    // No member issues a counter beyond 16 bits, but a request id or a token may bring one.
+    // No member issues a counter beyond 16 bits, but a request id may bring one.
     for counter in [65_533, 66_000, u32::MAX] {
         let mut cluster = at(AGREED, end - 1, counter);
         for count in 1..5 {

@@ -88,6 +88,30 @@ fn begin(members: &Members, id: usize, command: &'static str) -> thread::JoinHan
     call
 }
 
+#[test]
+fn a_client_that_asks_for_a_session_is_told_what_to_do_instead() {
+    let members = Members::start("database", 1, "");
+    for command in ["SESSION", "SESSION 0000"] {
+        let refusal = members.ask(0, command);
+        let is_refused = refusal.starts_with("ERR this cluster has no sessions");
+        let has_advice = refusal.contains("causal") && refusal.contains("read and write at QUORUM");
+        assert!(is_refused && has_advice, "{refusal}");
+    }
+}
+
+/// Runs the lines under "What a read at `ONE` may return" in the book.
+#[test]
+fn a_read_at_one_may_miss_a_write_that_a_quorum_finds() {
+    let page = include_str!("../../models/book/protocols/database.md");
+    let (_, section) = page.split_once("### What a read at `ONE`").unwrap();
+    let (_, rest) = section.split_once("```text\n").unwrap();
+    let (lines, _) = rest.split_once("```").unwrap();
+    let members = start(3, LONG_DEADLINE);
+    cut(&members, 2, &[0, 1]);
+    members.check_replies(lines);
+    assert_eq!(members.ask(1, "GET colour"), "green");
+}
+
 /// The increment hears of the old value from one replica, before that replica learns of the delete.
 /// It hears from the others only after the tombstone is gone. Compare ScyllaDB's issue 20916.
 #[test]

@@ -4,6 +4,7 @@ use std::sync::mpsc::sync_channel;
 use std::time::Duration;
 
 use quorate_machine::{NodeId, boot};
+use quorate_protocols::storage::causal::Causal;
 use quorate_protocols::storage::rebalance::{self, Rebalance};
 use quorate_protocols::storage::register::{self, Register};
 use quorate_server::clock::with_clock_at;
@@ -35,14 +36,14 @@ fn pending_calls_are_limited_in_number_and_time() {
 
 #[test]
 fn each_connection_has_a_session_until_it_closes() {
-    let members = Members::start("database", 1, "");
+    let members = Members::start("causal", 1, "");
     let mut client = members.connect(0);
     ask(&mut client, "SET colour green");
     let token = ask(&mut client, "SESSION");
     // The port adds the cluster's checksum.
     let (token, _) = token.split_once('.').unwrap();
 
-    let machine = &Rebalance::machine(&members.cluster, NodeId(0));
+    let machine = &Causal::machine(&members.cluster, NodeId(0));
     let mut requests = RequestTable::new(1);
     let empty = requests.session_token(machine, 1).unwrap();
     assert_ne!(token, empty);

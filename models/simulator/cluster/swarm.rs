@@ -250,8 +250,7 @@ impl Swarm<'_> {
         };
         let moves = pick(rng, &[0, 10, 100]);
         let guarantee = self.protocol.promises().guarantee;
-        let has_sessions = matches!(guarantee, Guarantee::Convergent(order) if order.by_session)
-            || repertoire.key(0).class == Class::Levelled;
+        let has_sessions = matches!(guarantee, Guarantee::Convergent(order) if order.by_session);
         let padding = pick(rng, &[0, self.protocol.promises().long_value]);
         let crowded = one_in(rng, 6).then(|| rng.usize(..nodes));
         let homes = (0..self.setup.clients).map(|_| crowded.unwrap_or_else(|| rng.usize(..nodes)));

@@ -18,8 +18,7 @@
 //!   §4.5 to §4.7 and §5; Lakshman and Malik, *Cassandra: A Decentralized Structured Storage
 //!   System*, 2010; Apache Cassandra's documentation of read repair, hints, tombstones and
 //!   lightweight transactions; Lamport, *Paxos Made Simple*, 2001; Rystsov, *Replicated State
-//!   Machines without Logs*, 2018, for agreement on one register by ballots alone; Terry et al.,
-//!   *Session Guarantees for Weakly Consistent Replicated Data*, PDIS 1994; Kulkarni et al.,
+//!   Machines without Logs*, 2018, for agreement on one register by ballots alone; Kulkarni et al.,
 //!   *Logical Physical Clocks*, OPODIS 2014, for stamps; RIFL ([`quorate_values::kv::Records`]) for
 //!   request ids.
 //! - **Guarantees.** If R + W > N, a read returns nothing older, by stamp, than any write that
@@ -28,8 +27,9 @@
 //! - **Assumes.** Nodes crash and restart, and their disks keep what they acknowledged. Nothing is
 //!   assumed about the network, the failure detector or clocks.
 //! - **Leaves out.** Ring changes, which [`crate::rebalance`] adds; digest reads; speculative
-//!   retry. Clock drift is not bounded, so without agreement a later write may get an older stamp,
-//!   and lose.
+//!   retry; session guarantees, which [`crate::causal`] has. So a read at [`Level::One`] may miss
+//!   even its own client's write. Clock drift is not bounded, so without agreement a later write at
+//!   another coordinator may get an older stamp, and lose.
 //!
 //! The book's page `models/book/protocols/database.md` has all properties, assumptions and limits,
 //! and says what frees each thing that a node stores.
@@ -55,7 +55,7 @@
 //! | Dynamo | here |
 //! |---|---|
 //! | `put()` and `get()` (§4.1) | [`Call::Write`] and [`Call::Read`] |
-//! | the context (§4.1) | part of the session's [`Token`] |
+//! | the context (§4.1) | the field `context` of [`Event::Read`] and [`Call::Write`] |
 //! | the first N nodes of the preference list (§4.3) | [`Placement::replicas`] |
 //! | versions with vector clocks (§4.4) | [`Cell::Siblings`]; Cassandra's timestamps are [`Cell::Last`] |
 //! | R and W (§4.5) | the [`Level`] of each call |
@@ -87,7 +87,6 @@
 //! | file | subject |
 //! |---|---|
 //! | `siblings.rs`, `sloppy.rs` | keeping concurrent writes (§4.4); sloppy quorums (§4.6) |
-//! | `session.rs` | session guarantees |
 //! | `collection.rs`, `leftovers.rs` | removing tombstones, and finding them |
 //! | `recall.rs` | request ids whose records a key has expired |
 //! | `queue.rs`, `turns.rs` | contention for a key: shared ballots at one coordinator, turns among several |
@@ -122,7 +121,6 @@ mod read_repair;
 mod recall;
 mod replica;
 mod ring_change;
-mod session;
 mod settings;
 mod siblings;
 mod sloppy;
@@ -144,7 +142,6 @@ pub use operation::{Pending, Task};
 pub use placement::Placement;
 pub use read::Read;
 pub use read_repair::Repair;
-pub use session::{Seen, TOKEN_KEYS_MAX, Token};
 pub use settings::{
     Conflicts, Hints, Limits, Promises, QuorumMode, ReadRepair, Timeouts, Tombstones, Turns,
 };
@@ -317,20 +314,16 @@ impl Database {
                 now,
                 writes,
                 level,
-                token,
+                context,
             } => {
-                let begun = self.begin_write(state, call_id, now, &writes, level, &token, out);
+                let begun = self.begin_write(state, call_id, now, &writes, level, &context, out);
                 (call_id, begun)
             }
             Call::Read {
                 call_id,
                 key,
                 level,
-                token,
-            } => {
-                let begun = self.begin_read(state, call_id, key, level, &token, out);
-                (call_id, begun)
-            }
+            } => (call_id, self.begin_read(state, call_id, key, level, out)),
             Call::Transact {
                 call_id,
                 now,

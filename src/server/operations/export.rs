@@ -58,9 +58,6 @@ struct Line(
 const HEADER: &str = "{\"quorate_export\":1}\n";
 /// The number of keys that are read or written at the same time.
 const WORKERS: usize = 6;
-/// The number of keys after which a worker opens new connections, because a connection's session
-/// may grow with each key.
-const CHUNK_KEYS: usize = 256;
 
 /// The members that have to answer an export.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -423,11 +420,9 @@ fn in_parallel<T: Sync>(
     work: impl Fn(&mut Operator<'_>, &T) -> Result<(), OperatorError> + Sync,
 ) -> Result<(), OperatorError> {
     let run = |share: &[T]| {
-        share.chunks(CHUNK_KEYS).try_for_each(|chunk| {
-            let mut own = Operator::new(operator.cluster, operator.timeout);
-            own.preferred = operator.preferred;
-            chunk.iter().try_for_each(|item| work(&mut own, item))
-        })
+        let mut own = Operator::new(operator.cluster, operator.timeout);
+        own.preferred = operator.preferred;
+        share.iter().try_for_each(|item| work(&mut own, item))
     };
     thread::scope(|scope| {
         let shares = items.chunks(items.len().div_ceil(WORKERS).max(1));

@@ -2,8 +2,6 @@
 
 use quorate_machine::{CallId, Machine, State};
 use quorate_protocols::storage::database::Stamp;
-use serde::Serialize;
-use serde::de::DeserializeOwned;
 
 use super::commands::{Answer, Command};
 use crate::ParseError;
@@ -77,20 +75,6 @@ pub trait Sessions<M: Calls> {
     fn resume(&self, session: &mut M::Session, token: &[u8]) -> bool;
 }
 
-/// Encodes a value for [`Sessions::token`].
-pub(super) fn encode_token(seen: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(seen).expect("plain data in memory always has an encoding")
-}
-
-/// Implements [`Sessions::resume`] for a token that [`encode_token`] has made.
-pub(super) fn decode_token<T: DeserializeOwned>(seen: &mut T, token: &[u8]) -> bool {
-    let Ok((decoded, [])) = postcard::take_from_bytes(token) else {
-        return false;
-    };
-    *seen = decoded;
-    true
-}
-
 /// The capability of a protocol whose events show more than its answers do. The simulator checks
 /// recordings with it. The server itself does not use it.
 pub trait Audit<M: Machine> {
@@ -110,7 +94,7 @@ pub trait Audit<M: Machine> {
     /// For a protocol that [orders its writes](Self::orders_writes), the position of the value that
     /// an event wrote or read in the order of the key's writes. Returns `None` if there is no
     /// value.
-    fn version(&self, _: &M::Event, _key: &str) -> Option<Stamp> {
+    fn version(&self, _: &M::Event) -> Option<Stamp> {
         None
     }
 }

@@ -4,9 +4,10 @@ use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::database::{
-    Call, Database, Event, KEY_BYTES_MAX, Level, Refusal, Token, WRITE_KEYS_MAX,
+    Call, Database, Event, KEY_BYTES_MAX, Level, Refusal, WRITE_KEYS_MAX,
 };
 use quorate_protocols::storage::rebalance::{self, Rebalance, View};
+use quorate_protocols::values::clock::Vector;
 use quorate_simulation::{FAST, Manual, Simulation};
 
 use super::collection::{ask, finish};
@@ -43,7 +44,7 @@ fn batch(keys: &[String]) -> Call {
         now: 1,
         writes: keys.iter().map(write).collect(),
         level: Level::All,
-        token: Token::default(),
+        context: Vector::new(),
     }
 }
 

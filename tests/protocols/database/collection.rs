@@ -1,8 +1,9 @@
 //! The promises that hold after tombstones have been collected, with the deployed settings.
 
 use quorate_machine::{Input, NodeId, NodeSet};
-use quorate_protocols::storage::database::{Call, Database, Event, Level, Message, Timer, Token};
+use quorate_protocols::storage::database::{Call, Database, Event, Level, Message, Timer};
 use quorate_protocols::storage::rebalance::Rebalance;
+use quorate_protocols::values::clock::Vector;
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use quorate_simulation::Manual;
 
@@ -68,7 +69,7 @@ pub(super) fn write(now: u64, key: &str, value: Option<&str>) -> Call {
         now,
         writes: vec![(key.into(), value.map(String::from))],
         level: Level::Quorum,
-        token: Token::default(),
+        context: Vector::new(),
     }
 }
 
@@ -77,7 +78,6 @@ pub(super) fn quorum_read(key: &str) -> Call {
         call_id: 0,
         key: key.into(),
         level: Level::Quorum,
-        token: Token::default(),
     }
 }
 
@@ -230,7 +230,6 @@ fn a_read_that_a_collection_overtakes_succeeds_and_neither_revives_nor_loses_a_v
                 call_id: 0,
                 key: key.into(),
                 level,
-                token: Token::default(),
             };
             let prepare = |network: &mut Manual<Database>| {
                 ask(network, 0, Some(away), write(10, key, Some("A")));

@@ -6,9 +6,7 @@
 use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
-use quorate_protocols::storage::database::{
-    Call, Conflicts, Database, Event, Failure, Level, Token,
-};
+use quorate_protocols::storage::database::{Call, Conflicts, Database, Event, Failure, Level};
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::kv::{Operation, Reply};
 use quorate_simulation::{FAST, Simulation, Speed};
@@ -171,7 +169,6 @@ fn a_key_that_is_written_all_the_time_can_be_read_on_a_very_slow_network() {
                 call_id,
                 key: KEY.into(),
                 level: Level::All,
-                token: Token::default(),
             });
         }
         events.extend(simulation.run_for(Duration::from_millis(50)));

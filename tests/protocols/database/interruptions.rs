@@ -1,7 +1,7 @@
 //! Calls whose messages are lost or late at the worst moment.
 
 use quorate_machine::Input;
-use quorate_protocols::storage::database::{Call, Database, Event, Level, Message, Timer, Token};
+use quorate_protocols::storage::database::{Call, Database, Event, Level, Message, Timer};
 use quorate_protocols::storage::expired::Expired;
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use quorate_simulation::Manual;
@@ -77,7 +77,6 @@ fn a_call_outlasts_the_loss_of_its_first_messages_and_fails_if_all_are_lost() {
         call_id: 0,
         key: KEY.into(),
         level: Level::All,
-        token: Token::default(),
     };
     for (call, result) in [(write(900, KEY, Some("2")), "2"), (read_all, "1")] {
         for is_reachable in [false, true] {

@@ -4,11 +4,11 @@
 use quorate_machine::{Input, Machine, Map, NodeId, NodeSet, Output, State, boot};
 use quorate_protocols::storage::database::{
     Call, Cell, Conflicts, Database, Durable, Event, Hints, KEY_BYTES_MAX, Level, Message,
-    OperationId, Refusal, Reply, Stamp, Timer, Token, VALUE_BYTES_MAX, Version, WRITE_BYTES_MAX,
+    OperationId, Refusal, Reply, Stamp, Timer, VALUE_BYTES_MAX, Version, WRITE_BYTES_MAX,
     WRITE_KEYS_MAX,
 };
 use quorate_protocols::storage::rebalance::Rebalance;
-use quorate_protocols::values::clock::HybridTime;
+use quorate_protocols::values::clock::{HybridTime, Vector};
 use quorate_protocols::values::kv::{Operation, Presence};
 use quorate_protocols::values::merkle::keyed::Place;
 
@@ -44,7 +44,7 @@ fn write(cells: &[(&str, usize)], level: Level) -> Call {
         now: 1,
         writes: cells.iter().map(cell).collect(),
         level,
-        token: Token::default(),
+        context: Vector::new(),
     }
 }
 
@@ -53,7 +53,6 @@ fn read(key: &str) -> Call {
         call_id: 0,
         key: key.into(),
         level: Level::Quorum,
-        token: Token::default(),
     }
 }
 

@@ -2,7 +2,7 @@
 
 use quorate_machine::{Input, NodeId, NodeSet};
 use quorate_protocols::storage::database::{
-    Call, Conflicts, Database, Event, Hints, Level, Message, QuorumMode, Refusal, Timer, Token,
+    Call, Conflicts, Database, Event, Hints, Level, Message, QuorumMode, Refusal, Timer,
 };
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::kv::{Operation, RequestId};
@@ -72,7 +72,6 @@ fn a_call_with_unlimited_retries_outlasts_a_long_cut() {
         call_id: 0,
         key: "k".into(),
         level: Level::All,
-        token: Token::default(),
     };
     network.give(0, Input::Call(call));
     for _ in 0..100 {
@@ -126,7 +125,6 @@ fn a_read_of_replicas_that_agree_writes_nothing() {
         call_id: 0,
         key: "k".into(),
         level: Level::Quorum,
-        token: Token::default(),
     };
     network.give(1, Input::Call(read));
     network.deliver(|_, _, message| !matches!(message, Message::Write { .. }));

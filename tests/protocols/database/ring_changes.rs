@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use quorate_machine::{Input, NodeId, NodeSet, Output, State, boot};
 use quorate_protocols::storage::database::{
-    self, Accepted, Cell, Hints, Level, OperationId, Promise, Token,
+    self, Accepted, Cell, Hints, Level, OperationId, Promise,
 };
 use quorate_protocols::storage::rebalance::{
     Call, Durable, Event, Item, Message, Proposal, Rebalance, Refusal, Timer, VIRTUAL_NODES, View,
 };
+use quorate_protocols::values::clock::Vector;
 use quorate_simulation::{FAST, Manual, Simulation};
 
 use super::collection::{quorum_read, write};
@@ -38,7 +39,7 @@ fn write_alone(cluster: &mut Simulation<Rebalance>, replica: NodeId, key: &str) 
             now: 1,
             writes: vec![(key.into(), Some("A".into()))],
             level: Level::One,
-            token: Token::default(),
+            context: Vector::new(),
         })
     });
 }

@@ -1,13 +1,13 @@
-//! With siblings, a write replaces exactly the versions that its session has seen.
+//! With siblings, a write replaces exactly the versions that its client has read.
 
 use quorate_machine::{Input, NodeId};
 use quorate_protocols::storage::database::{
-    Call, Conflicts, Database, Event, KEY_BYTES_MAX, Level, TOKEN_KEYS_MAX, Timer, Token,
-    VALUE_BYTES_MAX, WRITE_BYTES_MAX,
+    Call, Conflicts, Database, Event, KEY_BYTES_MAX, Level, Timer, VALUE_BYTES_MAX, WRITE_BYTES_MAX,
 };
+use quorate_protocols::values::clock::Vector;
 use quorate_simulation::Manual;
 
-use super::collection::{OUTSIDER, ask, finish, read, write};
+use super::collection::{OUTSIDER, ask, quorum_read, read, write};
 use super::interruptions::swap;
 use super::options::{assert_not_here, members_with};
 use crate::prelude::*;
@@ -16,30 +16,21 @@ fn members() -> Manual<Database> {
     members_with(|database| database.conflicts = Conflicts::Siblings)
 }
 
-/// Writes at n0 while the member `away`, if any, is cut off, and adds the answer to the session.
-fn write_in(
-    session: &mut Token,
-    network: &mut Manual<Database>,
-    away: Option<u64>,
-    (key, value): (&str, &str),
-) {
-    let call = Call::Write {
+/// The context that a read of the key returns.
+fn context_of(network: &mut Manual<Database>, key: &str) -> Vector {
+    let events = ask(network, 0, None, quorum_read(key));
+    let mut contexts = pick!(events, Event::Read { context, .. } => context);
+    contexts.pop().expect("the read succeeds")
+}
+
+/// A write that replaces the values of the read that returned `context`.
+fn overwrite(key: &str, value: &str, context: Vector) -> Call {
+    Call::Write {
         call_id: 0,
         now: 1,
         writes: vec![(key.into(), Some(value.into()))],
         level: Level::Quorum,
-        token: session.clone(),
-    };
-    let tokens = pick!(ask(network, 0, away, call), Event::Wrote { token, .. } => token);
-    session.merge(tokens.first().expect("the write succeeds"));
-}
-
-fn read_one(session: &Token, key: &str) -> Call {
-    Call::Read {
-        call_id: 0,
-        key: key.into(),
-        level: Level::One,
-        token: session.clone(),
+        context,
     }
 }
 
@@ -52,44 +43,25 @@ fn compare(network: &mut Manual<Database>) {
 }
 
 #[test]
-fn a_session_overwrites_its_own_write_however_many_absent_keys_it_has_read_since() {
+fn a_write_replaces_what_its_client_has_read_and_keeps_what_was_written_since() {
     let mut network = members();
-    let mut session = Token::default();
-    write_in(&mut session, &mut network, None, ("k", "A"));
-    for number in 0..TOKEN_KEYS_MAX {
-        let call = read_one(&session, &format!("never written {number}"));
-        let tokens = pick!(ask(&mut network, 0, None, call), Event::Read { token, .. } => token);
-        session.merge(&tokens[0]);
-    }
-    write_in(&mut session, &mut network, None, ("k", "B"));
-    assert_eq!(read(&mut network, 1, None, "k").unwrap(), ["B"]);
+    ask(&mut network, 0, None, write(1, "k", Some("A")));
+    let context = context_of(&mut network, "k");
+    ask(&mut network, 1, None, write(1, "k", Some("B")));
+    ask(&mut network, 0, None, overwrite("k", "C", context));
+    let mut values = read(&mut network, 2, None, "k").unwrap();
+    values.sort();
+    assert_eq!(values, ["B", "C"]);
 }
 
 #[test]
-fn a_session_with_a_full_token_overwrites_what_it_has_just_written() {
+fn a_replica_that_missed_an_overwrite_catches_up() {
     let mut network = members();
-    let mut session = Token::default();
-    for number in 0..TOKEN_KEYS_MAX {
-        let key = format!("other {number}");
-        write_in(&mut session, &mut network, None, (&key, "A"));
-    }
-    write_in(&mut session, &mut network, None, ("k", "A"));
-    write_in(&mut session, &mut network, None, ("k", "B"));
-    assert_eq!(read(&mut network, 1, None, "k").unwrap(), ["B"]);
-}
+    ask(&mut network, 0, None, write(1, "k", Some("A")));
+    let context = context_of(&mut network, "k");
+    ask(&mut network, 0, Some(2), overwrite("k", "B", context));
+    assert_eq!(network.state(2).durable.table.cell("k").values(), ["A"]);
 
-#[test]
-fn a_replica_that_missed_an_overwrite_shows_the_session_no_old_value_and_catches_up() {
-    let mut network = members();
-    let mut session = Token::default();
-    write_in(&mut session, &mut network, None, ("k", "A"));
-    write_in(&mut session, &mut network, Some(2), ("k", "B"));
-    network.events.clear();
-    network.give(2, Input::Call(read_one(&session, "k")));
-    finish(&mut network, 2, |to| to == 2);
-    assert!(matches!(network.events[..], [Event::Failed { .. }]));
-
-    network.in_flight.clear();
     compare(&mut network);
     assert_eq!(network.state(2).durable.table.cell("k").values(), ["B"]);
 }
@@ -109,7 +81,7 @@ fn the_longest_key_takes_siblings_up_to_the_documented_size() {
     let key = "k".repeat(KEY_BYTES_MAX);
     let value = "v".repeat(WRITE_BYTES_MAX / 2);
     for _ in 0..2 {
-        write_in(&mut Token::default(), &mut network, None, (&key, &value));
+        ask(&mut network, 0, None, write(1, &key, Some(&value)));
     }
     assert_eq!(read(&mut network, 1, None, &key).unwrap().len(), 2);
 }

@@ -3,11 +3,10 @@
 
 use quorate_machine::{Map, NodeSet};
 use quorate_protocols::storage::database::{
-    Accepted, Call, Cell, Fence, Level, Lineage, Message, OperationId, Reply, Stamp, Timer, Token,
-    Version,
+    Accepted, Call, Cell, Fence, Level, Lineage, Message, OperationId, Reply, Stamp, Timer, Version,
 };
 use quorate_protocols::storage::expired::Excerpt;
-use quorate_protocols::values::clock::HybridTime;
+use quorate_protocols::values::clock::{HybridTime, Vector};
 use quorate_protocols::values::merkle::keyed::Place;
 
 use crate::kv::strategies as kv;
@@ -69,14 +68,8 @@ fn level() -> impl Strategy<Value = Level> {
     any_of! { Level::One, Level::Two, Level::Quorum, Level::All }
 }
 
-fn token() -> impl Strategy<Value = Token> {
-    vec((key(), cell()), 0..3).prop_map(|cells| {
-        let mut token = Token::default();
-        for (key, cell) in &cells {
-            token.saw(key, cell, NodeSet::first(2));
-        }
-        token
-    })
+fn context() -> impl Strategy<Value = Vector> {
+    vec((node(), 0..4_u64), 0..3).prop_map(Vector::from_iter)
 }
 
 fn place() -> impl Strategy<Value = Place> {
@@ -142,8 +135,8 @@ pub(crate) fn call() -> BoxedStrategy<Call> {
     let now = || prop_oneof![8 => 0..40_u64, 1 => Just(u64::MAX)];
     let writes = vec((key(), value()), 0..4);
     any_of! {
-        4 => Call::Write { call_id, now, writes: writes, level, token },
-        2 => Call::Read { call_id, key, level, token },
+        4 => Call::Write { call_id, now, writes: writes, level, context },
+        2 => Call::Read { call_id, key, level },
         4 => Call::Transact {
             call_id,
             now,

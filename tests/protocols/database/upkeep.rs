@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::storage::database::{
-    Call, Cell, Database, Durable, Hints, KEY_BYTES_MAX, Level, Message, Stamp, Token, Version,
+    Call, Cell, Database, Durable, Hints, KEY_BYTES_MAX, Level, Message, Stamp, Version,
 };
 use quorate_protocols::storage::rebalance::Rebalance;
-use quorate_protocols::values::clock::HybridTime;
+use quorate_protocols::values::clock::{HybridTime, Vector};
 use quorate_simulation::{FAST, Simulation};
 
 use super::collection::write;
@@ -152,7 +152,7 @@ fn hints_for_a_dead_replica_expire_unless_they_must_last() {
                 now: 1,
                 writes: vec![("a".into(), None), ("b".into(), None)],
                 level: Level::Quorum,
-                token: Token::default(),
+                context: Vector::new(),
             });
         }
         write_keys(&mut cluster, 0..2);

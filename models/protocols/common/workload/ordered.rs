@@ -23,26 +23,32 @@ use super::{Mix, Verb, delete_of_new_key, gets, probe};
 
 /// The cases in which a store orders a write after an earlier one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "the cases are independent")]
 pub struct Order {
     /// The member that takes the write has returned the earlier one. Its reads do not go back.
     pub by_member: bool,
     /// The client's session has seen the earlier one. The reads of a session do not go back.
     pub by_session: bool,
+    /// The client's session has seen the earlier one, at the member that takes the write. Nothing
+    /// is promised of that session's reads.
+    pub by_connection: bool,
     /// Any client has seen the earlier one, longer ago than the members' clocks differ.
     pub by_time: bool,
 }
 
 impl Order {
-    /// The order of timestamps from hybrid logical clocks, with session tokens.
+    /// The order of timestamps from hybrid logical clocks.
     pub const STAMPS: Self = Self {
         by_member: false,
-        by_session: true,
+        by_session: false,
+        by_connection: true,
         by_time: true,
     };
     /// The order of members that each answer alone.
     pub const LOCAL: Self = Self {
         by_member: true,
         by_session: false,
+        by_connection: false,
         by_time: false,
     };
     /// The same, for clients that carry their causes from member to member.
@@ -155,7 +161,7 @@ impl WeakStore {
         Self {
             rule,
             levels: vec![Level::One],
-            has_sessions: rule.order.by_session,
+            has_sessions: rule.order.by_session || rule.order.by_connection,
             mix: Mix::any(dice, &others[..if has_deletes { 4 } else { 2 }]),
             has_deletes,
         }
@@ -344,6 +350,8 @@ impl Oracle<'_> {
         is_ranked_lower
             || old.sightings.iter().any(|&sighting| {
                 self.precedes_in_scope(sighting, new.call)
+                    || (self.rule.order.by_connection
+                        && self.precedes_on_connection(sighting, new.call))
                     || (self.rule.order.by_time
                         && self.history[sighting].has_ended_before(long_ago))
             })
@@ -369,6 +377,15 @@ impl Oracle<'_> {
         let is_in_scope = (order.by_member && first.node == second.node)
             || (order.by_session && first.session == second.session);
         is_in_scope && first.has_ended_before(second.called)
+    }
+
+    /// True if `first` ended before `second` began, in the same session and at the same member.
+    fn precedes_on_connection(&self, first: usize, second: usize) -> bool {
+        let first = &self.history[first];
+        let second = &self.history[second];
+        first.session == second.session
+            && first.node == second.node
+            && first.has_ended_before(second.called)
     }
 
     /// True if `read` must ask some replica that has what `sighting` saw.

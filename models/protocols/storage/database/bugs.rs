@@ -12,7 +12,7 @@
 
 use quorate_storage::database::{
     Call, Cell, Database, Durable, Event, Fence, Hint, Level, Message, OperationId, Pending, Phase,
-    Placement, Repair, Stamp, Table, Task, Timer, Token, Transaction, Volatile, Write,
+    Placement, Repair, Stamp, Table, Task, Timer, Transaction, Volatile, Write,
 };
 
 use super::KEY;
@@ -333,16 +333,15 @@ fn answer_before_repair(
     });
     for (number, pending) in &state.volatile.pending {
         let earlier = before.volatile.pending.get(number);
-        let Task::Repair(Repair { key, cell, .. }) = &pending.task else {
+        let Task::Repair(Repair { cell, .. }) = &pending.task else {
             continue;
         };
         if !earlier.is_some_and(|earlier| is_repair(&(number, earlier))) {
-            let mut token = Token::default();
-            token.saw(key, cell, NodeSet::EMPTY);
             outputs.push(Output::Event(Event::Read {
                 call_id: pending.call_id,
                 values: cell.values(),
-                token,
+                stamp: cell.stamp(),
+                context: cell.context(),
             }));
         }
     }

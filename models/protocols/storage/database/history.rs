@@ -88,10 +88,8 @@ impl Ghost<Variant<Database>> for History {
             return;
         };
         match event {
-            Event::Wrote { token, .. } => self.on_written(call, token.of(KEY).stamp),
-            Event::Read { values, token, .. } => {
-                self.on_read(call.newest, values, token.of(KEY).stamp);
-            }
+            Event::Wrote { stamp, .. } => self.on_written(call, *stamp),
+            Event::Read { values, stamp, .. } => self.on_read(call.newest, values, *stamp),
             Event::Replied { .. } => {}
             Event::Refused { .. } => self.is_refused = true,
             Event::Failed { .. } => {

@@ -1,14 +1,15 @@
 //! Model of [`quorate_storage::database`].
 //!
 //! This file has the worlds of reads and writes at consistency levels. Further worlds are in the
-//! modules `repair`, `transactions`, `request_ids` and `sessions`.
+//! modules `repair`, `transactions` and `request_ids`.
 
 use quorate_checker::bounded::Bound;
 use quorate_checker::refinement::REFINES;
 use quorate_storage::database::{
     Call, Conflicts, Database, Durable, Event, Hints, Level, Limits, Placement, Promises,
-    QuorumMode, ReadRepair, Timeouts, Timer, Token, Tombstones, Turns, Volatile,
+    QuorumMode, ReadRepair, Timeouts, Timer, Tombstones, Turns,
 };
+use quorate_values::clock::Vector;
 use quorate_values::kv;
 use quorate_values::merkle::keyed::Shape;
 
@@ -21,7 +22,6 @@ pub(crate) mod properties;
 mod repair;
 mod request_ids;
 pub(crate) mod script;
-mod sessions;
 pub(crate) mod transactions;
 
 pub use abstraction::{HasDatabase, KeyAbstraction, SPECIFICATION, refinement};
@@ -216,7 +216,6 @@ fn scripts(clients: &[Script], cluster: Cluster) -> Vec<Vec<Call>> {
                     call_id: call_ids,
                     key: KEY.to_owned(),
                     level: cluster.read,
-                    token: Token::default(),
                 },
                 Write(value) => write(vec![cell(KEY, value)]),
                 WriteBothKeys(value) => write(vec![cell(KEY, value), cell("y", value)]),
@@ -242,7 +241,7 @@ fn write_call(
         now,
         writes,
         level: cluster.write,
-        token: Token::default(),
+        context: Vector::new(),
     }
 }
 
@@ -279,20 +278,8 @@ pub(crate) fn is_served(event: &Event) -> bool {
 /// Adds *new calls are served*: once faults end, the calls in progress return, and then `call`
 /// succeeds.
 fn serving<G: Ghost<Variant<Database>>>(world: Model<G>, cluster: Cluster, call: Call) -> Model<G> {
-    serving_in(world, cluster, call, |volatile| volatile)
-}
-
-/// As [`serving`], for a machine that contains a database. `database` finds the database's state
-/// within the machine's volatile state.
-fn serving_in<M: Machine<Call = Call, Event = Event>, G: Ghost<M>>(
-    world: World<M, G>,
-    cluster: Cluster,
-    call: Call,
-    database: fn(&M::Volatile) -> &Volatile,
-) -> World<M, G> {
-    // A call at ALL may wait for a node that stays down. So may a read in a session that has
-    // written at ONE.
-    let may_wait = matches!(cluster.write, Level::One | Level::All);
+    // A call at ALL may wait for a node that stays down.
+    let may_wait = cluster.write == Level::All || cluster.read == Level::All;
     let world = match cluster.retries_max {
         Some(retries) => world.bounded_by(&retries_bound(retries)),
         None => world,
@@ -303,7 +290,7 @@ fn serving_in<M: Machine<Call = Call, Event = Event>, G: Ghost<M>>(
         move |snapshot| {
             snapshot
                 .running()
-                .all(|(_, state)| database(&state.volatile).pending.is_empty())
+                .all(|(_, state)| state.volatile.pending.is_empty())
                 || (may_wait && snapshot.nodes().any(|node| node.up().is_none()))
         },
         |suffix| {
@@ -430,7 +417,6 @@ pub fn protocol() -> Suite {
         worlds(),
         repair::worlds(),
         transactions::worlds(),
-        sessions::worlds(),
         request_ids::worlds(),
     ];
     let bugs = [
@@ -438,7 +424,6 @@ pub fn protocol() -> Suite {
         weakened(),
         repair::bugs(),
         transactions::bugs(),
-        sessions::bugs(),
         request_ids::bugs(),
     ];
     let soundness_checks = [
@@ -449,7 +434,7 @@ pub fn protocol() -> Suite {
     ];
     Suite {
         name: "database",
-        summary: "Dynamo and Cassandra: quorums, repair, hints, tombstones, transactions, sessions",
+        summary: "Dynamo and Cassandra: quorums, repair, hints, tombstones, transactions",
         worlds: worlds.into_iter().flatten().collect(),
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: soundness_checks.into_iter().flatten().collect(),

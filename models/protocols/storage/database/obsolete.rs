@@ -172,12 +172,7 @@ impl<'a> Replica<'a> {
     /// True if the coordinator still waits for the cell of this replica.
     fn awaits_data(self, operation: OperationId, replica: NodeId) -> bool {
         match self.task(operation) {
-            Some(Task::Read(Read {
-                answered,
-                seen,
-                cell,
-                ..
-            })) => !answered.contains(replica) || !seen.is_in(cell),
+            Some(Task::Read(Read { answered, .. })) => !answered.contains(replica),
             Some(Task::Write(_) | Task::Repair(_) | Task::Transact(_)) | None => false,
         }
     }

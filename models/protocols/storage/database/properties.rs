@@ -58,15 +58,6 @@ pub(super) const NEW: &str = "fresh request ids do not expire";
 /// Such a proposal could bring a deleted value back.
 pub(super) const GONE_STAYS: &str = "collected proposals are not resumed";
 
-/// A read returns nothing older than the writes of its client.
-pub(super) const READ_YOUR_WRITES: &str = "sessions read their writes";
-/// A read returns nothing older than the earlier reads of its client.
-pub(super) const MONOTONIC_READS: &str = "reads of a session do not go back";
-/// A write has a later stamp than the earlier writes of its client.
-pub(super) const MONOTONIC_WRITES: &str = "writes of a session are in order";
-/// A write has a later stamp than everything that its client has read.
-pub(super) const WRITES_FOLLOW_READS: &str = "writes of a session follow its reads";
-
 type View<'a, G = History> = Snapshot<'a, Variant<Database>, G>;
 
 /// True if every read quorum includes a replica that has the newest acknowledged write.

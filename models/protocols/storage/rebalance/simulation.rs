@@ -9,8 +9,7 @@ use quorate_simulation::{
     Tolerance, ms,
 };
 use quorate_storage::database::{
-    self, Accepted, CallContext, Hints, Limits, Phase, Stamp, Task, Token, Tombstones, Turns,
-    moment,
+    self, Accepted, CallContext, Hints, Limits, Phase, Stamp, Task, Tombstones, Turns, moment,
 };
 use quorate_storage::rebalance::{Call, Event, Message, Proposal, Rebalance, Stage, View};
 use quorate_values::kv::{Operation, Reply};
@@ -168,10 +167,6 @@ impl Subject for SimulatedLastWriteWins {
 
     fn call(&self, attempt: Attempt<'_, Self>) -> Call {
         let Attempt { call_id, now, .. } = attempt;
-        let mut token = Token::default();
-        for earlier in attempt.session.iter().filter_map(|(_, it)| token_in(it)) {
-            token.merge(earlier);
-        }
         let Access { operation, level } = attempt.operation;
         let level = match level {
             Level::One => database::Level::One,
@@ -179,11 +174,10 @@ impl Subject for SimulatedLastWriteWins {
             Level::Quorum => database::Level::Quorum,
             Level::All => database::Level::All,
         };
-        let context = CallContext::LastWriteWins { now, level, token };
+        let context = CallContext::LastWriteWins { now, level };
         Call::Database(workload::call(call_id, operation, context))
     }
 
-    /// The token of a reply has only the key of its call.
     fn reply(&self, event: Event) -> Option<Observed> {
         let Event::Database(event) = event else {
             return None;
@@ -192,7 +186,7 @@ impl Subject for SimulatedLastWriteWins {
         if let database::Event::Read { values, .. } = &event {
             assert!(values.len() <= 1, "one write wins: {event:?}");
         }
-        let stamp = event.token()?.seen.values().find_map(|it| it.stamp);
+        let stamp = event.stamp();
         let rank = stamp.map(|it| [it.time.physical, it.time.counter.into(), it.writer.0]);
         Some(Observed {
             rank,
@@ -228,13 +222,6 @@ impl Observer<Rebalance> for Steps {
             );
         }
     }
-}
-
-fn token_in(event: &Event) -> Option<&Token> {
-    let Event::Database(event) = event else {
-        return None;
-    };
-    event.token()
 }
 
 fn view(member: &Member<Rebalance>) -> View {

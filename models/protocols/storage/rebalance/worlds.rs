@@ -2,6 +2,7 @@
 
 use quorate_storage::database::{self, Level};
 use quorate_storage::rebalance::{Durable, Rebalance, Timer, WriteQuorum};
+use quorate_values::clock::Vector;
 
 use super::bugs::{Ablation, Bug, Rule};
 use super::script::Op::{Read, Write};
@@ -42,7 +43,6 @@ fn level_one(contact: u64) -> Scenario {
 fn scripts(scenario: Scenario) -> Vec<Vec<database::Call>> {
     let call = |call_id: u64, op| {
         let key = KEY.into();
-        let token = database::Token::default();
         let level = scenario.level;
         match op {
             Write => database::Call::Write {
@@ -50,13 +50,12 @@ fn scripts(scenario: Scenario) -> Vec<Vec<database::Call>> {
                 now: 0,
                 writes: vec![(key, Some(call_id.to_string()))],
                 level,
-                token,
+                context: Vector::new(),
             },
             Read => database::Call::Read {
                 call_id,
                 key,
                 level,
-                token,
             },
         }
     };

@@ -187,7 +187,6 @@ impl Replica for database::Database {
         let context = database::CallContext::LastWriteWins {
             now,
             level: database::Level::Quorum,
-            token: database::Token::default(),
         };
         workload::call(call_id, write_or_get(value), context)
     }

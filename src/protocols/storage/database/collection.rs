@@ -74,7 +74,7 @@ pub struct Fence {
 /// True if a tombstone that is gone may have deleted `cell`. The cell is as of the stamp `as_of`,
 /// and tombstones were removed by collections up to the stamp `swept`.
 ///
-/// This is the only rule about collections that reads, sessions, writes, transactions and repair
+/// This is the only rule about collections that reads, writes, transactions and repair
 /// follow. Such a cell is neither used nor taken for deleted: its holder must be asked again.
 ///
 /// ```

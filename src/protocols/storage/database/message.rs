@@ -5,9 +5,10 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::{Accepted, Cell, Fence, Key, Level, Stamp, Token, Value, Version};
+use super::{Accepted, Cell, Fence, Key, Level, Stamp, Value, Version};
 use crate::expired::Excerpt;
 use quorate_machine::{CallId, Map, NodeId, NodeSet};
+use quorate_values::clock::Vector;
 use quorate_values::kv::{self, FromOperation, IntoReply, Operation, RequestId};
 use quorate_values::merkle::keyed::Place;
 pub use quorate_values::operation_id::OperationId;
@@ -25,8 +26,9 @@ pub enum Call {
         writes: Vec<(Key, Value)>,
         /// The number of replicas that must acknowledge each key.
         level: Level,
-        /// The client's session token, or an empty token for no session.
-        token: Token,
+        /// With siblings, the context that the client's last read of the key returned. The write
+        /// replaces the values of that read, and no others. Without siblings it is ignored.
+        context: Vector,
     },
     /// Reads a key.
     Read {
@@ -34,8 +36,6 @@ pub enum Call {
         key: Key,
         /// The number of replicas that must answer.
         level: Level,
-        /// The client's session token, or an empty token for no session.
-        token: Token,
     },
     /// Executes a command on one key, in a transaction.
     Transact {
@@ -64,11 +64,7 @@ pub enum CallContext {
     },
     /// The last write wins. An operation becomes a [`Call::Read`] or a [`Call::Write`], so it
     /// cannot depend on the previous value.
-    LastWriteWins {
-        now: u64,
-        level: Level,
-        token: Token,
-    },
+    LastWriteWins { now: u64, level: Level },
 }
 
 impl FromOperation for Call {
@@ -82,14 +78,13 @@ impl FromOperation for Call {
                 request_id,
                 operation,
             }),
-            CallContext::LastWriteWins { now, level, token } => {
+            CallContext::LastWriteWins { now, level } => {
                 let write = match operation {
                     Operation::Get { key } => {
                         return Some(Self::Read {
                             call_id,
                             key,
                             level,
-                            token,
                         });
                     }
                     Operation::Put { key, value } => (key, Some(value)),
@@ -104,7 +99,7 @@ impl FromOperation for Call {
                     now,
                     writes: alloc::vec![write],
                     level,
-                    token,
+                    context: Vector::new(),
                 })
             }
         }
@@ -317,16 +312,18 @@ pub enum Event {
     /// The write is stored at as many replicas as its level requires.
     Wrote {
         call_id: CallId,
-        /// The versions written. The client should merge this into its session token.
-        token: Token,
+        /// The stamp of the write. Siblings have none.
+        stamp: Option<Stamp>,
     },
     /// A read returned.
     Read {
         call_id: CallId,
         /// Values: none for an absent key, several for siblings.
         values: Vec<String>,
-        /// The versions read. The client should merge this into its session token.
-        token: Token,
+        /// The stamp of the value or tombstone that was read. Siblings have none.
+        stamp: Option<Stamp>,
+        /// With siblings, the context for a [`Call::Write`] that replaces these values.
+        context: Vector,
     },
     /// The reply to the command of a [`Call::Transact`]. Either this call or an earlier one with
     /// the same request id executed the command, or the reply says why this call did not execute it
@@ -340,10 +337,10 @@ pub enum Event {
 }
 
 impl Event {
-    /// The token of a read or a write, which the client merges into that of its session.
-    pub fn token(&self) -> Option<&Token> {
+    /// The stamp of the version that a plain read has returned, or that a plain write has made.
+    pub fn stamp(&self) -> Option<Stamp> {
         match self {
-            Self::Wrote { token, .. } | Self::Read { token, .. } => Some(token),
+            Self::Wrote { stamp, .. } | Self::Read { stamp, .. } => *stamp,
             Self::Replied { .. } | Self::Refused { .. } | Self::Failed { .. } => None,
         }
     }

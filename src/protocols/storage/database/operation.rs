@@ -157,7 +157,7 @@ impl Database {
     }
 
     /// Issues a stamp that is later than every stamp that this node has issued or seen, and later
-    /// than `after`, the time of the client's session.
+    /// than `after`.
     pub(super) fn next_stamp(
         &self,
         state: &mut State<Self>,
@@ -181,7 +181,7 @@ impl Database {
         if let Task::Repair(repair) = &task
             && repair.is_rejected
         {
-            return self.read_again(state, operation, &repair.key, &repair.seen, out);
+            return self.read_again(state, operation, &repair.key, out);
         }
         if !self.count_retry(&mut operation) {
             return self.time_out(state, operation, &task, out);

@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use super::operation::Operation;
 use super::{
     Cell, Conflicts, Database, Failure, Fence, KEY_BYTES_MAX, Key, Level, Message, OperationId,
-    Refusal, Repair, Seen, Stamp, Task, Token, may_be_deleted,
+    Refusal, Repair, Stamp, Task, may_be_deleted,
 };
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
 
@@ -18,8 +18,6 @@ use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
 pub struct Read {
     /// Key to read.
     pub key: Key,
-    /// The versions that the session has seen. The read must not return anything older.
-    pub seen: Seen,
     /// Replicas that answered.
     pub answered: NodeSet,
     /// The replicas whose answer already includes everything in `cell`, and so need no repair.
@@ -40,7 +38,6 @@ impl Database {
         call_id: CallId,
         key: Key,
         level: Level,
-        token: &Token,
         out: &mut Outbox<Self>,
     ) -> Result<(), Refusal> {
         if key.len() > KEY_BYTES_MAX {
@@ -52,8 +49,7 @@ impl Database {
         self.admit(&state.volatile, [&key].into_iter(), level)?;
         let operation = Operation::new(state, call_id, level);
         operation.set_timer(out);
-        let seen = token.of(&key);
-        self.ask_replicas(state, operation, Read::new(key, seen, Cell::Empty), out);
+        self.ask_replicas(state, operation, Read::new(key, Cell::Empty), out);
         Ok(())
     }
 
@@ -107,10 +103,9 @@ impl Database {
         }
     }
 
-    /// True if R replicas have answered, and the read need not wait for a newer version.
+    /// True if R replicas have answered.
     fn has_enough_answers(&self, level: Level, read: &Read) -> bool {
-        let Read { key, answered, .. } = read;
-        self.placement.is_read(key, level, *answered) && !read.is_behind_session()
+        self.placement.is_read(&read.key, level, read.answered)
     }
 
     /// Passes the result on to read repair, unless a collection of tombstones has put it in doubt.
@@ -122,7 +117,7 @@ impl Database {
         out: &mut Outbox<Self>,
     ) {
         if read.may_be_deleted() {
-            self.read_again(state, operation, &read.key, &read.seen, out);
+            self.read_again(state, operation, &read.key, out);
         } else {
             self.begin_repair(state, operation, Repair::of(read), out);
         }
@@ -135,7 +130,6 @@ impl Database {
         state: &mut State<Self>,
         mut operation: Operation,
         key: &str,
-        seen: &Seen,
         out: &mut Outbox<Self>,
     ) {
         if !self.count_retry(&mut operation) {
@@ -144,17 +138,16 @@ impl Database {
         operation.end(state, out);
         operation.id = Self::next_id(state);
         operation.set_timer(out);
-        let read = Read::new(key.into(), seen.clone(), Cell::Empty);
+        let read = Read::new(key.into(), Cell::Empty);
         self.ask_replicas(state, operation, read, out);
     }
 }
 
 impl Read {
     /// A read that has no answers yet, and whose result will be no older than `cell`.
-    pub(super) fn new(key: Key, seen: Seen, cell: Cell) -> Self {
+    pub(super) fn new(key: Key, cell: Cell) -> Self {
         Self {
             key,
-            seen,
             answered: NodeSet::EMPTY,
             holders: NodeSet::EMPTY,
             cell,
@@ -163,10 +156,9 @@ impl Read {
         }
     }
 
-    /// True if the read wants an answer from this replica. A replica that has answered is asked
-    /// again while all answers are older than the session has seen.
+    /// True if this replica has not answered yet.
     fn awaits(&self, replica: NodeId) -> bool {
-        !self.answered.contains(replica) || !self.seen.is_in(&self.cell)
+        !self.answered.contains(replica)
     }
 
     /// Merges the cell of the replica `from` into the result.
@@ -183,12 +175,6 @@ impl Read {
             self.as_of = self.as_of.max(fence.map(|fence| fence.upto));
         }
         self.swept = self.swept.max(fence.and_then(|fence| fence.swept));
-    }
-
-    /// True if the result is older than what the session has seen. A result that may be deleted is
-    /// not checked, because it is discarded anyway.
-    fn is_behind_session(&self) -> bool {
-        !self.may_be_deleted() && !self.seen.allows(&self.cell, self.answered)
     }
 
     fn may_be_deleted(&self) -> bool {

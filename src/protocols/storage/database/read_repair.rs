@@ -7,7 +7,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::operation::Operation;
-use super::{Cell, Database, Event, Key, Level, Read, ReadRepair, Seen, Stamp, Task, Token};
+use super::{Cell, Database, Event, Key, Level, Read, ReadRepair, Stamp, Task};
 use quorate_machine::{NodeId, NodeSet, Outbox, State};
 
 /// A read that waits until enough replicas have its result.
@@ -15,8 +15,6 @@ use quorate_machine::{NodeId, NodeSet, Outbox, State};
 pub struct Repair {
     /// Key that was read.
     pub key: Key,
-    /// The versions that the session has seen, in case the read must begin again.
-    pub seen: Seen,
     /// Replicas that have the result.
     pub holders: NodeSet,
     /// Result of the read.
@@ -32,7 +30,6 @@ impl Repair {
     pub(super) fn of(read: Read) -> Self {
         Self {
             key: read.key,
-            seen: read.seen,
             holders: read.holders,
             cell: read.cell,
             // An empty result stands for any tombstone that has been collected.
@@ -71,7 +68,7 @@ impl Database {
         let cell = &repair.cell;
         if self.is_replica(key) && repair.holders.insert(self.me) {
             if self.may_store(state, key, cell, repair.as_of).is_err() {
-                return self.read_again(state, operation, key, &repair.seen, out);
+                return self.read_again(state, operation, key, out);
             }
             Self::store(state, key, cell);
         }
@@ -108,7 +105,7 @@ impl Database {
             || self.placement.is_written(key, level, *holders)
     }
 
-    /// Answers the client, with a token that adds the result to its session.
+    /// Answers the client.
     fn return_read(
         &self,
         state: &mut State<Self>,
@@ -116,19 +113,18 @@ impl Database {
         repair: &Repair,
         out: &mut Outbox<Self>,
     ) {
-        let mut token = Token {
-            time: repair.as_of.map(|stamp| stamp.time).unwrap_or_default(),
-            ..Token::default()
-        };
-        let holders = self.holders_for_session(repair.holders);
-        token.saw(&repair.key, &repair.cell, holders);
-        // Later writes of this node get later stamps than the version read.
-        state.durable.time = state.durable.time.max(token.time);
+        let stamp = repair.cell.stamp();
+        // Later writes of this node get later stamps than the version read. If the result is empty,
+        // that version may be a tombstone which has been collected.
+        if let Some(latest) = stamp.max(repair.as_of) {
+            state.durable.time = state.durable.time.max(latest.time);
+        }
         operation.end(state, out);
         out.emit(Event::Read {
             call_id: operation.call_id,
             values: repair.cell.values(),
-            token,
+            stamp,
+            context: repair.cell.context(),
         });
     }
 }

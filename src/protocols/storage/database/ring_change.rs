@@ -54,13 +54,8 @@ impl Database {
                 self.send_and_await(state, operation, write, out);
             }
             // The new read starts from the result found so far.
-            Task::Read(Read {
-                key, seen, cell, ..
-            })
-            | Task::Repair(Repair {
-                key, seen, cell, ..
-            }) => {
-                self.ask_replicas(state, operation, Read::new(key, seen, cell), out);
+            Task::Read(Read { key, cell, .. }) | Task::Repair(Repair { key, cell, .. }) => {
+                self.ask_replicas(state, operation, Read::new(key, cell), out);
             }
             // Still queued: nothing was sent yet.
             Task::Transact(transaction) if transaction.phase == Phase::Wait => {

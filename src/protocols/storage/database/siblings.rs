@@ -5,9 +5,9 @@
 
 use alloc::vec::Vec;
 
-use super::{Cell, Database, Key, Refusal, Token, Value, WRITE_BYTES_MAX};
+use super::{Cell, Database, Key, Refusal, Value, WRITE_BYTES_MAX};
 use quorate_machine::State;
-use quorate_values::clock::Siblings;
+use quorate_values::clock::{Siblings, Vector};
 
 impl Database {
     /// Adds a write to the siblings of its key at this replica. Returns all the siblings, to be
@@ -16,7 +16,7 @@ impl Database {
         &self,
         state: &State<Self>,
         writes: &[(Key, Value)],
-        token: &Token,
+        context: &Vector,
     ) -> Result<Vec<(Key, Cell)>, Refusal> {
         let [(key, value)] = writes else {
             return Err(Refusal::NotHere);
@@ -28,9 +28,8 @@ impl Database {
             Cell::Siblings(siblings) => siblings,
             Cell::Empty | Cell::Last(_) => Siblings::default(),
         };
-        let context = token.of(key).context;
         siblings
-            .write(self.me, &context, value.clone())
+            .write(self.me, context, value.clone())
             .map_err(|_| Refusal::Exhausted)?;
         let cell = Cell::Siblings(siblings);
         if cell.bytes() > WRITE_BYTES_MAX {

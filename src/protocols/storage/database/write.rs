@@ -11,9 +11,10 @@ use serde::{Deserialize, Serialize};
 use super::operation::Operation;
 use super::{
     Cell, Conflicts, Database, Event, KEY_BYTES_MAX, Key, Level, Message, OperationId, QuorumMode,
-    Refusal, Stamp, Task, Token, VALUE_BYTES_MAX, Value, Version, WRITE_BYTES_MAX, WRITE_KEYS_MAX,
+    Refusal, Stamp, Task, VALUE_BYTES_MAX, Value, Version, WRITE_BYTES_MAX, WRITE_KEYS_MAX,
 };
 use quorate_machine::{CallId, NodeId, NodeSet, Outbox, State};
+use quorate_values::clock::{HybridTime, Vector};
 
 /// A write that waits for acknowledgements.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -35,13 +36,16 @@ impl Database {
         now: u64,
         writes: &[(Key, Value)],
         level: Level,
-        token: &Token,
+        context: &Vector,
         out: &mut Outbox<Self>,
     ) -> Result<(), Refusal> {
         self.admit_write(state, writes, level)?;
         let cells = match self.conflicts {
-            Conflicts::LastWriterWins => stamped(writes, self.next_stamp(state, now, token.time)?),
-            Conflicts::Siblings => self.write_sibling(state, writes, token)?,
+            Conflicts::LastWriterWins => {
+                let stamp = self.next_stamp(state, now, HybridTime::default())?;
+                stamped(writes, stamp)
+            }
+            Conflicts::Siblings => self.write_sibling(state, writes, context)?,
             Conflicts::Agreement => return Err(Refusal::NotHere),
         };
         let write = self.store_locally(state, cells);
@@ -110,7 +114,7 @@ impl Database {
         })
     }
 
-    /// Answers the client, with a token that adds the write to its session.
+    /// Answers the client.
     fn return_write(
         &self,
         state: &mut State<Self>,
@@ -118,13 +122,11 @@ impl Database {
         write: &Write,
         out: &mut Outbox<Self>,
     ) {
-        let mut token = Token::default();
-        for (key, cell) in &write.writes {
-            token.saw(key, cell, self.holders_for_session(write.stored));
-        }
+        // All keys of a write have the same stamp.
+        let stamp = write.writes.first().and_then(|(_, cell)| cell.stamp());
         operation.end(state, out);
         let call_id = operation.call_id;
-        out.emit(Event::Wrote { call_id, token });
+        out.emit(Event::Wrote { call_id, stamp });
     }
 
     /// Sends the write again to the replicas that have not acknowledged it.

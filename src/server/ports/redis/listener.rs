@@ -19,7 +19,7 @@
 //! | `CONSISTENCY level` | sets this connection's default consistency; for `database` and `cache` |
 //! | `REQUESTID key` | returns a request id for one command on this key |
 //! | `ONCE id command ...` | executes the command, unless it was executed under this id before: then returns the first reply |
-//! | `SESSION [token]` | returns the versions that the connection has seen; with a token, continues from those. For `causal` and `database` |
+//! | `SESSION [token]` | returns the versions that the connection has seen; with a token, continues from those. For `causal` |
 //! | `RPUSH log item`, `LRANGE log first last` | appends to and reads the log of `log` |
 //! | `CALL Put a`, `CALL {"Put":"a"}` | makes a call of a protocol without Redis commands, and returns the reply as JSON |
 //! | `INFO` | the node's status; `INFO replication` says `role:master` at every member, for libraries |

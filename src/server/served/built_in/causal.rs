@@ -5,7 +5,6 @@
 
 use std::ops::Bound;
 
-use crate::served::calls::{decode_token, encode_token};
 use crate::served::export::page_of_keys;
 use crate::served::health::format_vector;
 use crate::served::key_value;
@@ -142,11 +141,15 @@ impl Health for Causal {
 
 impl Sessions<Self> for Causal {
     fn token(&self, seen: &Vector) -> Vec<u8> {
-        encode_token(seen)
+        postcard::to_stdvec(seen).expect("plain data in memory always has an encoding")
     }
 
     fn resume(&self, seen: &mut Vector, token: &[u8]) -> bool {
-        decode_token(seen, token)
+        let Ok((decoded, [])) = postcard::take_from_bytes(token) else {
+            return false;
+        };
+        *seen = decoded;
+        true
     }
 }
 

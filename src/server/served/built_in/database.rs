@@ -22,14 +22,14 @@ use serde::Serialize;
 
 use crate::ParseError;
 use crate::clock::now;
-use crate::served::calls::{decode_token, encode_token, unsupported};
+use crate::served::calls::unsupported;
 use crate::served::export::page_of_keys;
 use crate::served::health::has_majority;
 use crate::served::key_value;
 use crate::served::request_ids::remembered;
 use crate::served::{
     Answer, Audit, Calls, Command, Export, FromSettings, Health, IssuedId, Members, Rebuilder,
-    RememberedRequest, RequestIds, Served, Sessions, Stored,
+    RememberedRequest, RequestIds, Served, Stored,
 };
 use crate::settings::Cluster;
 use crate::settings::placement::Placement;
@@ -37,8 +37,8 @@ use crate::settings::profile::{MemberChanges, Profile, Replication, Writes};
 use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::MemberChange;
 use quorate_protocols::storage::database::{
-    self, CallContext, Conflicts, Failure, KEY_BYTES_MAX, Level, Stamp, Token, Tombstones,
-    UnknownLevel, VALUE_BYTES_MAX, moment, physical,
+    self, CallContext, Conflicts, Failure, KEY_BYTES_MAX, Level, Stamp, Tombstones, UnknownLevel,
+    VALUE_BYTES_MAX, moment, physical,
 };
 use quorate_protocols::storage::expired::EXPIRED_MIN;
 use quorate_protocols::storage::rebalance::{
@@ -61,11 +61,9 @@ const ONE_LEVEL: &str = "a majority agrees on every command of this cluster: lea
 /// This is the assumed maximum skew between the members' clocks.
 const LEEWAY_MS: u64 = 10_000;
 
-/// The session of a connection, where the last write wins.
+/// What a connection has chosen, where the last write wins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Client {
-    /// The versions that the client has seen.
-    token: Token,
     /// The consistency level for commands whose key has no level.
     level: Level,
 }
@@ -114,7 +112,6 @@ fn plain_call(call_id: CallId, client: &Client, command: Command) -> Result<Call
     let context = CallContext::LastWriteWins {
         now: now(),
         level: level.unwrap_or(client.level),
-        token: client.token.clone(),
     };
     database_call(call_id, operation, context)
 }
@@ -209,10 +206,6 @@ impl Served for Rebalance {
         is_agreed(self).then_some(self)
     }
 
-    fn as_sessions(&self) -> Option<&dyn Sessions<Self>> {
-        (!is_agreed(self)).then_some(self)
-    }
-
     fn as_members(&self) -> Option<&dyn Members<Self>> {
         Some(self)
     }
@@ -233,7 +226,6 @@ impl Calls for Rebalance {
 
     fn session(_: u64) -> Client {
         Client {
-            token: Token::default(),
             level: Level::Quorum,
         }
     }
@@ -276,9 +268,9 @@ impl Calls for Rebalance {
         Ok(Call::Change { call_id, proposal })
     }
 
-    fn answer(event: Event, client: &mut Client, state: &State<Self>) -> Answer {
+    fn answer(event: Event, _: &mut Client, state: &State<Self>) -> Answer {
         match event {
-            Event::Database(event) => answer(event, client),
+            Event::Database(event) => answer(event),
             // The decision only announces or aborts the change. `INFO` shows when an announced
             // change has finished.
             Event::Decided { is_chosen, .. } => {
@@ -409,16 +401,6 @@ impl RequestIds<Self> for Rebalance {
     }
 }
 
-impl Sessions<Self> for Rebalance {
-    fn token(&self, client: &Client) -> Vec<u8> {
-        encode_token(&client.token)
-    }
-
-    fn resume(&self, client: &mut Client, token: &[u8]) -> bool {
-        decode_token(&mut client.token, token)
-    }
-}
-
 impl Members<Self> for Rebalance {
     fn describe(&self, state: &State<Self>) -> Option<String> {
         let view = state.durable.view.as_ref()?;
@@ -437,11 +419,11 @@ impl Audit<Self> for Rebalance {
         !is_agreed(self)
     }
 
-    fn version(&self, event: &Event, key: &str) -> Option<Stamp> {
+    fn version(&self, event: &Event) -> Option<Stamp> {
         let Event::Database(event) = event else {
             return None;
         };
-        event.token()?.of(key).stamp
+        event.stamp()
     }
 }
 
@@ -509,11 +491,8 @@ fn refused_change(refusal: Refusal) -> Answer {
     }
 }
 
-/// Translates an event of the database, and updates the client's token.
-fn answer(event: database::Event, client: &mut Client) -> Answer {
-    if let Some(token) = event.token() {
-        client.token.merge(token);
-    }
+/// Translates an event of the database.
+fn answer(event: database::Event) -> Answer {
     match event {
         database::Event::Wrote { .. }
         | database::Event::Read { .. }

@@ -25,7 +25,6 @@ pub(super) enum Bug {
     PromisesKept,
     OpenProposalCollected,
     OldEntriesStored,
-    SessionTakesAbsentForDeleted,
     TurnNeverEnds,
     RejectedCommitCounted,
     CollectedValueRead,
@@ -53,9 +52,6 @@ impl Described for Bug {
             Self::OpenProposalCollected => "a collection frees a key that has an open proposal",
             Self::OldEntriesStored => {
                 "anti-entropy stores a cell that was sent before a collection"
-            }
-            Self::SessionTakesAbsentForDeleted => {
-                "a session believes any replica that lacks its key"
             }
             Self::TurnNeverEnds => "a replica waits for a dead coordinator's ballot for ever",
             Self::RejectedCommitCounted => "a replica counts as having what its collection rejects",
@@ -190,13 +186,6 @@ impl Modification<Rebalance> for Bug {
                 return fence_ignoring(correct, state, input, out, |promise, upto| {
                     promise.promised < upto
                 });
-            }
-            (Self::SessionTakesAbsentForDeleted, Input::Call(Call::Database(call))) => {
-                if let database::Call::Read { key, token, .. } = call
-                    && let Some(seen) = token.seen.get_mut(key)
-                {
-                    seen.holders = correct.first.members();
-                }
             }
             (Self::SilenceIgnored, _) => state.volatile.missed_polls = Map::new(),
             (Self::WritesWaitForAll, Input::Call(Call::Database(call))) => {

@@ -1,7 +1,8 @@
 //! Calls of clients. [`numbered`] gives them their ids and clock readings.
 
-use quorate_storage::database::{self, Level, Token};
+use quorate_storage::database::{self, Level};
 use quorate_storage::rebalance::{Call, Proposal};
+use quorate_values::clock::Vector;
 use quorate_values::kv::{Operation, RequestId};
 
 use crate::prelude::*;
@@ -13,20 +14,15 @@ pub(super) fn write(key: &str, value: Option<&str>, level: Level) -> Call {
         now: 0,
         writes: vec![(key.into(), value.map(String::from))],
         level,
-        token: Token::default(),
+        context: Vector::new(),
     })
 }
 
 pub(super) fn read(key: &str, level: Level) -> Call {
-    read_in_session(key, level, Token::default())
-}
-
-pub(super) fn read_in_session(key: &str, level: Level, token: Token) -> Call {
     Call::Database(database::Call::Read {
         call_id: 0,
         key: key.into(),
         level,
-        token,
     })
 }
 

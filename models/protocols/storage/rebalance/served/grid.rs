@@ -12,12 +12,10 @@
 //! last replica has missed, so that reads, hints and anti-entropy all have something to repair.
 
 use quorate_checker::prefix::client_calls;
-use quorate_storage::database::{self, Conflicts, Key, Level, Pending, Phase, Task, Token};
+use quorate_storage::database::{self, Conflicts, Key, Level, Pending, Phase, Task};
 use quorate_storage::rebalance::{Call, Durable, Message, Rebalance};
 
-use super::calls::{
-    change, compare_and_set, delete, increment, read, read_in_session, retried, serial_read, write,
-};
+use super::calls::{change, compare_and_set, delete, increment, read, retried, serial_read, write};
 use super::deployment::{Deployment, HINTED_EARLIER, Stored, Timers, deleted, stamp, written};
 use super::properties::{FINISHED, has_open_proposal};
 use super::{Client, Model, QUIET_SUFFIX_MAX, State, has_collected, stage_on, world};
@@ -39,8 +37,6 @@ enum Feature {
     SharedBallot,
     /// A client increments the key, and then repeats the command under the same request id.
     RequestId,
-    /// A client reads at ONE, with the token of the earlier write.
-    Session,
     /// A tombstone is collected.
     Collection(Tombstone),
     /// The coordinator of the earlier write still has its hint, and may deliver it at any time.
@@ -109,12 +105,11 @@ struct Keys {
 
 impl Feature {
     /// Each feature, with one of its parameters.
-    const ALL: [Self; 12] = [
+    const ALL: [Self; 11] = [
         Self::ReadRepair,
         Self::Transaction,
         Self::SharedBallot,
         Self::RequestId,
-        Self::Session,
         Self::Collection(Tombstone::Earlier),
         Self::Hint,
         Self::AntiEntropy,
@@ -127,7 +122,7 @@ impl Feature {
     /// The way of writing that the feature needs, unless both have the feature.
     fn conflicts(self) -> Option<Conflicts> {
         match self {
-            Self::ReadRepair | Self::Session | Self::Hint => Some(Conflicts::LastWriterWins),
+            Self::ReadRepair | Self::Hint => Some(Conflicts::LastWriterWins),
             Self::Transaction | Self::SharedBallot | Self::RequestId => Some(Conflicts::Agreement),
             Self::Collection(_)
             | Self::AntiEntropy
@@ -145,7 +140,6 @@ impl Feature {
             Self::Transaction => "a transaction",
             Self::SharedBallot => "a shared ballot",
             Self::RequestId => "a repeated request id",
-            Self::Session => "a session",
             Self::Collection(_) => "a collection",
             Self::Hint => "a hint",
             Self::AntiEntropy => "anti-entropy",
@@ -183,11 +177,6 @@ impl Feature {
             Self::RequestId => some_transaction(&|it| {
                 let mut commands = it.commands.iter();
                 commands.any(|it| it.request_id.is_some_and(|id| id.serial != it.call_id))
-            }),
-            // The read has an answer, which suffices for its level but not for its token.
-            Self::Session => some_call(&|call| {
-                call.level == Level::One
-                    && matches!(&call.task, Task::Read(it) if !it.answered.is_empty())
             }),
             Self::Collection(_) => some_disk(&has_collected),
             Self::Hint => disk(row.coordinator()).is_some_and(|durable| {
@@ -457,12 +446,6 @@ impl Row {
                 add(self.contacts(0), vec![write(key, new, Level::Quorum)]);
             }
             add(self.contacts(self.second()), vec![read(key, Level::Quorum)]);
-        }
-        if self.has(Feature::Session) {
-            let mut token = Token::default();
-            token.saw(key, &earlier.cell(deployment.conflicts), earlier.holders);
-            let call = read_in_session(key, Level::One, token);
-            add(self.contacts(self.stale()), vec![call]);
         }
         if self.has(Feature::RingChange) {
             let spare = NodeId(deployment.members as u64);

@@ -33,8 +33,6 @@ struct Register {
     explanations: BTreeSet<Explanation>,
     /// The calls that have no answer, or whose outcome is unknown.
     open: BTreeMap<CallId, OpenCall>,
-    /// Each value that the key may have had since the world began.
-    ever: BTreeSet<Value>,
 }
 
 #[derive(Clone, PartialEq, Eq, Hash)]
@@ -118,12 +116,6 @@ impl Explanation {
     }
 }
 
-/// True for a read that carries a token. The worlds give it the token of the value that its key has
-/// at the start, and the level ONE, so it may return that value or any later one.
-fn is_session_read(call: &Call) -> bool {
-    matches!(call, Call::Read { token, .. } if !token.seen.is_empty())
-}
-
 fn is_transaction(call: &Call) -> bool {
     matches!(call, Call::Transact { .. })
 }
@@ -131,13 +123,12 @@ fn is_transaction(call: &Call) -> bool {
 impl Register {
     fn new(value: Value) -> Self {
         let explanation = Explanation {
-            value: value.clone(),
+            value,
             ..Explanation::default()
         };
         Self {
             explanations: [explanation].into(),
             open: BTreeMap::new(),
-            ever: [value].into(),
         }
     }
 
@@ -156,7 +147,7 @@ impl Register {
         let mut unexplored: Vec<Explanation> = self.explanations.iter().cloned().collect();
         while let Some(before) = unexplored.pop() {
             for (id, open) in &self.open {
-                if before.results.contains_key(id) || is_session_read(&open.call) {
+                if before.results.contains_key(id) {
                     continue;
                 }
                 let mut after = before.clone();
@@ -165,7 +156,6 @@ impl Register {
                 for earlier in &open.settles {
                     after.results.entry(*earlier).or_insert(None);
                 }
-                self.ever.insert(after.value.clone());
                 if self.explanations.insert(after.clone()) {
                     unexplored.push(after);
                 }
@@ -176,14 +166,7 @@ impl Register {
     /// Closes a call, and keeps the explanations in which it has this answer. `None` means that the
     /// call had no effect. Returns false, and keeps all explanations, if there is no such one.
     fn end(&mut self, call_id: CallId, answer: Option<&Reply>) -> bool {
-        let open = self.open.remove(&call_id);
-        if open.is_some_and(|open| is_session_read(&open.call)) {
-            return match answer {
-                Some(Reply::Value(value)) => self.ever.contains(value),
-                Some(_) => false,
-                None => true,
-            };
-        }
+        self.open.remove(&call_id);
         let explains = |mut explanation: Explanation| {
             let result = explanation.results.remove(&call_id).flatten();
             (result.as_ref() == answer).then_some(explanation)

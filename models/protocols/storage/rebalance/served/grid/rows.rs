@@ -8,7 +8,7 @@ use quorate_storage::rebalance::{Call, Message};
 
 use super::Feature::{
     self, AntiEntropy, Collection, Crash, Factor, Hint, Outsider, ReadRepair, RequestId,
-    RingChange, Session, SharedBallot, Transaction,
+    RingChange, SharedBallot, Transaction,
 };
 use super::Narrowing::{
     self, Comparing, Crashing, FixedRoles, Gathered, NoBallots, NoWrite, Unsettled, Unswitched,
@@ -47,8 +47,8 @@ const LATE_COMMIT: Row = row(
 const ROWS: &[(&str, Row)] = &[
     // Plain reads and writes.
     ("plain", row(&[ReadRepair, Crash], &[])),
-    ("repairs", row(&[ReadRepair, Session, Hint, AntiEntropy, Crash], &[FixedRoles])),
-    ("outsider-repairs", row(&[ReadRepair, Session, Hint, Outsider], &[FixedRoles])),
+    ("repairs", row(&[ReadRepair, Hint, AntiEntropy, Crash], &[FixedRoles])),
+    ("outsider-repairs", row(&[ReadRepair, Hint, Outsider], &[FixedRoles])),
 
     // Transactions.
     ("orphan", row(
@@ -81,7 +81,7 @@ const ROWS: &[(&str, Row)] = &[
         &[FixedRoles, Gathered, NoBallots(2)],
     )),
     ("collected-read", row(
-        &[ReadRepair, Session, Collection(Earlier), Outsider],
+        &[ReadRepair, Collection(Earlier), Outsider],
         &[FixedRoles, NoWrite],
     )),
     ("collected-repairs", row(
@@ -92,8 +92,14 @@ const ROWS: &[(&str, Row)] = &[
     // Changes of the ring.
     ("join-write", row(&[RingChange, ReadRepair], &[FixedRoles, Unswitched])),
     ("join-read", row(&[RingChange, ReadRepair], &[FixedRoles, NoWrite])),
-    ("join-repairs", row(&[RingChange, Session, Hint, AntiEntropy], &[FixedRoles, Unsettled])),
-    ("join-crash", row(&[RingChange, Session, Outsider, Crash], &[FixedRoles, Crashing(3)])),
+    ("join-repairs", row(
+        &[RingChange, ReadRepair, Hint, AntiEntropy],
+        &[FixedRoles, NoWrite, Unsettled],
+    )),
+    ("join-crash", row(
+        &[RingChange, ReadRepair, Outsider, Crash],
+        &[FixedRoles, NoWrite, Crashing(3)],
+    )),
     ("join-transaction", row(&[RingChange, Transaction], &[FixedRoles, NoBallots(2), Unsettled])),
     ("join-sharing", row(
         &[RingChange, SharedBallot, Transaction],
@@ -105,10 +111,10 @@ const ROWS: &[(&str, Row)] = &[
     ("four-replicas", row(&[Factor(4), ReadRepair, Outsider], &[FixedRoles])),
     ("two-replicas-competition", row(&[Factor(2), Transaction, RequestId], &[FixedRoles])),
     ("two-replicas-sharing", row(&[Factor(2), SharedBallot, Transaction], &[FixedRoles])),
-    ("two-replicas-join", row(&[Factor(2), RingChange, Session], &[FixedRoles])),
+    ("two-replicas-join", row(&[Factor(2), RingChange, ReadRepair], &[FixedRoles, NoWrite])),
     ("two-replicas-repairs", row(
-        &[Factor(2), Session, Collection(Earlier), Hint, AntiEntropy, Crash],
-        &[],
+        &[Factor(2), ReadRepair, Collection(Earlier), Hint, AntiEntropy, Crash],
+        &[NoWrite],
     )),
 ];
 
@@ -167,11 +173,6 @@ pub(in crate::rebalance::served) fn bugs() -> Vec<Check> {
         seeded(Bug::OldEntriesStored, KEPT, compared),
         seeded(Bug::CollectedInSilence, RESTS, compared),
         seeded(Bug::CollectedValueRead, KEPT, read),
-        seeded(
-            Bug::SessionTakesAbsentForDeleted,
-            AS_ONE_MAP,
-            part(&[Session]),
-        ),
         seeded(Bug::OrphanLeft, FINISHED, orphan),
         seeded(Bug::OnlyOwnOrphans, FINISHED, orphan),
         seeded(
