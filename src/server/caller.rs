@@ -444,7 +444,8 @@ impl Client<'_> {
 
     /// Executes commands atomically, as between `MULTI` and `EXEC`, and returns the result of each.
     /// The transaction has one request id, so it is retried like a command and takes effect once.
-    /// As in Redis, a command that fails while it is executed does not undo the others.
+    /// As in Redis, a command that fails while it is executed does not undo the others. Nor does a
+    /// `CAS` that finds another value stop them, so it cannot guard a transaction.
     ///
     /// # Errors
     ///

@@ -29,7 +29,7 @@ const SCRIPT_ARGUMENTS: &str = "ERR wrong number of keys or arguments for this s
 const SYNTAX: &str = "ERR syntax error";
 const INVALID_TIME: &str = "ERR invalid expire time";
 const NO_LUA: &str = "ERR there is no Lua: only the few scripts for locks and counters that \
-    quorate's book lists are recognised; use WATCH and MULTI, or CAS";
+    quorate's book lists are recognised; use WATCH and MULTI, or CAS for a single key";
 pub(super) const NO_TIME: &str = "BUSY this member's clock is not confirmed by the other members: \
     see `clock` in INFO, or use another member; the command depends on time, and was not executed";
 pub(super) const OVER_QUOTA: &str = "OOM command not allowed when used memory > 'maxmemory'. \

@@ -136,7 +136,7 @@ impl Pipeline {
         // run without them, or be another transaction.
         if !self.open.stamps.is_empty() {
             let why = "a transaction that watches keys cannot have a request id; send EXEC without \
-                ONCE, or use CAS in place of WATCH";
+                ONCE, and recognise a repetition by a marker key that it watches and sets";
             return self.abort(why).into();
         } else if self.open.lacked_room {
             self.open = Open::default();
