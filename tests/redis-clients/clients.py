@@ -1,5 +1,6 @@
 """Libraries with their default settings and Redis's own tools at real members, and redis-server as the oracle."""
-import asyncio, contextlib, os, pickle, random, select, socket, subprocess, tempfile, threading, time, unittest
+import asyncio, contextlib, itertools, os, pickle, random, re, select, socket, subprocess, tempfile
+import threading, time, types, unittest
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -102,10 +103,10 @@ class Cluster(unittest.TestCase):
         """Changes the settings before the members start. Returns the options that redis-py then needs."""
         return {}
 
-    def chaos(self, *words):
-        """Injects a fault at the member of `self.client`."""
+    def chaos(self, *words, host=None):
+        """Injects a fault at a member, by default that of `self.client`."""
         password = next((self.folder / "first").rglob("operators.password")).read_text().strip()
-        with redis.Redis(self.host, PORT, password=password) as operator:
+        with redis.Redis(host or self.host, PORT, password=password) as operator:
             operator.execute_command("CHAOS", *words)
 
     def while_cut_off(self, calls):
@@ -272,18 +273,16 @@ class Pbft(Raft):
     protocol, size = "pbft", 4
 
 
-def from_the_book():
-    """The function `once` of "Retrying safely"."""
-    page = (Path(__file__).parent / "../../models/book/reference/errors.md").read_text()
-    names = dict(redis=redis, time=time)
-    exec(page.split("```python\n")[1].split("```")[0], names)
-    return names["once"]
+PAGE = (Path(__file__).parent / "../../models/book/reference/errors.md").read_text()
+# The functions of that page.
+book = types.ModuleType("book")
+exec("".join(re.findall(r"```python\n(.*?)```", PAGE, re.DOTALL)), vars(book))
 
 
 class RetriesAtRaft(Cluster):
     def test_a_retry_gets_the_first_reply_and_leaves_nothing_in_the_pool(self):
         client = self.all[self.leader]
-        self.assertEqual(from_the_book()(self.all, "n", "SET", "n", 0), b"OK")
+        self.assertEqual(book.once(self.all, "n", "SET", "n", 0), b"OK")
         ids = [client.execute_command("REQUESTID", "n") for _ in range(2)]
         # Each of these clients keeps one connection of the pool until the block ends.
         with client.client() as first, client.client() as second:
@@ -297,10 +296,9 @@ class RetriesAtRaft(Cluster):
             self.assertEqual(set(locked), {True, None})
 
     def test_the_function_of_the_book_outlasts_a_member(self):
-        once = from_the_book()
-        self.assertEqual(once(self.all, "n", "INCR", "n"), 1)
+        self.assertEqual(book.once(self.all, "n", "INCR", "n"), 1)
         self.members[0].kill()
-        self.assertEqual(once(self.all, "n", "INCR", "n"), 2)
+        self.assertEqual(book.once(self.all, "n", "INCR", "n"), 2)
 
 
 class RetriesAtStore(RetriesAtRaft):
@@ -309,6 +307,343 @@ class RetriesAtStore(RetriesAtRaft):
 
 class RetriesAtDatabase(RetriesAtRaft):
     protocol, flags = "database", ["--writes=agreed"]
+
+
+def frame(file):
+    """The bytes of one request or reply, in either version of the protocol."""
+    line = file.readline()
+    if not line:
+        raise ConnectionResetError
+    kind = line[:1]
+    if kind not in b"$=*%" or line[1:2] == b"-":
+        return line
+    count = int(line[1:])
+    if kind in b"$=":
+        return line + file.read(count + 2)
+    return line + b"".join(frame(file) for _ in range(2 * count if kind == b"%" else count))
+
+
+def relayed(name, send):
+    """A *wire* gets the name of each command, and a function that sends the command to the member.
+    It returns the reply, or None to close the client's connection. This one has no fault."""
+    return send()
+
+
+class Loss:
+    """A wire that loses the first reply to a command, other than an error."""
+
+    def __init__(self, command):
+        self.command, self.has_happened, self.seen = command, False, set()
+
+    def __call__(self, name, send):
+        self.seen.add(name)
+        reply = send()
+        if name != self.command or self.has_happened or reply.startswith(b"-"):
+            return reply
+        self.has_happened = True
+        return None
+
+
+class RecipeCluster(Cluster):
+    """A cluster at which `Recipes` runs the functions of the book. A proxy stands before each
+    member, and passes each client's commands through that client's wire."""
+
+    def __init__(self, protocol, size, *flags):
+        super().__init__("check")
+        self.protocol, self.size, self.flags = protocol, size, flags
+        self.has_transactions = protocol in ["raft", "pbft"]
+        self.wires, self.numbers = {}, itertools.count()
+
+    def secure(self, folder, hosts):
+        timeouts = dict(raft="give_up_ms = 500", store="give_up_ms = 500", pbft="suspect_ms = 500")
+        for path in folder.glob("*.toml"):
+            table = f"[timeouts]\ncommand_ms = 600\n{timeouts.get(self.protocol, '')}\n"
+            path.write_text(path.read_text() + table)
+        return {}
+
+    def proxy(self, host):
+        """Returns the port of a proxy for a member."""
+        def relay(client):
+            # A wire may keep `send`, and with it the connection to the member, beyond this call.
+            member, wire = socket.create_connection((host, PORT)), relayed
+            self.addCleanup(member.close)
+            replies = member.makefile("rb")
+            client.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            with client, client.makefile("rb") as requests, contextlib.suppress(OSError):
+                while request := frame(requests):
+                    words = request.decode().split("\r\n")[2::2]
+                    if words[:2] == ["CLIENT", "SETNAME"]:
+                        wire = self.wires[words[2]]
+                    send = lambda request=request: member.sendall(request) or frame(replies)
+                    reply = send() if words[0] in ["HELLO", "CLIENT"] else wire(words[0], send)
+                    if reply is None:
+                        return
+                    client.sendall(reply)
+
+        def accept():
+            with contextlib.suppress(OSError):
+                while True:
+                    threading.Thread(target=relay, args=[server.accept()[0]], daemon=True).start()
+
+        server = self.enterContext(socket.create_server(("127.0.0.1", 0)))
+        threading.Thread(target=accept, daemon=True).start()
+        return server.getsockname()[1]
+
+    def through(self, wire, resends=False, **options):
+        """Returns a client for each member, beginning with `self.first`."""
+        name = self.fresh()
+        self.wires[name] = wire
+        if not resends:
+            options["retry"] = redis.retry.Retry(redis.backoff.NoBackoff(), 0)
+        ports = self.ports[self.first:] + self.ports[:self.first]
+        return [redis.Redis("127.0.0.1", port, client_name=name, **options) for port in ports]
+
+    def fresh(self):
+        return f"k{next(self.numbers)}"
+
+    def healthy(self):
+        return [client for id, client in enumerate(self.all) if id != self.cut_off]
+
+    def ask(self, *command):
+        return book.once(self.healthy(), command[1], *command)
+
+    def cut(self, id):
+        self.cut_off = id
+        self.chaos("CUT", *(it for it in range(self.size) if it != id), host=self.hosts[id])
+
+    def heal(self):
+        for host in self.hosts:
+            self.chaos("HEAL", host=host)
+        self.cut_off = None
+
+    def accounts(self):
+        keys = [self.fresh() for _ in range(3)]
+        self.ask("MSET", keys[0], 100, keys[1], 0, keys[2], 0)
+        return keys
+
+    def expect(self, keys, values):
+        """Checks the keys' values now, and again at the end, when no attempt is under way."""
+        expected = dict(zip(keys, values))
+        self.expected.update(expected)
+        self.assertEqual(self.read(keys), expected)
+
+    def read(self, keys):
+        if self.has_transactions:
+            values = self.ask("MGET", *keys)
+        else:
+            values = [self.ask("GET", key) for key in keys]
+        return dict(zip(keys, map(int, values)))
+
+    def count(self, wire, resends=False):
+        key = self.fresh()
+        self.assertEqual(book.once(self.through(wire, resends), key, "INCR", key), 1)
+        self.expect([key], [1])
+
+    def update(self, wire, resends=False):
+        key, rivals = self.fresh(), [10]
+        self.ask("SET", key, 0)
+
+        def change(old):
+            if rivals:
+                self.ask("INCRBY", key, rivals.pop())
+            return int(old) + 1
+
+        # The reply that matters is the last: that of the CAS which succeeds, after one that failed.
+        replies = itertools.count(1)
+
+        def last(name, send):
+            reply = send()
+            is_early = name == "ONCE" and not reply.startswith(b"-") and next(replies) < 4
+            return reply if is_early else wire(name, lambda: reply)
+
+        self.assertEqual(book.update(self.through(last, resends), key, change), 11)
+        self.expect([key], [11])
+
+    def lock(self, wire, resends=False):
+        key = self.fresh()
+        self.assertTrue(book.acquire(self.through(wire, resends), key, 1, 10**6))
+        self.assertIsNone(book.acquire(self.healthy(), key, 2, 10**6))
+        self.expect([key], [1])
+
+    def move(self, wire, resends=False):
+        a, b, _ = self.accounts()
+        commands = ["DECRBY", a, 10], ["INCRBY", b, 10]
+        self.assertEqual(book.once(self.through(wire, resends), a, *commands), [90, 10])
+        self.expect([a, b], [90, 10])
+
+    def transfer(self, wire, resends=False, spent=30):
+        """Transfers 10 of 100. A rival spends some between the first read and its transaction."""
+        a, b, c = self.accounts()
+        name, rivals, is_covered = self.fresh(), [self.fresh()], spent <= 90
+
+        def with_rival(command, send):
+            if command == "MULTI" and rivals:
+                book.transfer(self.healthy(), rivals.pop(), a, c, spent)
+            reply = send()
+            is_aborted = command == "EXEC" and reply in [b"_\r\n", b"*-1\r\n"]
+            return reply if is_aborted else wire(command, lambda: reply)
+
+        members = self.through(with_rival, resends)
+        self.assertEqual(book.transfer(members, name, a, b, 10), is_covered)
+        # A repetition gets the same answer, even when the money is back.
+        self.assertTrue(book.transfer(self.healthy(), self.fresh(), c, a, spent))
+        self.assertEqual(book.transfer(self.healthy(), name, a, b, 10), is_covered)
+        self.expect([a, b, c], [90, 10, 0] if is_covered else [100, 0, 0])
+
+    def overdraw(self, wire, resends=False):
+        self.transfer(wire, resends, spent=95)
+
+    def check(self):
+        self.ports = [self.proxy(host) for host in self.hosts]
+        self.first, self.cut_off, self.expected = 0, None, {}
+        recipes = [self.count, self.update]
+        if self.has_transactions:
+            recipes += [self.lock, self.move, self.transfer, self.overdraw]
+        # A run without faults shows which replies each recipe has.
+        wires = {recipe: Loss(None) for recipe in recipes}
+        with ThreadPoolExecutor(len(recipes)) as pool:
+            list(pool.map(lambda recipe: recipe(wires[recipe]), recipes))
+        # redis-py sends UNWATCH only after an error, which the next run need not meet.
+        losses = [(recipe, name) for recipe in recipes for name in wires[recipe].seen - {"UNWATCH"}]
+        self.lose_each(losses, [False, True])
+        self.check_the_lines_for_redis_cli()
+        self.check_final_errors()
+        if self.has_transactions:
+            self.check_the_mistakes()
+            self.check_a_late_exec()
+            self.check_an_unknown_exec()
+        # The member that is cut off is the first in the list. The first to be cut off leads.
+        roles = [client.info().get("role") for client in self.all]
+        leader = roles.index("leader") if "leader" in roles else 0
+        for turn in range(self.size):
+            self.first = (leader + turn) % self.size
+            self.cut(self.first)
+            self.lose_each(losses, [turn % 2 == 1])
+            self.heal()
+            patiently(self.all[self.first].get, "healed")
+        self.assertEqual(self.read(list(self.expected)), self.expected)
+
+    def lose_each(self, losses, resending):
+        def run(recipe, name, resends):
+            try:
+                recipe(wire := Loss(name), resends)
+                self.assertTrue(wire.has_happened)
+            except Exception as error:
+                error.add_note(f"{recipe.__name__}, {name} lost, {resends=}, {self.cut_off=}")
+                raise
+
+        with ThreadPoolExecutor(2 * len(losses)) as pool:
+            runs = [pool.submit(run, *loss, resends) for loss in losses for resends in resending]
+        for it in runs:
+            it.result()
+
+    def check_the_lines_for_redis_cli(self):
+        def run(line, id=""):
+            line = re.sub(r"-p (\d+)", lambda it: f"-h {self.hosts[int(it[1]) - PORT]}", line)
+            output = subprocess.check_output(line.replace("ID", id), shell=True, text=True).strip()
+            return not output.startswith(book.PASSING) and output
+
+        request, *attempts = PAGE.split("```sh\n")[1].split("```")[0].splitlines()
+        id = until(lambda: run(request))
+        self.assertEqual([until(lambda: run(line, id)) for line in attempts], ["1", "1"])
+
+    def check_final_errors(self):
+        once = lambda *command: book.once(self.all, "text", *command)
+        once("SET", "text", "x")
+        self.assertRaisesRegex(redis.ResponseError, "integer", once, "INCR", "text")
+        why = "wrong number" if self.has_transactions else "no transactions"
+        self.assertRaisesRegex(redis.ResponseError, why, once, ["SET", "text", "y"], ["GET"])
+        self.assertEqual(once("GET", "text"), b"x")
+        if self.has_transactions:
+            failed, page = once(["INCR", "text"], ["SCAN", 0, "MATCH", "text", "COUNT", 1000])
+            self.assertIsInstance(failed, redis.ResponseError)
+            self.assertEqual(page[1], [b"text"])
+
+    def check_the_mistakes(self):
+        """What the book warns of does happen."""
+        a, b, _ = self.accounts()
+        self.assertEqual(book.once(self.all, a, ["CAS", a, 50, 40], ["CAS", b, 0, 10]), [0, 1])
+
+        client = self.through(Loss("CAS"), resends=True)[0]
+        self.assertEqual(patiently(client.execute_command, "CAS", a, 100, 90), 0)
+        self.expect([a], [90])
+
+        lock = self.through(Loss("SET"), resends=True)[0].lock(self.fresh())
+        self.assertFalse(patiently(lambda: lock.acquire(blocking=False, token="1")))
+        self.expect([lock.name], [1])
+
+        def count(pipeline):
+            pipeline.multi()
+            pipeline.incr(b)
+
+        patiently(self.through(Loss("EXEC"))[0].transaction, count, b)
+        self.assertGreaterEqual(int(self.ask("GET", b)), 12)
+
+        client = self.through(loss := Loss(None), resends=True, health_check_interval=1000)[0]
+        with client.pipeline() as pipeline:
+            patiently(pipeline.watch, b)
+            self.ask("SET", b, 0)
+            loss.command = "PING"
+            pipeline.connection.next_health_check = 0  # As if the interval had passed.
+            count(pipeline)
+            # A busy machine may answer with an error, but no watch aborts the transaction.
+            with contextlib.suppress(redis.ResponseError):
+                self.assertEqual(pipeline.execute(), [1])
+
+    def check_a_late_exec(self):
+        """The first EXEC arrives just before the second, or after the marker has been deleted."""
+        for overtakes in True, False:
+            a, b, _ = self.accounts()
+            name, held = self.fresh(), []
+
+            def wire(command, send):
+                if command != "EXEC":
+                    return send()
+                held.append(send)
+                if len(held) == 2 and overtakes:
+                    held[0]()
+                return send() if len(held) > 1 else None
+
+            self.assertTrue(book.transfer(self.through(wire), name, a, b, 10))
+            self.assertEqual(self.ask("DEL", f"transfer:{name}"), 1)
+            if not overtakes:
+                held[0]()
+            self.expect([a, b], [90, 10])
+
+    def check_an_unknown_exec(self):
+        """A member is cut off while it has the transaction, and returns once it has answered."""
+        def transfer(wire):
+            a, b, _ = self.accounts()
+            self.assertTrue(book.transfer(self.through(wire), self.fresh(), a, b, 10))
+            self.expect([a, b], [90, 10])
+
+        for recipe in self.move, transfer:
+            errors = []
+
+            def wire(command, send):
+                if command not in ["ONCE", "EXEC"] or errors:
+                    return send()
+                # All are cut off, since the recipe may have moved on from the first member.
+                for id in range(self.size):
+                    self.cut(id)
+                errors.append(send())
+                self.heal()
+                return errors[0]
+
+            recipe(wire)
+            self.assertRegex(errors[0], b"^-(UNKNOWN|NOTLEADER|BUSY)")
+
+
+class Recipes(unittest.TestCase):
+    def test_each_recipe_takes_effect_once_whoever_is_cut_off_and_whatever_is_lost(self):
+        clusters = [RecipeCluster("raft", 3), RecipeCluster("pbft", 4), RecipeCluster("store", 3),
+                    RecipeCluster("database", 3, "--writes=agreed")]
+        with ThreadPoolExecutor(len(clusters)) as pool:
+            results = list(pool.map(lambda it: it.run(unittest.TestResult()), clusters))
+        for cluster, result in zip(clusters, results):
+            with self.subTest(cluster.protocol):
+                for _, trace in result.errors + result.failures:
+                    self.fail(trace)
 
 
 class Tls(Cluster):
