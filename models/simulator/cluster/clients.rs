@@ -26,7 +26,6 @@ use quorate_server::served::Command;
 use super::calls::{AttemptId, Outcome, Record, Reply, WATCH_ENDED, is_refusal, values_in};
 use super::chance::{pick, up_to};
 use super::commands::{Class, Form, Key, Operation, Verb, Words, words};
-use super::connections::Session;
 use super::schedule::{Call, Sharing};
 use super::{Bug, Event, Phase, Simulation};
 
@@ -74,7 +73,7 @@ struct Pending {
 /// A session as a member has printed it.
 struct Token {
     text: String,
-    session: Session,
+    session: u64,
 }
 
 /// The reply that a call waits for. An attempt takes these stages in order, and skips most.
@@ -84,7 +83,7 @@ enum Stage {
     /// The token with which the client takes its session from one member to the next.
     Leaving,
     /// The `OK` with which a new connection continues this session.
-    Resuming(Session),
+    Resuming(u64),
     /// A request id.
     AskingForId,
     /// The value of the key, after `WATCH`.
@@ -177,7 +176,7 @@ impl Simulation {
         });
         self.begin_attempt(client);
         let own = self.own_connection(client);
-        let moves = own.is_some_and(|it| it.node != node && it.session.has_room(operation.key));
+        let moves = own.is_some_and(|it| it.node != node);
         if call.carries_session && moves {
             self.begin_stage(client, Stage::Leaving, &[words(["SESSION"])]);
         } else {
@@ -220,7 +219,7 @@ impl Simulation {
         let is_stateless = token.is_none() && !operation.watches();
         if is_stateless && self.sharing() == Sharing::Pipelines {
             self.disconnect(client);
-        } else if !self.take_connection(client, operation.key) {
+        } else if !self.take_connection(client) {
             return self.end_attempt(client, not_executed("the member is down"));
         }
         match token {
@@ -255,8 +254,7 @@ impl Simulation {
     /// Sends requests on the client's own connection, or else pipelines them on the shared one.
     fn begin_stage(&mut self, client: usize, stage: Stage, requests: &[Words]) {
         let attempt = self.attempt(client);
-        let key = self.record(client).operation.key;
-        let Some((node, session)) = self.send_requests(client, attempt, key, requests) else {
+        let Some((node, session)) = self.send_requests(client, attempt, requests) else {
             return self.end_attempt(client, not_executed("the member is down"));
         };
         if let Stage::Commanding = stage {
@@ -340,7 +338,7 @@ impl Simulation {
         };
         Some(Token {
             text: text.clone(),
-            session: self.own_connection(client)?.session.clone(),
+            session: self.own_connection(client)?.session,
         })
     }
 

@@ -3,7 +3,7 @@
 //! A connection either belongs to one client, or is in the *pool* of its member. A client borrows
 //! an idle connection from there, or pipelines its requests on one that stays in the pool.
 
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 use quorate_server::member::Value;
@@ -11,19 +11,17 @@ use quorate_server::ports::redis::resp::{self, write_request};
 use quorate_server::ports::redis::simulated::ClientEnd;
 
 use super::calls::AttemptId;
-use super::commands::{Key, Words};
+use super::commands::Words;
 use super::schedule::Sharing;
 use super::{Event, Phase, Simulation, Violation};
 
-/// The number of keys after which clients leave a session. A session's token has room for only a
-/// few more, and promises nothing for the keys that it drops.
-const SESSION_KEYS_MAX: usize = 12;
 /// The time from a client's request to the member's next batch.
 const DELAY: Duration = Duration::from_micros(1);
 
 pub(super) struct Connection {
     pub(super) node: usize,
-    pub(super) session: Session,
+    /// The number by which the history knows the session.
+    pub(super) session: u64,
     end: ClientEnd,
     is_pooled: bool,
     /// The bytes of a reply that has arrived only in part.
@@ -33,25 +31,11 @@ pub(super) struct Connection {
     awaited: VecDeque<Awaited>,
 }
 
-/// A session, as the history knows it.
-#[derive(Clone)]
-pub(super) struct Session {
-    number: u64,
-    keys: BTreeSet<Key>,
-}
-
 /// Requests that were sent together, and are not all answered.
 struct Awaited {
     /// The client and its attempt, unless nobody wants the replies.
     by: Option<(usize, AttemptId)>,
     count: usize,
-}
-
-impl Session {
-    /// True if the session would still keep its promises after a call on `key`.
-    pub(super) fn has_room(&self, key: Key) -> bool {
-        self.keys.len() < SESSION_KEYS_MAX || self.keys.contains(&key)
-    }
 }
 
 impl Connection {
@@ -101,11 +85,11 @@ impl Simulation {
         self.connections.get_mut(&self.clients[client].connection?)
     }
 
-    /// Gives a client a connection of its own to its member, for a call on `key`: the one that it
-    /// has, an idle one of the pool, or a new one. Returns false if the member is down.
-    pub(super) fn take_connection(&mut self, client: usize, key: Key) -> bool {
+    /// Gives a client a connection of its own to its member: the one that it has, an idle one of
+    /// the pool, or a new one. Returns false if the member is down.
+    pub(super) fn take_connection(&mut self, client: usize) -> bool {
         let node = self.clients[client].node;
-        let fits = |it: &Connection| it.node == node && it.session.has_room(key);
+        let fits = |it: &Connection| it.node == node;
         if self.own_connection(client).is_some_and(fits) {
             return true;
         }
@@ -143,7 +127,7 @@ impl Simulation {
     }
 
     /// Notes that a client's connection now continues `session`.
-    pub(super) fn continue_session(&mut self, client: usize, session: Session) {
+    pub(super) fn continue_session(&mut self, client: usize, session: u64) {
         if let Some(connection) = self.own_connection_mut(client) {
             connection.session = session;
         }
@@ -155,10 +139,9 @@ impl Simulation {
         let end = self.nodes[node].running.as_mut()?.process.connect();
         self.last_connection += 1;
         let number = self.last_connection;
-        let keys = BTreeSet::new();
         let connection = Connection {
             node,
-            session: Session { number, keys },
+            session: number,
             end,
             is_pooled: true,
             input: Vec::new(),
@@ -169,33 +152,31 @@ impl Simulation {
         Some(number)
     }
 
-    /// The connection on which the clients of a member pipeline their calls on `key`.
-    fn shared_connection(&mut self, node: usize, key: Key) -> Option<u64> {
-        let fits = |it: &Connection| it.is_pooled && it.node == node && it.session.has_room(key);
+    /// The connection on which the clients of a member pipeline their calls.
+    fn shared_connection(&mut self, node: usize) -> Option<u64> {
+        let fits = |it: &Connection| it.is_pooled && it.node == node;
         let oldest = self.connections.iter().find(|(_, it)| fits(it));
         let oldest = oldest.map(|(number, _)| *number);
         oldest.or_else(|| self.open_connection(node))
     }
 
-    /// Sends the requests of an attempt on `key`: on the client's own connection, or else on the
-    /// shared one of its member. Returns the member and the number of the session, or `None` if the
-    /// member is down.
+    /// Sends the requests of an attempt: on the client's own connection, or else on the shared one
+    /// of its member. Returns the member and the number of the session, or `None` if the member is
+    /// down.
     pub(super) fn send_requests(
         &mut self,
         client: usize,
         attempt: AttemptId,
-        key: Key,
         requests: &[Words],
     ) -> Option<(usize, u64)> {
         let own = self.clients[client].connection;
-        let number = own.or_else(|| self.shared_connection(self.clients[client].node, key))?;
+        let number = own.or_else(|| self.shared_connection(self.clients[client].node))?;
         let connection = self.connections.get_mut(&number)?;
         if !connection.awaited.is_empty() {
             self.tally.count("commands pipelined");
         }
-        connection.session.keys.insert(key);
         connection.send(Some((client, attempt)), requests);
-        let sent = (connection.node, connection.session.number);
+        let sent = (connection.node, connection.session);
         self.wake_port(sent.0);
         Some(sent)
     }
