@@ -437,6 +437,20 @@ pub enum ConfigurationError {
     /// A host name that this node is to listen on does not resolve.
     #[error("a host name of {0} has no address: correct it, or the name service")]
     Unresolved(NodeId),
+    /// This member would listen on a loopback address, though others are on other hosts.
+    #[error(
+        "`{setting}` is the loopback address {address}, which other hosts such as that of {remote} \
+         cannot reach: set `{setting}` to an address that they reach, or to all addresses. If a \
+         host name leads there, you can instead correct its line in /etc/hosts"
+    )]
+    Loopback {
+        /// The setting that chooses the address to listen on.
+        setting: &'static str,
+        /// The address, after any host name has been resolved.
+        address: SocketAddr,
+        /// A member on another host.
+        remote: NodeId,
+    },
     /// The addresses that the name service gives now do not fit together. It may be out of date.
     #[error("with the addresses that the host names have now, {0}")]
     AsResolved(Box<Self>),
@@ -806,6 +820,48 @@ impl Settings {
             data,
             key,
         })
+    }
+
+    /// Checks that no port of a member is on loopback by mistake, as on a host that resolves its
+    /// own name to 127.0.1.1. The ports for clients and metrics may be there on purpose: by
+    /// `localhost`, or by an IP address.
+    pub(crate) fn check_loopback(
+        &self,
+        cluster: &Cluster,
+        local: &LocalMember,
+    ) -> Result<(), ConfigurationError> {
+        let is_loopback = |at: &SocketAddr| at.ip().to_canonical().is_loopback();
+        let mut remotes = cluster
+            .members
+            .iter()
+            .filter(|(node, at)| **node != local.node && **at != UNRESOLVED && !is_loopback(at));
+        let mut members = self.members.iter().flatten();
+        let own = members.find(|member| member.id == local.node.0);
+        let (Some((&remote, _)), Some(own)) = (remotes.next(), own) else {
+            return Ok(());
+        };
+        let listen = self.listen.as_ref().or(Some(&own.address));
+        let clients = self.listen_clients.as_ref().or(own.clients.as_ref());
+        for (setting, text, address, may_be_local) in [
+            ("listen", listen, Some(local.listen), false),
+            ("listen_clients", clients, local.clients, true),
+            ("admin", self.admin.as_ref(), local.admin, true),
+        ] {
+            let Some((text, address)) = text.zip(address.filter(is_loopback)) else {
+                continue;
+            };
+            let error = ConfigurationError::Loopback {
+                setting,
+                address,
+                remote,
+            };
+            if is_named(text) && !text.to_ascii_lowercase().starts_with("localhost:") {
+                return Err(ConfigurationError::AsResolved(Box::new(error)));
+            } else if !may_be_local {
+                return Err(error);
+            }
+        }
+        Ok(())
     }
 
     fn node(&self, cluster: &Cluster) -> Result<NodeId, ConfigurationError> {

@@ -113,6 +113,50 @@ fn a_member_waits_while_two_names_have_one_address_and_obeys_sigterm() {
     Waiting::start(&members, 0, "", "that the host names have now").terminate();
 }
 
+/// Nothing here needs a route to 192.0.2.2, which is reserved for documentation.
+#[test]
+fn a_member_on_loopback_names_that_cause_if_another_is_on_another_host() {
+    let mut members = Members::prepare("register", 2, "");
+    members.serve(0, "");
+    let other = members.cluster.members[&NodeId(1)];
+    members.edit_settings(
+        0,
+        &format!("address = \"{other}"),
+        "address = \"192.0.2.2:7000",
+    );
+    members.signal(0, "HUP");
+    eventually("the cause", || members.log(0).contains("event=loopback"));
+    members.kill(0);
+
+    let serve = |options: &str| {
+        let mut command = quorate(&format!("serve --until-input-ends {options} --config"));
+        run(command.arg(&members.settings[0]))
+    };
+    let everywhere = "--check-config --listen=0.0.0.0:7000";
+    assert_eq!(
+        serve(&format!("{everywhere} --admin=localhost:9100")).status,
+        0
+    );
+    // The resolver reads the name 0x7f000101 as 127.0.1.1, which Debian gives a host's own name.
+    let name = "0x7f000101:7000";
+    for (options, setting, status) in [
+        (String::new(), "listen", 2),
+        ("--check-config --listen=127.0.1.1:7000".into(), "listen", 2),
+        (format!("--check-config --listen={name}"), "listen", 1),
+        (
+            format!("{everywhere} --listen-clients={name}"),
+            "listen_clients",
+            1,
+        ),
+        (format!("{everywhere} --admin={name}"), "admin", 1),
+    ] {
+        let finished = serve(&options);
+        let cause = format!("`{setting}` is the loopback address 127.");
+        assert!(finished.errors.contains(&cause), "{options}: {finished:?}");
+        assert_eq!(finished.status, status, "{options}");
+    }
+}
+
 #[test]
 fn a_member_that_listens_on_all_addresses_needs_no_name_of_its_own() {
     let mut members = Members::prepare("register", 1, "");

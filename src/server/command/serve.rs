@@ -236,6 +236,7 @@ pub(super) fn check<M: Served>(
     cluster: &Cluster,
 ) -> Result<String, ConfigurationError> {
     let local = settings.local_member(cluster)?;
+    settings.check_loopback(cluster, &local)?;
     let protected = match cluster.network {
         Network::Hostile => local.secret(cluster).map(|_| "protected by keys"),
         Network::Trusted => Ok("insecure"),
@@ -291,6 +292,9 @@ impl Serving<'_> {
             control,
             ..
         } = self;
+        self.settings
+            .check_loopback(cluster, local)
+            .map_err(ServeError::Configuration)?;
         let secret = match cluster.network {
             Network::Hostile => Some(local.secret(cluster).map_err(ServeError::Configuration)?),
             Network::Trusted => None,
@@ -304,6 +308,7 @@ impl Serving<'_> {
         let identity = identify(cluster);
         let reloader = Reloader {
             me: node,
+            local: (*local).clone(),
             source: Arc::clone(&self.source),
             settings: self.settings.clone(),
             cluster: Arc::clone(&ports.settings.cluster),

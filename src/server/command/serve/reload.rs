@@ -21,7 +21,7 @@ use quorate_runtime::Identity;
 use crate::locked;
 use crate::settings::credentials::Admission;
 use crate::settings::profile::Profile;
-use crate::settings::{Cluster, ConfigurationError, Settings, UNRESOLVED};
+use crate::settings::{Cluster, ConfigurationError, LocalMember, Settings, UNRESOLVED};
 
 const SIGNAL_INTERVAL: Duration = Duration::from_millis(100);
 const RESOLVE_INTERVAL: Duration = Duration::from_secs(5);
@@ -32,6 +32,8 @@ pub(crate) type Source = Arc<dyn Fn() -> Result<Settings, ConfigurationError> + 
 /// The state of the thread that keeps a running member's settings current.
 pub(crate) struct Reloader {
     pub(crate) me: NodeId,
+    /// The addresses on which this member listens until it stops.
+    pub(crate) local: LocalMember,
     pub(crate) source: Source,
     pub(crate) settings: Settings,
     pub(crate) cluster: Arc<Mutex<Cluster>>,
@@ -119,7 +121,7 @@ impl Reloader {
             deferred: None,
             _running: running,
         };
-        self.log_unresolved();
+        self.log_unusable_addresses();
         let run = move || {
             let mut resolved_at = Instant::now();
             // The interval grows with the cluster, so that a member resolves no more names per
@@ -136,7 +138,7 @@ impl Reloader {
                 if let Ok(cluster) = self.resolve(&self.settings)
                     && std::mem::replace(&mut *locked(&self.cluster), cluster.clone()) != cluster
                 {
-                    self.log_unresolved();
+                    self.log_unusable_addresses();
                     // An error means that the member has stopped.
                     let _ = sender.send(cluster);
                 }
@@ -224,8 +226,13 @@ impl Reloader {
         Ok(new)
     }
 
-    fn log_unresolved(&self) {
-        for (node, address) in &locked(&self.cluster).members {
+    fn log_unusable_addresses(&self) {
+        let cluster = locked(&self.cluster).clone();
+        // The first member on another host may appear only now, by a reload or by its name.
+        if let Err(why) = self.settings.check_loopback(&cluster, &self.local) {
+            tracing::error!(node = %self.me, event = "loopback", "{why}; then restart");
+        }
+        for (node, address) in &cluster.members {
             if *address == UNRESOLVED {
                 let why = ConfigurationError::Unresolved(*node);
                 tracing::warn!(node = %self.me, event = "unresolved", "{why}");
