@@ -40,6 +40,7 @@ pub(crate) fn effect(command: &Command, answer: Answer) -> Effect {
         | Answer::Encoded(_)
         | Answer::Unknown
         | Answer::UnknownForGood
+        | Answer::GivenUp(_)
         | Answer::Forgotten => {
             if command.is_read() {
                 Effect::Nothing

@@ -211,6 +211,7 @@ fn is_answer(event: &ClientEvent) -> bool {
             | Answer::Unanswered
             | Answer::Unknown
             | Answer::UnknownForGood
+            | Answer::GivenUp(_)
             | Answer::Declined(_)
             | Answer::Forgotten
     )
@@ -583,7 +584,7 @@ fn check_quorum_reads(events: Vec<ClientEvent>) -> Result<Checked, String> {
                 }
             }
             Answer::Done => writes += 1,
-            Answer::Unknown | Answer::UnknownForGood | Answer::Forgotten => {
+            Answer::Unknown | Answer::UnknownForGood | Answer::Forgotten | Answer::GivenUp(_) => {
                 unknown += usize::from(!command.is_read());
                 continue;
             }

@@ -206,8 +206,8 @@ pub struct ServerError {
     pub text: String,
 }
 
-/// The kind of an error reply. The caller itself handles `NOTLEADER`, `BUSY`, `UNANSWERED` and
-/// `UNKNOWN`, so those codes have no variant here.
+/// The kind of an error reply. The caller itself handles `NOTLEADER`, `BUSY` and `UNANSWERED`, so
+/// those codes have no variant here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ServerErrorKind {
     /// `ERR`: usually the command, an argument or the key's value is invalid.
@@ -216,6 +216,9 @@ pub enum ServerErrorKind {
     Refused,
     /// `NOAUTH`, `WRONGPASS` or `NOPERM`: the caller lacks the password for this command.
     Unauthorized,
+    /// `UNKNOWN`, for a `CALL` at a machine [without glue](crate::served::own). The call may have
+    /// taken effect. Any other unknown outcome is [`CallError::Unknown`].
+    UnknownOutcome,
     /// Any other code.
     Other,
 }
@@ -228,6 +231,7 @@ fn into_result(value: Value) -> Result<Value, ServerError> {
     let kind = match text.split(' ').next() {
         Some("ERR") => ServerErrorKind::Invalid,
         Some("REFUSED") => ServerErrorKind::Refused,
+        Some("UNKNOWN") => ServerErrorKind::UnknownOutcome,
         Some("NOAUTH" | "WRONGPASS" | "NOPERM") => ServerErrorKind::Unauthorized,
         Some(_) | None => ServerErrorKind::Other,
     };

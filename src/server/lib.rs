@@ -3,14 +3,14 @@
 //! | to do this | use |
 //! |---|---|
 //! | run a member of a cluster inside your program | [`command::start`], with [`settings::Settings`] |
-//! | call a cluster, with safe retries | `caller::Caller`, which needs the feature `built-in` |
+//! | call a cluster, with safe retries | [`caller::Caller`] |
 //! | send commands to one member | [`ports::redis::remote::Remote`] |
 //! | serve a machine of your own | [`served::Served`] and [`command::Registry::with`] |
 //! | run a member on a simulated socket, disk and clock | [`member::Member`] |
 //! | start members as processes in a test | [`command::local_cluster`] |
 //!
 //! The members run on `quorate-runtime`. The modules are layers, and each uses only those before
-//! it: [`settings`], [`served`], [`member`], [`ports`], `caller`, [`operations`] and [`command`].
+//! it: [`settings`], [`served`], [`member`], [`ports`], [`caller`], [`operations`] and [`command`].
 //! Only [`served`] names a protocol. The others choose one by its name in the settings, and ask
 //! what it can do:
 //!
@@ -30,7 +30,6 @@
     allow(unused, reason = "some items serve only the built-in protocols")
 )]
 
-#[cfg(feature = "built-in")]
 pub mod caller;
 pub mod clock;
 pub mod command;

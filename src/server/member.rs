@@ -56,6 +56,10 @@ pub use watch::{TypeCounts, Watch};
 /// `FETCH` fits in one reply even in hexadecimal.
 const PAGE_BYTES: usize = 30_000;
 
+/// The value of the field `ready` if nothing is known against a member, but the server cannot tell
+/// [which members its machine needs](crate::served::Health::KNOWS_ITS_QUORUMS).
+pub(crate) const READINESS_UNKNOWN: &str = "unknown";
+
 /// The connection in whose name a member gives itself commands. Those of clients are random.
 const OWN_CONNECTION: u64 = 0;
 
@@ -177,6 +181,13 @@ pub struct Seeds {
 }
 
 impl<M: Served> Member<M> {
+    /// The value of the field `ready` if nothing is known against the member.
+    const READY: &str = if M::KNOWS_ITS_QUORUMS {
+        "yes"
+    } else {
+        READINESS_UNKNOWN
+    };
+
     /// Boots the member `node` from `durable`, the content of its disk, at time zero.
     ///
     /// # Errors
@@ -547,7 +558,11 @@ impl<M: Served> Member<M> {
 
     fn readiness(&self) -> Readiness {
         let Some(reason) = self.unreadiness() else {
-            return Readiness::Ready;
+            return if M::KNOWS_ITS_QUORUMS {
+                Readiness::Ready
+            } else {
+                Readiness::Unknown
+            };
         };
         let lacks_quorum = self.exclusion().is_none() && !self.has_quorum_without(NodeSet::EMPTY);
         match self.roster().filter(|_| lacks_quorum) {
@@ -805,7 +820,10 @@ impl<M: Served> Member<M> {
         states.extend(self.keyspace().into_iter().flat_map(usage));
         let resident = memory_stats::memory_stats().map(|it| it.physical_mem.to_string());
         states.extend(resident.map(|bytes| ("used_memory_rss", bytes)));
-        states.push(("ready", self.unreadiness().unwrap_or_else(|| "yes".into())));
+        states.push((
+            "ready",
+            self.unreadiness().unwrap_or_else(|| Self::READY.into()),
+        ));
         if self.event_loop.machine().applied(self.state()).is_some() {
             states.push((
                 "leader",
@@ -830,9 +848,11 @@ impl<M: Served> Member<M> {
             states.push(("membership", stage.into()));
         }
         if let Some(roster) = self.roster() {
-            if let Some(facts) = self.facts() {
+            if self.facts().is_some() {
                 states.push(("reachable", roster.reachable().to_string()));
                 states.push(("known", roster.known().collect::<Group>().to_string()));
+            }
+            if let Some(facts) = self.facts().filter(|_| M::KNOWS_ITS_QUORUMS) {
                 states.push(("caught_up", self.standing.counted(roster).to_string()));
                 let may_stop = self.standing.may_stop(&facts);
                 states.push(("may_stop", if may_stop { "yes" } else { "no" }.into()));
@@ -894,7 +914,7 @@ impl<M: Served> Member<M> {
             RequestKind::Metrics => Value::Bulk(self.metrics()),
             RequestKind::Ready => self
                 .unreadiness()
-                .map_or_else(|| Value::Bulk("ready".into()), Value::Error),
+                .map_or_else(|| Value::Bulk(Self::READY.into()), Value::Error),
             RequestKind::Forget(node) => self.forget(node),
             RequestKind::Fence(node, journal) => self.fence(now, node, journal)?,
             RequestKind::FetchDisk(node, journal) => self.fetch_disk(connection, node, journal),

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use quorate_server::command::Registry;
+use quorate_server::command::loopback::free_addresses;
 
-use crate::members::{Members, eventually, quorate, run};
+use crate::members::{Members, eventually, http, quorate, run};
 
 /// Each protocol, the member to ask, a command, and a part of its reply.
 const CALLS: [(&str, usize, &str, &str); 26] = [
@@ -52,7 +53,7 @@ fn call(members: &Members, at: usize, call: &str) -> String {
     if finished.status == 0 {
         finished.output
     } else {
-        format!("failed: {}", finished.errors)
+        format!("failed with {}: {}", finished.status, finished.errors)
     }
 }
 
@@ -78,6 +79,17 @@ fn each_protocol_starts_and_answers_a_call() {
             println!("{protocol}: {command} -> {reply}");
             !reply.starts_with("failed") && reply.contains(expected)
         });
+        if !has_commands {
+            let info = members.ask(0, "INFO");
+            assert!(
+                info.contains("ready:unknown") && info.contains("reachable:"),
+                "{info}"
+            );
+            assert!(
+                !info.contains("may_stop") && !info.contains("caught_up"),
+                "{info}"
+            );
+        }
     }
 }
 
@@ -87,15 +99,57 @@ fn a_participant_tells_what_has_committed_and_its_application_can_vote_no() {
         let mut members = Members::start(protocol, 3, "");
         eventually("a commit", || call(&members, 0, BEGIN).contains("Commit"));
         let value = "{\"Value\":{\"value\":\"b\"}}\n";
-        assert_eq!(call(&members, 2, "Veto y"), value);
+        // The key is locked, and the call refused, until n2 has learned the decision.
+        eventually("a veto", || call(&members, 2, "Veto y") == value);
         members.kill(2);
         members.serve(2, "");
         let other = r#"Begin {"1":{"x":"c"},"2":{"y":"d"}}"#;
         assert!(call(&members, 0, other).contains("Abort"));
-        assert_eq!(call(&members, 2, "Get y"), value);
-        assert!(call(&members, 1, "Get x").contains("\"a\""));
+        eventually("the old y", || call(&members, 2, "Get y") == value);
+        eventually("the old x", || call(&members, 1, "Get x").contains("\"a\""));
         call(&members, 2, "Allow y");
         eventually("a commit", || call(&members, 0, other).contains("Commit"));
         assert!(call(&members, 0, "Get").contains("missing field `key`"));
     }
+}
+
+#[test]
+fn call_prints_what_the_machine_said_and_does_not_repeat_a_refused_call() {
+    // n0 and n1 may hold the lease.
+    let members = Members::start("lease", 4, "");
+    eventually("a holder", || {
+        call(&members, 0, "Acquire").contains("Acquired")
+    });
+    let expect = |at, words, status, outcome: &str| {
+        let reply = call(&members, at, words);
+        let event = format!("{{\"Done\":{{\"outcome\":\"{outcome}\"}}}}\n");
+        assert!(
+            reply.starts_with(status) && reply.ends_with(&event),
+            "{reply}"
+        );
+    };
+    let refused = "failed with 2: quorate: REFUSED ";
+    // A repetition would get a new token at n0, or make n1 a rival.
+    expect(ANY, "Acquire", refused, "Busy");
+    expect(1, "Acquire", "failed with 3: quorate: UNKNOWN ", "GaveUp");
+    expect(1, "Write a", refused, "NotHolding");
+    expect(3, "Acquire", refused, "NoHolder");
+}
+
+#[test]
+fn a_lone_member_without_glue_refuses_once_and_guesses_no_readiness() {
+    let admin = free_addresses(1).unwrap()[0].1;
+    let mut members = Members::prepare("raft_paper", 3, &format!("--admin={admin}"));
+    members.serve(0, "");
+    let reply = call(&members, ANY, "Set x 1");
+    assert!(
+        reply.starts_with("failed with 2: quorate: REFUSED by this member"),
+        "{reply}"
+    );
+    assert!(http(admin, "GET /readyz").starts_with("HTTP/1.1 501 "));
+    let status = run(quorate("status --config").arg(&members.settings[0])).output;
+    assert!(
+        status.starts_with("n0: runs; ") && status.contains("reachable {n0}"),
+        "{status}"
+    );
 }

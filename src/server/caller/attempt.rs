@@ -10,6 +10,7 @@ use crate::member::Value;
 use crate::ports::redis::listener::{FORGOTTEN, FULL, NOT_THIS_ATTEMPT};
 use crate::ports::redis::remote::{Remote, RemoteError};
 use crate::ports::redis::resp::Version;
+use crate::served::own::ELSEWHERE;
 use crate::settings::Cluster;
 use crate::settings::credentials::Credentials;
 use crate::settings::profile::Deduplication;
@@ -56,6 +57,8 @@ pub(super) enum AttemptOutcome {
 enum MemberOutcome {
     /// The member executed the command, or refused it permanently.
     Replied(ClusterReply),
+    /// The member's machine refused a call without a reason. Only another member may be asked.
+    Elsewhere(ClusterReply),
     /// The member did not execute the command, but another member may. The fields are the leader
     /// that the member named, if any, and the error text.
     NotExecuted(Option<NodeId>, String),
@@ -109,7 +112,8 @@ impl Router {
 
     /// Contacts one member after another, until one executes the command or the search time is
     /// over. A member that refuses the command has not executed it. If a member does not answer,
-    /// the outcome is unknown and the attempt ends.
+    /// the outcome is unknown and the attempt ends. A call that a machine has refused is never sent
+    /// to it again: the refusal may be for good, and the call may mean something else later.
     pub(super) fn run(&self, request: &ClusterRequest) -> AttemptOutcome {
         let started = Instant::now();
         let allowed: Vec<NodeId> = match request.at {
@@ -119,6 +123,7 @@ impl Router {
         loop {
             let mut next = Some(self.first());
             let mut left = allowed.clone();
+            let mut refusal = None;
             while let Some(node) = next
                 .filter(|node| left.contains(node))
                 .or(left.first().copied())
@@ -129,6 +134,7 @@ impl Router {
                         self.leader.store(node.0, Ordering::Relaxed);
                         return AttemptOutcome::Replied(reply);
                     }
+                    MemberOutcome::Elsewhere(reply) => refusal = Some(reply),
                     MemberOutcome::Unknown => return AttemptOutcome::Unknown,
                     MemberOutcome::Forgotten => return AttemptOutcome::Forgotten,
                     MemberOutcome::NotExecuted(leader, why) => {
@@ -137,10 +143,12 @@ impl Router {
                     }
                 }
                 if started.elapsed() + PAUSE >= self.search_time {
-                    return AttemptOutcome::NotExecuted;
+                    return refusal.map_or(AttemptOutcome::NotExecuted, AttemptOutcome::Replied);
                 }
             }
-            if allowed.is_empty() {
+            if let Some(refusal) = refusal {
+                return AttemptOutcome::Replied(refusal);
+            } else if allowed.is_empty() {
                 return AttemptOutcome::NotExecuted;
             }
             thread::sleep(PAUSE);
@@ -170,6 +178,7 @@ impl Router {
             // A member that has reached its connection limit closes the connection.
             MemberOutcome::NotExecuted(_, ref error) if error == FULL => {}
             MemberOutcome::Replied(_)
+            | MemberOutcome::Elsewhere(_)
             | MemberOutcome::NotExecuted(..)
             | MemberOutcome::Forgotten => self.pool.put(node, usage, remote),
         }
@@ -216,20 +225,25 @@ impl Router {
             Commands::Single(words) => remote.ask(&[once.as_slice(), words].concat())?,
             Commands::Transaction(commands) => transaction(remote, commands, &once)?,
         };
+        let mut reply = Vec::new();
+        value.write(Version::Two, &mut reply);
+        let reply = ClusterReply { reply, by };
         if let Value::Error(error) = &value {
             // The caller keeps track of the other attempts itself.
             let error = error.strip_prefix(NOT_THIS_ATTEMPT).unwrap_or(error);
+            // A `CALL` without a request id is never repeated, so its client gets the very words.
+            let is_final = request.once && request.commands.is_call();
             if is_not_executed(error) {
                 return Ok(MemberOutcome::NotExecuted(leader(error), error.into()));
             } else if error.starts_with(FORGOTTEN) {
                 return Ok(MemberOutcome::Forgotten);
-            } else if error.starts_with("UNKNOWN") {
+            } else if error.strip_prefix("REFUSED ") == Some(ELSEWHERE) {
+                return Ok(MemberOutcome::Elsewhere(reply));
+            } else if error.starts_with("UNKNOWN") && !is_final {
                 return Ok(MemberOutcome::Unknown);
             }
         }
-        let mut reply = Vec::new();
-        value.write(Version::Two, &mut reply);
-        Ok(MemberOutcome::Replied(ClusterReply { reply, by }))
+        Ok(MemberOutcome::Replied(reply))
     }
 }
 

@@ -100,6 +100,10 @@ impl Commands {
         self.words().get(1)
     }
 
+    pub(super) fn is_call(&self) -> bool {
+        self.is_among("CALL")
+    }
+
     pub(super) fn is_read(&self) -> bool {
         self.is_among(READS)
     }

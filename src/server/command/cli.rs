@@ -10,11 +10,12 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::builder::ValueParser;
 use clap::{Arg, ArgMatches, Args, FromArgMatches, Subcommand};
 use quorate_machine::NodeId;
+use quorate_protocols::clients::service::Tenant;
 use quorate_runtime::Start;
 
 use super::log::{Log, LogOptions, unless_blocked};
@@ -23,18 +24,18 @@ use super::serve::{Cause, Control, FaultInjection, Ready, ServeError, ServeOptio
 use super::signals::{reload_on_hangup, stop_member_on_signals, stop_on_end_of_input};
 use super::waiting::serve_patiently;
 use crate::ParseError;
-use crate::member::Value;
+use crate::caller::{CallError, Caller, Policy, ServerErrorKind};
+use crate::member::{READINESS_UNKNOWN, Value};
 use crate::operations::backup::Direction;
 use crate::operations::bootstrap::{Occasion, bootstrap};
 use crate::operations::export::{Needed, export, import};
 use crate::operations::init::{self, Plan, init};
-use crate::operations::operator::{Info, Operator, OperatorError};
+use crate::operations::operator::{Operator, OperatorError};
 use crate::ports::redis::remote::{Remote, display};
-use crate::served::own::ELSEWHERE;
 use crate::settings::advice::ForOperators;
 use crate::settings::credentials::Credentials;
 use crate::settings::keys::create_key;
-use crate::settings::profile::{Deduplication, Profile, Writes};
+use crate::settings::profile::{Profile, Writes};
 use crate::settings::tls::TlsFiles;
 use crate::settings::{Cluster, ConfigurationError, Settings};
 
@@ -288,7 +289,7 @@ enum Command {
         #[command(flatten)]
         operator: OperatorArguments,
     },
-    /// Make a call at the first member that accepts it, and print the reply
+    /// Make a call, and print what the protocol answers
     ///
     /// For the protocols without Redis commands, and for your own.
     #[command(after_help = "Example:\n  quorate call Get colour --config n0.toml")]
@@ -645,65 +646,45 @@ struct Call {
 }
 
 impl Call {
-    /// Makes the call, and retries it if it had no effect, or under its request id.
     fn run(self, protocols: &[Profile]) -> ExitCode {
-        let cluster = self.cluster.cluster(protocols);
-        let (credentials, cluster) = match cluster.and_then(|it| Ok((Credentials::read(&it)?, it)))
-        {
-            Ok(both) => both,
+        let mut cluster = match self.cluster.cluster(protocols) {
+            Ok(cluster) => cluster,
             Err(error) => return fail_with(INVALID, &error),
         };
-        let members = cluster.clients.keys();
-        let members = members.filter(|node| self.at.is_none_or(|at| at == node.0));
-        let started = Instant::now();
-        let call = self.words.join(" ");
-        let has_ids = cluster.protocol.deduplication == Deduplication::AtAnyMember;
-        let mut id: Option<String> = None;
-        for node in members.cycle() {
-            let remote = Remote::open(&cluster, &credentials, *node, self.timeout);
-            let reply = remote.map(|mut remote| {
-                if has_ids && id.is_none() {
-                    // A member that has not caught up would issue an id that is forgotten already.
-                    let info = Info(display(&remote.ask(&["INFO"])?));
-                    if let Some(why) = info.get("ready").filter(|it| *it != "yes") {
-                        return Ok(Value::Error(format!("BUSY {why}")));
-                    } else if let Value::Bulk(issued) = remote.ask(&["REQUESTID"])? {
-                        id = Some(issued);
-                    }
-                }
-                match &id {
-                    Some(id) => remote.ask(&["ONCE", id, "CALL", &call]),
-                    None => remote.ask(&["CALL", &call]),
-                }
-            });
-            let why = match reply {
-                Ok(Ok(Value::Error(why)))
-                    if why.ends_with(ELSEWHERE) || why.starts_with("BUSY") =>
-                {
-                    why
-                }
-                Ok(Ok(Value::Error(why))) if !why.starts_with("UNKNOWN") => {
-                    return fail(INVALID, &why);
-                }
-                Ok(Ok(Value::Error(why))) if id.is_some() && !why.contains("forgotten") => why,
-                Ok(Ok(Value::Error(why))) => return fail(UNAVAILABLE, &why),
-                Ok(Ok(reply)) => return print(&display(&reply)),
-                Ok(Err(error)) if id.is_none() => {
-                    return fail(UNAVAILABLE, &format!("UNKNOWN outcome: {error}"));
-                }
-                Ok(Err(error)) | Err(error) => error.to_string(),
-            };
-            if self.timeout < started.elapsed() {
-                let outcome = id.map_or("no member took the call", |_| "UNKNOWN outcome");
-                return fail(UNAVAILABLE, &format!("{outcome}; {node}: {why}"));
+        if let Some(at) = self.at {
+            cluster.clients.retain(|node, _| node.0 == at);
+            if cluster.clients.is_empty() {
+                let why = "no such member has an address for clients: correct --at or `members`";
+                return fail(INVALID, why);
             }
-            std::thread::sleep(Duration::from_millis(10));
         }
-        fail(
-            INVALID,
-            "no such member has an address for clients: correct --at or `members`",
-        )
+        match send(&cluster, &["CALL", &self.words.join(" ")], self.timeout) {
+            Ok(reply) => print(&display(&reply)),
+            Err(status) => status,
+        }
     }
+}
+
+/// Sends the command of `call` or `client`, with the retries of a [`Caller`]. If that fails, this
+/// prints why, and returns the exit status.
+pub(super) fn send(
+    cluster: &Cluster,
+    words: &[&str],
+    timeout: Duration,
+) -> Result<Value, ExitCode> {
+    if cluster.clients.is_empty() {
+        let why = "no member has an address for clients: set `clients` for each of `members`";
+        return Err(fail(INVALID, why));
+    }
+    let unavailable = |error| fail_with(UNAVAILABLE, &error);
+    let policy = Policy::of(cluster.protocol, timeout);
+    let caller = Caller::start(cluster, policy).map_err(unavailable)?;
+    let mut client = caller.client(Tenant(0)).map_err(unavailable)?;
+    client.call(words, timeout).map_err(|error| {
+        let is_final =
+            matches!(&error, CallError::Server(it) if it.kind != ServerErrorKind::UnknownOutcome);
+        fail_with(if is_final { INVALID } else { UNAVAILABLE }, &error)
+    })
 }
 
 fn run_copy(member: MemberArguments, direction: Direction<'_>, registry: &Registry) -> ExitCode {
@@ -885,6 +866,9 @@ fn format_status(info: &str) -> String {
         let field = format!("{name} {value}");
         match &mut lines[..] {
             [first, ..] if name == "ready" && value == "yes" => *first += "ready",
+            [first, ..] if name == "ready" && value == READINESS_UNKNOWN => {
+                *first += "runs; whether its protocol can serve is unknown";
+            }
             [first, ..] if name == "ready" => *first += &format!("not ready: {value}"),
             [_, .., last] if last.len() + ", ".len() + field.len() <= COLUMNS => {
                 *last += &format!(", {field}");

@@ -4,12 +4,10 @@ use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::{Args, Subcommand, ValueEnum};
-use quorate_protocols::clients::service::Tenant;
 
 use super::cli::{
-    ClusterArguments, FAILURE, INVALID, UNAVAILABLE, fail, fail_with, print, print_error, seconds,
+    ClusterArguments, FAILURE, INVALID, fail, fail_with, print, print_error, seconds, send,
 };
-use crate::caller::{CallError, Caller, Policy};
 use crate::member::Value;
 use crate::ports::redis::remote::display;
 use crate::settings::Cluster;
@@ -125,8 +123,7 @@ pub(super) fn run_client(arguments: ClientArguments, protocols: &[Profile]) -> E
     call_members(&cluster, &arguments.operation, timeout)
 }
 
-/// Sends the operation to the cluster over TCP, and prints the reply. The command is retried only
-/// if it cannot take effect twice.
+/// Sends the operation to the cluster over TCP, and prints the reply.
 fn call_members(cluster: &Cluster, operation: &Operation, timeout: Duration) -> ExitCode {
     let number = match operation {
         Operation::Members { id, .. } | Operation::Transfer { id } => id.to_string(),
@@ -145,32 +142,9 @@ fn call_members(cluster: &Cluster, operation: &Operation, timeout: Duration) -> 
         Operation::Members { change, .. } => vec!["MEMBERS", change.word(), &number],
         Operation::Transfer { .. } => vec!["TRANSFER", &number],
     };
-    if cluster.clients.is_empty() {
-        return fail(
-            INVALID,
-            "no member has an address for clients: set `clients` for each of `members`",
-        );
-    }
-    let caller = match Caller::start(cluster, Policy::of(cluster.protocol, timeout)) {
-        Ok(caller) => caller,
-        Err(error) => return fail_with(UNAVAILABLE, &error),
-    };
-    let mut client = match caller.client(Tenant(0)) {
-        Ok(client) => client,
-        Err(error) => return fail_with(UNAVAILABLE, &error),
-    };
-    match client.call(&words, timeout) {
+    match send(cluster, &words, timeout) {
         Ok(value) => print_reply(operation, &value),
-        Err(error) => match error {
-            CallError::Server(_) | CallError::Unsupported(_) => fail(INVALID, &error.to_string()),
-            CallError::Unknown
-            | CallError::Forgotten
-            | CallError::Shed
-            | CallError::BreakerOpen
-            | CallError::NoRetryBudget
-            | CallError::NotDone(_)
-            | CallError::Stopped => fail_with(UNAVAILABLE, &error),
-        },
+        Err(status) => status,
     }
 }
 

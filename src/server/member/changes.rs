@@ -24,6 +24,8 @@ const PEERS_GRACE: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Readiness {
     Ready,
+    /// Nothing is known against the member, but the quorums of its protocol are unknown.
+    Unknown,
     /// The reachable members, including this one, are not a quorum.
     NoQuorum {
         reachable: NodeSet,
@@ -127,8 +129,8 @@ impl ChangeLog {
     pub(crate) fn note_readiness(&mut self, now: Duration, readiness: Readiness) {
         self.next_sample = now + SAMPLE_INTERVAL;
         if self.readiness.is_none() {
-            if readiness == Readiness::Ready {
-                self.readiness = Some(Readiness::Ready);
+            if matches!(readiness, Readiness::Ready | Readiness::Unknown) {
+                self.readiness = Some(readiness.clone());
             } else if now < START_GRACE {
                 return;
             }
@@ -143,6 +145,9 @@ impl ChangeLog {
         let node = self.node;
         match &readiness {
             Readiness::Ready => tracing::info!(%node, event = "ready", "{node} is ready"),
+            Readiness::Unknown => {
+                tracing::info!(%node, event = "ready", "{node} is no longer known to be unready");
+            }
             Readiness::NoQuorum { reachable } => tracing::warn!(
                 %node, event = "quorum_lost",
                 "{node} is not ready: it reaches only {reachable}, which is no quorum"

@@ -211,7 +211,7 @@ impl<M: Served> RequestTable<M> {
         let waiting = self.waiting.remove(&call_id)?;
         // A closed connection has no session, and needs no answer.
         let session = self.sessions.get_mut(&waiting.connection)?;
-        let answer = if outcome == protocol::Answer::Unknown {
+        let answer = if outcome == protocol::Answer::Unknown && !M::TRANSLATES_UNKNOWN {
             Answer::Unknown
         } else {
             M::fit(M::answer(event, session, state), &waiting.command)

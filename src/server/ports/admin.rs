@@ -6,6 +6,8 @@
 //! | `/healthz` | 200 if the event loop runs a batch within a second, else 503 |
 //! | `/readyz` | 200 if this member has caught up, and would serve a command; else 503 and why |
 //!
+//! For a protocol without glue, `/readyz` answers 501 in place of 200: its quorums are unknown.
+//!
 //! A member counts as reachable for `/readyz` only if the link to it works in both directions: see
 //! [`quorate_runtime::net`].
 //!
@@ -29,9 +31,9 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 use tracing_appender::non_blocking::ErrorCounter;
 
-use crate::member::Value;
 use crate::member::metrics::{CommandMetrics, log_page};
 use crate::member::requests::{Reply, Request, RequestKind};
+use crate::member::{READINESS_UNKNOWN, Value};
 use crate::ports::connections::{self, Connections, Role, Slot, WRITE_TIMEOUT};
 
 /// The maximum number of requests that are answered at the same time.
@@ -168,7 +170,13 @@ impl Admin {
         let answer = match route {
             Route::Refused(status, text) => return (status, text.into()),
             Route::Health => self.check_health().await,
-            Route::Readiness => self.query(RequestKind::Ready).await.map(|_| "ok\n".into()),
+            Route::Readiness => match self.query(RequestKind::Ready).await {
+                Ok(ready) if ready == READINESS_UNKNOWN => {
+                    let text = "the quorums of this protocol are unknown: use /healthz\n";
+                    return ("501 Not Implemented", text.into());
+                }
+                ready => ready.map(|_| "ok\n".into()),
+            },
             Route::Metrics => self.query(RequestKind::Metrics).await.map(|text| {
                 let clients = &self.clients;
                 let dropped = self.dropped_lines.as_ref();

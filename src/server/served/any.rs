@@ -10,9 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_machine::protocol::{Answer, Numbered};
-use quorate_machine::{
-    CallId, Durable, Input, Machine, NodeId, NodeSet, Outbox, Output, State, Value,
-};
+use quorate_machine::{CallId, Durable, Input, Machine, NodeId, Outbox, Output, State, Value};
 use quorate_protocols::values::bytes::Bytes;
 use quorate_runtime::net::decode;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -24,7 +22,6 @@ use crate::ParseError;
 pub struct AnyMachine {
     pub(super) name: &'static str,
     pub(super) handlers: Arc<dyn Handlers>,
-    pub(super) members: NodeSet,
 }
 
 /// A machine, with the translation of its calls from JSON and of its answers into JSON.

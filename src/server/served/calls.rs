@@ -15,6 +15,8 @@ pub trait Calls: Machine {
     /// True if writes get their timestamps from the wall clock. The member then refuses writes for
     /// a while after its clock has jumped far ahead.
     const STAMPS_WRITES: bool = false;
+    /// True if [`Calls::answer`] also gets the events that report an unknown outcome.
+    const TRANSLATES_UNKNOWN: bool = false;
     /// The reason, with advice, that a client is given for an operation that the protocol lacks.
     const WHY_LACKING: &'static str = "use raft";
     /// The state that a member keeps for a connection, from one command to the next.
@@ -54,7 +56,7 @@ pub trait Calls: Machine {
     ) -> Result<Self::Call, Answer>;
 
     /// Translates an event that [answers](Machine::answered) a call into the client's answer, and
-    /// updates the client's session. An unknown outcome needs no translation.
+    /// updates the client's session.
     fn answer(event: Self::Event, session: &mut Self::Session, state: &State<Self>) -> Answer;
 
     /// Converts an answer to the form in which the client of `command` expects it.

@@ -183,6 +183,8 @@ pub enum Answer {
     UnknownForGood,
     /// The reply of a state of your own, in its encoding.
     Encoded(Bytes),
+    /// A machine without glue has ended the call with an unknown outcome. The text is what it said.
+    GivenUp(String),
 }
 
 impl Answer {

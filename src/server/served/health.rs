@@ -6,12 +6,15 @@ use quorate_machine::{Machine, NodeId, NodeSet, State};
 use quorate_protocols::values::clock::Vector;
 use quorate_protocols::values::keyspace::{Keyspace, WATCHES_MAX};
 
-/// A machine that operators monitor. Every served machine says whether it is ready. The rest fills
+/// A machine that operators monitor. A machine with glue says whether it is ready. The rest fills
 /// `INFO`, the metrics and the log.
 pub trait Health: Machine {
     /// True if a member finds out that it lags only when it sees a new write. The leader of an idle
     /// cluster then makes writes that change nothing. This needs a keyspace.
     const NEEDS_WRITES_TO_CATCH_UP: bool = false;
+    /// False if the server cannot tell which members the machine needs. A member then reports whom
+    /// it reaches, but not that it is ready, has caught up, or may stop.
+    const KNOWS_ITS_QUORUMS: bool = true;
 
     /// True if this member would serve a command, or redirect it to the member that does.
     /// `reachable` contains this member and the members to which its links work in both directions.

@@ -12,13 +12,13 @@ use serde_json::{Value, json};
 
 pub use super::any::AnyMachine;
 use super::any::{AnyEvent, Translated};
-use super::health::has_majority;
 use super::{Answer, Calls, Command, Factory, Health, Served};
 use crate::ParseError;
 use crate::settings::profile::{Data, Profile};
 use crate::settings::{Cluster, ConfigurationError, LocalMember};
 
-/// The end of the reason that a client is given when a machine refuses a call.
+/// The reason that a client is given when a machine refuses a call and names no reason, as a
+/// follower does. Another member may accept the call.
 pub(crate) const ELSEWHERE: &str = "by this member, without effect: try again, or at another";
 /// The reason for refusing any command but a call.
 pub(super) const NO_KEYS: &str = "this is no key-value store: use CALL";
@@ -189,7 +189,6 @@ fn erased<M: Machine>(
     let make = Arc::new(move |cluster: &Cluster, node, signer| AnyMachine {
         name: profile.name,
         handlers: Arc::new(make(cluster, node, signer)),
-        members: cluster.quorums.members(),
     });
     let without_keys = Arc::clone(&make);
     Factory {
@@ -234,15 +233,18 @@ fn signer(
 impl Served for AnyMachine {}
 
 impl Health for AnyMachine {
-    /// The machine's quorums are unknown, so the member counts as ready if it reaches a majority.
-    fn is_ready(&self, _: &State<Self>, reachable: NodeSet) -> bool {
-        has_majority(self.members, reachable)
+    const KNOWS_ITS_QUORUMS: bool = false;
+
+    /// No set of members is known to be too small.
+    fn is_ready(&self, _: &State<Self>, _: NodeSet) -> bool {
+        true
     }
 }
 
 impl Calls for AnyMachine {
     const NAME: &'static str = "custom";
     const UNIQUE_CALL_IDS: bool = true;
+    const TRANSLATES_UNKNOWN: bool = true;
     type Session = ();
 
     fn name(&self) -> &'static str {
@@ -277,10 +279,12 @@ impl Calls for AnyMachine {
         let json = json
             .replacen(&format!("{field},"), "", 1)
             .replacen(&field, "", 1);
-        if outcome == protocol::Answer::Refused {
-            Answer::Refused(format!("{json} {ELSEWHERE}").trim_start().into())
-        } else {
-            Answer::Value(Some(json))
+        match outcome {
+            protocol::Answer::Reply(()) => Answer::Value(Some(json)),
+            protocol::Answer::Refused if json.is_empty() => Answer::Refused(ELSEWHERE.into()),
+            protocol::Answer::Refused => Answer::Refused(json),
+            protocol::Answer::Unknown if json.is_empty() => Answer::GivenUp("Unknown".into()),
+            protocol::Answer::Unknown => Answer::GivenUp(json),
         }
     }
 }

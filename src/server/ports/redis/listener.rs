@@ -956,6 +956,9 @@ impl Connection {
                 "UNKNOWN outcome: no acknowledgement in time; it may or may not take effect, now \
                  or later",
             ),
+            Answer::GivenUp(event) => error(&format!(
+                "UNKNOWN outcome: it may or may not take effect; the protocol said: {event}"
+            )),
             Answer::Forgotten => error(FORGOTTEN),
             Answer::UnknownForGood => error(
                 "UNKNOWN forgotten: the command may have taken effect, but no later attempt will",
