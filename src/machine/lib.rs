@@ -42,6 +42,7 @@ extern crate alloc;
 mod coins;
 mod collections;
 mod data;
+pub mod encoding;
 mod mark;
 pub mod protocol;
 mod quorum;

@@ -182,7 +182,11 @@ impl<P: Protocol> Node<P> {
 
 /// A call or an answer, with the id of the call.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Numbered<T>(pub CallId, pub T);
+#[serde(bound = "T: crate::Value")]
+pub struct Numbered<T>(
+    pub CallId,
+    #[serde(with = "crate::encoding::any_shape")] pub T,
+);
 
 /// Wraps a call that has not been given an id yet. The id is 0.
 impl<T> From<T> for Numbered<T> {

@@ -236,9 +236,10 @@ impl Rule {
                  and move global variables into the state."
             }
             Self::Encodable => {
-                "Datagrams, journals and the checker's own comparisons use postcard, which writes \
-                 every field by its position. Remove serde attributes such as `skip`, \
-                 `skip_serializing_if`, `flatten`, `tag` and `untagged` from this type."
+                "Datagrams and journals lose a field that has serde's `skip`, so remove that. The \
+                 checker itself uses postcard, which cannot read `skip_serializing_if`, \
+                 `flatten`, `tag` and `untagged`. Remove those too, or put their type into a \
+                 field with `#[serde(with = \"quorate::machine::encoding::any_shape\")]`."
             }
             Self::Journaled => {
                 "A deployed node restarts from its journal. Correct `Durable::changes_since` or \

@@ -74,8 +74,7 @@ impl Permutation {
     ///
     /// # Panics
     ///
-    /// If postcard cannot decode the value, as with serde's `untagged` and `flatten`. The runtime
-    /// could not send it either.
+    /// If postcard cannot decode the value, as with serde's `untagged` and `flatten`.
     pub fn value<T: Value>(&self, value: &T) -> T {
         match self.encode(content(value)) {
             Some(bytes) => {
