@@ -1,12 +1,14 @@
 //! A node that runs inside your program, on threads of its own.
 
 mod driver;
+mod framed;
 mod handle;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use quorate_machine::protocol::{Member, Protocol};
@@ -14,10 +16,11 @@ use quorate_machine::{Durable, Machine, NodeId, NodeSet};
 
 pub use handle::{CallError, Calls, Events, EventsError, Handle};
 
-use crate::event_loop::{EventLoop, Io, Stop};
+use crate::event_loop::{EventLoop, Io, Stop, catch_panic};
 use crate::journal::{Journal, JournalError, Problem, Writer};
 use crate::net::{Ed25519, MEMBERS_MAX, PublicKey, Roster, SecretKey, Transport};
 use crate::{Identity, random};
+use framed::Framed;
 
 /// Whether a node recovers its existing journal or creates a new one.
 ///
@@ -272,11 +275,14 @@ pub fn start<M: Machine>(
     // journal.
     let socket = UdpSocket::bind(address).map_err(|error| StartError::Listen { address, error })?;
     let identity = Identity::new(options.cluster, name, parameters, options.node);
+    // The journal holds frames, so it must not be taken for one with the machine's bare changes.
+    let label = format!("framed/{name}");
+    let of_journal = Identity::new(options.cluster, &label, parameters, options.node);
     let OpenedJournal {
         journal,
         durable,
         roster,
-    } = open_journal(&options.data, &identity, options.start)?;
+    } = open_journal(&options.data, &of_journal, options.start)?;
     let mut transport = Transport::new(socket, &identity, options.members)?.with_roster(roster);
     if let Security::Keys { secret, public } = options.security {
         transport = transport.with_keys(secret, public);
@@ -287,7 +293,14 @@ pub fn start<M: Machine>(
         flush: Box::new(Writer::start(journal, move || drop(waker.wake()))?),
         recorder: (),
     };
-    let event_loop = EventLoop::boot(machine, options.node, durable, io, random()?)?;
+    let machine = Framed {
+        machine,
+        is_heartbeat: Arc::new(Mutex::new(|_| false)),
+    };
+    let seed = random()?;
+    let booted = catch_panic(|| EventLoop::boot(machine, options.node, durable, io, seed));
+    let mut event_loop = booted.map_err(Stop::Panic)??;
+    event_loop.is_heartbeat = |message| message.is_heartbeat;
     Ok(Handle::spawn(
         event_loop,
         options.call_timeout,

@@ -16,6 +16,7 @@
 //! machines tolerate duplicated messages.
 
 use std::any::Any;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use crate::journal::{BATCHES_IN_FLIGHT_MAX, Flush, JournalError};
@@ -51,6 +52,22 @@ pub enum Stop {
     /// The requested recording could not be written.
     #[error("the recording could not be written ({0}): make room, or start without recording")]
     Recording(io::Error),
+    /// The machine panicked, with this message. Nothing of that batch was persisted.
+    #[error("the machine panicked ({0}), and nothing of that step was stored or sent")]
+    Panic(String),
+}
+
+/// Runs code that a user has written.
+///
+/// # Errors
+///
+/// The message of its panic. Whatever the code could change may then be half changed.
+pub fn catch_panic<T>(code: impl FnOnce() -> T) -> Result<T, String> {
+    catch_unwind(AssertUnwindSafe(code)).map_err(|panic| {
+        let text = panic.downcast_ref::<String>().map(String::as_str);
+        let text = text.or(panic.downcast_ref::<&str>().copied());
+        text.unwrap_or("without a message").into()
+    })
 }
 
 /// A fact about a node, for metrics and replays. Times count from the boot. The `outcomes` are

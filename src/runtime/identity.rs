@@ -30,8 +30,7 @@ impl Identity {
     /// replies, for example by counting them towards a different quorum. So its datagrams are
     /// dropped, and a journal that was written with other parameters is refused.
     pub fn new(cluster: u64, protocol: &str, parameters: &impl Serialize, node: NodeId) -> Self {
-        let agreed = postcard::to_stdvec(&(protocol, parameters))
-            .expect("plain data in memory always has an encoding");
+        let agreed = quorate_machine::encoding::for_hashing(&(protocol, parameters));
         Self {
             cluster,
             protocol: protocol.into(),

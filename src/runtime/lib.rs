@@ -78,7 +78,8 @@
 //!
 //! Starting and stopping a node block, since they wait for the disk. [`Handle::shutdown`] finishes
 //! the writes that have begun, frees the port and the journal, and returns the reason if the node
-//! had stopped by itself. Dropping the handle also stops the node, but reports no reason.
+//! had stopped by itself, as it does when a handler panics. [`Handle::stopped`] waits for that.
+//! Dropping the handle also stops the node, but reports no reason.
 //!
 //! An event is published once the state that it depends on is durable. The node never waits for a
 //! subscriber: a slow one is told how many events it [missed](EventsError::Missed).
@@ -104,6 +105,9 @@
 //! - **A lost journal is not a new node.** A node refuses to start if its journal is missing, is
 //!   damaged, or belongs to another node or cluster. Other members reject a node that returns with
 //!   a different journal; [`Roster`](net::Roster) lists the cases that they miss.
+//! - **Nothing is written that cannot be read.** Messages and durable states may use any of serde's
+//!   attributes, and each is [read back](quorate_machine::encoding) first. If that fails, the event
+//!   `unencodable` is logged. A message is then lost, and a change of the state stops the node.
 //! - **A failed write stops the node.** The content of the disk is unknown until it is read again.
 //! - **With keys, only messages from members are accepted.** Forged, changed and replayed packets
 //!   are dropped. The lengths and times of packets are not hidden.
@@ -134,7 +138,7 @@ pub use embedded::{
     CallError, Calls, Events, EventsError, Handle, OpenedJournal, Options, Security, Start,
     StartError, open_journal, start, start_protocol,
 };
-pub use event_loop::{EventLoop, Io, Observed, Observer, Stop};
+pub use event_loop::{EventLoop, Io, Observed, Observer, Stop, catch_panic};
 pub use identity::Identity;
 pub use quorate_machine::NodeId;
 pub use runner::{Effect, Interceptor, InvariantViolation, Runner};

@@ -242,13 +242,70 @@ fn a_node_restarts_on_the_same_port_and_journal() {
 }
 
 #[test]
-#[should_panic(expected = "as the test asked")]
 fn a_panic_of_the_machine_ends_all_calls_and_reaches_shutdown() {
     let cluster = Cluster::new(1);
     let node = scripted(cluster.options(0).bootstrap()).unwrap();
     assert_eq!(node.call(Script::Panic), Err(CallError::Unknown));
-    eventually(|| (node.call(Script::Add(1)) == Err(CallError::Stopped)).then_some(()));
-    node.shutdown().unwrap();
+    let reason = pollster::block_on(node.stopped());
+    assert!(reason.contains("as the test asked"), "{reason}");
+    assert_eq!(node.call(Script::Add(1)), Err(CallError::Stopped));
+    assert_eq!(node.shutdown().unwrap_err().to_string(), reason);
+}
+
+state! {
+    /// Stores a note, passes it on, and replies with the one that it had before.
+    struct Relay;
+    #[derive(Default)]
+    struct Note {
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        memo: Option<u8>,
+        cents: u64,
+        #[serde(skip)]
+        is_lost: bool,
+    }
+}
+
+impl Protocol for Relay {
+    type Call = Option<Note>;
+    type Reply = Note;
+    type Message = Note;
+    type Timer = ();
+    type Durable = Note;
+    type Volatile = ();
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, note: Option<Note>) {
+        node.reply(id, node.durable.clone());
+        if let Some(note) = note {
+            node.durable = note.clone();
+            node.broadcast(note);
+        }
+    }
+
+    fn on_message(&self, node: &mut Node<Self>, _: NodeId, note: Note) {
+        node.durable = note;
+    }
+}
+
+#[test]
+fn values_of_any_shape_are_sent_and_stored_unless_they_cannot_be_read_back() {
+    let cluster = Cluster::new(2);
+    let relay = |options| start_protocol("relay", Relay, options).unwrap();
+    let [n0, n1] = [0, 1].map(|id| relay(cluster.options(id).bootstrap()));
+    let note = Note {
+        cents: 5,
+        ..Note::default()
+    };
+    eventually(|| {
+        n0.call(Some(note.clone())).unwrap();
+        (n1.call(None) == Ok(note.clone())).then_some(())
+    });
+    let lost = Note {
+        is_lost: true,
+        ..Note::default()
+    };
+    assert_eq!(n1.call(Some(lost)), Err(CallError::Unknown));
+    assert!(n1.shutdown().is_err());
+    assert_eq!(relay(cluster.options(1)).call(None), Ok(note));
 }
 
 #[test]

@@ -16,7 +16,7 @@ use quorate::machine::protocol::{Member, Node, Protocol};
 use quorate::machine::{CallId, NodeId, Signed, signatures, state};
 use quorate::prelude::serde;
 use quorate::program::DEPLOY_COMMANDS;
-use quorate::runtime::net::{Ed25519, pack};
+use quorate::runtime::net::Ed25519;
 use quorate::runtime::{Identity, Options, Security};
 use quorate::server::command::loopback::free_addresses;
 use quorate::server::settings::Settings;
@@ -294,21 +294,20 @@ state! {
 }
 
 impl Protocol for Attacker {
-    type Call = Vec<Vec<u8>>;
+    type Call = Vec<Message>;
     type Reply = ();
-    /// A served member sends each message as the bytes of its encoding.
-    type Message = Vec<u8>;
+    type Message = Message;
     type Timer = ();
     type Durable = ();
-    type Volatile = Vec<Vec<u8>>;
+    type Volatile = Vec<Message>;
 
-    fn on_call(&self, node: &mut Node<Self>, id: CallId, messages: Vec<Vec<u8>>) {
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, messages: Vec<Message>) {
         node.volatile = messages;
         node.set_timer(());
         node.reply(id, ());
     }
 
-    fn on_message(&self, _: &mut Node<Self>, _: NodeId, _: Vec<u8>) {}
+    fn on_message(&self, _: &mut Node<Self>, _: NodeId, _: Message) {}
 
     fn on_timer(&self, node: &mut Node<Self>, (): ()) {
         for message in node.volatile.clone() {
@@ -347,7 +346,7 @@ fn a_served_member_refuses_a_certificate_with_a_wrong_signature() {
                 value,
             }
         });
-        pack(&Message::FastTrack(votes.collect())).unwrap().1
+        Message::FastTrack(votes.collect())
     };
     let security = Security::Keys {
         secret: secret(0),

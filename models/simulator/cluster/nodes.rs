@@ -366,7 +366,7 @@ impl Simulation {
                 self.crash(node, Crash::PowerCut);
                 self.schedule(DOWNTIME, Event::Start { node });
             }
-            Stop::Invariant(_) | Stop::Socket(_) | Stop::Recording(_) => {
+            Stop::Invariant(_) | Stop::Socket(_) | Stop::Recording(_) | Stop::Panic(_) => {
                 self.violation = Some(Violation::Stopped(format!("n{node}: {stop}")));
             }
         }

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use quorate_machine::{CallId, Machine};
 
-use crate::event_loop::{EventLoop, Stop};
-use crate::locked;
+use super::framed::Framed;
+use crate::event_loop::{EventLoop, Stop, catch_panic};
 
 /// The maximum number of calls that may wait for the event loop. The same limit applies separately
 /// to the calls that wait for their answers.
@@ -52,19 +52,20 @@ struct Waiting<M: Machine> {
 }
 
 /// The state that the handle and the node's thread share.
-pub(super) struct Shared<M: Machine> {
+pub(super) struct Shared {
     pub(super) is_stopping: AtomicBool,
     /// True while [`CALLS_MAX`] or more calls are held back because the disk is lagging.
     pub(super) is_backlogged: AtomicBool,
-    pub(super) is_heartbeat: Mutex<fn(&M::Message) -> bool>,
+    /// The reason why the node has stopped by itself, if it has.
+    pub(super) failure: OnceLock<String>,
     pub(super) next_call_id: AtomicU64,
 }
 
 /// The state of the node's thread: the event loop, and the application's calls and subscriptions.
 pub(super) struct Driver<M: Machine> {
-    event_loop: EventLoop<M>,
+    event_loop: EventLoop<Framed<M>>,
     requests: flume::Receiver<Request<M>>,
-    shared: Arc<Shared<M>>,
+    shared: Arc<Shared>,
     call_timeout: Duration,
     byzantine_max: usize,
     started: Instant,
@@ -76,9 +77,9 @@ pub(super) struct Driver<M: Machine> {
 
 impl<M: Machine> Driver<M> {
     pub(super) fn new(
-        event_loop: EventLoop<M>,
+        event_loop: EventLoop<Framed<M>>,
         requests: flume::Receiver<Request<M>>,
-        shared: Arc<Shared<M>>,
+        shared: Arc<Shared>,
         call_timeout: Duration,
         byzantine_max: usize,
     ) -> Self {
@@ -97,10 +98,11 @@ impl<M: Machine> Driver<M> {
 
     /// Runs the node until the handle asks it to stop, or a fatal error stops it.
     pub(super) fn run(mut self) -> Result<(), Stop> {
-        let outcome = self.serve();
+        let outcome = catch_panic(|| self.serve()).unwrap_or_else(|panic| Err(Stop::Panic(panic)));
         if let Err(stop) = &outcome {
             let node = self.event_loop.node_id();
             tracing::error!(%node, event = "failed", "{node} stopped: {stop}");
+            self.shared.failure.get_or_init(|| stop.to_string());
         }
         outcome
     }
@@ -119,7 +121,6 @@ impl<M: Machine> Driver<M> {
             self.shared
                 .is_backlogged
                 .store(is_backlogged, Ordering::Relaxed);
-            self.event_loop.is_heartbeat = *locked(&self.shared.is_heartbeat);
             let events = self.event_loop.run_batch(now, calls)?;
             self.publish(events);
             self.expire_calls(now);
@@ -247,8 +248,8 @@ impl<M: Machine> Driver<M> {
 }
 
 impl<M: Machine> Drop for Driver<M> {
-    /// Drops the queued requests, so that their callers stop waiting even after a panic. The
-    /// channel itself would keep them for as long as the handle lives.
+    /// Drops the queued requests, so that their callers stop waiting. The channel itself would
+    /// keep them for as long as the handle lives.
     fn drop(&mut self) {
         self.shared.is_stopping.store(true, Ordering::SeqCst);
         self.requests.drain();

@@ -1,7 +1,7 @@
 //! The application's interface to an embedded node: calls, events, and shutdown.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 use std::{fmt, io};
@@ -10,6 +10,7 @@ use quorate_machine::protocol::{Answer, Member, Numbered, Protocol};
 use quorate_machine::{CallId, Machine, NodeId};
 
 use super::driver::{CALLS_MAX, Driver, Outcome, Request, Shared, Subscriber};
+use super::framed::{Framed, HeartbeatTest};
 use crate::event_loop::{EventLoop, Stop};
 use crate::{locked, random};
 
@@ -65,7 +66,7 @@ pub enum CallError {
     /// takes part.
     #[error("the node has less on its disk than it had, and takes no part")]
     Rejected,
-    /// The node no longer runs. [`Handle::shutdown`] returns the reason.
+    /// The node no longer runs, and takes no further call. [`Handle::stopped`] returns the reason.
     #[error("the node has stopped")]
     Stopped,
 }
@@ -78,7 +79,10 @@ pub struct Handle<M: Machine> {
     node: NodeId,
     requests: flume::Sender<Request<M>>,
     waker: Arc<mio::Waker>,
-    shared: Arc<Shared<M>>,
+    shared: Arc<Shared>,
+    is_heartbeat: HeartbeatTest<M>,
+    /// A channel that carries nothing, and closes when the node's thread ends.
+    running: flume::Receiver<()>,
     call_timeout: Duration,
     /// The node's thread, or `None` once it has been joined.
     thread: Option<JoinHandle<Result<(), Stop>>>,
@@ -86,7 +90,7 @@ pub struct Handle<M: Machine> {
 
 impl<M: Machine> Handle<M> {
     pub(super) fn spawn(
-        mut event_loop: EventLoop<M>,
+        mut event_loop: EventLoop<Framed<M>>,
         call_timeout: Duration,
         byzantine_max: usize,
     ) -> io::Result<Self> {
@@ -96,10 +100,11 @@ impl<M: Machine> Handle<M> {
         let shared = Arc::new(Shared {
             is_stopping: AtomicBool::new(false),
             is_backlogged: AtomicBool::new(false),
-            is_heartbeat: Mutex::new(|_| false),
+            failure: OnceLock::new(),
             // A random start keeps the ids of different nodes and restarts apart.
             next_call_id: AtomicU64::new(random()? >> 1),
         });
+        let is_heartbeat = Arc::clone(&event_loop.machine().is_heartbeat);
         let driver = Driver::new(
             event_loop,
             received,
@@ -107,14 +112,21 @@ impl<M: Machine> Handle<M> {
             call_timeout,
             byzantine_max,
         );
+        let (runs, running) = flume::bounded(0);
+        let run = move || {
+            let _runs = runs;
+            driver.run()
+        };
         let thread = thread::Builder::new().name(format!("quorate {node}"));
         Ok(Self {
             node,
             requests,
             waker,
             shared,
+            is_heartbeat,
+            running,
             call_timeout,
-            thread: Some(thread.spawn(move || driver.run())?),
+            thread: Some(thread.spawn(run)?),
         })
     }
 
@@ -126,7 +138,7 @@ impl<M: Machine> Handle<M> {
     /// one.
     #[must_use = "dropping the handle stops the node"]
     pub fn with_heartbeats(self, is_heartbeat: fn(&M::Message) -> bool) -> Self {
-        *locked(&self.shared.is_heartbeat) = is_heartbeat;
+        *locked(&self.is_heartbeat) = is_heartbeat;
         self
     }
 
@@ -164,17 +176,20 @@ impl<M: Machine> Handle<M> {
         }
     }
 
+    /// Waits until the node stops by itself, on any async executor, and returns the reason.
+    pub async fn stopped(&self) -> String {
+        let _ = self.running.recv_async().await;
+        self.shared.failure.get().cloned().unwrap_or_default()
+    }
+
     /// Stops the node. The node takes no further input, finishes the writes that it has begun,
     /// sends the messages that depend on them, and closes its socket and its journal. It can then
     /// be started again.
     ///
     /// # Errors
     ///
-    /// If the node had already stopped by itself, for example because its disk was full.
-    ///
-    /// # Panics
-    ///
-    /// If a handler of the machine panicked.
+    /// If the node had already stopped by itself, for example because its disk was full, or a
+    /// handler panicked.
     pub fn shutdown(mut self) -> Result<(), Stop> {
         self.join()
             .unwrap_or_else(|panic| std::panic::resume_unwind(panic))
@@ -261,7 +276,7 @@ fn reply<M: Calls>(outcome: Option<Outcome<M>>) -> Result<M::Reply, CallError> {
 
 impl<M: Machine> Drop for Handle<M> {
     fn drop(&mut self) {
-        // The thread has logged its error, or printed its panic.
+        // The thread has logged its error.
         let _ = self.join();
     }
 }

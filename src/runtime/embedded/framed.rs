@@ -1,0 +1,197 @@
+//! Lets an embedded machine have messages and a durable state of any shape.
+//!
+//! The transport and the journal use postcard, and trust it. That is right for quorate's own types,
+//! but a user's may be written in a way that nobody can read. So each message and each change is
+//! first [encoded](quorate_machine::encoding) and read back, and they carry only its bytes.
+
+use std::hash::{Hash, Hasher};
+use std::mem::{replace, take};
+use std::ops::Range;
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use quorate_machine::encoding::{decode, encode};
+use quorate_machine::{Durable, Input, Machine, NodeId, Outbox, Output, State, Value, handle};
+use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
+
+use crate::locked;
+
+/// The application's test for heartbeats, which it may set while the node runs.
+pub(super) type HeartbeatTest<M> = Arc<Mutex<fn(&<M as Machine>::Message) -> bool>>;
+
+/// The machine `M`, with each of its messages and changes in a [`Frame`].
+#[derive(Clone, Debug)]
+pub(super) struct Framed<M: Machine> {
+    pub(super) machine: M,
+    pub(super) is_heartbeat: HeartbeatTest<M>,
+}
+
+/// A value that is written as a string of bytes. It has no encoding unless those give it back.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Frame<T>(T);
+
+/// A message of a [`Framed`] machine.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[serde(bound = "T: Value")]
+pub(super) struct Message<T> {
+    content: Frame<T>,
+    #[serde(skip)]
+    pub(super) is_heartbeat: bool,
+}
+
+/// The durable state of a [`Framed`] machine.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) struct Disk<D>(D);
+
+/// The state after a step that has violated the machine's invariant.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) struct Violation {
+    /// The `Debug` text of the volatile state.
+    volatile: String,
+    remedy: Option<String>,
+}
+
+impl<M: Machine> Framed<M> {
+    fn step(&self, framed: &mut State<Self>, input: Input<M>, out: &mut Outbox<Self>) {
+        let volatile = match replace(&mut framed.volatile, Err(Violation::default())) {
+            Ok(volatile) => volatile,
+            violation => return framed.volatile = violation,
+        };
+        let before = framed.durable.0.clone();
+        let durable = take(&mut framed.durable.0);
+        let mut state = State { durable, volatile };
+        let mut inner = out.nested();
+        handle(&self.machine, &mut state, input, &mut inner);
+        self.pass_on(inner, out);
+        let holds = self.machine.still_holds(&before, &state);
+        framed.volatile = self.take_apart(state, holds, &mut framed.durable);
+    }
+
+    fn take_apart(
+        &self,
+        state: State<M>,
+        holds: bool,
+        disk: &mut Disk<M::Durable>,
+    ) -> Result<M::Volatile, Violation> {
+        let violation = (!holds).then(|| Violation {
+            volatile: format!("{:?}", state.volatile),
+            remedy: self.machine.remedy(&state),
+        });
+        disk.0 = state.durable;
+        violation.map_or(Ok(state.volatile), Err)
+    }
+
+    fn pass_on(&self, mut inner: Outbox<M>, out: &mut Outbox<Self>) {
+        let is_heartbeat = *locked(&self.is_heartbeat);
+        for output in inner.drain() {
+            match output {
+                Output::Send { to, message } => {
+                    let message = Message {
+                        is_heartbeat: is_heartbeat(&message),
+                        content: Frame(message),
+                    };
+                    out.send(to, message);
+                }
+                Output::SetTimer(timer) => out.set_timer(timer),
+                Output::CancelTimer(timer) => out.cancel_timer(timer),
+                Output::Event(event) => out.emit(event),
+            }
+        }
+    }
+}
+
+impl<M: Machine> Machine for Framed<M> {
+    type Call = M::Call;
+    type Message = Message<M::Message>;
+    type Timer = M::Timer;
+    type Event = M::Event;
+    type Durable = Disk<M::Durable>;
+    type Volatile = Result<M::Volatile, Violation>;
+
+    fn boot(&self, disk: &mut Self::Durable, out: &mut Outbox<Self>) -> Self::Volatile {
+        let mut durable = take(&mut disk.0);
+        let mut inner = out.nested();
+        let volatile = self.machine.boot(&mut durable, &mut inner);
+        self.pass_on(inner, out);
+        let state = State { durable, volatile };
+        let holds = self.machine.holds(&state);
+        self.take_apart(state, holds, disk)
+    }
+
+    fn on_call(&self, state: &mut State<Self>, call: M::Call, out: &mut Outbox<Self>) {
+        self.step(state, Input::Call(call), out);
+    }
+
+    fn on_message(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        message: Self::Message,
+        out: &mut Outbox<Self>,
+    ) {
+        let Frame(message) = message.content;
+        self.step(state, Input::Message { from, message }, out);
+    }
+
+    fn on_timer(&self, state: &mut State<Self>, timer: M::Timer, out: &mut Outbox<Self>) {
+        self.step(state, Input::Timer(timer), out);
+    }
+
+    fn delay(&self, timer: &M::Timer) -> Range<Duration> {
+        self.machine.delay(timer)
+    }
+
+    fn holds(&self, state: &State<Self>) -> bool {
+        state.volatile.is_ok()
+    }
+
+    fn remedy(&self, state: &State<Self>) -> Option<String> {
+        state.volatile.as_ref().err()?.remedy.clone()
+    }
+}
+
+impl<D: Durable> Durable for Disk<D> {
+    type Change = Frame<D::Change>;
+
+    fn changes_since(&self, older: &Self) -> Vec<Self::Change> {
+        let changes = self.0.changes_since(&older.0);
+        changes.into_iter().map(Frame).collect()
+    }
+
+    fn apply(&mut self, Frame(change): Self::Change) {
+        self.0.apply(change);
+    }
+}
+
+impl<T: Value> Serialize for Frame<T> {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        let bytes = encode(&self.0).map_err(|error| {
+            // postcard's errors cannot carry the reason.
+            tracing::error!(event = "unencodable", "{error}");
+            ser::Error::custom(error)
+        })?;
+        serializer.serialize_bytes(&bytes)
+    }
+}
+
+impl<'de, T: Value> Deserialize<'de> for Frame<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        let value = decode(&Vec::deserialize(deserializer)?);
+        let wrong = || de::Error::custom("a value of another type");
+        value.map(Self).ok_or_else(wrong)
+    }
+}
+
+impl<M: Machine> PartialEq for Framed<M> {
+    fn eq(&self, other: &Self) -> bool {
+        self.machine == other.machine
+    }
+}
+
+impl<M: Machine> Eq for Framed<M> {}
+
+impl<M: Machine> Hash for Framed<M> {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        self.machine.hash(hasher);
+    }
+}
