@@ -30,7 +30,7 @@ pub(crate) const COMMANDS: [Row; 24] = [
     ("STRLEN KEY", Kind::Reads, "10", "2", "10"),
     ("SET KEY 5", Kind::Overwrites, "10", "OK", "5"),
     ("DEL KEY", Kind::Overwrites, "10", "1", NIL),
-    ("DEL KEY", Kind::Overwrites, NIL, "1", NIL),
+    ("DEL KEY", Kind::Overwrites, NIL, "0", NIL),
     ("UNLINK KEY", Kind::Overwrites, "10", "1", NIL),
     ("SET KEY 5 NX", Kind::Depends, NIL, "OK", "5"),
     ("SETNX KEY 5", Kind::Depends, NIL, "1", "5"),
@@ -73,6 +73,9 @@ fn try_all(members: &Members, suffix: &str, refusal: fn(Kind) -> Option<&'static
             assert!(is_refused, "{command}: {answer}");
             assert_eq!(value, before, "{command}");
         } else {
+            // Only agreement can tell that a deleted key had no value.
+            let is_guess = !is_agreed && command.starts_with("DEL");
+            let reply = if is_guess { "1" } else { reply };
             assert_eq!((&*answer, &*value), (reply, after), "{command}");
         }
     }

@@ -67,11 +67,13 @@ impl Specification for OneStore {
         match call {
             Operation::Get { .. } => unchanged(Reply::Value(part.clone())),
             Operation::Put { value, .. } => (Some(value.clone()), Reply::Done),
-            Operation::Delete { .. } => (None, Reply::Done),
+            Operation::Delete { .. } if part.is_some() => (None, Reply::Done),
             Operation::CompareAndSwap { expected, new, .. } if expected == part => {
                 (Some(new.clone()), Reply::Done)
             }
-            Operation::CompareAndSwap { .. } | Operation::Batch(_) => unchanged(Reply::Mismatched),
+            Operation::Delete { .. } | Operation::CompareAndSwap { .. } | Operation::Batch(_) => {
+                unchanged(Reply::Mismatched)
+            }
             Operation::Increment { by, .. } => {
                 let Ok(number) = part.as_deref().unwrap_or("0").parse::<i64>() else {
                     return unchanged(Reply::NotANumber);
@@ -125,7 +127,8 @@ impl Specification for OneStore {
             (Operation::Put { value, .. }, None | Some(Reply::Done)) => {
                 Effect::Overwrites(Some(value.clone()))
             }
-            (Operation::Delete { .. }, None | Some(Reply::Done)) => Effect::Overwrites(None),
+            (Operation::Delete { .. }, None) => Effect::Overwrites(None),
+            (Operation::Delete { .. }, Some(Reply::Done)) => Effect::Replaces(None),
             (
                 Operation::CompareAndSwap { new, .. }
                 | Operation::Exchange {

@@ -115,10 +115,9 @@ impl Reply {
             ) => Self::Values(values()),
             (_, Value::Simple(text)) if text == "STORED" => Self::Stored,
             (_, Value::Simple(text)) if text == "OK" => Self::Done,
-            (Verb::Delete, Value::Number(0 | 1)) | (Verb::Swap, Value::Number(1)) => Self::Done,
-            (Verb::Swap, Value::Number(0)) | (Verb::Create | Verb::Replace, Value::Nil) => {
-                Self::Mismatched
-            }
+            (Verb::Delete | Verb::Swap, Value::Number(1)) => Self::Done,
+            (Verb::Delete | Verb::Swap, Value::Number(0))
+            | (Verb::Create | Verb::Replace, Value::Nil) => Self::Mismatched,
             (Verb::Add | Verb::Increment | Verb::Append, Value::Number(number)) => {
                 Self::Number(*number)
             }

@@ -51,7 +51,7 @@ pub enum Operation {
     Get { key: String },
     /// Writes the value.
     Put { key: String, value: String },
-    /// Deletes the key.
+    /// Deletes the key. The reply is [`Reply::Mismatched`] if it had no value.
     Delete { key: String },
     /// Writes `new` if the current value is `expected`.
     CompareAndSwap {
@@ -108,7 +108,7 @@ pub enum Reply {
     /// Value of the key, `None` if absent. For an increment it is the new value, and for an
     /// exchange the previous one.
     Value(Option<String>),
-    /// The current value is not the expected one. Nothing changed.
+    /// The current value is not the expected one, or there is none to delete. Nothing changed.
     Mismatched,
     /// The value is not a number, or the sum overflows an `i64`. Nothing changed.
     NotANumber,
@@ -235,6 +235,7 @@ impl Operation {
             Self::Get { .. } => (value.cloned(), Reply::Value(value.cloned())),
             Self::Put { value, .. } => (Some(value.clone()), Reply::Done),
             Self::Batch(_) => (value.cloned(), Reply::Mismatched),
+            Self::Delete { .. } if value.is_none() => (None, Reply::Mismatched),
             Self::Delete { .. } => (None, Reply::Done),
             Self::CompareAndSwap { expected, new, .. } => {
                 if value == expected.as_ref() {

@@ -103,7 +103,7 @@ impl Specification for Cell {
             (Call::Command(operation), Some(reply))
                 if operation.is_read() || *reply == Reply::Done =>
             {
-                OneStore::effect(operation, None)
+                OneStore::effect(operation, Some(&kv::Reply::Done))
             }
             (Call::Command(_) | Call::Expire(_), Some(_)) => Effect::ANY,
         }

@@ -156,7 +156,8 @@ impl Request {
                 let (new, reply) = operation.apply(next.value.as_ref());
                 // A delete writes even if the key is absent, so that repeating it removes the value
                 // from a member that missed the first one.
-                let writes = reply == Reply::Done || new != next.value;
+                let is_delete = matches!(operation, Operation::Delete { .. });
+                let writes = is_delete || reply == Reply::Done || new != next.value;
                 next.value = new;
                 (replied(reply), writes)
             }

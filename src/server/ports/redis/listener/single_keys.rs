@@ -161,7 +161,8 @@ fn done_if(has_written: bool) -> Value {
     if has_written { done() } else { Value::Nil }
 }
 
-/// Not every protocol knows whether the key existed.
+/// A protocol that agrees on the order of writes has answered 0 if the key had no value. The others
+/// cannot know that.
 fn deleted(answer: Value) -> Value {
     if let Value::Simple(_) = answer {
         Value::Number(1)
