@@ -29,7 +29,7 @@ const NODES: &str = "me members spares nodes first placement quorums sizes keys 
 /// count as a size: it turns a mechanism off.
 const SIZES: &str = "batch_entries_max batch_bytes_max messages_max entries kept kept_max \
                      pieces_max snapshot_bytes kept_bytes_max clients_max pending_max drift_ms \
-                     window_bytes_max election_doublings_max snapshot_resend_ms \
+                     window_bytes_max election_doublings_max snapshot_resend_ms commit_interval \
                      interval window batch_requests_max page_bytes_max waiting_max fetch_ms \
                      batch_max block_size radix retries_max bypassed_max \
                      neighbours_max helpers updates_max update_pings suspicion_periods \
@@ -66,10 +66,13 @@ fn settings(machine: &dyn Debug) -> String {
 
 /// A line without its digits, unless its number is zero.
 fn without_numbers(line: &str) -> String {
-    // Two exceptions: in `gossip/served-partial*`, the first timeout ends a repair, and of the
-    // worlds of Raft and the store only `raft/served-backoff` and `store/served-growing-timeouts`
-    // let election timeouts grow.
-    let may_be_zero = ["retries_max: 0,", "election_doublings_max: 0,"];
+    // The book's page "What is served" lists these exceptions, and the worlds that have each
+    // mechanism.
+    let may_be_zero = [
+        "retries_max: 0,",
+        "election_doublings_max: 0,",
+        "commit_interval: 0,",
+    ];
     if line.ends_with(" 0,") && !may_be_zero.contains(&line.trim()) {
         return line.to_owned();
     }

@@ -315,6 +315,7 @@ impl<A: Application> Machine for Raft<A> {
             vote,
             snapshot,
             log,
+            committed: _,
         } = &state.durable;
         let last = log.last();
         let members = &state.volatile.members.membership;

@@ -205,12 +205,13 @@ where
     )
 }
 
-/// A member as the server runs it, but without a flow-control window or election backoff. The
-/// worlds of Raft check those two features.
+/// A member as the server runs it, but without a flow-control window, election backoff or a commit
+/// index in its journal. The worlds of Raft check those features.
 fn raft_member(me: NodeId, all: NodeSet) -> Server {
     let mut server = Server::new(me, all, 100, None);
     server.raft.window_bytes_max = raft::NO_WINDOW;
     server.raft.election_doublings_max = 0;
+    server.commit_interval = 0;
     server
 }
 
@@ -248,7 +249,7 @@ impl Bound<Server> for Bounds {
             }
             Timer::Raft(raft::Timer::Quorum) => self.members == 2 || self.me != 0,
             Timer::GiveUp(_) => !self.gives_up,
-            Timer::Write | Timer::Poll => false,
+            Timer::Write | Timer::Poll | Timer::Pause => false,
             Timer::Raft(_) | Timer::Resend(_) => true,
         }
     }

@@ -280,6 +280,7 @@ impl<M: HasRaft> Abstraction for RaftAbstraction<M> {
             vote,
             snapshot,
             log,
+            committed: _,
         } = state.durable;
         view.local("term", term.0);
         vote.iter()

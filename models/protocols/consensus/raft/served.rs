@@ -92,7 +92,7 @@ impl HasTimers for Member {
     fn raft_timer(timer: &Timer) -> Option<raft::Timer> {
         match timer {
             Timer::Raft(timer) => Some(*timer),
-            Timer::Resend(_) | Timer::GiveUp(_) | Timer::Write | Timer::Poll => None,
+            Timer::Resend(_) | Timer::GiveUp(_) | Timer::Write | Timer::Poll | Timer::Pause => None,
         }
     }
 }
@@ -124,6 +124,7 @@ struct Setup {
     snapshots: Snapshots,
     snapshot_bytes: usize,
     kept_bytes_max: usize,
+    commit_interval: u32,
     batch_bytes_max: u32,
     messages_max: u32,
     window_bytes_max: u32,
@@ -151,6 +152,7 @@ const QUIET: Setup = Setup {
     snapshots: snapshots(2, 4),
     snapshot_bytes: 1_000,
     kept_bytes_max: 100_000,
+    commit_interval: 0,
     batch_bytes_max: 1_000,
     messages_max: 2,
     window_bytes_max: NO_WINDOW,
@@ -212,6 +214,7 @@ impl Setup {
             },
             snapshot_bytes: self.snapshot_bytes,
             kept_bytes_max: self.kept_bytes_max,
+            commit_interval: self.commit_interval,
             timeouts,
         }
     }
@@ -249,6 +252,7 @@ impl Setup {
             Timer::Resend(_) => !self.repeats,
             Timer::Raft(raft::Timer::Quorum) => !self.checks_quorum,
             Timer::GiveUp(_) | Timer::Poll => !self.gives_up,
+            Timer::Pause => self.commit_interval != 0,
             Timer::Raft(_) | Timer::Write => false,
         }
     }
@@ -271,6 +275,7 @@ impl Setup {
             (Timer::Resend(0), "retries of calls"),
             (Timer::Raft(raft::Timer::Quorum), "quorum checks"),
             (Timer::Poll, "timeouts of calls and polls"),
+            (Timer::Pause, "writes of the commit index alone"),
         ];
         let held = timers.into_iter().filter(|(it, _)| self.holds_back(*it));
         let held: Vec<&str> = held.map(|(_, words)| words).collect();
@@ -498,9 +503,12 @@ impl Bound<Server> for Bounds {
             Timer::Raft(raft::Timer::Heartbeat) if setup.lease_drift_ms.is_some() => {
                 1 < state.durable.term.0 || self.has_used_its_rounds(state)
             }
-            Timer::Raft(_) | Timer::Resend(_) | Timer::GiveUp(_) | Timer::Poll | Timer::Write => {
-                false
-            }
+            Timer::Raft(_)
+            | Timer::Resend(_)
+            | Timer::GiveUp(_)
+            | Timer::Poll
+            | Timer::Pause
+            | Timer::Write => false,
         }
     }
 

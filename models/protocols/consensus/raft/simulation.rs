@@ -195,7 +195,8 @@ impl Subject for SimulatedRaft {
         };
         let goal = &leader.state.volatile.raft;
         membership(leader).everyone().iter().find_map(|node| {
-            let memory = &cluster.members[&node].state.volatile;
+            let member = &cluster.members[&node];
+            let memory = &member.state.volatile;
             let is_leading_idly = match &memory.raft.role {
                 Role::Leader(it) => {
                     it.waiting.is_empty()
@@ -213,7 +214,8 @@ impl Subject for SimulatedRaft {
                 && memory.pending.is_empty()
                 && memory.origins.is_empty()
                 && memory.unwritten.is_none()
-                && memory.poll.is_none();
+                && memory.poll.is_none()
+                && !member.machine.is_commit_due(&member.state);
             (!is_at_rest).then(|| format!("{node} has {memory:?}"))
         })
     }

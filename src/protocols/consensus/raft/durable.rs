@@ -20,6 +20,10 @@ pub struct Durable<A: Application = KeyValues> {
     pub snapshot: Snapshot<A>,
     /// `log[]`: the entries that have not been compacted.
     pub log: Log<A>,
+    /// An index up to which the log is known to be committed. Raft does not need it. A
+    /// [server](super::server::Server::commit_interval) keeps it, to notice after a restart that
+    /// the other members have lost entries.
+    pub committed: Index,
 }
 
 /// A change of the persistent state.
@@ -45,6 +49,8 @@ pub enum Change<A: Application = KeyValues> {
     Truncated(Index),
     /// An entry was appended.
     Appended(Entry<A>),
+    /// The log up to this index is known to be committed.
+    Committed(Index),
 }
 
 impl<A: Application> quorate_machine::Durable for Durable<A> {
@@ -94,6 +100,9 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
                 clients_max: clients.flatten().unwrap_or(u32::MAX),
             });
         }
+        if self.committed != older.committed {
+            changes.push(Change::Committed(self.committed));
+        }
         changes
     }
 
@@ -111,6 +120,7 @@ impl<A: Application> quorate_machine::Durable for Durable<A> {
             Change::Compacted(position) => self.log.compact(position),
             Change::Truncated(index) => self.log.truncate(index),
             Change::Appended(entry) => self.log.push(entry),
+            Change::Committed(index) => self.committed = index,
         }
     }
 }

@@ -57,6 +57,11 @@ pub struct Server<A: Application = Keyspace> {
     /// This should exceed the size of the entries that [`Snapshots::Every`] keeps anyway. Otherwise
     /// a follower may need one snapshot after another for as long as writes go on.
     pub kept_bytes_max: usize,
+    /// The number of entries by which the commit index advances before the journal gets it, or 0
+    /// for never. The index serves to notice a [contradiction](Volatile::contradiction) after a
+    /// restart. It is written together with later entries, and alone only
+    /// [once writes pause](Timer::Pause), so that no write waits for a further flush.
+    pub commit_interval: u32,
     /// The delays of the timers that a server has besides those of Raft.
     pub timeouts: Timeouts,
 }
@@ -98,7 +103,12 @@ pub enum Timer {
     Write,
     /// The leader refuses the change of the voters for which its [`Poll`] still lacks answers.
     Poll,
+    /// Nothing has been committed for half a second, so the journal gets the commit index alone.
+    Pause,
 }
+
+/// The delay of [`Timer::Pause`], in milliseconds.
+const PAUSE_MS: u32 = 500;
 
 /// The state that a crash destroys.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -207,6 +217,7 @@ impl<A: Application> Machine for Server<A> {
             }
             Timer::Write => self.run(state, out, |_, _| {}),
             Timer::Poll => Self::on_poll_timeout(state, out),
+            Timer::Pause => self.record_commit(state),
             Timer::Resend(call_id) => self.forward(state, call_id, out),
             Timer::GiveUp(call_id) => {
                 let refusal = Refusal::NotLeader;
@@ -229,6 +240,7 @@ impl<A: Application> Machine for Server<A> {
             Timer::Raft(timer) => self.raft.delay(timer),
             Timer::Write => Duration::ZERO..Duration::from_nanos(1),
             Timer::Poll => up_to_a_thirtieth_more(self.timeouts.poll_ms),
+            Timer::Pause => up_to_a_thirtieth_more(PAUSE_MS),
             Timer::Resend(_) => spread(self.timeouts.resend_ms, 20),
             Timer::GiveUp(_) => up_to_a_thirtieth_more(self.timeouts.give_up_ms),
         }
@@ -306,6 +318,7 @@ impl<A: Application> Server<A> {
             },
             snapshot_bytes: 16 << 20,
             kept_bytes_max: 64 << 20,
+            commit_interval: 1,
             timeouts: Timeouts::DEFAULT,
         }
     }
@@ -321,9 +334,10 @@ impl<A: Application> Server<A> {
     /// Returns the index of a committed entry for which a current leader's message names another.
     fn contradicted(state: &State<Self>, message: &Message<A>) -> Option<Index> {
         let log = &state.durable.log;
+        let commit = state.volatile.raft.commit.max(state.durable.committed);
         // Of a compacted entry it is only known that its term is at most that of the log's base.
         let differs = |theirs: &Position| {
-            theirs.index <= state.volatile.raft.commit
+            theirs.index <= commit
                 && log
                     .position(theirs.index)
                     .map_or(log.base().term < theirs.term, |own| own != *theirs)
@@ -415,6 +429,7 @@ impl<A: Application> Server<A> {
             return;
         }
         let written = state.durable.log.clone();
+        let committed = state.durable.committed;
         let commit = state.volatile.raft.commit;
         self.run(state, out, |state, out| self.raft.on_call(state, call, out));
         let log = &mut state.durable.log;
@@ -425,6 +440,7 @@ impl<A: Application> Server<A> {
             && (written.base(), commit) == (log.base(), state.volatile.raft.commit)
         {
             state.volatile.unwritten = Some(replace(log, written));
+            state.durable.committed = committed;
             out.set_timer(Timer::Write);
         }
     }
@@ -477,6 +493,8 @@ impl<A: Application> Server<A> {
         out: &mut Outbox<Self>,
         handler: impl FnOnce(&mut State<Raft<A>>, &mut Outbox<Raft<A>>),
     ) {
+        let last_written = state.durable.log.last();
+        let commit = state.volatile.raft.commit;
         // Raft counts the leader's whole log as stored, so the log must be written in this step.
         if let Some(log) = state.volatile.unwritten.take() {
             state.durable.log = log;
@@ -510,12 +528,32 @@ impl<A: Application> Server<A> {
             self.bound_log(state, snapshot.index);
             state.volatile.applied_bytes = 0;
         }
+        if last_written != state.durable.log.last() {
+            self.record_commit(state);
+        }
+        if commit != state.volatile.raft.commit && self.is_commit_due(state) {
+            out.set_timer(Timer::Pause);
+        }
         if leader != self.leader(state) {
             for call_id in state.volatile.pending.clone().keys() {
                 self.forward(state, *call_id, out);
             }
         }
         self.settle_poll(state, out);
+    }
+
+    /// True if the commit index is so far ahead of what the journal shows that it is to be written.
+    pub fn is_commit_due(&self, state: &State<Self>) -> bool {
+        let durable = &state.durable;
+        let known = durable.committed.max(durable.snapshot.position.index);
+        let advance = state.volatile.raft.commit.0.saturating_sub(known.0);
+        self.commit_interval != 0 && u64::from(self.commit_interval) <= advance
+    }
+
+    fn record_commit(&self, state: &mut State<Self>) {
+        if self.is_commit_due(state) {
+            state.durable.committed = state.volatile.raft.commit;
+        }
     }
 
     /// Takes a snapshot now. The log is compacted as if the number of entries since the last

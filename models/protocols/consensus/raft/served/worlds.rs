@@ -129,6 +129,7 @@ fn growing_by(promotion: MemberChange, setup: Setup, name: &str, make: Make<'_, 
     let setup = Setup {
         checks_quorum: true,
         repeats: true,
+        commit_interval: 1,
         ..setup
     };
     let operator = changes(&[AddLearner(N1), promotion]);
