@@ -76,6 +76,10 @@ impl<S: StateMachine> Replica<S> {
                     call_id,
                     reply: Applied::NotARead,
                 }) => out.emit(Numbered(call_id, Answer::Refused)),
+                Output::Event(Event::Replied {
+                    reply: Applied::ReadFailed(_) | Applied::ReplyLost,
+                    ..
+                }) => panic!("a reply does not survive its encoding, so a deployment loses it"),
                 Output::Event(event) => match Raft::answered(&event) {
                     Some((id, Answer::Refused)) => out.emit(Numbered(id, Answer::Refused)),
                     Some((id, _)) => out.emit(Numbered(id, Answer::Unknown)),
@@ -104,7 +108,8 @@ impl<S: StateMachine> Machine for Replica<S> {
     fn on_call(&self, state: &mut State<Self>, call: Self::Call, out: &mut Outbox<Self>) {
         let Numbered(call_id, command) = call;
         // The world has only the latest version.
-        let command = Encoded::new_in(S::VERSION, &command);
+        let command = Encoded::new_in(S::VERSION, &command)
+            .unwrap_or_else(|error| panic!("a deployment would refuse this command: {error}"));
         let is_read = state.volatile.store.values.try_read(&command).is_some();
         let operation = Instruction::Command(command);
         let call = if is_read {

@@ -4,7 +4,8 @@
 mod accounts;
 mod limited;
 
-use std::{env, error::Error, path::Path, process::ExitCode, time::Duration};
+use std::time::{Duration, Instant};
+use std::{env, error::Error, path::Path, process::ExitCode};
 
 use quorate::prelude::StateMachine;
 use quorate::server::command::{self, Handle, HandleError, Registry};
@@ -36,6 +37,7 @@ async fn run<S: StateMachine>(file: &Path) -> Result<(), Box<dyn Error>> {
     loop {
         tokio::select! {
             _ = hangups.recv() => bank.reload(Settings::read(file)?),
+            reason = bank.stopped() => return Err(reason.into()),
             line = lines.next_line() => match line?.map(|line| own::parse(&line)) {
                 Some(Ok(command)) => println!("{:?}", execute(&bank, &command).await?),
                 Some(Err(mistake)) => println!("{mistake}"),
@@ -54,11 +56,12 @@ async fn execute<S: StateMachine>(
     patiently(async || bank.call_once(id, command).await).await
 }
 
-/// Repeats an attempt for as long as its failure may pass.
+/// Repeats an attempt while its failure may pass, for at most a minute.
 async fn patiently<T>(attempt: impl AsyncFn() -> Result<T, HandleError>) -> Result<T, HandleError> {
+    let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         match attempt().await {
-            Err(HandleError::Declined(_) | HandleError::Unknown) => {}
+            Err(HandleError::Declined(_) | HandleError::Unknown) if Instant::now() < deadline => {}
             outcome => return outcome,
         }
         tokio::time::sleep(Duration::from_millis(20)).await;

@@ -41,6 +41,7 @@ pub(crate) fn effect(command: &Command, answer: Answer) -> Effect {
         | Answer::Unknown
         | Answer::UnknownForGood
         | Answer::GivenUp(_)
+        | Answer::ReplyLost
         | Answer::Forgotten => {
             if command.is_read() {
                 Effect::Nothing

@@ -212,6 +212,7 @@ fn is_answer(event: &ClientEvent) -> bool {
             | Answer::Unknown
             | Answer::UnknownForGood
             | Answer::GivenUp(_)
+            | Answer::ReplyLost
             | Answer::Declined(_)
             | Answer::Forgotten
     )
@@ -584,7 +585,11 @@ fn check_quorum_reads(events: Vec<ClientEvent>) -> Result<Checked, String> {
                 }
             }
             Answer::Done => writes += 1,
-            Answer::Unknown | Answer::UnknownForGood | Answer::Forgotten | Answer::GivenUp(_) => {
+            Answer::Unknown
+            | Answer::UnknownForGood
+            | Answer::Forgotten
+            | Answer::GivenUp(_)
+            | Answer::ReplyLost => {
                 unknown += usize::from(!command.is_read());
                 continue;
             }

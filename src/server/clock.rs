@@ -1,23 +1,9 @@
-//! The wall clock of a member, and a guard against its steps (sudden jumps).
-//!
-//! The `database` protocol orders writes by hybrid logical clocks, and one timestamp from the
-//! future pushes those clocks forward at all members. They keep working as logical clocks, but
-//! until real time has caught up, a write may lose to an earlier one that its coordinator has not
-//! seen. So a member whose clock steps far ahead of its monotonic clock refuses writes until the
-//! step is undone or has lasted for a minute. A clock that is wrong from the start is not noticed.
-//!
-//! Only `database` uses this guard. Members of `raft` and `pbft` compare their clocks instead: see
-//! [`quorate_protocols::values::wall_clock`].
+//! The clocks of a member, which tests and simulations can set.
 
 use std::cell::Cell;
 use std::sync::LazyLock;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
-
-/// The largest step that is accepted at once, in milliseconds.
-const STEP_MS_MAX: i128 = 120_000;
-/// The time for which a larger step must last before it is accepted as a correction of the clock.
-const PROBATION: Duration = Duration::from_secs(60);
 
 /// The error injected into this process's clock, in milliseconds.
 static ERROR_MS: AtomicI64 = AtomicI64::new(0);
@@ -69,57 +55,4 @@ pub(crate) fn instant() -> Instant {
 
 pub(crate) fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
-}
-
-/// The wall clock minus the monotonic clock, in milliseconds. This changes when the wall clock
-/// steps.
-fn lead() -> i128 {
-    let start = *START;
-    let monotonic = millis(instant() - start);
-    i128::from(now()) - i128::from(monotonic)
-}
-
-/// Notices steps of the clock.
-#[derive(Debug)]
-pub(crate) struct StepGuard {
-    /// The last [`lead`] that was accepted. A large step back is not accepted at once either, so
-    /// undoing it soon afterwards does not count as a step ahead.
-    believed: i128,
-    /// After a large step that is not accepted yet: the new lead, and the uptime at which it will
-    /// be accepted.
-    doubted: Option<(i128, Duration)>,
-}
-
-impl StepGuard {
-    pub(crate) fn new() -> Self {
-        Self {
-            believed: lead(),
-            doubted: None,
-        }
-    }
-
-    /// Reads the clock, and accepts a step that is small or has lasted for `PROBATION`. That period
-    /// begins with the first reading after the step. `uptime` is the monotonic time.
-    pub(crate) fn sample(&mut self, uptime: Duration) {
-        let lead = lead();
-        let is_near = |other: i128| (lead - other).abs() <= STEP_MS_MAX;
-        self.doubted.take_if(|(doubted, _)| !is_near(*doubted));
-        let (_, end) = *self.doubted.get_or_insert((lead, uptime + PROBATION));
-        if is_near(self.believed) || end <= uptime {
-            self.believed = lead;
-            self.doubted = None;
-        }
-    }
-
-    /// The reason to refuse a write, if there is one.
-    pub(crate) fn refusal(&mut self, uptime: Duration) -> Option<String> {
-        self.sample(uptime);
-        let (lead, end) = self.doubted.filter(|(lead, _)| self.believed < *lead)?;
-        let step = (lead - self.believed) / 1000;
-        let left = millis(end.saturating_sub(uptime)).div_ceil(1000);
-        Some(format!(
-            "this member's clock has jumped {step} s ahead: set it right, write at another member, \
-             or wait {left} s if it is right now"
-        ))
-    }
 }

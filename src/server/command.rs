@@ -1,8 +1,8 @@
 //! A member as a process or a thread, and the command line that starts and operates it.
 //!
-//! A program puts the protocols that it serves into a [`Registry`]. It then either runs a member
-//! beside its own code with [`start`], or offers the subcommands of [`MemberCommand`], as [`main`]
-//! does. [`Handle`] runs a member of your own state machine.
+//! A program puts the protocols that it serves into a [`Registry`]. It then offers the subcommands
+//! of [`MemberCommand`], as [`main`] does. [`Handle`] runs a member of your own state machine
+//! beside the rest of your program.
 
 mod cli;
 #[cfg(feature = "built-in")]
@@ -15,7 +15,6 @@ mod log;
 pub mod loopback;
 mod program;
 mod registry;
-mod running;
 mod serve;
 mod signals;
 mod waiting;
@@ -25,5 +24,4 @@ pub use handle::{Handle, HandleError, Status};
 pub use program::main;
 pub use quorate_runtime::Start;
 pub use registry::Registry;
-pub use running::{CallError, Client, RunningMember, start};
 pub use serve::{Cause, FaultInjection, ServeError, ServeOptions};

@@ -2,7 +2,7 @@
 //!
 //! | to do this | use |
 //! |---|---|
-//! | run a member of a cluster inside your program | [`command::start`], with [`settings::Settings`] |
+//! | replicate a state machine inside your program | [`command::Handle`], with [`settings::Settings`] |
 //! | call a cluster, with safe retries | [`caller::Caller`] |
 //! | send commands to one member | [`ports::redis::remote::Remote`] |
 //! | serve a machine of your own | [`served::Served`] and [`command::Registry::with`] |

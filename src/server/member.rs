@@ -9,15 +9,15 @@ use std::fmt;
 use std::ops::Bound;
 use std::time::Duration;
 
-use crate::served::{Answer, Command, IssuedId, MemberChange, Members, Served, Stored};
+use crate::served::{Answer, Command, IssuedId, MemberChange, Members, RequestIds, Served, Stored};
 use changes::{ChangeLog, Readiness};
 use clock_guard::ClockGuard;
 use comparison::Comparison;
 use departure::Departure;
+use held::Held;
 use metrics::Scrape;
 use notes::Note;
 use quorate_machine::{NodeId, NodeSet, State};
-use quorate_protocols::values::transaction::Batch;
 use quorate_protocols::values::wall_clock::{Doubt, Proposal, Witnesses};
 use quorate_protocols::values::{bytes::Bytes, group::Group, keyspace::Keyspace};
 use quorate_runtime::Histogram;
@@ -25,15 +25,16 @@ use quorate_runtime::net::Roster;
 use quorate_runtime::net::{MEMBERS_MAX, Membership, Transport};
 use quorate_runtime::{EventLoop, Io, Stop};
 use recording::Recorder;
-use requests::{REQUESTS_MAX, Reply, Request, RequestKind, RequestTable};
+use requests::{Order, REQUESTS_MAX, Reply, Request, RequestKind, RequestTable};
 use standing::{Facts, Standing};
-use std::sync::mpsc::{SyncSender, sync_channel};
+use std::sync::mpsc::sync_channel;
 
 mod changes;
 mod chaos;
 mod clock_guard;
 mod comparison;
 mod departure;
+mod held;
 mod hosted;
 pub mod inline_disk;
 pub(crate) mod metrics;
@@ -90,6 +91,8 @@ pub struct Member<M: Served> {
     listed: NodeSet,
     /// The reason why clients cannot use this member's port, if there is one.
     port_fault: Option<String>,
+    /// The verdict of an earlier process that this member differs, if there is one.
+    verdict: Option<String>,
     standing: Standing,
     comparison: Comparison,
     /// The time of the latest batch.
@@ -100,30 +103,8 @@ pub struct Member<M: Served> {
     departure: Option<Departure>,
 }
 
-/// A batch of transactions that waits for readings of the other members' clocks.
-struct Held {
-    /// The first round of probes whose readings count.
-    first_round: u64,
-    /// The time at which the batch goes on without a trusted time.
-    until: Duration,
-    connection: u64,
-    request_id: Option<IssuedId>,
-    batch: Batch,
-    reply_to: SyncSender<Reply>,
-}
-
-impl Held {
-    /// The time at which the batch is to be stamped, unless further readings arrive.
-    fn due(&self, guard: &ClockGuard) -> Duration {
-        match guard.confirm(self.first_round) {
-            Err(Doubt::Uncompared) => self.until,
-            Ok(_) | Err(Doubt::FarOff { .. }) => Duration::ZERO,
-        }
-    }
-}
-
 /// The reason why a member takes no part: it sends no messages, and executes no commands.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Exclusion {
     /// Other members have detected that this member's journal has lost data.
     Rejected(NodeId),
@@ -134,6 +115,15 @@ pub(crate) enum Exclusion {
     /// A leader, the second node, has another entry at this position than this member has
     /// committed.
     Contradicted(NodeId, NodeId, u64),
+    /// An earlier process of this member was excluded for one of the last two reasons.
+    Remembered(String),
+}
+
+impl Exclusion {
+    /// The text to remember across a restart, if this process has found that the member differs.
+    pub(crate) fn new_verdict(&self) -> Option<String> {
+        matches!(self, Self::Differs(..) | Self::Contradicted(..)).then(|| self.to_string())
+    }
 }
 
 const DIFFERING: &str = "see \"Members that differ\" in quorate's book";
@@ -157,10 +147,10 @@ impl fmt::Display for Exclusion {
             Self::Contradicted(node, leader, position) => write!(
                 f,
                 "{node} has committed an entry at position {position} that the leader {leader} \
-                 lacks, and takes no part. A disk has lost data. Do not restart {node} while \
-                 {leader} runs, or the entry is lost. Stop all members, and save the data of each \
-                 with `quorate salvage`: {DIFFERING}"
+                 lacks, and takes no part. A disk has lost data. Stop this member, and save what \
+                 only it has with `quorate salvage`: {DIFFERING}"
             ),
+            Self::Remembered(verdict) => f.write_str(verdict),
             Self::Removed(node) => write!(
                 f,
                 "{node} is not a member: it may be switched off unless it is about to join"
@@ -231,6 +221,7 @@ impl<M: Served> Member<M> {
             held: Vec::new(),
             listed: NodeSet::EMPTY,
             port_fault: None,
+            verdict: None,
             standing: Standing::new(node, has_progress),
             comparison: Comparison::default(),
             now: Duration::ZERO,
@@ -239,9 +230,9 @@ impl<M: Served> Member<M> {
         })
     }
 
-    /// Makes the member stamp each batch of transactions with its clock, and trust the stamp only
-    /// if the clocks of the others agree within `tolerance_ms`. This has no effect unless the
-    /// protocol puts timestamps into its log.
+    /// Makes the member stamp commands with its clock, and trust the stamp only if the clocks of
+    /// the others agree within `tolerance_ms`. This has no effect unless the protocol uses
+    /// timestamps.
     #[must_use]
     pub fn comparing_clocks(mut self, tolerance_ms: u32) -> Self {
         let node = self.event_loop.node_id();
@@ -252,13 +243,11 @@ impl<M: Served> Member<M> {
 
     /// The time at which the member has something to do without any input, if there is one.
     pub fn wakes_at(&self) -> Option<Duration> {
-        let for_clocks = self.clock_guard.iter().flat_map(|guard| {
-            let held = self.held.iter().filter(|_| !self.waits_for_disk());
-            let probe = guard.next_probe(self.awaited_round());
-            held.map(|held| held.due(guard)).chain([probe])
-        });
+        let held = self.held.iter().filter(|_| !self.waits_for_disk());
+        let guard = self.clock_guard.as_ref();
+        let probe = guard.map(|guard| guard.next_probe(self.awaited_round()));
         let for_standing = self.facts().map(|_| self.standing.due());
-        let own = for_clocks.chain(for_standing);
+        let own = held.map(|it| self.due(it)).chain(probe).chain(for_standing);
         own.chain(self.event_loop.wakes_at()).min()
     }
 
@@ -274,11 +263,17 @@ impl<M: Served> Member<M> {
         let leader = machine.leadership(state).and_then(|it| it.leader);
         let candidates = roster.map_or(NodeSet::EMPTY, |it| self.standing.counted(it));
         let successor = |among| machine.successor(state, among);
+        let is_needed = M::LOSES_CALLS_WITH_LEADER
+            && leader == Some(self.event_loop.node_id())
+            && roster.is_some_and(|it| self.standing.is_counted_on(it));
+        if is_needed && departure.may_linger(now) {
+            return Ok(None);
+        }
         let Some((to, reply_to)) = departure.advance(now, leader, candidates, successor) else {
             return Ok(None);
         };
         let transfer = Command::TransferLeadership(to);
-        self.call(now, OWN_CONNECTION, (None, transfer), reply_to)
+        self.call(now, Order::new(OWN_CONNECTION, transfer, reply_to))
     }
 
     /// At a leader, returns the call that upgrades the state, once all members can.
@@ -299,7 +294,7 @@ impl<M: Served> Member<M> {
                 members.upgrade(self.state(), revisions.min()??)
             });
         command.map_or(Ok(None), |it| {
-            self.call(now, OWN_CONNECTION, (None, it), sync_channel(1).0)
+            self.call(now, Order::new(OWN_CONNECTION, it, sync_channel(1).0))
         })
     }
 
@@ -334,7 +329,6 @@ impl<M: Served> Member<M> {
         if let (Some(roster), Some(membership)) = (transport.roster_mut(), membership) {
             roster.set_membership(membership);
         }
-        self.requests.watch_clock(now);
         self.exchange_notes(clock);
         self.report_standing(now, exclusion.is_none());
         let is_stranded = self.awaits_the_future();
@@ -353,7 +347,7 @@ impl<M: Served> Member<M> {
             calls.extend(self.depart(now)?);
             calls.extend(self.upgrade(now)?);
             for held in std::mem::take(&mut self.held) {
-                calls.extend(self.stamp_and_call(now, held)?);
+                calls.extend(self.release(now, held)?);
             }
             for request in requests.take(REQUESTS_MAX) {
                 if let RequestKind::Chaos(asked) = &request.kind {
@@ -388,7 +382,8 @@ impl<M: Served> Member<M> {
         }
         // Clock probes from other members are answered at once, because any delay makes the
         // comparison of clocks less precise. The probes for a new batch leave at once too.
-        let is_urgent = self.event_loop.io().transport.has_notes() || !self.held.is_empty();
+        let has_notes = self.event_loop.io().transport.has_notes();
+        let is_urgent = has_notes || self.awaited_round().is_some();
         if is_urgent && self.exchange_notes(clock) {
             self.event_loop.io_mut().transport.flush();
         }
@@ -448,6 +443,12 @@ impl<M: Served> Member<M> {
     /// Tells the other members whether they can count on this one, if that is due.
     fn report_standing(&mut self, now: Duration, takes_part: bool) {
         let is_available = takes_part && self.departure.is_none();
+        if M::LOSES_CALLS_WITH_LEADER
+            && let Some(leadership) = self.event_loop.machine().leadership(self.state())
+        {
+            let has_calls = 0 < self.requests.waiting();
+            self.standing.follow(now, leadership, has_calls);
+        }
         let facts = facts_of(&self.event_loop);
         let Some(report) = facts.and_then(|it| self.standing.advance(now, &it, is_available))
         else {
@@ -468,74 +469,6 @@ impl<M: Served> Member<M> {
         facts_of(&self.event_loop)
     }
 
-    /// The latest round of probes for which a batch waits, if any does.
-    fn awaited_round(&self) -> Option<u64> {
-        self.held.iter().map(|held| held.first_round).max()
-    }
-
-    /// Takes a command from a client. A batch of transactions first gets its timestamp.
-    fn take_command(
-        &mut self,
-        now: Duration,
-        connection: u64,
-        (request_id, command): (Option<IssuedId>, Command),
-        reply_to: SyncSender<Reply>,
-    ) -> Result<Option<M::Call>, Stop> {
-        let (Command::Batch(batch), Some(guard), Some(keyspace)) =
-            (&command, &self.clock_guard, self.keyspace())
-        else {
-            return self.call(now, connection, (request_id, command), reply_to);
-        };
-        // The keyspace would refuse all of this batch, but it would record that refusal under the
-        // request id, and so repeat it to a client that tries again at another member.
-        if let Some(doubt @ Doubt::FarOff { .. }) = guard.doubt()
-            && batch
-                .transactions
-                .iter()
-                .all(|steps| keyspace.depends_on_time(steps))
-        {
-            let refusal =
-                format!("BUSY {doubt}; the command depends on time, and was not executed");
-            let _ = reply_to.try_send(Reply::Value(Value::Error(refusal)));
-            return Ok(None);
-        }
-        let first_round = guard.first_round_for(batch);
-        let held = Held {
-            first_round,
-            // The rest of the client's time is left for the protocol.
-            until: guard.start_of_wait(first_round, now) + self.requests.timeout / 3,
-            connection,
-            request_id,
-            batch: batch.clone(),
-            reply_to,
-        };
-        self.stamp_and_call(now, held)
-    }
-
-    /// Stamps a batch and turns it into a call of the machine, unless the batch has to wait for
-    /// readings of the other clocks.
-    fn stamp_and_call(&mut self, now: Duration, mut held: Held) -> Result<Option<M::Call>, Stop> {
-        if let Some(guard) = &self.clock_guard {
-            if now < held.due(guard) {
-                self.held.push(held);
-                return Ok(None);
-            }
-            // A protocol without a quorum would not refuse the batch in the time that is left, and
-            // the client would be told that the outcome is unknown.
-            if held.until <= now && (self.exclusion().is_some() || !self.can_serve()) {
-                let _ = held.reply_to.try_send(Reply::Answer(Answer::Busy));
-                return Ok(None);
-            }
-            guard.stamp(&mut held.batch, held.first_round);
-        }
-        self.call(
-            now,
-            held.connection,
-            (held.request_id, Command::Batch(held.batch)),
-            held.reply_to,
-        )
-    }
-
     fn log_changes(&mut self, now: Duration) {
         // The simulator runs many members without a log.
         if !tracing::enabled!(tracing::Level::WARN) {
@@ -547,6 +480,8 @@ impl<M: Served> Member<M> {
         if self.changes.is_sample_due(now) {
             let members = describe_members(self.event_loop.machine(), self.state());
             self.changes.note_members(members);
+            let fault = self.event_loop.machine().snapshot_fault(self.state());
+            self.changes.note_snapshot_fault(fault);
             let transport = &self.event_loop.io().transport;
             if let Some(roster) = transport.roster().filter(|_| !transport.is_on_demand()) {
                 let others = transport.others().collect();
@@ -590,7 +525,13 @@ impl<M: Served> Member<M> {
             let Some(due) = self.requests.on_event(event, self.event_loop.state()) else {
                 continue;
             };
-            if let Some(recorder) = &mut self.event_loop.io_mut().recorder.file {
+            if let Some(issue) = due.issue.as_ref().filter(|_| due.has_value()) {
+                let id = self.issue(issue.draft, &issue.key);
+                due.send_instead(id.map_or_else(Value::Error, |it| Value::Bulk(it.to_string())));
+                continue;
+            }
+            let recorder = self.event_loop.io_mut().recorder.file.as_mut();
+            if let Some(recorder) = recorder.filter(|_| due.issue.is_none()) {
                 for (id, answer) in projection::replies(due.call_id, &due.command, &due.answer) {
                     recorder
                         .reply::<M>(clock(), id, answer)
@@ -618,8 +559,11 @@ impl<M: Served> Member<M> {
     }
 
     fn clock_witnesses(&self) -> Option<Witnesses> {
-        let transactions = self.event_loop.machine().as_transactions()?;
-        Some(transactions.clock_witnesses(self.state()))
+        let machine = self.event_loop.machine();
+        match machine.as_timestamps() {
+            Some(timestamps) => Some(timestamps.clock_witnesses(self.state())),
+            None => Some(machine.as_transactions()?.clock_witnesses(self.state())),
+        }
     }
 
     fn membership(&self) -> Option<Membership> {
@@ -793,7 +737,14 @@ impl<M: Served> Member<M> {
         let machine = self.event_loop.machine();
         if after.is_none() {
             let state = self.state().clone();
-            let all = machine.as_full_copy().map(|it| it.export(&state));
+            let all = match machine
+                .as_full_copy()
+                .map(|it| it.export(&state))
+                .transpose()
+            {
+                Ok(all) => all,
+                Err(why) => return done(Err(why)),
+            };
             self.exports.insert(connection, (state, all));
         }
         let state = match self.exports.get(&connection) {
@@ -831,6 +782,8 @@ impl<M: Served> Member<M> {
             ));
             states.push(("differing", self.differing().to_string()));
         }
+        let fault = self.event_loop.machine().snapshot_fault(self.state());
+        states.extend(fault.map(|why| ("snapshot_fault", why)));
         if let Some(guard) = &self.clock_guard {
             let clock = match guard.doubt() {
                 None => "agrees",
@@ -881,27 +834,36 @@ impl<M: Served> Member<M> {
         let machine = self.event_loop.machine();
         let value = match kind {
             RequestKind::Command(command) => {
-                return self.take_command(now, connection, (None, command), reply_to);
+                return self.take_command(now, Order::new(connection, command, reply_to));
             }
             RequestKind::Once(id, command) => {
-                return self.take_command(now, connection, (Some(id), command), reply_to);
+                let mut order = Order::new(connection, command, reply_to);
+                order.request_id = Some(id);
+                return self.take_command(now, order);
             }
             RequestKind::GaveUp => {
-                self.held.retain(|held| held.connection != connection);
+                self.held.retain(|held| held.order.connection != connection);
                 self.requests.give_up(connection);
                 return Ok(None);
             }
             RequestKind::Disconnected => {
-                self.held.retain(|held| held.connection != connection);
+                self.held.retain(|held| held.order.connection != connection);
                 self.requests.disconnect(connection);
                 self.exports.remove(&connection);
                 self.fetches.remove(&connection);
                 return Ok(None);
             }
-            RequestKind::RequestId(draft, key) => {
-                let node = (machine, self.state());
-                requests::issue(node, self.event_loop.node_id(), draft, &key)
-            }
+            RequestKind::RequestId(draft, key) => match self.issue(draft, &key) {
+                Ok(id)
+                    if machine
+                        .as_request_ids()
+                        .is_some_and(RequestIds::reads_first) =>
+                {
+                    return self.take_command(now, Order::to_issue(connection, id, key, reply_to));
+                }
+                Ok(id) => Value::Bulk(id.to_string()),
+                Err(refusal) => Value::Error(refusal),
+            },
             RequestKind::Session => {
                 let token = self.requests.session_token(machine, connection);
                 token.map_or_else(|why| done(Err(why)), Value::Bulk)
@@ -928,23 +890,36 @@ impl<M: Served> Member<M> {
         Ok(None)
     }
 
-    fn call(
-        &mut self,
-        now: Duration,
-        connection: u64,
-        (request_id, command): (Option<IssuedId>, Command),
-        reply_to: SyncSender<Reply>,
-    ) -> Result<Option<M::Call>, Stop> {
-        if let Some(refusal) = self.refusal_to_add(&command) {
-            let _ = reply_to.try_send(Reply::Answer(refusal));
+    /// Completes a request id for a command on `key`, or returns the error that refuses it.
+    fn issue(&self, draft: IssuedId, key: &str) -> Result<IssuedId, String> {
+        let machine = self.event_loop.machine();
+        let Some(ids) = machine.as_request_ids() else {
+            return Err(format!("REFUSED {}", requests::NO_REQUEST_IDS));
+        };
+        // The position of a protocol with timestamps is the time of this member's clock.
+        let guard = machine.as_timestamps().and(self.clock_guard.as_ref());
+        let wrong_clock = guard.and_then(ClockGuard::fault);
+        if let Some(why) = self.unreadiness().or(wrong_clock.map(|it| it.to_string())) {
+            return Err(format!("BUSY this member issues no request id now: {why}"));
+        }
+        Ok(IssuedId {
+            since: ids.position(self.state(), key),
+            issuer: self.event_loop.node_id(),
+            ..draft
+        })
+    }
+
+    fn call(&mut self, now: Duration, order: Order) -> Result<Option<M::Call>, Stop> {
+        if let Some(refusal) = self.refusal_to_add(&order.command) {
+            let _ = order.reply_to.try_send(Reply::Answer(refusal));
             return Ok(None);
         }
-        let recorded = self.event_loop.io().recorder.file.is_some();
-        let asked = recorded.then(|| command.clone());
-        let node = (self.event_loop.machine(), self.event_loop.state());
+        let recorded = self.event_loop.io().recorder.file.is_some() && order.issue.is_none();
+        let asked = recorded.then(|| order.command.clone());
+        let machine = self.event_loop.machine();
         let call = self
             .requests
-            .begin(node, now, connection, (request_id, command), reply_to);
+            .begin(machine, self.event_loop.state(), now, order);
         let recorder = self.event_loop.io_mut().recorder.file.as_mut();
         if let (Some(recorder), Some(command), Some(_)) = (recorder, asked, &call) {
             for (id, command) in projection::requests(self.requests.last_call_id(), &command) {
@@ -1063,6 +1038,10 @@ impl<M: Served> Hosted for Member<M> {
         self.port_fault = fault;
     }
 
+    fn set_verdict(&mut self, verdict: Option<String>) {
+        self.verdict = verdict;
+    }
+
     fn set_call_timeout(&mut self, timeout: Duration) {
         self.requests.timeout = timeout;
     }
@@ -1113,7 +1092,9 @@ impl<M: Served> Hosted for Member<M> {
         let me = self.event_loop.node_id();
         let machine = self.event_loop.machine();
         let is_quorum = |members| machine.is_quorum(self.state(), members);
-        if let Some((leader, position)) = machine.contradiction(self.state()) {
+        if let Some(verdict) = &self.verdict {
+            return Some(Exclusion::Remembered(verdict.clone()));
+        } else if let Some((leader, position)) = machine.contradiction(self.state()) {
             return Some(Exclusion::Contradicted(me, leader, position));
         } else if self.comparison.must_stop(self.now, me, is_quorum) {
             return Some(Exclusion::Differs(me, self.differing()));

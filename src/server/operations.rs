@@ -9,3 +9,4 @@ pub mod operator;
 mod read_only;
 pub(crate) mod replace;
 pub(crate) mod salvage;
+pub(crate) mod verdict;

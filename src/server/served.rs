@@ -14,6 +14,7 @@
 //! | [`Export`] | the list of keys | `register`, `store`, `gossip`, `causal`, `database` |
 //! | [`FullCopy`] | all data from one member, running or not | `raft`, `pbft` |
 //! | [`Transactions`] | a keyspace with transactions and expiring keys | `raft`, `pbft` |
+//! | [`Timestamps`] | writes that the wall clock orders | `database` |
 //! | [`Audit`] | the order of commands or writes, for checks of recordings | `raft`, `pbft`, `database` |
 //!
 //! [`own`] serves any machine without such glue, and [`state`] a state machine on `raft`.
@@ -44,6 +45,7 @@ mod members;
 pub mod own;
 mod request_ids;
 pub mod state;
+mod timestamps;
 
 pub use built_in::{BuiltIn, Visitor, pbft};
 #[cfg(feature = "built-in")]
@@ -56,6 +58,7 @@ pub use health::{Applied, Health, Leadership, Limit, Progress, Stored};
 pub(crate) use members::Mark;
 pub use members::{Members, RebuildRefusal, Rebuilder};
 pub use request_ids::{IssuedId, RememberedRequest, RequestIds, Serials};
+pub use timestamps::Timestamps;
 
 /// A machine that a cluster runs for clients outside the cluster. Every item has a default.
 pub trait Served: Calls + Health {
@@ -130,6 +133,11 @@ pub trait Served: Calls + Health {
 
     /// This machine, if it has a keyspace.
     fn as_transactions(&self) -> Option<&dyn Transactions<Self>> {
+        None
+    }
+
+    /// This machine, if it orders writes by the wall clock.
+    fn as_timestamps(&self) -> Option<&dyn Timestamps<Self>> {
         None
     }
 

@@ -1,11 +1,11 @@
-//! Wrong clocks at members of `raft` and `pbft`, with real processes.
+//! Wrong clocks at members of `raft`, `pbft` and `database`, with real processes.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_server::ports::redis::remote::display;
 
-use crate::members::{Members, eventually};
+use crate::members::{AGREED, LONG_DEADLINE, Members, eventually};
 
 const THIRTY_DAYS_MS: i64 = 30 * 86_400_000;
 
@@ -165,6 +165,52 @@ fn pbft_refuses_only_what_depends_on_time() {
     only_what_depends_on_time_is_refused("pbft", 4);
 }
 
+/// Writes a key at each member and then at the next one. After a stamp from the future, the clocks
+/// no longer order such writes.
+fn assert_later_writes_win(members: &Members) {
+    let count = members.settings.len();
+    for round in 0..4 * count {
+        let key = format!("key{round}");
+        for (id, value) in [(round % count, 1), ((round + 1) % count, 2)] {
+            let write = format!("SET {key} {value}");
+            eventually("a write", || members.ask(id, &write) == "OK");
+            thread::sleep(Duration::from_millis(5));
+        }
+        assert_eq!(members.ask(0, &format!("GET {key}")), "2");
+    }
+}
+
+#[test]
+fn a_member_of_the_database_that_is_cut_off_ignores_a_step_of_its_clock() {
+    let members = Members::start("database", 3, "--chaos --timeout=command_ms=900");
+    eventually("a comparison", || members.info(2, "clock") == "agrees");
+    members.check_replies("n2: CHAOS CUT 0 1 -> OK");
+    set_clock(&members, 2, THIRTY_DAYS_MS);
+    // The last readings object to the new time for five seconds.
+    eventually("a write", || members.ask(2, "SET colour@ONE red") == "OK");
+    set_clock(&members, 2, 0);
+    members.check_replies(
+        "n0: SET colour green -> OK
+         n2: CHAOS HEAL -> OK",
+    );
+    eventually("the later write", || {
+        members.ask(2, "GET colour@ALL") == "green"
+    });
+}
+
+#[test]
+fn the_database_serves_with_one_member_down_and_one_clock_wrong() {
+    let mut members = Members::start(AGREED, 3, &format!("--chaos {LONG_DEADLINE}"));
+    eventually("comparisons", || {
+        (1..3).all(|id| members.info(id, "clock") == "agrees")
+    });
+    members.kill(0);
+    set_clock(&members, 2, THIRTY_DAYS_MS);
+    eventually("a tie", || members.info(1, "clock") == "far_off");
+    eventually("a write", || members.ask(1, "SET colour green") == "OK");
+    eventually("a read", || members.ask(1, "GET colour") == "green");
+}
+
 /// Members that can be frozen together with their clocks.
 #[cfg(target_os = "linux")]
 mod frozen {
@@ -175,7 +221,7 @@ mod frozen {
     use std::thread;
     use std::time::{Duration, Instant};
 
-    use super::await_ready;
+    use super::{assert_later_writes_win, await_ready};
     use crate::members::{Members, ask, eventually};
 
     const TIME_TO_LIVE: Duration = Duration::from_secs(2);
@@ -186,25 +232,51 @@ mod frozen {
         members.directory.path().join(format!("frozen-{id}"))
     }
 
-    fn start(protocol: &str, count: usize) -> Members {
-        let mut members = Members::prepare(protocol, count, "--chaos");
+    /// Starts a member whose wall clock is `ahead_s` seconds ahead.
+    fn serve(members: &mut Members, id: usize, ahead_s: u32) {
         let source = members.directory.path().join("frozen_clocks.c");
         let library = source.with_extension("so");
         fs::write(&source, include_str!("frozen_clocks.c")).unwrap();
-        let mut cc = Command::new("cc");
-        cc.args(["-shared", "-fPIC", "-o"])
-            .args([&library, &source]);
-        assert!(cc.status().unwrap().success());
-        for id in 0..count {
-            let lag = lag_file(&members, id);
-            fs::write(&lag, 0_i64.to_ne_bytes()).unwrap();
-            members.wrapper = vec![
-                "env".into(),
-                format!("LD_PRELOAD={}", library.display()),
-                format!("FROZEN_NS={}", lag.display()),
-            ];
-            members.serve(id, "");
+        if !library.exists() {
+            let mut cc = Command::new("cc");
+            cc.args(["-shared", "-fPIC", "-o"])
+                .args([&library, &source]);
+            assert!(cc.status().unwrap().success());
         }
+        let lag = lag_file(members, id);
+        fs::write(&lag, 0_i64.to_ne_bytes()).unwrap();
+        members.wrapper = vec![
+            "env".into(),
+            format!("LD_PRELOAD={}", library.display()),
+            format!("FROZEN_NS={}", lag.display()),
+            format!("AHEAD_S={ahead_s}"),
+        ];
+        members.serve(id, "");
+    }
+
+    #[test]
+    fn a_member_of_the_database_that_starts_a_day_ahead_issues_no_stamp() {
+        let mut members = Members::prepare("database", 5, "");
+        serve(&mut members, 4, 86_400);
+        members.check_replies("n4: SET colour red -> BUSY");
+        (0..4).for_each(|id| serve(&mut members, id, 0));
+        members.check_replies(
+            "n4: SET colour red -> BUSY this member's clock is
+             n4: DEL colour@ONE -> BUSY this member's clock is
+             n4: GET colour -> (nothing)",
+        );
+        // It remembers the objections when they have aged.
+        (0..4).for_each(|id| members.kill(id));
+        eventually("aged readings", || members.info(4, "clock") == "uncompared");
+        members.check_replies("n4: SET colour@ONE red -> BUSY");
+        members.kill(4);
+        (0..5).for_each(|id| serve(&mut members, id, 0));
+        assert_later_writes_win(&members);
+    }
+
+    fn start(protocol: &str, count: usize) -> Members {
+        let mut members = Members::prepare(protocol, count, "--chaos");
+        (0..count).for_each(|id| serve(&mut members, id, 0));
         (0..count).for_each(|id| await_ready(&members, id));
         members
     }

@@ -256,8 +256,8 @@ fn what_a_wrong_clock_costs() {
     let page = include_str!("../../models/book/protocols/database.md");
     let (_, rest) = page.split_once("```text\n").unwrap();
     let (lines, _) = rest.split_once("```").unwrap();
-    let agreed = lines.replace("-> green", "-> red");
-    for (members, lines) in [(start(5, ""), lines), (start_agreed(5), &agreed)] {
+    for members in [start(5, ""), start_agreed(5)] {
+        eventually("a comparison", || members.info(2, "clock") == "agrees");
         assert_eq!(members.ask(2, "CHAOS CLOCK -60000"), "OK");
         members.check_replies(lines);
     }
@@ -267,7 +267,7 @@ fn what_a_wrong_clock_costs() {
 #[test]
 fn an_agreed_delete_frees_a_lock_at_a_member_whose_clock_is_behind() {
     let members = start_agreed(3);
-    assert_eq!(members.ask(1, "CHAOS CLOCK -5000"), "OK");
+    assert_eq!(members.ask(1, "CHAOS CLOCK -900"), "OK");
     for _ in 0..20 {
         members.check_replies(
             "n0: SET lock A NX -> OK

@@ -1,6 +1,7 @@
 /* Preloaded into a member by clocks.rs. All clocks of the process lag by the number of nanoseconds
  * in the file $FROZEN_NS. A test that stops the process, and adds the length of the pause to that
- * number, freezes the process together with its clocks, as a hypervisor does. */
+ * number, freezes the process together with its clocks, as a hypervisor does. The wall clock is
+ * also $AHEAD_S seconds ahead. */
 #define _GNU_SOURCE
 #include <fcntl.h>
 #include <stdint.h>
@@ -11,9 +12,11 @@
 #include <unistd.h>
 
 static volatile int64_t *lag;
+static int64_t ahead_s;
 
 __attribute__((constructor)) static void map_lag(void) {
     lag = mmap(NULL, sizeof *lag, PROT_READ, MAP_SHARED, open(getenv("FROZEN_NS"), O_RDONLY), 0);
+    ahead_s = atoll(getenv("AHEAD_S"));
 }
 
 int clock_gettime(clockid_t clock, struct timespec *time) {
@@ -25,7 +28,7 @@ int clock_gettime(clockid_t clock, struct timespec *time) {
         result = syscall(SYS_clock_gettime, clock, time);
     } while (lag && before != *lag);
     int64_t ns = time->tv_sec * 1000000000LL + time->tv_nsec - before;
-    time->tv_sec = ns / 1000000000;
+    time->tv_sec = ns / 1000000000 + (clock == CLOCK_REALTIME ? ahead_s : 0);
     time->tv_nsec = ns % 1000000000;
     return result;
 }

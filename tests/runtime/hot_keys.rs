@@ -3,7 +3,7 @@
 use std::sync::Barrier;
 use std::thread;
 
-use crate::members::{AGREED, LONG_DEADLINE, Members, ask, eventually};
+use crate::members::{AGREED, LONG_DEADLINE, Members, ask, eventually, request_id};
 
 const INCREMENTS: usize = 3;
 
@@ -43,7 +43,7 @@ fn assert_all_ids_are_good(members: &Members, at: &[usize]) {
         members.ask(at[0], &format!("SET {key} 0")) == "OK"
     });
     let ids: Vec<String> = (0..50)
-        .map(|client| members.ask(client % 3, &format!("REQUESTID {key}")))
+        .map(|client| request_id(&mut members.connect_patiently(client % 3), &key))
         .collect();
     for attempt in 0..2 {
         for (client, id) in ids.iter().enumerate() {

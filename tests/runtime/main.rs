@@ -20,7 +20,6 @@ mod every_protocol;
 mod formats;
 mod fuzz;
 mod hot_keys;
-mod in_process;
 mod journal;
 mod keyspace;
 mod levels;

@@ -16,6 +16,7 @@ use quorate_server::command::loopback::free_addresses;
 use quorate_server::member::Value;
 use quorate_server::ports::redis::remote::{Remote, display};
 use quorate_server::served::BuiltIn;
+use quorate_server::served::IssuedId;
 use quorate_server::settings::profile::{Profile, Writes};
 use tempfile::TempDir;
 
@@ -63,6 +64,16 @@ pub(crate) fn run(command: &mut Command) -> Finished {
         output: text(output.stdout),
         errors: text(output.stderr),
     }
+}
+
+/// Asks for a request id for a command on `key`, until the member is ready to issue one.
+pub(crate) fn request_id(remote: &mut Remote, key: &str) -> String {
+    let mut id = String::new();
+    eventually("a request id", || {
+        id = ask(remote, &format!("REQUESTID {key}"));
+        id.parse::<IssuedId>().is_ok()
+    });
+    id
 }
 
 /// Sends a command, its words separated by spaces. Returns the reply as text.

@@ -13,7 +13,7 @@ use quorate_server::command::loopback::free_addresses;
 use quorate_server::served::BuiltIn;
 use tempfile::TempDir;
 
-use crate::members::{AGREED, Finished, Members, ask, eventually, http, quorate, run};
+use crate::members::{AGREED, Finished, Members, ask, eventually, http, quorate, request_id, run};
 
 #[test]
 fn the_commands_of_the_guide_work() {
@@ -529,7 +529,11 @@ fn a_command_that_is_retried_after_an_import_takes_effect_once() {
                 assert_eq!(ask(&mut client, "GET n"), ids.len().to_string());
             }
         }
-        let [executed, unused] = [(); 2].map(|()| ask(&mut client, "REQUESTID n"));
+        if protocol == "gossip" {
+            // It has no request ids of its own.
+            break;
+        }
+        let [executed, unused] = [(); 2].map(|()| request_id(&mut client, "n"));
         ask(&mut client, &format!("ONCE {executed} INCR n"));
         ids.push([executed, unused]);
         succeeds(&members, "export new");

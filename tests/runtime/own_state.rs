@@ -1,10 +1,13 @@
 //! A state machine of one's own behind a `Handle`, and members that come to differ.
 
+mod failures;
+mod in_process;
+
 use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use pollster::block_on;
 use quorate_machine::{Data, state};
@@ -12,22 +15,38 @@ use quorate_protocols::consensus::raft::{Previous, StateMachine};
 use quorate_server::command::local_cluster::LocalCluster;
 use quorate_server::command::loopback::free_addresses;
 use quorate_server::command::{Handle, HandleError};
-use quorate_server::served;
+use quorate_server::served::{self, IssuedId};
 use quorate_server::settings::Settings;
 use serde::{Deserialize, Serialize};
 use tempfile::TempDir;
 
 use crate::members::{LONG_DEADLINE, Members, ask, eventually, quorate, run};
+use failures::Note;
 
 state! {
-    enum Command { Put(u64), Count, Copies, PutAnything }
+    enum Command {
+        Put(u64), Count, Copies, PutAnything,
+        Keep(Note), Has(Note),
+        Forgetful { #[serde(skip)] skipped: u64 },
+        Hide(u64), Hidden,
+        PanicInRead, PanicInApply,
+    }
     enum NewCommand { Old(Command), Puts }
     #[derive(Default)] struct Counted { numbers: Numbers, puts: u64 }
 }
 
-/// A set that counts how often each thread has cloned it.
+/// Sets of numbers and of notes, which count how often each thread has cloned them.
 #[derive(Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-struct Numbers(BTreeSet<u64>);
+struct Numbers {
+    set: BTreeSet<u64>,
+    notes: BTreeSet<Note>,
+    /// A mistake, unless it is 0: no snapshot has this field.
+    #[serde(skip)]
+    hidden: u64,
+}
+
+/// Stands for a program in which `PanicInApply` no longer panics.
+static IS_CORRECTED: AtomicBool = AtomicBool::new(false);
 
 thread_local!(static COPIES: Cell<u64> = const { Cell::new(0) });
 
@@ -36,7 +55,11 @@ impl Data for Numbers {}
 impl Clone for Numbers {
     fn clone(&self) -> Self {
         COPIES.set(COPIES.get() + 1);
-        Self(self.0.clone())
+        Self {
+            set: self.set.clone(),
+            notes: self.notes.clone(),
+            hidden: self.hidden,
+        }
     }
 }
 
@@ -47,20 +70,31 @@ impl StateMachine for Numbers {
     fn apply(&mut self, command: Command) -> u64 {
         static ANYTHING: AtomicU64 = AtomicU64::new(1 << 32);
         match command {
-            Command::Put(number) => self.0.insert(number),
+            Command::Put(number) => drop(self.set.insert(number)),
             // Each member stores another number, and all reply alike.
-            Command::PutAnything => self.0.insert(ANYTHING.fetch_add(1, Ordering::Relaxed)),
-            Command::Count | Command::Copies => false,
-        };
-        self.0.len() as u64
+            Command::PutAnything => self.set.extend([ANYTHING.fetch_add(1, Ordering::Relaxed)]),
+            Command::Keep(note) => drop(self.notes.insert(note)),
+            Command::Has(note) => return self.notes.contains(&note).into(),
+            Command::Hide(number) => self.hidden = number,
+            Command::PanicInApply => assert!(IS_CORRECTED.load(Ordering::Relaxed), "in apply"),
+            Command::Count
+            | Command::Copies
+            | Command::Hidden
+            | Command::Forgetful { .. }
+            | Command::PanicInRead => {}
+        }
+        self.set.len() as u64
     }
 
     fn read(&self, command: &Command) -> Option<u64> {
-        match command {
-            Command::Count => Some(self.0.len() as u64),
-            Command::Copies => Some(COPIES.get()),
-            Command::Put(_) | Command::PutAnything => None,
-        }
+        assert!(*command != Command::PanicInRead, "in read");
+        let reads = [
+            (Command::Count, self.set.len() as u64),
+            (Command::Copies, COPIES.get()),
+            (Command::Hidden, self.hidden),
+        ];
+        let (_, reply) = reads.into_iter().find(|(read, _)| read == command)?;
+        Some(reply)
     }
 }
 
@@ -98,9 +132,13 @@ impl StateMachine for Counted {
 
 /// The settings of three members, and their directory.
 fn cluster() -> (TempDir, Vec<Settings>) {
+    cluster_of(3)
+}
+
+fn cluster_of(count: usize) -> (TempDir, Vec<Settings>) {
     let directory = TempDir::new().unwrap();
     let profile = served::state::factory::<Numbers>("numbers").profile();
-    let addresses = free_addresses(3).unwrap();
+    let addresses = free_addresses(count).unwrap();
     let local = LocalCluster::create(Path::new(""), directory.path(), 7, profile, &addresses);
     let files = local.unwrap().settings.clone();
     let settings = files.iter().map(|file| Settings::read(file).unwrap());
@@ -111,13 +149,21 @@ fn start<S: StateMachine>(settings: &Settings) -> Handle<S> {
     Handle::start("numbers", settings.clone()).unwrap()
 }
 
+fn request_id<S: StateMachine>(handle: &Handle<S>) -> IssuedId {
+    let mut id = None;
+    eventually("a request id", || {
+        id = block_on(handle.request_id()).ok();
+        id.is_some()
+    });
+    id.unwrap()
+}
+
 /// Executes a command exactly once.
 fn execute<S: StateMachine>(handle: &Handle<S>, command: &S::Command) -> S::Reply {
-    let mut id = None;
+    let id = request_id(handle);
     let mut reply = None;
     eventually("a reply", || {
-        id = id.or_else(|| block_on(handle.request_id()).ok());
-        reply = id.and_then(|id| block_on(handle.call_once(id, command)).ok());
+        reply = block_on(handle.call_once(id, command)).ok();
         reply.is_some()
     });
     reply.unwrap()
@@ -142,7 +188,7 @@ fn any_member_takes_calls_which_take_effect_once_and_copy_nothing() {
     }
     assert_eq!(read(&handles[0], &Command::Copies), 0);
 
-    let id = block_on(handles[0].request_id()).unwrap();
+    let id = request_id(&handles[0]);
     for (number, handle) in (40..).zip(&handles) {
         let repeated = || block_on(handle.call_once(id, &Command::Put(31)));
         eventually("the first reply", || repeated() == Ok(31));
@@ -201,13 +247,13 @@ fn copy(from: &Path, to: &Path) {
     }
 }
 
-/// Whether the members' terms collide, so that Raft takes two histories for one, depends on their
-/// elections. In any case they must not all stay ready with different data.
-#[test]
-fn members_whose_disks_were_put_back_are_noticed() {
-    let mut members =
-        Members::start("raft", 3, LONG_DEADLINE).with_settings("snapshot_entries = 20");
+/// Writes `lost` keys, and then puts the disks of n0 and n1 back to before those. The two elect a
+/// leader `elections` times and take writes, while n2 is down. Then n2 returns, and must notice.
+fn put_two_disks_back(settings: &str, lost: u32, elections: usize) {
+    let mut members = Members::start("raft", 3, LONG_DEADLINE).with_settings(settings);
     let folder = members.settings[0].parent().unwrap().to_owned();
+    let disk = |id| folder.join(format!("n{id}"));
+    let backup = |id| folder.join(format!("copy{id}"));
     let write = |members: &Members, prefix: &str, count: u32| {
         let mut remote = members.connect_patiently(members.leader());
         for number in 0..count {
@@ -218,27 +264,30 @@ fn members_whose_disks_were_put_back_are_noticed() {
     };
     write(&members, "shared", 5);
     (0..3).for_each(|id| members.kill(id));
-    for id in 0..2 {
-        copy(
-            &folder.join(format!("n{id}")),
-            &folder.join(format!("copy{id}")),
-        );
-    }
+    (0..2).for_each(|id| copy(&disk(id), &backup(id)));
     members.serve_all("");
-    write(&members, "lost", 100);
-    eventually("a snapshot", || {
-        members.info(2, "snapshot").parse::<u32>().unwrap() > 50
+    eventually("the third member", || members.info(2, "ready") == "yes");
+    write(&members, "lost", lost);
+    eventually("all writes at the third member", || {
+        members.info(2, "keys") == (5 + lost).to_string()
     });
-    (0..3).for_each(|id| members.kill(id));
-    for id in 0..2 {
-        copy(
-            &folder.join(format!("copy{id}")),
-            &folder.join(format!("n{id}")),
-        );
-        members.serve(id, "");
+    if lost == 1 {
+        // No later entry carries the commit index to the journal, so the pause has to.
+        std::thread::sleep(std::time::Duration::from_secs(2));
+    }
+    members.kill(2);
+    for election in 0..elections {
+        for id in 0..2 {
+            members.kill(id);
+            if election == 0 {
+                copy(&backup(id), &disk(id));
+            }
+        }
+        (0..2).for_each(|id| drop(members.serve(id, "")));
+        members.leader();
     }
     // So few that the leader still has its log, and sends no snapshot that would erase the third's.
-    write(&members, "new", 110);
+    write(&members, "new", lost + 10);
     members.serve(2, "");
     eventually("the third member's notice", || {
         members.info(2, "ready").contains("Members that differ")
@@ -246,12 +295,32 @@ fn members_whose_disks_were_put_back_are_noticed() {
     assert!(members.ask(2, "GET lost0").starts_with("UNANSWERED"));
     write(&members, "later", 1);
 
-    // The writes that only the third has can be saved, although the others serve.
-    eventually("its name", || members.info(0, "differing") == "{n2}");
+    // It remembers that, and the writes that only it has can be saved, although the others serve.
+    members.kill(2);
+    members.serve(2, "");
+    assert!(members.info(2, "ready").contains("before a restart"));
     members.kill(2);
     let mut salvage = quorate("salvage rescued --config");
     let salvaged = run(salvage.arg(&members.settings[2]).current_dir(&folder));
     assert_eq!(salvaged.status, 0, "{}", salvaged.errors);
     let export = fs::read(folder.join("rescued")).unwrap();
-    assert!(export.windows(6).any(|bytes| bytes == b"lost99"));
+    let last = format!("lost{}", lost - 1);
+    assert!(export.windows(last.len()).any(|it| it == last.as_bytes()));
+}
+
+/// Whether the members' terms collide, so that Raft takes two histories for one, depends on their
+/// elections. In any case they must not all stay ready with different data.
+#[test]
+fn members_whose_disks_were_put_back_are_noticed() {
+    put_two_disks_back("snapshot_entries = 20", 100, 1);
+}
+
+/// The third member has no snapshot, so only its journal's commit index tells it what is committed.
+#[test]
+fn a_restarted_member_keeps_what_a_leader_of_a_later_term_lacks() {
+    std::thread::scope(|scope| {
+        for lost in [50, 1] {
+            scope.spawn(move || put_two_disks_back("", lost, 4));
+        }
+    });
 }

@@ -254,7 +254,8 @@ fn members_that_disagree_on_the_placement_do_not_cooperate_and_say_why() {
         eventually("a complaint", || {
             (members.log(0) + &members.log(1)).contains("replication factor or racks")
         });
-        members.check_replies("n0: SET colour green -> UNKNOWN");
+        let reply = ask(&mut members.connect_patiently(0), "SET colour green");
+        assert!(reply.contains("n0 has never reached {n1}"), "{reply}");
         assert_eq!(stored(&members, &[1]), 0);
     }
 }

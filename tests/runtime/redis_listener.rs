@@ -8,7 +8,7 @@ use std::thread;
 
 use quorate_server::served::IssuedId;
 
-use crate::members::{Members, TIMEOUT, ask, quorate, run};
+use crate::members::{Members, TIMEOUT, ask, quorate, request_id, run};
 
 fn stream(members: &Members) -> TcpStream {
     let stream = TcpStream::connect(members.addresses()[0]).unwrap();
@@ -126,7 +126,7 @@ fn members_serve_with_lost_and_late_datagrams_and_a_wrong_clock() {
         assert_eq!(members.ask(id, "CHAOS LOSE 30"), "OK");
         assert_eq!(members.ask(id, "CHAOS DELAY 20"), "OK");
     }
-    assert_eq!(members.ask(0, "CHAOS CLOCK 60000"), "OK");
+    assert_eq!(members.ask(0, "CHAOS CLOCK 600"), "OK");
     for number in 0..10 {
         let set = format!("SET k{number} {number}");
         assert_eq!(members.ask(0, &set), "OK");
@@ -224,11 +224,8 @@ fn clients_execute_neither_commands_of_operators_nor_parts_of_transactions() {
 fn a_request_id_says_nothing_about_the_next() {
     let members = Members::start("raft", 1, "");
     let id = || {
-        members
-            .ask(0, "REQUESTID")
-            .parse::<IssuedId>()
-            .unwrap()
-            .client
+        let id = request_id(&mut members.connect(0), "any");
+        id.parse::<IssuedId>().unwrap().client
     };
     let first = id();
     let changed = (0..64).fold(0, |changed, _| changed | (id() ^ first));

@@ -10,10 +10,11 @@ use quorate_server::caller::{CallError, Policy};
 use quorate_server::member::Value;
 use quorate_server::ports::redis::remote::Remote;
 use quorate_server::ports::redis::simulated::NOT_THIS_ATTEMPT;
+use quorate_server::served::IssuedId;
 
 use crate::SetOnDrop;
 use crate::levels::{COMMANDS, NIL};
-use crate::members::{AGREED, LONG_DEADLINE, Members, ask, eventually};
+use crate::members::{AGREED, LONG_DEADLINE, Members, ask, eventually, request_id};
 use crate::observed::ObservedCaller;
 use crate::operations::acquainted;
 
@@ -157,8 +158,7 @@ fn until_known(client: &mut Remote, command: &str) -> String {
 
 /// Returns the words that give a command on `key` a new request id, followed by the command.
 fn named(client: &mut Remote, key: &str, command: &str) -> String {
-    let id = ask(client, &format!("REQUESTID {key}"));
-    format!("ONCE {id} {command}")
+    format!("ONCE {} {command}", request_id(client, key))
 }
 
 /// Sends a command under a request id of its own, until it has a reply.
@@ -276,17 +276,88 @@ fn a_failed_watch_does_not_abort_the_next_transaction() {
 #[test]
 fn an_id_from_the_future_is_declined_only_for_the_time_being() {
     let members = acquainted(&format!("{AGREED} --chaos {LONG_DEADLINE}"), 3);
-    assert_eq!(members.ask(1, "CHAOS CLOCK 100000"), "OK");
-    let mut issuer = members.connect_patiently(1);
-    let increment = named(&mut issuer, "n", "INCR n");
-    let reply = members.ask(0, &increment);
-    let is_declined = reply.starts_with(NOT_THIS_ATTEMPT) && reply.contains("the clock of n1");
+    let mut client = members.connect_patiently(0);
+    let issued = named(&mut client, "n", "INCR n");
+    let mut id: IssuedId = issued.split(' ').nth(1).unwrap().parse().unwrap();
+    id.since += id.since / 1000;
+    let reply = ask(&mut client, &format!("ONCE {id} INCR n"));
+    let is_declined = reply.starts_with(NOT_THIS_ATTEMPT) && reply.contains("the clock of n0");
     assert!(is_declined, "{reply}");
-    assert_eq!(until_known(&mut issuer, &increment), "1");
-    assert_eq!(
-        until_known(&mut members.connect_patiently(0), &increment),
-        "1"
-    );
+
+    assert_eq!(members.ask(1, "CHAOS CLOCK 100000"), "OK");
+    eventually("a refusal", || {
+        let reply = members.ask(1, "REQUESTID n");
+        reply.starts_with("BUSY") && reply.contains("this member's clock is")
+    });
+}
+
+/// The member still counts as ready at first, so it must find out by trying. An id of the agreed
+/// database is a time, which any member executes, so there the member may issue ids until it knows.
+#[test]
+fn a_member_that_is_cut_off_issues_no_id() {
+    at_every_store(|protocol, count| {
+        let members = acquainted(
+            &format!("{protocol} --chaos --timeout=command_ms=900"),
+            count,
+        );
+        once(&mut members.connect_patiently(0), "n", "INCR n");
+        let others: Vec<String> = (1..count).map(|id| id.to_string()).collect();
+        assert_eq!(
+            members.ask(0, &format!("CHAOS CUT {}", others.join(" "))),
+            "OK"
+        );
+        if protocol == AGREED {
+            eventually("its notice", || members.info(0, "ready") != "yes");
+        }
+        let reply = members.ask(0, "REQUESTID n");
+        assert!(reply.parse::<IssuedId>().is_err(), "{protocol}: {reply}");
+        assert_eq!(once(&mut members.connect_patiently(1), "n", "INCR n"), "2");
+    });
+}
+
+/// The member has missed more commands than the key remembers, and its leader has restarted since.
+#[test]
+fn a_member_of_the_store_that_has_missed_writes_issues_a_good_id() {
+    let mut members = acquainted(&format!("store {LONG_DEADLINE}"), 3);
+    members.kill(2);
+    for _ in 0..40 {
+        once(&mut members.connect_patiently(0), "n", "INCR n");
+    }
+    (0..2).for_each(|id| members.kill(id));
+    (0..2).for_each(|id| drop(members.serve(id, "")));
+    members.leader();
+    members.serve(2, "");
+    assert_eq!(once(&mut members.connect_patiently(2), "n", "INCR n"), "41");
+}
+
+#[test]
+fn of_many_clients_that_delete_a_key_one_is_told_so() {
+    at_every_store(|protocol, count| {
+        let members = acquainted(&format!("{protocol} {LONG_DEADLINE}"), count);
+        once(
+            &mut members.connect_patiently(0),
+            "voucher",
+            "SET voucher 5",
+        );
+        let delete = |id| {
+            once(
+                &mut members.connect_patiently(id % count),
+                "voucher",
+                "DEL voucher",
+            )
+        };
+        let mut replies: Vec<String> = thread::scope(|scope| {
+            let clients: Vec<_> = (0..10).map(|id| scope.spawn(move || delete(id))).collect();
+            clients.into_iter().map(|it| it.join().unwrap()).collect()
+        });
+        replies.sort();
+        assert_eq!(replies.concat(), "0000000001", "{protocol}");
+        members.check_replies(
+            "n0: UNLINK voucher -> 0
+             n1: SET voucher 6 -> OK
+             n2: DEL voucher -> 1",
+        );
+    });
 }
 
 #[test]

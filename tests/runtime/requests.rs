@@ -5,10 +5,8 @@ use std::time::Duration;
 
 use quorate_machine::{NodeId, boot};
 use quorate_protocols::storage::causal::Causal;
-use quorate_protocols::storage::rebalance::{self, Rebalance};
 use quorate_protocols::storage::register::{self, Register};
-use quorate_server::clock::with_clock_at;
-use quorate_server::member::requests::{CALL_TIMEOUT, Reply, RequestTable, WAITING_MAX};
+use quorate_server::member::requests::{CALL_TIMEOUT, Order, Reply, RequestTable, WAITING_MAX};
 use quorate_server::served::{Answer, Command, FromSettings as _};
 
 use crate::members::{Members, ask};
@@ -22,8 +20,8 @@ fn pending_calls_are_limited_in_number_and_time() {
     let mut get = |now| {
         let (sender, receiver) = sync_channel(1);
         let key = "key".to_owned();
-        let read = (None, Command::Get { key });
-        let call = requests.begin((&machine, &state), now, 1, read, sender);
+        let read = Order::new(1, Command::Get { key }, sender);
+        let call = requests.begin(&machine, &state, now, read);
         (call.is_some(), receiver.try_recv().ok())
     };
     for _ in 0..WAITING_MAX {
@@ -55,34 +53,4 @@ fn each_connection_has_a_session_until_it_closes() {
     assert_eq!(requests.session_token(machine, 2).unwrap(), empty);
     requests.disconnect(1);
     assert_eq!(requests.session_token(machine, 1).unwrap(), empty);
-}
-
-#[test]
-fn a_step_of_the_clock_is_believed_after_a_minute_in_either_direction() {
-    let machine = Rebalance::machine(&Members::prepare("database", 1, "").cluster, NodeId(0));
-    let state = boot(&machine, rebalance::Durable::default()).state;
-    let mut requests = with_clock_at(0, 0, || RequestTable::new(1));
-    // The uptime in seconds, the clock's error in hours, and whether a write is taken, if there is
-    // one.
-    for (seconds, hours, is_taken) in [
-        (1, 2, None),
-        (61, 2, Some(true)),
-        (62, 0, Some(true)),
-        (63, 2, Some(true)),
-        (64, 0, None),
-        (124, 0, None),
-        (125, 1, Some(false)),
-        (184, 5, Some(false)),
-        (186, 5, Some(false)),
-        (244, 5, Some(true)),
-    ] {
-        with_clock_at(seconds * 1000, hours * 3_600_000, || {
-            let now = Duration::from_secs(seconds);
-            let write = (None, Command::Delete { key: "key".into() });
-            requests.watch_clock(now);
-            let call = is_taken
-                .map(|_| requests.begin((&machine, &state), now, 1, write, sync_channel(1).0));
-            assert_eq!(call.map(|call| call.is_some()), is_taken, "at {seconds} s");
-        });
-    }
 }

@@ -10,7 +10,7 @@ use quorate_server::served::BuiltIn;
 use quorate_server::settings::Settings;
 use tempfile::TempDir;
 
-use crate::members::{Finished, Members, ask, eventually, quorate, run};
+use crate::members::{Finished, Members, ask, eventually, quorate, request_id, run};
 use crate::operations::{await_acquaintance, get, journal, operate, put, succeeds};
 
 /// The content of each file in a directory, and the time of its last change.
@@ -61,7 +61,7 @@ fn survives(prepared: Members) {
             ["OK", "0", "1"].contains(&ask(&mut client, command).as_str())
         });
     }
-    let increment = format!("ONCE {} INCR visits", ask(&mut client, "REQUESTID"));
+    let increment = format!("ONCE {} INCR visits", request_id(&mut client, "visits"));
     eventually("an increment", || ask(&mut client, &increment) == "1");
     eventually("a copy at n1", || old.info(1, "keys") == "7");
     old.kill(1);

@@ -81,19 +81,6 @@ fn the_ring_changes_without_the_first_member_and_the_exit_status_is_true() {
 }
 
 #[test]
-fn the_database_refuses_writes_while_its_clock_has_jumped_ahead() {
-    Members::start("database", 1, "--chaos").check_replies(
-        "n0: CHAOS CLOCK 3600500 -> OK
-         n0: SET colour red -> BUSY this member's clock has jumped
-         n0: GET colour -> (nothing)
-         n0: CHAOS CLOCK -3600000 -> OK
-         n0: SET colour blue -> OK
-         n0: CHAOS CLOCK 0 -> OK
-         n0: SET colour green -> OK",
-    );
-}
-
-#[test]
 fn the_log_is_read_at_the_first_member_and_appended_to_at_the_others() {
     let members = Members::start("log", 3, "");
     members.check_replies(

@@ -26,19 +26,33 @@ fn survives_faults(protocol: BuiltIn) {
     // Runs of these two take two to four times as long as the others.
     let is_slow = matches!(protocol, BuiltIn::Pbft | BuiltIn::Database);
     let seeds = if is_slow { seeds / 2 } else { seeds };
-    let budget = Budget {
-        stops_at_first: true,
-        ..(0..seeds).into()
-    };
-    let report = run_seeds(&protocol.into(), budget, None, |_| ());
     let name = protocol.name();
-    if let Some((seed, violation)) = report.violations.first() {
-        panic!(
-            "seed {seed} of {name}: {violation}\n\
-             To shrink it: cargo simulator simulate-cluster {name} --from {seed} --seeds 1"
-        );
+    let missing_in = |seeds: Range<u64>| {
+        let budget = Budget {
+            stops_at_first: true,
+            ..seeds.into()
+        };
+        let report = run_seeds(&protocol.into(), budget, None, |_| ());
+        if let Some((seed, violation)) = report.violations.first() {
+            panic!(
+                "seed {seed} of {name}: {violation}\n\
+                 To shrink it: cargo simulator simulate-cluster {name} --from {seed} --seeds 1"
+            );
+        }
+        let missing = report.tally.missing().into_iter();
+        missing.map(String::from).collect::<Vec<_>>()
+    };
+    // Every change of a member changes all runs, so a small sample may miss an event by chance. The
+    // sample then grows, up to the full number of seeds.
+    let mut missing = missing_in(0..seeds);
+    for first in (seeds..SEEDS).step_by(50) {
+        if missing.is_empty() {
+            break;
+        }
+        let still_missing = missing_in(first..first + 50);
+        missing.retain(|event| still_missing.contains(event));
     }
-    assert_eq!(report.tally.missing(), [""; 0], "{name} never met these");
+    assert_eq!(missing, [""; 0], "{name} never met these");
 }
 
 macro_rules! survive_faults {
@@ -136,8 +150,8 @@ fn caught_by(bug: Bug) -> (BuiltIn, Range<u64>) {
         Bug::DamageCut => (BuiltIn::Register, 0..1_000),
         Bug::IdStaysOnConnection | Bug::ExchangeTakesRounds => (BuiltIn::Store, 0..1_000),
         Bug::ClientIdsReused => (BuiltIn::Raft, 0..100),
-        Bug::AbsentTakenForDeleted => known(1_651),
-        Bug::TrustsEveryStamp => known(2_058),
+        Bug::AbsentTakenForDeleted => known(205),
+        Bug::TrustsEveryStamp => known(636),
     }
 }
 

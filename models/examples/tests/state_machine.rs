@@ -61,8 +61,11 @@ fn each_property_is_violated_by_some_mistake() {
 }
 
 state! {
-    #[derive(Default)] struct Stack(Vec<u8>);
-    enum Move { Push, Pop }
+    /// postcard could read neither this state nor these commands.
+    #[derive(Default)] struct Stack {
+        #[serde(default, skip_serializing_if = "Vec::is_empty")] items: Vec<u8>,
+    }
+    #[serde(tag = "move")] enum Move { Push, Pop }
 }
 
 impl StateMachine for Stack {
@@ -71,14 +74,14 @@ impl StateMachine for Stack {
 
     fn apply(&mut self, command: Move) -> Option<u8> {
         match command {
-            Move::Push => self.0.push(1),
-            Move::Pop => return self.0.pop(),
+            Move::Push => self.items.push(1),
+            Move::Pop => return self.items.pop(),
         }
         None
     }
 
     fn read(&self, command: &Move) -> Option<Option<u8>> {
-        (*command == Move::Pop && self.0.is_empty()).then_some(None)
+        (*command == Move::Pop && self.items.is_empty()).then_some(None)
     }
 }
 

@@ -91,7 +91,12 @@ impl Scenario {
             Self::RemovedLeader => raft(2).run(removed_leader),
             Self::SnapshotUnderLoad => raft(3).run(snapshot_under_load),
             Self::ViewsApart => cluster(plan(BuiltIn::Pbft), 4, 0).run(views_apart),
-            Self::ClockJump => database(0).run(clock_jump),
+            Self::ClockJump => {
+                // Members compare their clocks only in sessions.
+                let mut setup = Setup::plain(BuiltIn::Database.name(), 3, 0);
+                setup.has_keys = true;
+                started(plan(BuiltIn::Database), setup).run(clock_jump)
+            }
             Self::ClockAhead => agreed_database().run(clock_ahead),
             Self::DeadSpare => database(1).run(dead_spare),
             Self::FirstMemberGone => database(1).run(first_member_gone),
@@ -172,9 +177,10 @@ fn views_apart(run: &mut Simulation) -> Verdict {
     run.serves()
 }
 
-/// A member accepts a write while its clock is an hour ahead. The write must not carry that time
+/// A member is sent a write while its clock is an hour ahead. The write must not carry that time
 /// into the cluster, where it would win over later writes.
 fn clock_jump(run: &mut Simulation) -> Verdict {
+    run.wait(SECOND)?;
     run.isolate(2);
     run.set_clock(0, HOUR);
     run.ask(0, set(0, 1))?;
@@ -187,10 +193,9 @@ fn clock_jump(run: &mut Simulation) -> Verdict {
         Answer::Value(Some("--".into())),
     )?;
     run.expect(0, set(0, 3), Answer::Done)?;
-    // A clock jump that persists is accepted as a correction.
-    run.set_clock(0, HOUR);
-    run.ask(0, set(0, 4))?;
-    run.wait(60 * SECOND)?;
+    // A jump of all clocks is a correction.
+    (0..3).for_each(|node| run.set_clock(node, HOUR));
+    run.wait(2 * SECOND)?;
     run.expect(0, set(0, 4), Answer::Done)
 }
 
@@ -307,7 +312,11 @@ fn orphaned_increment(run: &mut Simulation) -> Verdict {
         run.restart(0);
         run.wait(SECOND / 2)?;
     }
-    run.expect(1, Command::Delete { key: "a".into() }, Answer::Done)?;
+    run.expect(
+        1,
+        Command::Delete { key: "a".into() },
+        Answer::Swapped(false),
+    )?;
     run.await_cleanup(false)
 }
 

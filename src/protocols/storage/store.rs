@@ -221,7 +221,7 @@ pub enum Call {
         /// The new value, at most [`VALUE_BYTES_MAX`] bytes long.
         new: String,
     },
-    /// Executes a command at most once. A command that is a get is answered like a [`Call::Get`].
+    /// Executes a command at most once. Its reply is recorded even if it only reads.
     Command {
         call_id: CallId,
         /// The request id, which is the same in every retry. Its field `since` is the version of
@@ -231,7 +231,9 @@ pub enum Call {
         operation: Operation,
     },
     /// Executes a command that its client will not send again. The command needs no request id, and
-    /// displaces no completion record. It is answered by [`Event::Replied`].
+    /// displaces no completion record. It is answered by [`Event::Replied`]. If a [`server`]
+    /// forwards a get in this form, its leader also sends it the key's record, so that the member
+    /// can choose a request id that is not forgotten already.
     Apply {
         call_id: CallId,
         /// The operation, with the same limits on key and values.

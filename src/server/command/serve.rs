@@ -1,5 +1,5 @@
-//! Runs one member of a cluster. `start` runs it on a new thread beside the rest of a program, and
-//! `quorate serve` runs it on the main thread. This module handles no signals and prints nothing.
+//! Runs one member of a cluster. A `Handle` runs it on a new thread beside the rest of a program,
+//! and `quorate serve` on the main thread. This module handles no signals and prints nothing.
 //!
 //! The event loop and the clients' connections are tasks on one thread. The journal, the admin port
 //! and the reloading of settings each have a thread of their own.
@@ -19,7 +19,7 @@ use std::time::Instant;
 use quorate_machine::NodeId;
 use quorate_runtime::journal::{JournalError, Problem, Writer};
 use quorate_runtime::net::Transport;
-use quorate_runtime::{Identity, Io, OpenedJournal, Start, Stop};
+use quorate_runtime::{Identity, Io, OpenedJournal, Start, Stop, catch_panic};
 use tokio::sync::Notify;
 use tokio::task::{LocalSet, spawn_local};
 use tracing_appender::non_blocking::ErrorCounter;
@@ -28,7 +28,7 @@ use crate::member::metrics::CommandMetrics;
 use crate::member::recording::{self, Recorder};
 use crate::member::requests::REQUESTS_MAX;
 use crate::member::{Hosted, Member, Seeds};
-use crate::operations::bootstrap;
+use crate::operations::{bootstrap, verdict};
 use crate::ports::admin::{self, Admin};
 use crate::ports::connections::{Connections, EXTRA_SLOTS};
 use crate::ports::redis::listener::{ConnectionSettings, Listener, LocalClients};
@@ -272,10 +272,13 @@ impl Serving<'_> {
             .map_err(ServeError::Configuration)?;
         let node = self.local.node;
         let factory = factory.clone();
-        self.run_member(
-            Box::new(move |cluster| factory.identity(cluster, node)),
-            Box::new(|boot| self.boot(machine, boot)),
-        )
+        let outcome = catch_panic(|| {
+            self.run_member(
+                Box::new(move |cluster| factory.identity(cluster, node)),
+                Box::new(|boot| self.boot(machine, boot)),
+            )
+        });
+        outcome.unwrap_or_else(|panic| Err(ServeError::Stopped(node, Stop::Panic(panic))))
     }
 
     /// The part of [`Serving::run`] that is the same for all machines. `identify` computes the
@@ -320,6 +323,7 @@ impl Serving<'_> {
         let _context = runtime.enter();
         let started = Instant::now();
         let mut member = boot(self.prepare(identity, socket, secret, started)?)?;
+        member.set_verdict(verdict::read(&local.data).map_err(ServeError::Journal)?);
         member.set_listed(cluster.members.keys().copied().collect());
         let (reloads, reloader) = reloader
             .start(Arc::clone(&control.reload))
@@ -340,6 +344,8 @@ impl Serving<'_> {
         let driver = Driver {
             node,
             member,
+            data: local.data.clone(),
+            exclusion: None,
             started,
             listener,
             connections,

@@ -42,6 +42,7 @@ pub(crate) struct ChangeLog {
     node: NodeId,
     leadership: Option<Leadership>,
     members: Option<String>,
+    has_snapshot_fault: bool,
     unreachable: NodeSet,
     /// `None` until the member is first ready, or has been logged as not ready.
     readiness: Option<Readiness>,
@@ -58,6 +59,7 @@ impl ChangeLog {
             node,
             leadership: None,
             members,
+            has_snapshot_fault: false,
             unreachable: NodeSet::EMPTY,
             readiness: None,
             differs_since: None,
@@ -107,6 +109,18 @@ impl ChangeLog {
             tracing::info!(node = %self.node, event = "members_changed", "the members now: {text}");
         }
         self.members = members;
+    }
+
+    /// Logs that the node has ceased to take snapshots.
+    pub(crate) fn note_snapshot_fault(&mut self, fault: Option<String>) {
+        if let Some(why) = fault.as_ref().filter(|_| !self.has_snapshot_fault) {
+            let node = self.node;
+            tracing::error!(
+                %node, event = "snapshot_refused",
+                "{node} takes no snapshots, and its log grows: {why}"
+            );
+        }
+        self.has_snapshot_fault = fault.is_some();
     }
 
     /// Logs which of the `others` have stopped answering, or answer again.

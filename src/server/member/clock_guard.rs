@@ -1,4 +1,5 @@
-//! Stamps the batches of `raft` and `pbft` with the times by which keys expire.
+//! Stamps the batches of `raft` and `pbft` with the times by which keys expire, and the commands of
+//! `database` with the times that order them.
 //!
 //! Members probe each other's clocks, and [`Comparison`] decides from the answers whether a stamp
 //! can be trusted. This file sends the probes and answers as *notes*, which are short datagrams
@@ -24,6 +25,7 @@ const DOUBTING_PROBE_INTERVAL: Duration = Duration::from_millis(50);
 #[derive(Debug)]
 pub(crate) struct ClockGuard {
     node: NodeId,
+    tolerance_ms: u32,
     comparison: Comparison,
     probed_at: Option<Duration>,
     /// The reading of the clock on which the last verdict was based, in milliseconds.
@@ -33,6 +35,8 @@ pub(crate) struct ClockGuard {
     verdict: Result<(), Doubt>,
     /// The uptime since which all verdicts have been doubts, if the last one is.
     doubted_since: Option<Duration>,
+    /// The clock minus the uptime, in milliseconds, when the other clocks last agreed.
+    agreed_start: Option<u64>,
     /// True if the last line in the log says that the clock is far off.
     is_logged_as_far_off: bool,
 }
@@ -41,6 +45,7 @@ impl ClockGuard {
     pub(crate) fn new(node: NodeId, tolerance_ms: u32, witnesses: Witnesses) -> Self {
         Self {
             node,
+            tolerance_ms,
             comparison: Comparison::new(tolerance_ms.into()),
             probed_at: None,
             clock: 0,
@@ -48,6 +53,7 @@ impl ClockGuard {
             witnesses,
             verdict: Err(Doubt::Uncompared),
             doubted_since: None,
+            agreed_start: None,
             is_logged_as_far_off: false,
         }
     }
@@ -117,6 +123,9 @@ impl ClockGuard {
             }
             Ok(()) | Err(_) => {}
         }
+        if verdict.is_ok() {
+            self.agreed_start = Some(self.clock.saturating_sub(self.uptime));
+        }
         self.verdict = verdict;
     }
 
@@ -153,6 +162,43 @@ impl ClockGuard {
         let confirmed = self.confirm(first_round);
         batch.now = confirmed.unwrap_or(self.clock);
         batch.is_time_trusted = confirmed.is_ok();
+    }
+
+    /// True if enough clocks have agreed with this one since the member's start, or any does now.
+    pub(crate) fn is_vouched_for(&self) -> bool {
+        let agreeing = self
+            .comparison
+            .agreeing(self.clock, self.uptime, self.witnesses);
+        self.agreed_start.is_some() || !agreeing.is_empty()
+    }
+
+    /// The time for a protocol that serves even without a majority of right clocks.
+    ///
+    /// Unless a majority objects, the member counts on from when the clocks last agreed, so that a
+    /// step of its clock changes nothing. If they have not agreed since its start, it has only its
+    /// own clock. That is used if the member `may_guess`, and the clock was never found far off.
+    ///
+    /// # Errors
+    ///
+    /// If none of these times can be used.
+    pub(crate) fn time(&self, may_guess: bool) -> Result<u64, Doubt> {
+        let counted = self.agreed_start.map(|start| start + self.uptime);
+        self.confirm(0).or_else(|doubt| match doubt {
+            Doubt::Uncompared => {
+                let guessed = (may_guess && !self.is_logged_as_far_off).then_some(self.clock);
+                counted.or(guessed).ok_or(doubt)
+            }
+            Doubt::FarOff { objecting, .. } => {
+                let is_minority = objecting.len() <= self.witnesses.needed;
+                counted.filter(|_| is_minority).ok_or(doubt)
+            }
+        })
+    }
+
+    /// The reason why the clock itself is not the [time](Self::time) to use, if it is not.
+    pub(crate) fn fault(&self) -> Option<Doubt> {
+        let is_near = |time: u64| time.abs_diff(self.clock) <= self.tolerance_ms.into();
+        self.doubt().filter(|_| !self.time(true).is_ok_and(is_near))
     }
 
     /// True if the member may accept a message that proposes this timestamp for the log.

@@ -48,6 +48,10 @@ pub(crate) trait Hosted {
     /// ready, which halts a rolling restart. The other members still count on it.
     fn set_port_fault(&mut self, fault: Option<String>);
 
+    /// Sets the verdict of an earlier process that this member differs from the others. With one,
+    /// the member takes no part.
+    fn set_verdict(&mut self, verdict: Option<String>);
+
     /// Sets the time for which the member keeps a call that has no reply yet.
     fn set_call_timeout(&mut self, timeout: Duration);
 

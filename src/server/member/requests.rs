@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use super::chaos::Chaos;
 use crate::ParseError;
-use crate::clock::StepGuard;
 use crate::member::Value;
 use crate::served::{Answer, Command, IssuedId, Served};
 use quorate_machine::protocol;
@@ -26,8 +25,8 @@ pub(crate) const REQUESTS_MAX: usize = 1024;
 pub const WAITING_MAX: usize = 4096;
 
 /// The reason why a protocol refuses to issue or to take a request id.
-const NO_REQUEST_IDS: &str = "this cluster has no request ids: only raft, pbft and store have \
-    them, and database with agreed writes";
+pub(super) const NO_REQUEST_IDS: &str = "this cluster has no request ids: only raft, pbft and \
+    store have them, and database with agreed writes";
 
 /// A request of a connection.
 #[derive(Debug)]
@@ -49,7 +48,8 @@ pub enum RequestKind {
     /// A client's command with a request id.
     Once(IssuedId, Command),
     /// Returns a request id for a command on this key, as text. The member fills in the fields
-    /// `since` and `issuer`.
+    /// `since` and `issuer`. It refuses unless it is ready, and may first
+    /// [read the key](crate::served::RequestIds::reads_first).
     RequestId(IssuedId, String),
     /// Returns the versions that the connection's session has seen, as a token.
     Session,
@@ -97,6 +97,54 @@ pub enum Reply {
     Value(Value),
 }
 
+/// A command on its way from a connection to the machine.
+#[derive(Debug)]
+pub struct Order {
+    pub(super) connection: u64,
+    pub(super) command: Command,
+    pub(super) request_id: Option<IssuedId>,
+    /// The time by which the command is stamped, if the member has chosen one.
+    pub(super) time: Option<u64>,
+    /// The request id that the client gets in place of the answer, if the command succeeds.
+    pub(super) issue: Option<Issue>,
+    pub(super) reply_to: SyncSender<Reply>,
+}
+
+/// A request id that the member has yet to complete, for a command on `key`.
+#[derive(Debug)]
+pub(super) struct Issue {
+    pub(super) draft: IssuedId,
+    pub(super) key: String,
+}
+
+impl Order {
+    /// A command without a request id.
+    pub fn new(connection: u64, command: Command, reply_to: SyncSender<Reply>) -> Self {
+        Self {
+            connection,
+            command,
+            request_id: None,
+            time: None,
+            issue: None,
+            reply_to,
+        }
+    }
+
+    /// The read that comes before a request id is issued.
+    pub(super) fn to_issue(
+        connection: u64,
+        draft: IssuedId,
+        key: String,
+        reply_to: SyncSender<Reply>,
+    ) -> Self {
+        let read = Command::Get { key: key.clone() };
+        Self {
+            issue: Some(Issue { draft, key }),
+            ..Self::new(connection, read, reply_to)
+        }
+    }
+}
+
 /// The calls without a reply yet, and the sessions.
 #[derive(Debug)]
 pub struct RequestTable<M: Served> {
@@ -106,7 +154,6 @@ pub struct RequestTable<M: Served> {
     waiting: BTreeMap<u64, Waiting>,
     /// The time after which a call without a reply is forgotten.
     pub(crate) timeout: Duration,
-    clock: StepGuard,
 }
 
 /// An answer that is ready to be sent.
@@ -115,6 +162,7 @@ pub(crate) struct PendingReply {
     pub call_id: CallId,
     pub answer: Answer,
     pub(crate) command: Command,
+    pub(super) issue: Option<Issue>,
     to: SyncSender<Reply>,
 }
 
@@ -123,14 +171,23 @@ impl PendingReply {
     pub(crate) fn send(self) {
         send(&self.to, self.answer);
     }
+
+    /// True if the command was a read that has succeeded. A state of a user's has no keys, and
+    /// answers `Done`.
+    pub(super) fn has_value(&self) -> bool {
+        matches!(self.answer, Answer::Value(_) | Answer::Done)
+    }
+
+    /// Sends another reply than the answer.
+    pub(super) fn send_instead(&self, reply: Value) {
+        let _ = self.to.try_send(Reply::Value(reply));
+    }
 }
 
 #[derive(Debug)]
 struct Waiting {
-    command: Command,
-    connection: u64,
+    order: Order,
     until: Duration,
-    reply_to: SyncSender<Reply>,
 }
 
 impl<M: Served> RequestTable<M> {
@@ -142,65 +199,61 @@ impl<M: Served> RequestTable<M> {
             sessions: BTreeMap::new(),
             waiting: BTreeMap::new(),
             timeout: CALL_TIMEOUT,
-            clock: StepGuard::new(),
         }
     }
 
-    /// Checks whether the wall clock has jumped. After a jump, writes are refused until the new
-    /// time has lasted for a while. Call this in every batch, so that this wait passes even while
-    /// nobody writes.
-    pub fn watch_clock(&mut self, now: Duration) {
-        if M::STAMPS_WRITES {
-            self.clock.sample(now);
-        }
-    }
-
-    /// Turns a client's command, with its request id if it has one, into a call of this machine in
-    /// this state. Returns `None` if the command was answered at once.
+    /// Turns a client's command into a call of this machine in this state. Returns `None` if the
+    /// command was answered at once.
     pub fn begin(
         &mut self,
-        (machine, state): (&M, &State<M>),
+        machine: &M,
+        state: &State<M>,
         now: Duration,
-        connection: u64,
-        (request_id, command): (Option<IssuedId>, Command),
-        reply_to: SyncSender<Reply>,
+        order: Order,
     ) -> Option<M::Call> {
         self.expire(now);
         if self.waiting.len() >= WAITING_MAX {
-            send(&reply_to, Answer::Busy);
-            return None;
-        }
-        if M::STAMPS_WRITES
-            && !command.is_read()
-            && let Some(why) = self.clock.refusal(now)
-        {
-            let refusal = Value::Error(format!("BUSY {why}"));
-            let _ = reply_to.try_send(Reply::Value(refusal));
+            send(&order.reply_to, Answer::Busy);
             return None;
         }
         self.next += 1;
-        let call_id = self.next;
-        let session = self.session(connection);
-        let call = match (request_id, machine.as_request_ids()) {
-            (None, _) => machine.call(call_id, session, state, command.clone()),
-            (Some(id), Some(ids)) => ids.call_once(call_id, id, state, command.clone()),
-            (Some(_), None) => Err(Answer::Refused(NO_REQUEST_IDS.into())),
-        };
-        match call {
+        match self.translate(machine, state, &order) {
             Ok(call) => {
-                let waiting = Waiting {
-                    command,
-                    connection,
-                    until: now.saturating_add(self.timeout),
-                    reply_to,
-                };
-                self.waiting.insert(call_id, waiting);
+                let until = now.saturating_add(self.timeout);
+                self.waiting.insert(self.next, Waiting { order, until });
                 Some(call)
             }
             Err(answer) => {
-                send(&reply_to, M::fit(answer, &command));
+                send(&order.reply_to, M::fit(answer, &order.command));
                 None
             }
+        }
+    }
+
+    /// Translates a command into the call with the latest id.
+    fn translate(
+        &mut self,
+        machine: &M,
+        state: &State<M>,
+        order: &Order,
+    ) -> Result<M::Call, Answer> {
+        let call_id = self.next;
+        let session = self.session(order.connection);
+        let command = order.command.clone();
+        let ids = machine.as_request_ids();
+        if order.request_id.is_some() && ids.is_none() {
+            return Err(Answer::Refused(NO_REQUEST_IDS.into()));
+        }
+        if let Some((time, timestamps)) = order.time.zip(machine.as_timestamps()) {
+            timestamps.call_at(time, call_id, order.request_id, session, state, command)
+        } else if let Some((id, ids)) = order.request_id.zip(ids) {
+            ids.call_once(call_id, id, state, command)
+        } else if let Some((issue, ids)) = order.issue.as_ref().zip(ids)
+            && let Some(read) = ids.catching_up(call_id, &issue.key)
+        {
+            Ok(read)
+        } else {
+            machine.call(call_id, session, state, command)
         }
     }
 
@@ -208,7 +261,7 @@ impl<M: Served> RequestTable<M> {
     /// still waiting. `state` is the machine's current state.
     pub(crate) fn on_event(&mut self, event: M::Event, state: &State<M>) -> Option<PendingReply> {
         let (call_id, outcome) = M::answered(&event)?;
-        let waiting = self.waiting.remove(&call_id)?;
+        let waiting = self.waiting.remove(&call_id)?.order;
         // A closed connection has no session, and needs no answer.
         let session = self.sessions.get_mut(&waiting.connection)?;
         let answer = if outcome == protocol::Answer::Unknown && !M::TRANSLATES_UNKNOWN {
@@ -220,6 +273,7 @@ impl<M: Served> RequestTable<M> {
             call_id,
             answer,
             command: waiting.command,
+            issue: waiting.issue,
             to: waiting.reply_to,
         })
     }
@@ -232,7 +286,8 @@ impl<M: Served> RequestTable<M> {
     /// Gives up the calls of a connection, so that a late reply, which its client never sees,
     /// does not change its session.
     pub(crate) fn give_up(&mut self, connection: u64) {
-        self.waiting.retain(|_, call| call.connection != connection);
+        self.waiting
+            .retain(|_, call| call.order.connection != connection);
     }
 
     /// The number of calls that have no answer yet.
@@ -287,7 +342,7 @@ impl<M: Served> RequestTable<M> {
         self.sessions.remove(&connection);
     }
 
-    fn session(&mut self, connection: u64) -> &mut M::Session {
+    pub(super) fn session(&mut self, connection: u64) -> &mut M::Session {
         let unique = self.unique;
         let session = self.sessions.entry(connection);
         session.or_insert_with(|| M::session(unique.wrapping_add(connection)))
@@ -302,24 +357,6 @@ impl<M: Served> RequestTable<M> {
             oldest.remove();
         }
     }
-}
-
-/// Completes a request id for a command on `key`, at the member `issuer`.
-pub(super) fn issue<M: Served>(
-    (machine, state): (&M, &State<M>),
-    issuer: NodeId,
-    draft: IssuedId,
-    key: &str,
-) -> Value {
-    let Some(ids) = machine.as_request_ids() else {
-        return Value::Error(format!("REFUSED {NO_REQUEST_IDS}"));
-    };
-    let id = IssuedId {
-        since: ids.position(state, key),
-        issuer,
-        ..draft
-    };
-    Value::Bulk(id.to_string())
 }
 
 /// Sends an answer. The receiver may be gone.

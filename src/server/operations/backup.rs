@@ -103,6 +103,7 @@ pub(crate) fn copy<M: Served>(
     // The old roster goes first, because the member may be waiting to open the copy.
     if !has_journal(to).map_err(BackupError::Journal)? {
         Roster::discard(to).map_err(BackupError::Journal)?;
+        super::verdict::discard(to).map_err(BackupError::Journal)?;
     }
     let copied = journal.copy_to(to, &durable);
     copied.map_err(|error| {

@@ -17,6 +17,7 @@ use quorate_runtime::{Identity, OpenedJournal, Start, files};
 
 use crate::operations::operator::OperatorError::{self, Invalid};
 use crate::operations::operator::survey;
+use crate::operations::verdict;
 use crate::settings::Settings;
 use crate::settings::advice::ForOperators;
 use crate::settings::profile::Profile;
@@ -102,6 +103,7 @@ pub(crate) fn open_journal<D: Durable>(
     let permit = data.join(PERMIT);
     let opened = match quorate_runtime::open_journal(data, identity, start) {
         Err(error) if matches!(error.problem, Problem::Missing) && permit.exists() => {
+            verdict::discard(data)?;
             quorate_runtime::open_journal(data, identity, Start::Bootstrap)
         }
         outcome => outcome,

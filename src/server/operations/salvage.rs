@@ -15,7 +15,7 @@ use quorate_protocols::values::bytes::Bytes;
 use crate::operations::export::{self, Stored};
 use crate::operations::operator::OperatorError::{self, Invalid};
 use crate::operations::operator::{Info, survey};
-use crate::operations::read_only;
+use crate::operations::{read_only, verdict};
 use crate::served::{Factory, Salvaged, Served, imported};
 use crate::settings::advice::ForOperators;
 use crate::settings::profile::Replication;
@@ -47,9 +47,10 @@ pub(crate) fn salvage<M: Served>(
     // If the old cluster still has a quorum, two clusters would serve the same keys, and the new
     // one would lack acknowledged writes. But a member that differs from that quorum may hold
     // writes that exist nowhere else.
+    let differs = verdict::read(&local.data).map_err(invalid)?.is_some();
     for (other, info) in survey(cluster, local.node)? {
         let serves = info.get("ready") == Some("yes") || reaches_quorum(cluster, &info, local.node);
-        if serves && !info.nodes("differing").contains(local.node) {
+        if serves && !differs && !info.nodes("differing").contains(local.node) {
             return Err(Invalid(format!(
                 "{other} reaches a quorum, so the cluster is not lost: once it is ready, use \
                  `quorate export` or `quorate replace`, which lose nothing"

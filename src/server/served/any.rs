@@ -5,14 +5,16 @@ use std::any::Any;
 use std::cmp::Ordering;
 use std::fmt::{self, Debug};
 use std::hash::{Hash, Hasher};
+use std::marker::PhantomData;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use quorate_machine::encoding::{self, Unencodable};
 use quorate_machine::protocol::{Answer, Numbered};
 use quorate_machine::{CallId, Durable, Input, Machine, NodeId, Outbox, Output, State, Value};
 use quorate_protocols::values::bytes::Bytes;
-use quorate_runtime::net::decode;
+use quorate_runtime::{catch_panic, net};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::ParseError;
@@ -24,10 +26,47 @@ pub struct AnyMachine {
     pub(super) handlers: Arc<dyn Handlers>,
 }
 
+/// The way in which the values of a machine are encoded.
+pub(super) trait Codec: Debug + Send + Sync + 'static {
+    fn encode<T: Value>(value: &T) -> Result<Vec<u8>, Unencodable>;
+    fn decode<T: Value>(bytes: &[u8]) -> Option<T>;
+}
+
+/// The codec of a user's machine, whose types may have any shape.
+#[derive(Debug)]
+pub(super) struct AnyShape;
+
+impl Codec for AnyShape {
+    fn encode<T: Value>(value: &T) -> Result<Vec<u8>, Unencodable> {
+        encoding::encode(value)
+    }
+
+    fn decode<T: Value>(bytes: &[u8]) -> Option<T> {
+        // Decoding changes no state, so a panic in it costs only this value.
+        catch_panic(|| encoding::decode(bytes)).ok()?
+    }
+}
+
+/// The codec of a built-in machine, whose values the checker has found to survive postcard. It
+/// writes the same bytes as [`AnyShape`], and spares the compiler a second format for each type.
+#[derive(Debug)]
+pub(super) struct Plain;
+
+impl Codec for Plain {
+    fn encode<T: Value>(value: &T) -> Result<Vec<u8>, Unencodable> {
+        Ok(postcard::to_stdvec(value).expect("plain data has an encoding"))
+    }
+
+    fn decode<T: Value>(bytes: &[u8]) -> Option<T> {
+        net::decode(bytes).ok()
+    }
+}
+
 /// A machine, with the translation of its calls from JSON and of its answers into JSON.
 #[derive(Debug)]
-pub(super) struct Translated<M: Machine> {
+pub(super) struct Translated<M: Machine, C> {
     pub(super) machine: M,
+    pub(super) codec: PhantomData<C>,
     pub(super) call: fn(CallId, &str) -> Result<M::Call, ParseError>,
     pub(super) answer: fn(&M::Event) -> String,
 }
@@ -50,9 +89,13 @@ pub(super) trait Handlers: Debug + Send + Sync {
 #[derive(Clone, Serialize, Deserialize)]
 pub struct Packed(Bytes, #[serde(skip)] Option<Arc<dyn Debug + Send + Sync>>);
 
-/// An event. If it answers a call, it comes with that call's id, the outcome, and its JSON.
+/// An event. If it answers a call, it comes with that call's id, the outcome, and its JSON,
+/// unless making that has panicked.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct AnyEvent(Packed, pub(super) Option<(CallId, Answer<()>, String)>);
+pub struct AnyEvent(
+    Packed,
+    pub(super) Option<(CallId, Answer<()>, Option<String>)>,
+);
 
 /// The durable or the volatile state of a machine.
 #[derive(Clone, Debug)]
@@ -73,6 +116,8 @@ pub enum Fault {
     Undecodable,
     /// The invariant is violated, with this volatile state.
     Violation(String),
+    /// The step has made a message, a timer or a change that cannot be encoded, for this reason.
+    Unencodable(String),
 }
 
 /// A state of a known type.
@@ -82,36 +127,38 @@ pub trait Typed: Any + Debug + Send + Sync {
 }
 
 #[derive(Debug)]
-struct OnDisk<D>(D);
+struct OnDisk<D, C>(D, PhantomData<C>);
 
 #[derive(Clone, Debug)]
 struct InMemory<V>(V);
 
-impl<D: Durable> Typed for OnDisk<D> {
+impl<D: Durable, C: Codec> Typed for OnDisk<D, C> {
     fn changes_since(&self, older: &AnyState) -> Vec<Packed> {
         let changes = match older.get::<Self>() {
-            Some(Self(older)) => self.0.changes_since(older),
-            None => self.0.changes_since(&older.durable().unwrap_or_default()),
+            Some(Self(older, _)) => self.0.changes_since(older),
+            None => self
+                .0
+                .changes_since(&older.durable::<D, C>().unwrap_or_default()),
         };
-        changes.into_iter().map(Packed::new).collect()
+        let packed = changes.into_iter().map(|change| {
+            // A step cannot fail here, so it ends as it does after any other panic.
+            Packed::new::<C>(change).unwrap_or_else(|error| panic!("{error}"))
+        });
+        packed.collect()
     }
 }
 
 /// No volatile state is written to a journal, so its text is enough to compare it.
 impl<V: Value> Typed for InMemory<V> {
     fn changes_since(&self, _: &AnyState) -> Vec<Packed> {
-        vec![Packed::new(format!("{self:?}"))]
+        vec![Packed(format!("{self:?}").into(), None)]
     }
 }
 
 impl Packed {
-    fn new<T: Value>(value: T) -> Self {
-        let bytes = postcard::to_stdvec(&value).expect("plain data has an encoding");
-        Self(Bytes::from(&bytes), Some(Arc::new(value)))
-    }
-
-    fn decode<T: Value>(&self) -> Option<T> {
-        decode(&self.0).ok()
+    fn new<C: Codec>(value: impl Value) -> Result<Self, Unencodable> {
+        let bytes = C::encode(&value)?;
+        Ok(Self(Bytes::from(&bytes), Some(Arc::new(value))))
     }
 }
 
@@ -124,13 +171,13 @@ impl AnyState {
     }
 
     /// A copy of the durable state, or `None` if it is of another type.
-    fn durable<D: Durable>(&self) -> Option<D> {
+    fn durable<D: Durable, C: Codec>(&self) -> Option<D> {
         let Self::Encoded(changes) = self else {
-            return self.get().map(|OnDisk::<D>(durable)| durable.clone());
+            return self.get().map(|OnDisk::<D, C>(durable, _)| durable.clone());
         };
         let mut durable = D::default();
         for change in changes {
-            durable.apply(change.decode()?);
+            durable.apply(C::decode(&change.0)?);
         }
         Some(durable)
     }
@@ -159,7 +206,7 @@ impl Durable for AnyState {
     }
 }
 
-impl<M: Machine> Translated<M> {
+impl<M: Machine, C: Codec> Translated<M, C> {
     /// Erases the types of a state and of the outputs that have led to it.
     fn erase(
         &self,
@@ -168,33 +215,51 @@ impl<M: Machine> Translated<M> {
         durable: &mut AnyState,
         out: &mut Outbox<AnyMachine>,
     ) -> Memory {
+        let unencodable = |error: Unencodable| Fault::Unencodable(error.to_string());
         for output in inner.drain() {
-            match output {
-                Output::Send { to, message } => out.send(to, Packed::new(message)),
-                Output::SetTimer(timer) => out.set_timer(Packed::new(timer)),
-                Output::CancelTimer(timer) => out.cancel_timer(Packed::new(timer)),
-                Output::Event(event) => {
-                    let answer =
-                        M::answered(&event).map(|(id, it)| (id, it, (self.answer)(&event)));
-                    out.emit(AnyEvent(Packed::new(event), answer));
-                }
-            }
+            out.push(self.erase_output(output).map_err(unencodable)?);
         }
-        *durable = AnyState::Typed(Arc::new(OnDisk(state.durable)));
+        *durable = AnyState::Typed(Arc::new(OnDisk::<_, C>(state.durable, PhantomData)));
         if !holds {
             return Err(Fault::Violation(format!("{:?}", state.volatile)));
         }
         Ok(AnyState::Typed(Arc::new(InMemory(state.volatile))))
     }
+
+    fn erase_output(&self, output: Output<M>) -> Result<Output<AnyMachine>, Unencodable> {
+        Ok(match output {
+            Output::Send { to, message } => {
+                let message = Packed::new::<C>(message)?;
+                Output::Send { to, message }
+            }
+            Output::SetTimer(timer) => Output::SetTimer(Packed::new::<C>(timer)?),
+            Output::CancelTimer(timer) => Output::CancelTimer(Packed::new::<C>(timer)?),
+            // Nothing decodes an event, so the member need not stop for one.
+            Output::Event(event) => {
+                let answer = M::answered(&event).map(|(id, outcome)| {
+                    let json = catch_panic(|| (self.answer)(&event));
+                    (id, outcome, json.ok())
+                });
+                let bytes = catch_panic(|| C::encode(&event).unwrap_or_default());
+                let bytes = Bytes::from(&bytes.unwrap_or_default());
+                Output::Event(AnyEvent(Packed(bytes, Some(Arc::new(event))), answer))
+            }
+        })
+    }
 }
 
-impl<M: Machine> Handlers for Translated<M> {
+impl<M: Machine, C: Codec> Handlers for Translated<M, C> {
     fn parse(&self, id: CallId, text: &str) -> Result<Packed, ParseError> {
-        (self.call)(id, text).map(Packed::new)
+        let invalid = |reason| ParseError::Call { reason };
+        let packed = catch_panic(|| {
+            let call = (self.call)(id, text)?;
+            Packed::new::<C>(call).map_err(|error| invalid(error.to_string()))
+        });
+        packed.map_err(|panic| invalid(format!("reading it panicked: {panic}")))?
     }
 
     fn boot(&self, erased: &mut AnyState, out: &mut Outbox<AnyMachine>) -> Memory {
-        let mut durable = erased.durable().ok_or(Fault::Undecodable)?;
+        let mut durable = erased.durable::<_, C>().ok_or(Fault::Undecodable)?;
         let mut inner = out.nested();
         let volatile = self.machine.boot(&mut durable, &mut inner);
         let state = State { durable, volatile };
@@ -211,17 +276,17 @@ impl<M: Machine> Handlers for Translated<M> {
         let mut unanswered = None;
         let input = match input {
             Input::Call(Numbered(id, packed)) => {
-                let call = packed.decode()?;
+                let call = C::decode(&packed.0)?;
                 unanswered = M::call_id(&call).is_none().then_some((id, packed));
                 Input::Call(call)
             }
             Input::Message { from, message } => {
-                let message = message.decode()?;
+                let message = C::decode(&message.0)?;
                 Input::Message { from, message }
             }
-            Input::Timer(timer) => Input::Timer(timer.decode()?),
+            Input::Timer(timer) => Input::Timer(C::decode(&timer.0)?),
         };
-        let OnDisk(before) = erased.durable.get::<OnDisk<M::Durable>>()?;
+        let OnDisk(before, _) = erased.durable.get::<OnDisk<M::Durable, C>>()?;
         // The volatile state is moved, and not copied.
         let AnyState::Typed(volatile) = std::mem::take(erased.volatile.as_mut().ok()?) else {
             return None;
@@ -236,13 +301,16 @@ impl<M: Machine> Handlers for Translated<M> {
         erased.volatile = self.erase((state, holds), inner, &mut erased.durable, out);
         // The client of a call that no event answers learns that the call was handled.
         if let Some((id, call)) = unanswered {
-            out.emit(AnyEvent(call, Some((id, Answer::Reply(()), "null".into()))));
+            out.emit(AnyEvent(
+                call,
+                Some((id, Answer::Reply(()), Some("null".into()))),
+            ));
         }
         Some(())
     }
 
     fn delay(&self, timer: &Packed) -> Option<Range<Duration>> {
-        Some(self.machine.delay(&timer.decode()?))
+        Some(self.machine.delay(&C::decode(&timer.0)?))
     }
 }
 
@@ -286,9 +354,17 @@ impl Machine for AnyMachine {
     }
 
     fn remedy(&self, state: &State<Self>) -> Option<String> {
-        let advice = "this program cannot decode its journal, which was not changed: put back the \
-            type of the durable state, or raise the version and begin a new cluster";
-        (state.volatile == Err(Fault::Undecodable)).then(|| advice.into())
+        match state.volatile.as_ref().err()? {
+            Fault::Undecodable => Some(
+                "this program cannot decode its journal, which was not changed: put back the type \
+                 of the durable state, or raise the version and begin a new cluster"
+                    .into(),
+            ),
+            Fault::Unencodable(why) => Some(format!(
+                "{why}, and nothing of that step was stored or sent"
+            )),
+            Fault::Violation(_) => None,
+        }
     }
 
     fn call_id(call: &Self::Call) -> Option<CallId> {

@@ -12,9 +12,6 @@ pub trait Calls: Machine {
     const NAME: &'static str;
     /// True if call ids must differ from those of other members and of earlier boots.
     const UNIQUE_CALL_IDS: bool = false;
-    /// True if writes get their timestamps from the wall clock. The member then refuses writes for
-    /// a while after its clock has jumped far ahead.
-    const STAMPS_WRITES: bool = false;
     /// True if [`Calls::answer`] also gets the events that report an unknown outcome.
     const TRANSLATES_UNKNOWN: bool = false;
     /// The reason, with advice, that a client is given for an operation that the protocol lacks.

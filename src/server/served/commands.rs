@@ -157,7 +157,8 @@ pub enum Answer {
     Siblings(Vec<String>),
     /// The key's new integer value, or the new length of a log.
     Number(i64),
-    /// True if a compare-and-swap found the expected value and replaced it.
+    /// True if a compare-and-swap found the expected value and replaced it. A delete that has found
+    /// no value is answered by false too.
     Swapped(bool),
     /// This node did not execute the command. The given member may be able to.
     NotLeader(Option<NodeId>),
@@ -185,6 +186,8 @@ pub enum Answer {
     Encoded(Bytes),
     /// A machine without glue has ended the call with an unknown outcome. The text is what it said.
     GivenUp(String),
+    /// The command of a user's machine has taken effect, but its reply cannot be encoded.
+    ReplyLost,
 }
 
 impl Answer {

@@ -22,7 +22,11 @@ pub trait Export<M: Machine> {
 /// The capability of a protocol in which each member has all data.
 pub trait FullCopy<M: Machine> {
     /// The data that this member has, as the keys of an export.
-    fn export(&self, state: &State<M>) -> Keyspace;
+    ///
+    /// # Errors
+    ///
+    /// The reason why no cluster could import it.
+    fn export(&self, state: &State<M>) -> Result<Keyspace, String>;
 
     /// Recovers the data on one disk, for a cluster that has lost its quorum permanently.
     ///

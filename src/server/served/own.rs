@@ -1,17 +1,18 @@
 //! Serves any machine without glue: clients send its calls, and get its answers, as JSON.
 
+use std::marker::PhantomData;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use quorate_machine::protocol::{self, Member, Numbered, Protocol};
-use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
+use quorate_machine::{CallId, Machine, NodeId, NodeSet, State, encoding};
 use quorate_runtime::Identity;
 use quorate_runtime::net::Ed25519;
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 pub use super::any::AnyMachine;
-use super::any::{AnyEvent, Translated};
+use super::any::{AnyEvent, AnyShape, Codec, Translated};
 use super::{Answer, Calls, Command, Factory, Health, Served};
 use crate::ParseError;
 use crate::settings::profile::{Data, Profile};
@@ -116,12 +117,23 @@ pub fn to_json(reply: &impl quorate_machine::Value) -> String {
 /// The server fills in a call's first field if that is named `call_id`, and replies with the event
 /// that [answers](Machine::answered) the call. A call without an id gets `null` once it is handled.
 pub fn machine<M: Machine>(
+    name_and_version: (&'static str, u32),
+    members: RangeInclusive<usize>,
+    make: fn(NodeId, NodeSet) -> M,
+) -> Factory<AnyMachine> {
+    machine_in(AnyShape, name_and_version, members, make)
+}
+
+/// Like [`machine`], with a choice of the encoding.
+pub(super) fn machine_in<M: Machine, C: Codec>(
+    _: C,
     (name, version): (&'static str, u32),
     members: RangeInclusive<usize>,
     make: fn(NodeId, NodeSet) -> M,
 ) -> Factory<AnyMachine> {
     let translated = move |cluster: &Cluster, me, _| Translated {
         machine: make(me, cluster.quorums.members()),
+        codec: PhantomData::<C>,
         call: |id, text| {
             let readings = readings(text)
                 .into_iter()
@@ -150,7 +162,18 @@ pub fn protocol<P: Protocol>(
     protocol: P,
     without_keys: fn(Member<P>) -> Member<P>,
 ) -> Factory<AnyMachine> {
-    let settings = postcard::to_stdvec(&protocol).expect("plain data has an encoding");
+    protocol_in(AnyShape, name, members, protocol, without_keys)
+}
+
+/// Like [`protocol`](fn@protocol), with a choice of the encoding.
+pub(super) fn protocol_in<P: Protocol, C: Codec>(
+    _: C,
+    name: &'static str,
+    members: RangeInclusive<usize>,
+    protocol: P,
+    without_keys: fn(Member<P>) -> Member<P>,
+) -> Factory<AnyMachine> {
+    let settings = encoding::for_hashing(&protocol);
     let translated = move |cluster: &Cluster, me, signer: Option<Ed25519>| {
         let member = Member::new(protocol.clone(), me, cluster.quorums.members());
         Translated {
@@ -158,6 +181,7 @@ pub fn protocol<P: Protocol>(
                 Some(signer) => member.with_signer(signer),
                 None => without_keys(member),
             },
+            codec: PhantomData::<C>,
             call: |id, text| Ok(Numbered(id, parse(text)?)),
             answer: |Numbered(_, answer)| match answer {
                 protocol::Answer::Reply(reply) => to_json(reply),
@@ -174,10 +198,10 @@ pub fn protocol<P: Protocol>(
 
 /// The factory of machines with this version and these encoded settings. They get a signer if the
 /// profile says that keys cannot change.
-fn erased<M: Machine>(
+fn erased<M: Machine, C: Codec>(
     profile: Profile,
     (version, settings): (u32, Vec<u8>),
-    make: impl Fn(&Cluster, NodeId, Option<Ed25519>) -> Translated<M> + Send + Sync + 'static,
+    make: impl Fn(&Cluster, NodeId, Option<Ed25519>) -> Translated<M, C> + Send + Sync + 'static,
 ) -> Factory<AnyMachine> {
     let signs = !profile.can_change_keys;
     let identity = Arc::new(move |cluster: &Cluster, node| {
@@ -274,6 +298,10 @@ impl Calls for AnyMachine {
         let Some((id, outcome, json)) = event.1 else {
             return Answer::Unknown;
         };
+        if json.is_none() && outcome == protocol::Answer::Reply(()) {
+            return Answer::ReplyLost;
+        }
+        let json = json.unwrap_or_default();
         // The id means nothing to the client.
         let field = format!("\"call_id\":{id}");
         let json = json

@@ -1,7 +1,7 @@
 //! Request ids, by which a repeated command takes effect once.
 //!
 //! ```text
-//! REQUESTID visits           -> ID      Any member issues an id, and keeps nothing.
+//! REQUESTID visits           -> ID      Any ready member issues an id, and keeps nothing.
 //! ONCE ID INCR visits        -> 1       The store records the reply under the id.
 //! ONCE ID INCR visits        -> 1       On any connection, this finds the record.
 //! ```
@@ -27,6 +27,18 @@ pub trait RequestIds<M: Calls> {
     /// The position that the store has reached as far as this member knows, for a new request id.
     /// It may be a log index, a time, or the version of `key`.
     fn position(&self, state: &State<M>, key: &str) -> u64;
+
+    /// True if the member reads the key before it issues an id. A member that has just been cut off
+    /// still counts as ready. Its position may be so old that the id is forgotten at once, and in
+    /// PBFT no other member would execute the id's command.
+    fn reads_first(&self) -> bool {
+        true
+    }
+
+    /// The call for that read, if an ordinary one would not bring the position up to date.
+    fn catching_up(&self, _: CallId, _key: &str) -> Option<M::Call> {
+        None
+    }
 
     /// Translates a command with a request id into a call, as [`Calls::call`] does for any other.
     /// The store must record the reply even if the command only reads.

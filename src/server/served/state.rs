@@ -4,16 +4,31 @@ use std::sync::Arc;
 
 pub use quorate_protocols::consensus::raft::StateMachine;
 use quorate_protocols::consensus::raft::server::Server;
-use quorate_protocols::consensus::raft::{Applied, Encoded, Image, Instruction, Store, Whole};
+use quorate_protocols::consensus::raft::{
+    self, Applied, Encoded, Guard, Image, Instruction, Store,
+};
 use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::keyspace::Keyspace;
 use quorate_protocols::values::kv::{Operation, Reply};
-use quorate_runtime::Identity;
+use quorate_runtime::{Identity, catch_panic};
 
 use super::built_in::raft::{Front, PROFILE};
 use super::own::{NO_KEYS, parse, to_json};
 use super::{Answer, Command, Factory, FromSettings, imported, key_value};
 use crate::settings::profile::{Data, Profile};
+
+/// The application that executes `S` in a server.
+pub type Whole<S> = raft::Whole<S, Catching>;
+
+/// The guard that turns a panic of the state machine into an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Catching;
+
+impl Guard for Catching {
+    fn run<T>(code: impl FnOnce() -> T) -> Result<T, String> {
+        catch_panic(code)
+    }
+}
 
 /// The factory that serves the state machine `S` under `name`, with all operations of `raft`.
 pub fn factory<S: StateMachine>(name: &'static str) -> Factory<Server<Whole<S>>> {
@@ -37,9 +52,20 @@ pub fn factory<S: StateMachine>(name: &'static str) -> Factory<Server<Whole<S>>>
     }
 }
 
-/// The command that has a member in this process execute `command`.
-pub(crate) fn call<S: StateMachine>(command: &S::Command) -> Command {
-    encoded(&Instruction::<S>::Command(Encoded::command::<S>(command)))
+/// The command that has a member in this process execute `command`, or the reason why none could.
+pub(crate) fn call<S: StateMachine>(command: &S::Command) -> Result<Command, String> {
+    Ok(encoded(&instruction::<S>(command)?))
+}
+
+fn instruction<S: StateMachine>(command: &S::Command) -> Result<Instruction<S>, String> {
+    let command = Encoded::command::<S>(command).map_err(|error| error.to_string())?;
+    Ok(Instruction::Command(command))
+}
+
+/// Decodes the content of an [`Answer::Encoded`], unless this program lacks the reply's version.
+pub(crate) fn reply<S: StateMachine>(bytes: &[u8]) -> Option<S::Reply> {
+    let reply: Encoded<S::Reply> = postcard::from_bytes(bytes).ok()?;
+    reply.reply::<S>()
 }
 
 fn encoded<S: StateMachine>(instruction: &Instruction<S>) -> Command {
@@ -64,8 +90,11 @@ impl<S: StateMachine> Front for Whole<S> {
         #[expect(clippy::wildcard_enum_match_arm, reason = "the others concern keys")]
         let mut instruction = match command {
             Command::Call(text) => {
-                let command = parse(&text).map_err(|error| refused(&error))?;
-                Instruction::Command(Encoded::command::<S>(&command))
+                let parsed = catch_panic(|| {
+                    instruction::<S>(&parse(&text).map_err(|error| error.to_string())?)
+                });
+                let parsed = parsed.map_err(|panic| format!("reading it panicked: {panic}"));
+                parsed.flatten().map_err(Answer::Refused)?
             }
             Command::Encoded(bytes) => postcard::from_bytes(&bytes).map_err(|it| refused(&it))?,
             // The operator's procedures read the empty key to confirm a leader. An upgrade to
@@ -90,16 +119,18 @@ impl<S: StateMachine> Front for Whole<S> {
                 self.current_version()
             )));
         }
-        let is_read = self.try_read(command).is_some();
-        Ok((instruction, is_read))
+        match self.try_read(command) {
+            // Under a request id it would go to `apply`, which is likely to panic on it too.
+            Some(Applied::ReadFailed(why)) => Err(Answer::Refused(why)),
+            reply => Ok((instruction, reply.is_some())),
+        }
     }
 
     fn answer(reply: Applied<S>) -> Answer {
         match reply {
-            Applied::Reply(reply) => match reply.reply::<S>() {
-                Some(reply) => Answer::Encoded(bytes_of(&reply)),
-                None => Answer::UnknownForGood,
-            },
+            Applied::Reply(reply) => Answer::Encoded(bytes_of(&reply)),
+            Applied::ReplyLost => Answer::ReplyLost,
+            Applied::ReadFailed(why) => Answer::Refused(why),
             Applied::Done => Answer::Done,
             Applied::Conflict => key_value::answer(Reply::Conflict),
             Applied::Forgotten => key_value::answer(Reply::Forgotten),
@@ -119,22 +150,31 @@ impl<S: StateMachine> Front for Whole<S> {
         let (Answer::Encoded(bytes), Command::Call(_)) = (&answer, command) else {
             return answer;
         };
-        let reply = postcard::from_bytes::<S::Reply>(bytes);
-        reply.map_or(Answer::Unknown, |it| Answer::Value(Some(to_json(&it))))
+        let json = catch_panic(|| reply::<S>(bytes).map(|it| to_json(&it)));
+        let json = json.ok().flatten();
+        json.map_or(Answer::ReplyLost, |it| Answer::Value(Some(it)))
+    }
+
+    fn snapshot_fault(&self) -> Option<&str> {
+        self.snapshot_fault()
+    }
+
+    fn has_panicked(&self) -> bool {
+        self.has_panicked()
     }
 
     fn status(&self) -> (&'static str, String) {
         ("state_version", self.current_version().to_string())
     }
 
-    fn export(store: &Store<Self>) -> Keyspace {
+    fn export(store: &Store<Self>) -> Result<Keyspace, String> {
         let mut keyspace = Keyspace::default();
-        for (image, part) in store.values.export() {
+        for (image, part) in store.values.export()? {
             let key = to_json(&image);
             let value = hex::encode(&part);
             keyspace.execute(&Operation::Put { key, value });
         }
-        keyspace
+        Ok(keyspace)
     }
 
     fn upgrade(&self, revision: u32) -> Option<Command> {

@@ -40,7 +40,7 @@ fn a_batch_of_short_commands_fits_into_a_datagram() {
         simulation.call(node, |call_id| Call::Command {
             call_id,
             request_id: RequestId::new(u64::MAX - call_id, 1),
-            operation: Instruction::Command(Encoded::command::<Register>(&1)),
+            operation: Instruction::Command(Encoded::command::<Register>(&1).unwrap()),
         });
     }
     simulation.run_for(ms(100));

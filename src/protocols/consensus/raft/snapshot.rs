@@ -307,7 +307,9 @@ impl<A: Application> Raft<A> {
             return;
         };
         let commit = state.volatile.commit;
-        if commit.0 - state.durable.snapshot.position.index.0 < entries.into() {
+        if commit.0 - state.durable.snapshot.position.index.0 < entries.into()
+            || !state.volatile.store.values.prepare_snapshot()
+        {
             return;
         }
         let log = &mut state.durable.log;

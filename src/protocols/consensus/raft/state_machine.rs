@@ -16,6 +16,7 @@
 //! leader appends that entry once all members run a program that has the new version. Until then,
 //! old and new programs serve side by side.
 
+use alloc::boxed::Box;
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::any::Any;
@@ -25,14 +26,15 @@ use core::hash::{Hash, Hasher};
 use core::marker::PhantomData;
 
 use quorate_machine::Data;
+use quorate_machine::encoding::{self, Unencodable, decode, encode};
 use quorate_values::bytes::Bytes;
-use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 /// A deterministic state machine that Raft can replicate. Its initial state is its `Default`.
 ///
 /// Commands change the state in place, so it may be made of ordinary collections. It is cloned once
-/// for each snapshot, and encoded as a whole for the journal and for a member that lags.
+/// for each snapshot, and encoded as a whole for the journal and for a member that lags. The three
+/// types may use any of serde's attributes, but must be [decoded](encoding) as they were.
 pub trait StateMachine: Data + Default {
     /// A command of a client.
     type Command: Data;
@@ -46,15 +48,15 @@ pub trait StateMachine: Data + Default {
     /// every member reports this `state_version`, and no backup of the older one is needed.
     const PREVIOUS: Option<Previous<Self>> = None;
 
-    /// Executes a command. The result must depend only on the state and the command. This method
-    /// must not panic, because every member executes each committed command, and may execute it
-    /// again after a restart.
+    /// Executes a command. The result must depend only on the state and the command. A panic here
+    /// stops every member until the program is corrected, because all execute each committed
+    /// command, and execute it again after a restart.
     fn apply(&mut self, command: Self::Command) -> Self::Reply;
 
     /// Answers a command that changes nothing, as [`StateMachine::apply`] would. Such a command
     /// needs neither a log entry nor a disk write, unless it has a request id. Returns `None` for
     /// any other command. If that depends on the state, a member that lags may have to decline a
-    /// call.
+    /// call. A panic here only refuses the command.
     fn read(&self, command: &Self::Command) -> Option<Self::Reply> {
         let _ = command;
         None
@@ -131,7 +133,8 @@ impl<S: StateMachine> Previous<S> {
             upgrade: upgrade::<Old>,
             add_forms: |command, forms| {
                 if let Ok(old) = command.clone().try_into() {
-                    add_forms::<Old>(&old, forms);
+                    // Without the older form, the command waits for the upgrade.
+                    let _ = add_forms::<Old>(&old, forms);
                 }
             },
             reply: |version, bytes| reply::<Old>(version, bytes).map(Into::into),
@@ -182,11 +185,15 @@ fn convert<S: StateMachine>(state: &dyn AnyState) -> Option<S> {
     same.or_else(|| (S::PREVIOUS?.convert)(state))
 }
 
-fn add_forms<S: StateMachine>(command: &S::Command, forms: &mut Vec<(u32, Bytes)>) {
-    forms.push((S::VERSION, Bytes::from(&encode(command))));
+fn add_forms<S: StateMachine>(
+    command: &S::Command,
+    forms: &mut Vec<(u32, Bytes)>,
+) -> Result<(), Unencodable> {
+    forms.push((S::VERSION, Bytes::from(&encode(command)?)));
     if let Some(previous) = S::PREVIOUS {
         (previous.add_forms)(command, forms);
     }
+    Ok(())
 }
 
 fn reply<S: StateMachine>(version: u32, bytes: &[u8]) -> Option<S::Reply> {
@@ -195,15 +202,6 @@ fn reply<S: StateMachine>(version: u32, bytes: &[u8]) -> Option<S::Reply> {
     } else {
         (S::PREVIOUS?.reply)(version, bytes)
     }
-}
-
-pub(super) fn encode(value: &impl Serialize) -> Vec<u8> {
-    postcard::to_allocvec(value).expect("plain data has an encoding")
-}
-
-pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
-    let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
-    rest.is_empty().then_some(value)
 }
 
 /// A command or a reply of type `T`, in the encodings of one or more versions. A member can store
@@ -223,10 +221,14 @@ impl<T> Encoded<T> {
     }
 
     /// Encodes a command for each version of `S` that can express it.
-    pub fn command<S: StateMachine<Command = T>>(command: &T) -> Self {
+    ///
+    /// # Errors
+    ///
+    /// If the members could not decode the command, which must then not enter the log.
+    pub fn command<S: StateMachine<Command = T>>(command: &T) -> Result<Self, Unencodable> {
         let mut forms = Vec::new();
-        add_forms::<S>(command, &mut forms);
-        Self::new(forms)
+        add_forms::<S>(command, &mut forms)?;
+        Ok(Self::new(forms))
     }
 
     /// Decodes a reply, and converts it if an earlier version of `S` has given it. Returns `None`
@@ -245,8 +247,12 @@ impl<T> Encoded<T> {
 
 impl<T: Data> Encoded<T> {
     /// Encodes a value for one version only, which must be the one that `T` belongs to.
-    pub fn new_in(version: u32, value: &T) -> Self {
-        Self::new([(version, Bytes::from(&encode(value)))].into())
+    ///
+    /// # Errors
+    ///
+    /// If the value does not survive its encoding.
+    pub fn new_in(version: u32, value: &T) -> Result<Self, Unencodable> {
+        Ok(Self::new([(version, Bytes::from(&encode(value)?))].into()))
     }
 
     /// Decodes the latest form, which must be of the version that `T` belongs to.
@@ -265,14 +271,27 @@ impl<T: Data> Debug for Encoded<T> {
     }
 }
 
-/// A state of any version, whose commands and replies are bytes. Its methods return `None` for a
-/// command that cannot be decoded.
+/// A reply of any version. It is encoded apart from its command's execution, because a failure of
+/// that does not harm the state.
+pub(super) trait AnyReply {
+    fn to_bytes(&self) -> Result<Vec<u8>, Unencodable>;
+}
+
+impl<R: Data> AnyReply for R {
+    fn to_bytes(&self) -> Result<Vec<u8>, Unencodable> {
+        encode(self)
+    }
+}
+
+/// A state of any version, whose commands are bytes. Its methods return `None` for a command that
+/// cannot be decoded.
 pub(super) trait AnyState: Any + Debug + Send + Sync {
     fn version(&self) -> u32;
-    fn apply(&mut self, command: &[u8]) -> Option<Vec<u8>>;
+    fn apply(&mut self, command: &[u8]) -> Option<Box<dyn AnyReply>>;
     /// Also returns `None` for a command that is no read.
-    fn read(&self, command: &[u8]) -> Option<Vec<u8>>;
-    fn encode(&self) -> Vec<u8>;
+    fn read(&self, command: &[u8]) -> Option<Box<dyn AnyReply>>;
+    fn encode(&self) -> Result<Vec<u8>, Unencodable>;
+    fn for_hashing(&self) -> Vec<u8>;
     fn copy(&self) -> Arc<dyn AnyState>;
     fn compare(&self, other: &dyn AnyState) -> Ordering;
     fn hash_into(&self, hasher: &mut dyn Hasher);
@@ -283,16 +302,20 @@ impl<S: StateMachine> AnyState for S {
         S::VERSION
     }
 
-    fn apply(&mut self, command: &[u8]) -> Option<Vec<u8>> {
-        Some(encode(&StateMachine::apply(self, decode(command)?)))
+    fn apply(&mut self, command: &[u8]) -> Option<Box<dyn AnyReply>> {
+        Some(Box::new(StateMachine::apply(self, decode(command)?)))
     }
 
-    fn read(&self, command: &[u8]) -> Option<Vec<u8>> {
-        Some(encode(&StateMachine::read(self, &decode(command)?)?))
+    fn read(&self, command: &[u8]) -> Option<Box<dyn AnyReply>> {
+        Some(Box::new(StateMachine::read(self, &decode(command)?)?))
     }
 
-    fn encode(&self) -> Vec<u8> {
+    fn encode(&self) -> Result<Vec<u8>, Unencodable> {
         encode(self)
+    }
+
+    fn for_hashing(&self) -> Vec<u8> {
+        encoding::for_hashing(self)
     }
 
     fn copy(&self) -> Arc<dyn AnyState> {

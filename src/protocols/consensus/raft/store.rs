@@ -83,6 +83,12 @@ pub trait Application: Value + Default {
         0
     }
 
+    /// Returns false if a snapshot of the present state could not be read back. The member then
+    /// keeps its log, and asks again after later commits.
+    fn prepare_snapshot(&mut self) -> bool {
+        true
+    }
+
     /// True if the operation changes the format of the state. A [server](super::server) then drops
     /// its log, so that it never executes the older operations again.
     fn is_upgrade(_: &Self::Operation) -> bool {

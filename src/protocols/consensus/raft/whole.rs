@@ -1,8 +1,18 @@
 //! The application that executes a [`StateMachine`]. A snapshot of it is the whole state, encoded
 //! at once.
+//!
+//! The state machine is a user's code, which may panic, and whose values may not survive their
+//! encoding. Each such failure stops as little as it can:
+//!
+//! | what fails | what follows |
+//! |---|---|
+//! | the encoding of a command, or `read` | the command is refused, and never logged |
+//! | the encoding of a reply | the command has taken effect, and its client is told so |
+//! | the encoding of the state | no snapshot is taken, so the log is kept |
+//! | `apply`, or the conversion of the state | the member stops: the state may be half changed |
 
 use alloc::format;
-use alloc::string::String;
+use alloc::string::{String, ToString};
 use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::any::Any;
@@ -11,10 +21,12 @@ use core::fmt::{self, Debug};
 use core::hash::{Hash, Hasher};
 use core::marker::PhantomData;
 
+use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::state_machine::{AnyState, decode, encode, load, oldest, upgrade};
+use super::state_machine::{AnyReply, AnyState, load, oldest, upgrade};
 use super::{Application, Encoded, Parts, Piece, StateMachine, Store};
+use quorate_machine::encoding::Unencodable;
 use quorate_machine::{Erased, Map};
 use quorate_values::bytes::Bytes;
 use quorate_values::kv::Digest;
@@ -26,13 +38,44 @@ const PART_BYTES: usize = 1024;
 /// megabyte is hashed after every thousandth command.
 const HASHED_BYTES: usize = 1024;
 
+/// The way in which a [`Whole`] runs the code of its state machine. Only a crate with `std` can
+/// catch a panic, so the server brings a guard of its own.
+pub trait Guard: Copy + Ord + Hash + Send + Sync + 'static {
+    /// Runs a user's code.
+    ///
+    /// # Errors
+    ///
+    /// The message of its panic.
+    fn run<T>(code: impl FnOnce() -> T) -> Result<T, String>;
+}
+
+/// The guard that catches nothing, so that the checker reports each panic as a counterexample.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct Unguarded;
+
+impl Guard for Unguarded {
+    fn run<T>(code: impl FnOnce() -> T) -> Result<T, String> {
+        Ok(code())
+    }
+}
+
 /// Wraps a [`StateMachine`] so that it can be the application of [`Raft`](super::Raft).
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Whole<S> {
+pub struct Whole<S, G = Unguarded> {
     content: Content,
     /// The number of operations that pass before the state is hashed again.
     unhashed: u64,
-    state_machine: PhantomData<S>,
+    /// The failure of this member's last attempt at a snapshot. So no snapshot has one.
+    snapshot_fault: Option<SnapshotFault>,
+    types: PhantomData<(S, G)>,
+}
+
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
+struct SnapshotFault {
+    reason: String,
+    /// True once the state has been hashed again. An attempt takes a pass over the state too, so it
+    /// is repeated no more often than that.
+    may_retry: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -47,6 +90,11 @@ enum Content {
     Live(Shared),
     /// The log or a snapshot holds data of this version, which this program cannot decode.
     Unknown(u32),
+    /// The state machine of this version has panicked, with this message.
+    Panicked {
+        version: u32,
+        message: String,
+    },
 }
 
 /// A state that the latest snapshot shares until the next command.
@@ -97,9 +145,14 @@ pub enum Applied<S: StateMachine> {
     /// The command was sent as a read, because it is one in the state of the member that took it.
     /// In the leader's state it is not. Nothing changed, and the client may try again.
     NotARead,
+    /// The command was a read, and has failed for this reason. Nothing changed.
+    ReadFailed(String),
+    /// The command was executed, but its reply cannot be encoded. The reason is left out, because
+    /// members compare their replies, and its text differs between builds.
+    ReplyLost,
 }
 
-impl<S: StateMachine> Whole<S> {
+impl<S: StateMachine, G: Guard> Whole<S, G> {
     /// The earliest version that this program can execute. The latest is `S::VERSION`.
     pub fn oldest_version() -> u32 {
         oldest::<S>()
@@ -114,7 +167,9 @@ impl<S: StateMachine> Whole<S> {
     pub fn current_version(&self) -> u32 {
         match &self.content {
             Content::Empty { version: 0, .. } => oldest::<S>(),
-            Content::Empty { version, .. } | Content::Unknown(version) => *version,
+            Content::Empty { version, .. }
+            | Content::Unknown(version)
+            | Content::Panicked { version, .. } => *version,
             Content::Live(state) => state.0.version(),
         }
     }
@@ -130,16 +185,35 @@ impl<S: StateMachine> Whole<S> {
     /// The reply of [`StateMachine::read`] in this state, if it has one.
     pub fn try_read(&self, command: &Encoded<S::Command>) -> Option<Applied<S>> {
         let version = self.version_for(command);
-        let initial = self
-            .state()
-            .map_or_else(|| load::<S>(version, None), |_| None);
-        let state = self.state().or(initial.as_deref())?;
-        Some(replied(version, &state.read(command.form(version)?)?))
+        let form = command.form(version)?;
+        let reply = G::run(|| match self.state() {
+            Some(state) => state.read(form),
+            None => load::<S>(version, None)?.read(form),
+        });
+        let reply = reply.map_err(|panic| format!("`read` panicked: {panic}"));
+        let replied = reply
+            .transpose()?
+            .and_then(|it| Self::replied(version, &*it));
+        Some(replied.unwrap_or_else(Applied::ReadFailed))
+    }
+
+    /// True if the state machine has panicked while it could change the state.
+    pub fn has_panicked(&self) -> bool {
+        matches!(self.content, Content::Panicked { .. })
+    }
+
+    /// The reason why this member takes no snapshots, if its last attempt has failed.
+    pub fn snapshot_fault(&self) -> Option<&str> {
+        Some(&self.snapshot_fault.as_ref()?.reason)
     }
 
     /// The encoded state in parts, which [`Instruction::Import`] gives to a new cluster.
-    pub fn export(&self) -> Vec<(Image, Bytes)> {
-        let bytes = self.state().map(AnyState::encode).unwrap_or_default();
+    ///
+    /// # Errors
+    ///
+    /// The reason why no cluster could read the state.
+    pub fn export(&self) -> Result<Vec<(Image, Bytes)>, String> {
+        let bytes = self.encoded_state()?;
         let chunks = bytes.chunks(PART_BYTES);
         let first = Image {
             version: self.current_version(),
@@ -148,18 +222,40 @@ impl<S: StateMachine> Whole<S> {
             part: 0,
         };
         let named = |(part, chunk)| (Image { part, ..first }, Bytes::from(chunk));
-        (0..).zip(chunks).map(named).collect()
+        Ok((0..).zip(chunks).map(named).collect())
+    }
+
+    /// The bytes of the state, which are known to be readable. Without a state they are empty.
+    fn encoded_state(&self) -> Result<Vec<u8>, String> {
+        self.state()
+            .map_or(Ok(Vec::new()), |state| Self::encoding(|| state.encode()))
+    }
+
+    fn replied(version: u32, reply: &dyn AnyReply) -> Result<Applied<S>, String> {
+        let bytes = Self::encoding(|| reply.to_bytes())?;
+        let forms = [(version, Bytes::from(&bytes))];
+        Ok(Applied::Reply(Encoded::new(forms.into())))
+    }
+
+    fn encoding(encode: impl FnOnce() -> Result<Vec<u8>, Unencodable>) -> Result<Vec<u8>, String> {
+        let bytes = G::run(encode).map_err(|panic| format!("an encoding panicked: {panic}"))?;
+        bytes.map_err(|error| error.to_string())
     }
 
     fn state(&self) -> Option<&dyn AnyState> {
         match &self.content {
             Content::Live(state) => Some(&*state.0),
-            Content::Empty { .. } | Content::Unknown(_) => None,
+            Content::Empty { .. } | Content::Unknown(_) | Content::Panicked { .. } => None,
         }
     }
 
-    fn set_state(&mut self, version: u32, state: Option<Arc<dyn AnyState>>) {
-        self.content = state.map_or(Content::Unknown(version), |it| Content::Live(Shared(it)));
+    /// The content that `make` gives, which returns `None` for data that it cannot decode.
+    fn content_of(version: u32, make: impl FnOnce() -> Option<Arc<dyn AnyState>>) -> Content {
+        match G::run(make) {
+            Ok(Some(state)) => Content::Live(Shared(state)),
+            Ok(None) => Content::Unknown(version),
+            Err(message) => Content::Panicked { version, message },
+        }
     }
 
     /// The version in which a command is executed. The first command decides it, by the oldest
@@ -178,20 +274,27 @@ impl<S: StateMachine> Whole<S> {
         };
         if let Content::Empty { .. } = self.content {
             // A read under a request id is logged. It must not keep a new cluster from importing.
-            if let Some(reply) = self.try_read(command) {
+            if let Some(reply @ Applied::Reply(_)) = self.try_read(command) {
                 return reply;
             }
-            self.set_state(version, load::<S>(version, None));
+            self.content = Self::content_of(version, || load::<S>(version, None));
         }
         if let Content::Live(Shared(state)) = &mut self.content {
-            if Arc::get_mut(state).is_none() {
-                *state = state.copy();
-            }
-            if let Some(reply) = Arc::get_mut(state).and_then(|state| state.apply(form)) {
-                return replied(version, &reply);
-            }
+            let reply = G::run(|| {
+                if Arc::get_mut(state).is_none() {
+                    *state = state.copy();
+                }
+                Arc::get_mut(state)?.apply(form)
+            });
+            self.content = match reply {
+                Ok(Some(reply)) => {
+                    return Self::replied(version, &*reply).unwrap_or(Applied::ReplyLost);
+                }
+                Ok(None) => Content::Unknown(version),
+                Err(message) => Content::Panicked { version, message },
+            };
         }
-        self.content = Content::Unknown(version);
+        // The member stops before this reply can leave it.
         Applied::OtherVersion(version)
     }
 
@@ -199,10 +302,10 @@ impl<S: StateMachine> Whole<S> {
         match &mut self.content {
             Content::Empty { version, .. } => *version = to.max(*version),
             Content::Live(Shared(state)) if state.version() < to => {
-                let upgraded = upgrade::<S>(&**state, to);
-                self.set_state(to, upgraded);
+                self.content = Self::content_of(to, || upgrade::<S>(&**state, to));
+                self.snapshot_fault = None;
             }
-            Content::Live(_) | Content::Unknown(_) => {}
+            Content::Live(_) | Content::Unknown(_) | Content::Panicked { .. } => {}
         }
     }
 
@@ -222,26 +325,22 @@ impl<S: StateMachine> Whole<S> {
             return Applied::Done;
         }
         let bytes = concatenate(core::mem::take(imported).values());
-        let state = load::<S>(image.version, Some(&bytes));
+        let content = Self::content_of(image.version, || load::<S>(image.version, Some(&bytes)));
         // All members must refuse alike, so one that lacks the version cannot judge, and stops.
         let has_version = load::<S>(image.version, None).is_some();
-        if murmur3(&bytes).0 != image.hash || has_version && state.is_none() {
+        if murmur3(&bytes).0 != image.hash || has_version && !matches!(content, Content::Live(_)) {
             return Applied::NotImported;
         }
-        self.set_state(image.version, state);
+        self.content = content;
         Applied::Done
     }
-}
-
-fn replied<S: StateMachine>(version: u32, reply: &[u8]) -> Applied<S> {
-    Applied::Reply(Encoded::new([(version, reply.into())].into()))
 }
 
 fn concatenate<'a>(parts: impl Iterator<Item = &'a Bytes>) -> Vec<u8> {
     parts.map(|part| &**part).collect::<Vec<_>>().concat()
 }
 
-impl<S: StateMachine> Application for Whole<S> {
+impl<S: StateMachine, G: Guard> Application for Whole<S, G> {
     type Operation = Instruction<S>;
     type Query = Instruction<S>;
     type Reply = Applied<S>;
@@ -275,7 +374,8 @@ impl<S: StateMachine> Application for Whole<S> {
     /// Encodes the whole store and cuts the bytes into parts. The sessions are included, because a
     /// reply that is stored in a session may be larger than a message.
     fn split(store: &Store<Self>) -> Store<Self, Parts<Self>> {
-        let bytes = encode(store);
+        // Only a store that `prepare_snapshot` has refused has no encoding. It gets no parts.
+        let bytes = postcard::to_allocvec(store).unwrap_or_default();
         let values = (0..)
             .zip(bytes.chunks(PART_BYTES).map(Bytes::from))
             .collect();
@@ -286,7 +386,9 @@ impl<S: StateMachine> Application for Whole<S> {
     }
 
     fn join(parts: &Store<Self, Parts<Self>>) -> Option<Store<Self>> {
-        decode(&concatenate(parts.values.values()))
+        let bytes = concatenate(parts.values.values());
+        let (store, rest) = postcard::take_from_bytes(&bytes).ok()?;
+        rest.is_empty().then_some(store)
     }
 
     /// A command's digest is that of its latest form without the version. So a retry is recognised
@@ -312,9 +414,23 @@ impl<S: StateMachine> Application for Whole<S> {
             self.unhashed = rest;
             return 0;
         }
-        let bytes = self.state().map(AnyState::encode).unwrap_or_default();
+        let bytes = self.state().and_then(|it| G::run(|| it.for_hashing()).ok());
+        let bytes = bytes.unwrap_or_default();
         self.unhashed = (bytes.len() / HASHED_BYTES) as u64;
+        if let Some(fault) = &mut self.snapshot_fault {
+            fault.may_retry = true;
+        }
         murmur3(&bytes).0
+    }
+
+    fn prepare_snapshot(&mut self) -> bool {
+        if self.snapshot_fault.as_ref().is_none_or(|it| it.may_retry) {
+            self.snapshot_fault = self.encoded_state().err().map(|reason| SnapshotFault {
+                reason,
+                may_retry: false,
+            });
+        }
+        self.snapshot_fault.is_none()
     }
 
     fn is_upgrade(instruction: &Instruction<S>) -> bool {
@@ -322,8 +438,15 @@ impl<S: StateMachine> Application for Whole<S> {
     }
 
     fn failure(&self) -> Option<String> {
-        let Content::Unknown(version) = self.content else {
-            return None;
+        let version = match &self.content {
+            Content::Empty { .. } | Content::Live(_) => return None,
+            Content::Unknown(version) => *version,
+            Content::Panicked { version, message } => {
+                return Some(format!(
+                    "the state machine of version {version} panicked ({message}), and nothing was \
+                     lost: see \"A command that panics\" in quorate's book"
+                ));
+            }
         };
         let advice = if S::VERSION < version {
             "the cluster was upgraded, so start the new program"
@@ -346,7 +469,7 @@ fn encoded_bytes(value: &impl Serialize) -> usize {
     counted.expect("plain data has an encoding")
 }
 
-impl<S> Default for Whole<S> {
+impl<S, G> Default for Whole<S, G> {
     fn default() -> Self {
         Self {
             content: Content::Empty {
@@ -354,7 +477,8 @@ impl<S> Default for Whole<S> {
                 imported: Map::new(),
             },
             unhashed: 0,
-            state_machine: PhantomData,
+            snapshot_fault: None,
+            types: PhantomData,
         }
     }
 }
@@ -367,12 +491,17 @@ enum Stored {
     Unknown(u32),
 }
 
-impl<S> Serialize for Whole<S> {
+impl<S: StateMachine, G: Guard> Serialize for Whole<S, G> {
     fn serialize<T: Serializer>(&self, serializer: T) -> Result<T::Ok, T::Error> {
         let stored = match &self.content {
             Content::Empty { version, imported } => Stored::Empty(*version, imported.clone()),
-            Content::Live(Shared(state)) => Stored::Live(state.version(), (&state.encode()).into()),
-            Content::Unknown(version) => Stored::Unknown(*version),
+            Content::Live(Shared(state)) => {
+                let bytes = self.encoded_state().map_err(T::Error::custom)?;
+                Stored::Live(state.version(), Bytes::from(&bytes))
+            }
+            Content::Unknown(version) | Content::Panicked { version, .. } => {
+                Stored::Unknown(*version)
+            }
         };
         (stored, self.unhashed).serialize(serializer)
     }
@@ -380,32 +509,32 @@ impl<S> Serialize for Whole<S> {
 
 /// A state that this program cannot decode is no error yet, because a later record of the journal
 /// may replace it.
-impl<'de, S: StateMachine> Deserialize<'de> for Whole<S> {
+impl<'de, S: StateMachine, G: Guard> Deserialize<'de> for Whole<S, G> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let (stored, unhashed) = Deserialize::deserialize(deserializer)?;
-        let mut whole = Self {
+        let content = match stored {
+            Stored::Empty(version, imported) => Content::Empty { version, imported },
+            Stored::Live(version, bytes) => {
+                Self::content_of(version, || load::<S>(version, Some(&bytes)))
+            }
+            Stored::Unknown(version) => Content::Unknown(version),
+        };
+        Ok(Self {
+            content,
             unhashed,
             ..Self::default()
-        };
-        match stored {
-            Stored::Empty(version, imported) => {
-                whole.content = Content::Empty { version, imported }
-            }
-            Stored::Live(version, bytes) => {
-                whole.set_state(version, load::<S>(version, Some(&bytes)));
-            }
-            Stored::Unknown(version) => whole.content = Content::Unknown(version),
-        }
-        Ok(whole)
+        })
     }
 }
 
-impl<S> Debug for Whole<S> {
+impl<S, G> Debug for Whole<S, G> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.content {
             Content::Live(state) => state.fmt(f),
             Content::Empty { imported, .. } if imported.is_empty() => f.write_str("Empty"),
-            Content::Empty { .. } | Content::Unknown(_) => self.content.fmt(f),
+            Content::Empty { .. } | Content::Unknown(_) | Content::Panicked { .. } => {
+                self.content.fmt(f)
+            }
         }
     }
 }

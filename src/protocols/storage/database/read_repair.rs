@@ -49,7 +49,7 @@ impl Database {
         out: &mut Outbox<Self>,
     ) {
         if self.is_repaired(operation.level, &repair) {
-            self.return_read(state, operation, &repair, out);
+            Self::return_read(state, operation, &repair, out);
         } else {
             self.write_back(state, operation, repair, out);
         }
@@ -73,7 +73,7 @@ impl Database {
             Self::store(state, key, cell);
         }
         if self.is_repaired(operation.level, &repair) {
-            return self.return_read(state, operation, &repair, out);
+            return Self::return_read(state, operation, &repair, out);
         }
         let writes = [(key.clone(), cell.clone())];
         self.send_writes(operation.id, &writes, repair.as_of, repair.holders, out);
@@ -91,7 +91,7 @@ impl Database {
     ) {
         repair.holders.insert(from);
         if self.is_repaired(operation.level, &repair) {
-            self.return_read(state, operation, &repair, out);
+            Self::return_read(state, operation, &repair, out);
         } else {
             operation.keep(state, Task::Repair(repair));
         }
@@ -107,7 +107,6 @@ impl Database {
 
     /// Answers the client.
     fn return_read(
-        &self,
         state: &mut State<Self>,
         operation: Operation,
         repair: &Repair,

@@ -99,7 +99,7 @@ impl Database {
         out: &mut Outbox<Self>,
     ) {
         if self.is_stored(operation.level, &write) {
-            self.return_write(state, operation, &write, out);
+            Self::return_write(state, operation, &write, out);
         } else {
             operation.keep(state, Task::Write(write));
         }
@@ -116,7 +116,6 @@ impl Database {
 
     /// Answers the client.
     fn return_write(
-        &self,
         state: &mut State<Self>,
         operation: Operation,
         write: &Write,
@@ -140,7 +139,7 @@ impl Database {
         if self.has_stand_in(state, operation.id) {
             write.stored.insert(self.me);
             if self.is_stored(operation.level, &write) {
-                return self.return_write(state, operation, &write, out);
+                return Self::return_write(state, operation, &write, out);
             }
         }
         self.send_writes(operation.id, &write.writes, None, write.stored, out);

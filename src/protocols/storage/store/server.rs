@@ -28,8 +28,8 @@ use serde::{Deserialize, Serialize};
 
 use super::record::is_forged;
 use super::{
-    CLIENTS_MAX, Call, Durable, ELECTION_DOUBLINGS_MAX, Event, Message, Record, Refusal, Role,
-    Status, Store, Timeouts, Timer,
+    CLIENTS_MAX, Call, Durable, ELECTION_DOUBLINGS_MAX, Event, Message, Operation, Record, Refusal,
+    Role, Status, Store, Timeouts, Timer,
 };
 use crate::expired::Expired;
 
@@ -372,17 +372,27 @@ fn inner(state: &State<Server>) -> State<Store> {
 /// leader that has not seen those records expire refuses the command. Without the record, a stale
 /// member would keep choosing such ids until the key's next write.
 fn catch_up(durable: &Durable, to: NodeId, call: &Call, out: &mut Outbox<Server>) {
-    if let Call::Command {
-        request_id,
-        operation,
-        ..
-    } = call
-        && let Some(record) = durable.records.get(operation.key())
+    let (key, since) = match call {
+        Call::Command {
+            request_id,
+            operation,
+            ..
+        } => (operation.key(), request_id.since),
+        // The member is about to choose an id, and has not said how much it knows.
+        Call::Apply {
+            operation: Operation::Get { key },
+            ..
+        } => (key, 0),
+        Call::Get { .. } | Call::Put { .. } | Call::CompareAndSwap { .. } | Call::Apply { .. } => {
+            return;
+        }
+    };
+    if let Some(record) = durable.records.get(key)
         && record.status == Status::Committed
-        && request_id.since < record.sessions.forgotten()
+        && since < record.sessions.forgotten()
     {
         let term = record.term;
-        let key = operation.key().clone();
+        let key = key.clone();
         let write = record.write();
         out.send(to, Message::Commit { term, key, write });
     }

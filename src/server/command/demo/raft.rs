@@ -93,7 +93,16 @@ fn expect(cluster: &DemoCluster, leader: &mut NodeId, command: &str, expected: &
 fn execute(cluster: &DemoCluster, node: &mut NodeId, command: &str) -> Result<Value> {
     let asking = format!("ask {command}");
     let failed = &cannot(&asking);
-    let id = cluster.text(*node, &format!("REQUESTID {}", words(command)[1]))?;
+    let id = eventually(command, "a request id", || {
+        let mut remote =
+            Remote::operator(&cluster.members.cluster, *node, TIMEOUT).map_err(failed)?;
+        let reply = remote.ask(&["REQUESTID"]).map_err(failed)?;
+        // A member issues no id until it is ready.
+        if let Value::Error(why) = reply {
+            return Ok(Err(why));
+        }
+        Ok(Ok(display(&reply)))
+    })?;
     let once = format!("ONCE {id} {command}");
     eventually(command, "a result", || {
         let mut remote =

@@ -6,6 +6,7 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::path::PathBuf;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -21,9 +22,10 @@ use tokio::time::Sleep;
 
 use super::reload::Reloads;
 use super::socket::MemberSocket;
-use crate::member::Hosted;
 use crate::member::requests::Request;
 use crate::member::summary;
+use crate::member::{Exclusion, Hosted};
+use crate::operations::verdict;
 use crate::ports::connections::Connections;
 use crate::ports::redis::listener::{Listener, WAIT_MAX};
 
@@ -40,6 +42,10 @@ const CERTIFICATE_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Driver {
     pub(super) node: NodeId,
     pub(super) member: Box<dyn Hosted>,
+    /// The directory of the journal.
+    pub(super) data: PathBuf,
+    /// The exclusion that was last logged.
+    pub(super) exclusion: Option<Exclusion>,
     pub(super) started: Instant,
     pub(super) listener: Listener,
     pub(super) connections: Arc<Connections>,
@@ -76,7 +82,6 @@ impl Driver {
     /// and everything pending is durable and sent.
     pub(super) async fn run(mut self) -> Result<(), Stop> {
         let node = self.node;
-        let mut exclusion = None;
         let mut obstacle_due = Duration::ZERO;
         let mut certificate_due = Duration::ZERO;
         loop {
@@ -94,19 +99,13 @@ impl Driver {
                 self.listener.set_obstacle(self.member.unreadiness());
             }
             self.run_batch()?;
+            self.note_exclusion();
             if self.member.is_draining() {
                 self.listener.close();
             }
             let has_clients = 0 < self.connections.count() || self.listener.has_requests();
             if self.member.has_left(now, has_clients) {
                 break;
-            }
-            if std::mem::replace(&mut exclusion, self.member.exclusion()) != exclusion {
-                if let Some(why) = exclusion {
-                    tracing::warn!(node = %node, event = "excluded", "{why}");
-                } else {
-                    tracing::info!(node = %node, event = "included", "{node} takes part");
-                }
             }
             self.maintain_transport();
             self.wait(self.member.wakes_at()).await?;
@@ -141,6 +140,32 @@ impl Driver {
         self.listener.follow(member, now);
         self.iterated.notify_waiters();
         Ok(())
+    }
+
+    /// Logs a change of the member's exclusion, and saves a verdict that it differs.
+    fn note_exclusion(&mut self) {
+        let node = self.node;
+        let before = std::mem::replace(&mut self.exclusion, self.member.exclusion());
+        if before == self.exclusion {
+            return;
+        }
+        if let Some(why @ Exclusion::Contradicted(_, leader, _)) = &self.exclusion {
+            tracing::error!(%node, event = "differs", other = %leader, "{why}");
+        }
+        if let Some(why) = &self.exclusion {
+            tracing::warn!(%node, event = "excluded", "{why}");
+        } else {
+            tracing::info!(%node, event = "included", "{node} takes part");
+        }
+        let verdict = self.exclusion.as_ref().and_then(Exclusion::new_verdict);
+        if verdict != before.as_ref().and_then(Exclusion::new_verdict)
+            && let Err(error) = verdict::write(&self.data, verdict.as_deref())
+        {
+            tracing::error!(
+                %node, event = "verdict_unsaved",
+                "cannot write to {} ({error}): do not restart {node}", self.data.display()
+            );
+        }
     }
 
     /// Applies new addresses and keys, and logs new reasons for dropped datagrams.

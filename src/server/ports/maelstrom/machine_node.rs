@@ -325,7 +325,11 @@ pub(super) fn failure(answer: Answer) -> Failure {
         ),
         Answer::Unanswered => (Code::TemporarilyUnavailable, "no quorum answered"),
         Answer::Refused(why) => return Failure::new(Code::NotSupported, &why),
-        Answer::Unknown | Answer::UnknownForGood | Answer::Forgotten | Answer::GivenUp(_) => (
+        Answer::Unknown
+        | Answer::UnknownForGood
+        | Answer::Forgotten
+        | Answer::GivenUp(_)
+        | Answer::ReplyLost => (
             Code::Crash,
             "unknown outcome: the request may have taken effect, or may do so later",
         ),

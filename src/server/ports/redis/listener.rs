@@ -956,6 +956,8 @@ impl Connection {
                 "UNKNOWN outcome: no acknowledgement in time; it may or may not take effect, now \
                  or later",
             ),
+            // This is no error, since an error other than `UNKNOWN` means "not executed".
+            Answer::ReplyLost => Value::Simple("EXECUTED but its reply cannot be encoded".into()),
             Answer::GivenUp(event) => error(&format!(
                 "UNKNOWN outcome: it may or may not take effect; the protocol said: {event}"
             )),

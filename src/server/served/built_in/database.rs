@@ -29,7 +29,7 @@ use crate::served::key_value;
 use crate::served::request_ids::remembered;
 use crate::served::{
     Answer, Audit, Calls, Command, Export, FromSettings, Health, IssuedId, Members, Rebuilder,
-    RememberedRequest, RequestIds, Served, Stored,
+    RememberedRequest, RequestIds, Served, Stored, Timestamps,
 };
 use crate::settings::Cluster;
 use crate::settings::placement::Placement;
@@ -51,6 +51,7 @@ use quorate_protocols::values::kv::{
     self, FromOperation as _, IntoReply as _, Operation, RequestId,
 };
 use quorate_protocols::values::ring::Ring;
+use quorate_protocols::values::wall_clock::Witnesses;
 
 /// The reason why a cluster in which the last write wins refuses a command.
 const NEEDS_AGREEMENT: &str = "where the last write wins, no command can depend on the previous \
@@ -61,7 +62,7 @@ const ONE_LEVEL: &str = "a majority agrees on every command of this cluster: lea
 /// This is the assumed maximum skew between the members' clocks.
 const LEEWAY_MS: u64 = 10_000;
 
-/// What a connection has chosen, where the last write wins.
+/// The choices of a connection, where the last write wins.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Client {
     /// The consistency level for commands whose key has no level.
@@ -107,10 +108,15 @@ fn database_call(
 }
 
 /// Builds the call of a cluster in which the last write wins.
-fn plain_call(call_id: CallId, client: &Client, command: Command) -> Result<Call, Answer> {
+fn plain_call(
+    call_id: CallId,
+    now: u64,
+    client: &Client,
+    command: Command,
+) -> Result<Call, Answer> {
     let (operation, level) = operation(command)?;
     let context = CallContext::LastWriteWins {
-        now: now(),
+        now,
         level: level.unwrap_or(client.level),
     };
     database_call(call_id, operation, context)
@@ -214,6 +220,10 @@ impl Served for Rebalance {
         Some(self)
     }
 
+    fn as_timestamps(&self) -> Option<&dyn Timestamps<Self>> {
+        Some(self)
+    }
+
     fn as_audit(&self) -> Option<&dyn Audit<Self>> {
         Some(self)
     }
@@ -221,7 +231,6 @@ impl Served for Rebalance {
 
 impl Calls for Rebalance {
     const NAME: &'static str = "database";
-    const STAMPS_WRITES: bool = true;
     type Session = Client;
 
     fn session(_: u64) -> Client {
@@ -246,15 +255,11 @@ impl Calls for Rebalance {
         &self,
         call_id: CallId,
         client: &mut Client,
-        _: &State<Self>,
+        state: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
         let Command::Members(change) = command else {
-            return if is_agreed(self) {
-                agreed_call(call_id, now(), None, command)
-            } else {
-                plain_call(call_id, client, command)
-            };
+            return self.call_at(now(), call_id, None, client, state, command);
         };
         let proposal = match change {
             MemberChange::AddLearner(node) => self.join(node),
@@ -367,6 +372,11 @@ impl RequestIds<Self> for Rebalance {
         moment(state.durable.database.time.max(before))
     }
 
+    /// The position is a time, and any member executes the id's command. A read costs a ballot.
+    fn reads_first(&self) -> bool {
+        false
+    }
+
     fn call_once(
         &self,
         call_id: CallId,
@@ -374,10 +384,59 @@ impl RequestIds<Self> for Rebalance {
         state: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
+        self.call_at(
+            now(),
+            call_id,
+            Some(id),
+            &mut Self::session(0),
+            state,
+            command,
+        )
+    }
+
+    fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {
+        let cells = state.durable.database.table.cells.values();
+        let records = cells.filter_map(|cell| cell.version()?.completions());
+        records.flat_map(|it| remembered(it, 0)).collect()
+    }
+}
+
+impl Timestamps<Self> for Rebalance {
+    fn clock_witnesses(&self, state: &State<Self>) -> Witnesses {
+        let view = state.durable.view.as_ref();
+        let members = view.map_or(self.first.members(), View::members);
+        Witnesses::against_a_minority(members.difference(self.database.me.into()))
+    }
+
+    /// With agreed writes, a read takes a ballot, which is a timestamp too.
+    fn is_stamped(&self, command: &Command) -> bool {
+        !matches!(command, Command::Members(_)) && (is_agreed(self) || !command.is_read())
+    }
+
+    fn succeeds_alone(&self, client: &Client, command: &Command) -> bool {
+        let level = operation(command.clone()).map(|(_, level)| level.unwrap_or(client.level));
+        // A command that is refused needs no other member either.
+        level.ok().is_none_or(|level| level == Level::One)
+    }
+
+    fn call_at(
+        &self,
+        now: u64,
+        call_id: CallId,
+        request_id: Option<IssuedId>,
+        client: &mut Client,
+        state: &State<Self>,
+        command: Command,
+    ) -> Result<Call, Answer> {
+        if !is_agreed(self) {
+            return plain_call(call_id, now, client, command);
+        }
+        let Some(id) = request_id else {
+            return agreed_call(call_id, now, None, command);
+        };
         // The ballot must be later than the request id, and this member's clock may be behind that
         // of the member that issued the id.
         let seen = state.durable.database.time;
-        let now = now();
         let issued = physical(id.since);
         let is_early = now <= issued && moment(seen) < id.since;
         // Such a ballot would stamp all later versions with that clock's error. The id is not
@@ -392,12 +451,6 @@ impl RequestIds<Self> for Rebalance {
         }
         let now = if is_early { issued + 1 } else { now };
         agreed_call(call_id, now, Some(id.request_id()), command)
-    }
-
-    fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {
-        let cells = state.durable.database.table.cells.values();
-        let records = cells.filter_map(|cell| cell.version()?.completions());
-        records.flat_map(|it| remembered(it, 0)).collect()
     }
 }
 

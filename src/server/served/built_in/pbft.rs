@@ -424,8 +424,8 @@ impl<K: MemberKeys> Members<Self> for Pbft<K> {
 }
 
 impl<K: MemberKeys> FullCopy<Self> for Pbft<K> {
-    fn export(&self, state: &State<Self>) -> Keyspace {
-        self.keyspace(state).clone()
+    fn export(&self, state: &State<Self>) -> Result<Keyspace, String> {
+        Ok(self.keyspace(state).clone())
     }
 
     /// Takes only the state that the replica has executed. A request that was only prepared here is

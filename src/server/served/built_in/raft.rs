@@ -18,7 +18,7 @@ use crate::settings::profile::{Data, Deduplication, MemberChanges, Profile, Repl
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server};
 use quorate_protocols::consensus::raft::{
-    self, Application, Outcome, Refusal, Role, Snapshots, Store,
+    self, Application, Index, Outcome, Refusal, Role, Snapshots, Store,
 };
 use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::wall_clock::Witnesses;
@@ -69,7 +69,21 @@ pub trait Front: Application<Query = <Self as Application>::Operation> {
     /// One line for `INFO`.
     fn status(&self) -> (&'static str, String);
     /// See [`FullCopy::export`].
-    fn export(store: &Store<Self>) -> Keyspace;
+    ///
+    /// # Errors
+    ///
+    /// The reason why no cluster could import the state.
+    fn export(store: &Store<Self>) -> Result<Keyspace, String>;
+
+    /// See [`Health::snapshot_fault`].
+    fn snapshot_fault(&self) -> Option<&str> {
+        None
+    }
+
+    /// True if the application has failed by a panic, and not on data that it cannot decode.
+    fn has_panicked(&self) -> bool {
+        false
+    }
 
     /// The operation in the form in which it goes through the log even if it only reads.
     fn logged(operation: Self::Operation) -> Self::Operation {
@@ -112,8 +126,8 @@ impl Front for Keyspace {
         ("keys", self.count().to_string())
     }
 
-    fn export(store: &Store<Self>) -> Self {
-        store.values.clone()
+    fn export(store: &Store<Self>) -> Result<Self, String> {
+        Ok(store.values.clone())
     }
 
     fn logged(operation: Operation) -> Operation {
@@ -302,6 +316,11 @@ impl<A: Front> Health for Server<A> {
         Some((leader, index.0))
     }
 
+    fn snapshot_fault(&self, state: &State<Self>) -> Option<String> {
+        let fault = state.volatile.raft.store.values.snapshot_fault();
+        fault.map(String::from)
+    }
+
     /// The voter with the longest log, because commands wait until the successor has all of it.
     fn successor(&self, state: &State<Self>, candidates: NodeSet) -> Option<NodeId> {
         let Role::Leader(leader) = &state.volatile.raft.role else {
@@ -410,26 +429,41 @@ impl<A: Front> Members<Self> for Server<A> {
 }
 
 impl<A: Front> FullCopy<Self> for Server<A> {
-    fn export(&self, state: &State<Self>) -> Keyspace {
+    fn export(&self, state: &State<Self>) -> Result<Keyspace, String> {
         A::export(&state.volatile.raft.store)
     }
 
     /// Applies the whole log, as the member would if it were elected. Entries that are not known to
-    /// be committed are included: the commit index is not on the disk, and a leader acknowledges a
-    /// write before its followers learn that it is committed.
+    /// be committed are included, because a leader acknowledges a write before its followers learn
+    /// that it is committed.
+    ///
+    /// If a command panics, the data is that from just before it. No member has got further, so no
+    /// later command was acknowledged.
     fn salvage(&self, durable: <Self as Machine>::Durable) -> Result<Salvaged, String> {
-        let mut store = durable.snapshot.store;
-        let mut last = durable.snapshot.position;
-        while let Some(entry) = durable.log.get(last.index.next()) {
-            last.index = last.index.next();
-            last.term = entry.term;
-            store.apply(last.index, &entry.command, self.raft.clients_max);
+        let replay = |until: Index| {
+            let mut store = durable.snapshot.store.clone();
+            let mut last = durable.snapshot.position;
+            while let Some(entry) = durable.log.get(last.index.next())
+                && last.index < until
+                && store.values.failure().is_none()
+            {
+                last.index = last.index.next();
+                last.term = entry.term;
+                store.apply(last.index, &entry.command, self.raft.clients_max);
+            }
+            (store, last)
+        };
+        let (mut store, mut last) = replay(durable.log.last().index);
+        let mut remark = "";
+        if store.values.has_panicked() && durable.snapshot.position.index < last.index {
+            (store, last) = replay(Index(last.index.0 - 1));
+            remark = ", after which a command panics";
         }
         store.values.failure().map_or(Ok(()), Err)?;
         Ok(Salvaged {
             requests: A::remembered(&store),
-            keyspace: A::export(&store),
-            position: format!("term {} and index {}", last.term.0, last.index.0),
+            keyspace: A::export(&store)?,
+            position: format!("term {} and index {}{remark}", last.term.0, last.index.0),
         })
     }
 }

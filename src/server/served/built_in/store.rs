@@ -17,7 +17,7 @@ use quorate_machine::{CallId, NodeId, NodeSet, State};
 use quorate_protocols::storage::expired::EXPIRED_MIN;
 use quorate_protocols::storage::replace::Rebuild as _;
 use quorate_protocols::storage::store::server::{SLOTS, Server};
-use quorate_protocols::storage::store::{Call, Event, Message, Refusal, Role};
+use quorate_protocols::storage::store::{Call, Event, Message, Operation, Refusal, Role};
 use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::kv::IntoReply as _;
 
@@ -98,6 +98,8 @@ impl Calls for Server {
 }
 
 impl Health for Server {
+    const LOSES_CALLS_WITH_LEADER: bool = true;
+
     fn is_ready(&self, state: &State<Self>, reachable: NodeSet) -> bool {
         let reaches_leader = leader(self, state).is_some_and(|it| reachable.contains(it));
         has_majority(self.0.members, reachable) && reaches_leader
@@ -163,6 +165,11 @@ impl Health for Server {
 impl RequestIds<Self> for Server {
     fn position(&self, state: &State<Self>, key: &str) -> u64 {
         state.durable.decided_version(key)
+    }
+
+    fn catching_up(&self, call_id: CallId, key: &str) -> Option<Call> {
+        let operation = Operation::Get { key: key.into() };
+        Some(Call::Apply { call_id, operation })
     }
 
     fn call_once(
