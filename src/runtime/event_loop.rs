@@ -52,21 +52,30 @@ pub enum Stop {
     /// The requested recording could not be written.
     #[error("the recording could not be written ({0}): make room, or start without recording")]
     Recording(io::Error),
-    /// The machine panicked, with this message. Nothing of that batch was persisted.
+    /// The machine panicked. Nothing of that batch was persisted.
     #[error("the machine panicked ({0}), and nothing of that step was stored or sent")]
-    Panic(String),
+    Panic(Panic),
+}
+
+/// The error for a panic that [`catch_panic`] has caught.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Panic {
+    /// The message of the panic.
+    pub message: String,
 }
 
 /// Runs code that a user has written.
 ///
 /// # Errors
 ///
-/// The message of its panic. Whatever the code could change may then be half changed.
-pub fn catch_panic<T>(code: impl FnOnce() -> T) -> Result<T, String> {
+/// If the code panics. Whatever it could change may then be half changed.
+pub fn catch_panic<T>(code: impl FnOnce() -> T) -> Result<T, Panic> {
     catch_unwind(AssertUnwindSafe(code)).map_err(|panic| {
         let text = panic.downcast_ref::<String>().map(String::as_str);
         let text = text.or(panic.downcast_ref::<&str>().copied());
-        text.unwrap_or("without a message").into()
+        let message = text.unwrap_or("without a message").into();
+        Panic { message }
     })
 }
 

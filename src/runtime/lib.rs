@@ -138,7 +138,7 @@ pub use embedded::{
     CallError, Calls, Events, EventsError, Handle, OpenedJournal, Options, Security, Start,
     StartError, open_journal, start, start_protocol,
 };
-pub use event_loop::{EventLoop, Io, Observed, Observer, Stop, catch_panic};
+pub use event_loop::{EventLoop, Io, Observed, Observer, Panic, Stop, catch_panic};
 pub use identity::Identity;
 pub use quorate_machine::NodeId;
 pub use runner::{Effect, Interceptor, InvariantViolation, Runner};

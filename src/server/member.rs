@@ -25,7 +25,7 @@ use quorate_runtime::net::Roster;
 use quorate_runtime::net::{MEMBERS_MAX, Membership, Transport};
 use quorate_runtime::{EventLoop, Io, Stop};
 use recording::Recorder;
-use requests::{Order, REQUESTS_MAX, Reply, Request, RequestKind, RequestTable};
+use requests::{IssueError, Order, REQUESTS_MAX, Reply, Request, RequestKind, RequestTable};
 use standing::{Facts, Standing};
 use std::sync::mpsc::sync_channel;
 
@@ -526,8 +526,10 @@ impl<M: Served> Member<M> {
                 continue;
             };
             if let Some(issue) = due.issue.as_ref().filter(|_| due.has_value()) {
-                let id = self.issue(issue.draft, &issue.key);
-                due.send_instead(id.map_or_else(Value::Error, |it| Value::Bulk(it.to_string())));
+                due.send_instead(match self.issue(issue.draft, &issue.key) {
+                    Ok(id) => Value::Bulk(id.to_string()),
+                    Err(error) => Value::Error(error.to_string()),
+                });
                 continue;
             }
             let recorder = self.event_loop.io_mut().recorder.file.as_mut();
@@ -862,7 +864,7 @@ impl<M: Served> Member<M> {
                     return self.take_command(now, Order::to_issue(connection, id, key, reply_to));
                 }
                 Ok(id) => Value::Bulk(id.to_string()),
-                Err(refusal) => Value::Error(refusal),
+                Err(error) => Value::Error(error.to_string()),
             },
             RequestKind::Session => {
                 let token = self.requests.session_token(machine, connection);
@@ -890,17 +892,17 @@ impl<M: Served> Member<M> {
         Ok(None)
     }
 
-    /// Completes a request id for a command on `key`, or returns the error that refuses it.
-    fn issue(&self, draft: IssuedId, key: &str) -> Result<IssuedId, String> {
+    /// Completes a request id for a command on `key`.
+    fn issue(&self, draft: IssuedId, key: &str) -> Result<IssuedId, IssueError> {
         let machine = self.event_loop.machine();
-        let Some(ids) = machine.as_request_ids() else {
-            return Err(format!("REFUSED {}", requests::NO_REQUEST_IDS));
-        };
+        let ids = machine.as_request_ids().ok_or(IssueError::NoRequestIds)?;
+        if let Some(reason) = self.unreadiness() {
+            return Err(IssueError::NotReady { reason });
+        }
         // The position of a protocol with timestamps is the time of this member's clock.
         let guard = machine.as_timestamps().and(self.clock_guard.as_ref());
-        let wrong_clock = guard.and_then(ClockGuard::fault);
-        if let Some(why) = self.unreadiness().or(wrong_clock.map(|it| it.to_string())) {
-            return Err(format!("BUSY this member issues no request id now: {why}"));
+        if let Some(doubt) = guard.and_then(ClockGuard::fault) {
+            return Err(IssueError::WrongClock(doubt));
         }
         Ok(IssuedId {
             since: ids.position(self.state(), key),

@@ -52,7 +52,7 @@ pub use built_in::{BuiltIn, Visitor, pbft};
 pub(crate) use built_in::{maelstrom, without_glue};
 pub use calls::{Audit, Calls, Sessions};
 pub use commands::{Answer, Command, MemberChange};
-pub use export::{Export, FullCopy, Salvaged, Transactions};
+pub use export::{Export, FullCopy, SalvageError, Salvaged, Transactions};
 pub use factory::{Factory, FromSettings};
 pub use health::{Applied, Health, Leadership, Limit, Progress, Stored};
 pub(crate) use members::Mark;

@@ -11,6 +11,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use quorate_machine::NodeId;
+use quorate_machine::encoding::Unencodable;
 use quorate_runtime::Start;
 use tokio::sync::{mpsc, oneshot, watch};
 
@@ -164,7 +165,7 @@ impl<S: StateMachine> Handle<S> {
     ///
     /// See [`HandleError`]. To repeat a command after `Unknown`, use [`Handle::call_once`].
     pub async fn call(&self, command: &S::Command) -> Result<S::Reply, HandleError> {
-        let command = state::call::<S>(command).map_err(HandleError::Refused)?;
+        let command = state::call::<S>(command).map_err(|error| refused(&error))?;
         reply::<S>(self.ask(RequestKind::Command(command)).await?)
     }
 
@@ -196,7 +197,7 @@ impl<S: StateMachine> Handle<S> {
         if id.cluster != self.checksum {
             return Err(HandleError::Forgotten);
         }
-        let command = state::call::<S>(command).map_err(HandleError::Refused)?;
+        let command = state::call::<S>(command).map_err(|error| refused(&error))?;
         reply::<S>(self.ask(RequestKind::Once(id, command)).await?)
     }
 
@@ -324,6 +325,10 @@ impl<S> Drop for Handle<S> {
         // The member has logged its error.
         let _ = self.end();
     }
+}
+
+fn refused(error: &Unencodable) -> HandleError {
+    HandleError::Refused(error.to_string())
 }
 
 fn reply<S: StateMachine>(reply: Reply) -> Result<S::Reply, HandleError> {

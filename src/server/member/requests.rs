@@ -13,6 +13,7 @@ use crate::served::{Answer, Command, IssuedId, Served};
 use quorate_machine::protocol;
 use quorate_machine::{CallId, NodeId, State};
 use quorate_protocols::values::bytes::Bytes;
+use quorate_protocols::values::wall_clock::Doubt;
 use std::sync::mpsc::SyncSender;
 
 /// The time after which a member without a client port gives a call up: under Maelstrom, and in
@@ -25,7 +26,7 @@ pub(crate) const REQUESTS_MAX: usize = 1024;
 pub const WAITING_MAX: usize = 4096;
 
 /// The reason why a protocol refuses to issue or to take a request id.
-pub(super) const NO_REQUEST_IDS: &str = "this cluster has no request ids: only raft, pbft and \
+const NO_REQUEST_IDS: &str = "this cluster has no request ids: only raft, pbft and \
     store have them, and database with agreed writes";
 
 /// A request of a connection.
@@ -115,6 +116,17 @@ pub struct Order {
 pub(super) struct Issue {
     pub(super) draft: IssuedId,
     pub(super) key: String,
+}
+
+/// The reason why a member issues no request id. Its text is the error that the client gets.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum IssueError {
+    #[error("REFUSED {NO_REQUEST_IDS}")]
+    NoRequestIds,
+    #[error("BUSY this member issues no request id now: {reason}")]
+    NotReady { reason: String },
+    #[error("BUSY this member issues no request id now: {0}")]
+    WrongClock(Doubt),
 }
 
 impl Order {

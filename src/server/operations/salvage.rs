@@ -60,7 +60,7 @@ pub(crate) fn salvage<M: Served>(
     let durable = read_only::read(&local.data, &factory.identity(cluster, local.node));
     let salvaged = copy
         .salvage(durable.map_err(|error| invalid(ForOperators(&error)))?)
-        .map_err(Invalid)?;
+        .map_err(invalid)?;
     let entries = entries(&salvaged);
     export::write(path, &entries)?;
     Ok(format!(

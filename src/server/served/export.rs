@@ -3,6 +3,7 @@
 use std::ops::Bound;
 
 use quorate_machine::{Element, Machine, Map, State};
+use quorate_protocols::consensus::raft::EncodingError;
 use quorate_protocols::values::keyspace::Keyspace;
 use quorate_protocols::values::wall_clock::{Proposal, Witnesses};
 
@@ -25,15 +26,29 @@ pub trait FullCopy<M: Machine> {
     ///
     /// # Errors
     ///
-    /// The reason why no cluster could import it.
-    fn export(&self, state: &State<M>) -> Result<Keyspace, String>;
+    /// If no cluster could import it.
+    fn export(&self, state: &State<M>) -> Result<Keyspace, EncodingError>;
 
     /// Recovers the data on one disk, for a cluster that has lost its quorum permanently.
     ///
     /// # Errors
     ///
-    /// Advice, if this program cannot read the data.
-    fn salvage(&self, durable: M::Durable) -> Result<Salvaged, String>;
+    /// If this program cannot read the data, or no cluster could import it.
+    fn salvage(&self, durable: M::Durable) -> Result<Salvaged, SalvageError>;
+}
+
+/// The reason why the data on a disk cannot be exported.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SalvageError {
+    /// This program cannot decode or execute what the disk holds.
+    #[error("{advice}")]
+    Unreadable {
+        /// The application's explanation, which says what to do.
+        advice: String,
+    },
+    /// The state was recovered, but no cluster could import it.
+    #[error(transparent)]
+    Unencodable(#[from] EncodingError),
 }
 
 /// The capability of a protocol that executes transactions on a replicated [`Keyspace`].

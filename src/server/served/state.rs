@@ -2,15 +2,16 @@
 
 use std::sync::Arc;
 
+use quorate_machine::encoding::Unencodable;
 pub use quorate_protocols::consensus::raft::StateMachine;
 use quorate_protocols::consensus::raft::server::Server;
 use quorate_protocols::consensus::raft::{
-    self, Applied, Encoded, Guard, Image, Instruction, Store,
+    self, Applied, Encoded, EncodingError, Guard, Image, Instruction, Panicked, Store,
 };
 use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::keyspace::Keyspace;
 use quorate_protocols::values::kv::{Operation, Reply};
-use quorate_runtime::{Identity, catch_panic};
+use quorate_runtime::{Identity, Panic, catch_panic};
 
 use super::built_in::raft::{Front, PROFILE};
 use super::own::{NO_KEYS, parse, to_json};
@@ -25,8 +26,8 @@ pub type Whole<S> = raft::Whole<S, Catching>;
 pub struct Catching;
 
 impl Guard for Catching {
-    fn run<T>(code: impl FnOnce() -> T) -> Result<T, String> {
-        catch_panic(code)
+    fn run<T>(code: impl FnOnce() -> T) -> Result<T, Panicked> {
+        catch_panic(code).map_err(|Panic { message }| Panicked { message })
     }
 }
 
@@ -53,13 +54,12 @@ pub fn factory<S: StateMachine>(name: &'static str) -> Factory<Server<Whole<S>>>
 }
 
 /// The command that has a member in this process execute `command`, or the reason why none could.
-pub(crate) fn call<S: StateMachine>(command: &S::Command) -> Result<Command, String> {
+pub(crate) fn call<S: StateMachine>(command: &S::Command) -> Result<Command, Unencodable> {
     Ok(encoded(&instruction::<S>(command)?))
 }
 
-fn instruction<S: StateMachine>(command: &S::Command) -> Result<Instruction<S>, String> {
-    let command = Encoded::command::<S>(command).map_err(|error| error.to_string())?;
-    Ok(Instruction::Command(command))
+fn instruction<S: StateMachine>(command: &S::Command) -> Result<Instruction<S>, Unencodable> {
+    Encoded::command::<S>(command).map(Instruction::Command)
 }
 
 /// Decodes the content of an [`Answer::Encoded`], unless this program lacks the reply's version.
@@ -91,10 +91,11 @@ impl<S: StateMachine> Front for Whole<S> {
         let mut instruction = match command {
             Command::Call(text) => {
                 let parsed = catch_panic(|| {
-                    instruction::<S>(&parse(&text).map_err(|error| error.to_string())?)
+                    let command = parse(&text).map_err(|error| refused(&error))?;
+                    instruction::<S>(&command).map_err(|error| refused(&error))
                 });
-                let parsed = parsed.map_err(|panic| format!("reading it panicked: {panic}"));
-                parsed.flatten().map_err(Answer::Refused)?
+                parsed
+                    .map_err(|panic| Answer::Refused(format!("reading it panicked: {panic}")))??
             }
             Command::Encoded(bytes) => postcard::from_bytes(&bytes).map_err(|it| refused(&it))?,
             // The operator's procedures read the empty key to confirm a leader. An upgrade to
@@ -167,7 +168,7 @@ impl<S: StateMachine> Front for Whole<S> {
         ("state_version", self.current_version().to_string())
     }
 
-    fn export(store: &Store<Self>) -> Result<Keyspace, String> {
+    fn export(store: &Store<Self>) -> Result<Keyspace, EncodingError> {
         let mut keyspace = Keyspace::default();
         for (image, part) in store.values.export()? {
             let key = to_json(&image);

@@ -45,8 +45,27 @@ pub trait Guard: Copy + Ord + Hash + Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// The message of its panic.
-    fn run<T>(code: impl FnOnce() -> T) -> Result<T, String>;
+    /// If the code panics.
+    fn run<T>(code: impl FnOnce() -> T) -> Result<T, Panicked>;
+}
+
+/// The error for a panic that a [`Guard`] has caught.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Panicked {
+    /// The message of the panic.
+    pub message: String,
+}
+
+/// The reason why a state or a reply has no encoding that could be read.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum EncodingError {
+    /// No format gives the value back.
+    #[error(transparent)]
+    Unencodable(#[from] Unencodable),
+    /// The user's implementation of `Serialize` or `Deserialize` has panicked.
+    #[error("an encoding panicked: {0}")]
+    Panicked(Panicked),
 }
 
 /// The guard that catches nothing, so that the checker reports each panic as a counterexample.
@@ -54,7 +73,7 @@ pub trait Guard: Copy + Ord + Hash + Send + Sync + 'static {
 pub struct Unguarded;
 
 impl Guard for Unguarded {
-    fn run<T>(code: impl FnOnce() -> T) -> Result<T, String> {
+    fn run<T>(code: impl FnOnce() -> T) -> Result<T, Panicked> {
         Ok(code())
     }
 }
@@ -72,6 +91,7 @@ pub struct Whole<S, G = Unguarded> {
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 struct SnapshotFault {
+    /// The text of the [`EncodingError`], which itself has no order, and so cannot be in a state.
     reason: String,
     /// True once the state has been hashed again. An attempt takes a pass over the state too, so it
     /// is repeated no more often than that.
@@ -190,11 +210,11 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
             Some(state) => state.read(form),
             None => load::<S>(version, None)?.read(form),
         });
-        let reply = reply.map_err(|panic| format!("`read` panicked: {panic}"));
-        let replied = reply
-            .transpose()?
-            .and_then(|it| Self::replied(version, &*it));
-        Some(replied.unwrap_or_else(Applied::ReadFailed))
+        Some(match reply {
+            Ok(reply) => Self::replied(version, &*reply?)
+                .unwrap_or_else(|error| Applied::ReadFailed(error.to_string())),
+            Err(panic) => Applied::ReadFailed(format!("`read` panicked: {panic}")),
+        })
     }
 
     /// True if the state machine has panicked while it could change the state.
@@ -211,8 +231,8 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
     ///
     /// # Errors
     ///
-    /// The reason why no cluster could read the state.
-    pub fn export(&self) -> Result<Vec<(Image, Bytes)>, String> {
+    /// If no cluster could read the state.
+    pub fn export(&self) -> Result<Vec<(Image, Bytes)>, EncodingError> {
         let bytes = self.encoded_state()?;
         let chunks = bytes.chunks(PART_BYTES);
         let first = Image {
@@ -226,20 +246,22 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
     }
 
     /// The bytes of the state, which are known to be readable. Without a state they are empty.
-    fn encoded_state(&self) -> Result<Vec<u8>, String> {
+    fn encoded_state(&self) -> Result<Vec<u8>, EncodingError> {
         self.state()
             .map_or(Ok(Vec::new()), |state| Self::encoding(|| state.encode()))
     }
 
-    fn replied(version: u32, reply: &dyn AnyReply) -> Result<Applied<S>, String> {
+    fn replied(version: u32, reply: &dyn AnyReply) -> Result<Applied<S>, EncodingError> {
         let bytes = Self::encoding(|| reply.to_bytes())?;
         let forms = [(version, Bytes::from(&bytes))];
         Ok(Applied::Reply(Encoded::new(forms.into())))
     }
 
-    fn encoding(encode: impl FnOnce() -> Result<Vec<u8>, Unencodable>) -> Result<Vec<u8>, String> {
-        let bytes = G::run(encode).map_err(|panic| format!("an encoding panicked: {panic}"))?;
-        bytes.map_err(|error| error.to_string())
+    fn encoding(
+        encode: impl FnOnce() -> Result<Vec<u8>, Unencodable>,
+    ) -> Result<Vec<u8>, EncodingError> {
+        let encoded = G::run(encode).map_err(EncodingError::Panicked)?;
+        Ok(encoded?)
     }
 
     fn state(&self) -> Option<&dyn AnyState> {
@@ -254,7 +276,7 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
         match G::run(make) {
             Ok(Some(state)) => Content::Live(Shared(state)),
             Ok(None) => Content::Unknown(version),
-            Err(message) => Content::Panicked { version, message },
+            Err(Panicked { message }) => Content::Panicked { version, message },
         }
     }
 
@@ -291,7 +313,7 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
                     return Self::replied(version, &*reply).unwrap_or(Applied::ReplyLost);
                 }
                 Ok(None) => Content::Unknown(version),
-                Err(message) => Content::Panicked { version, message },
+                Err(Panicked { message }) => Content::Panicked { version, message },
             };
         }
         // The member stops before this reply can leave it.
@@ -425,8 +447,8 @@ impl<S: StateMachine, G: Guard> Application for Whole<S, G> {
 
     fn prepare_snapshot(&mut self) -> bool {
         if self.snapshot_fault.as_ref().is_none_or(|it| it.may_retry) {
-            self.snapshot_fault = self.encoded_state().err().map(|reason| SnapshotFault {
-                reason,
+            self.snapshot_fault = self.encoded_state().err().map(|error| SnapshotFault {
+                reason: error.to_string(),
                 may_retry: false,
             });
         }

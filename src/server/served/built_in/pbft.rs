@@ -19,7 +19,7 @@ use crate::served::key_value;
 use crate::served::request_ids::{self, Serials};
 use crate::served::{
     Answer, Audit, Calls, Command, FromSettings, FullCopy, Health, IssuedId, Leadership, Members,
-    Progress, RememberedRequest, RequestIds, Salvaged, Served, Stored, Transactions,
+    Progress, RememberedRequest, RequestIds, SalvageError, Salvaged, Served, Stored, Transactions,
 };
 use crate::settings::keys::PublicKey;
 use crate::settings::profile::{Data, Deduplication, Profile, Replication};
@@ -29,6 +29,7 @@ use quorate_protocols::consensus::pbft::{
     BATCH_BYTES_MAX, BATCH_REQUESTS_MAX, Call, Client, Event, Keys, Message, OPERATION_BYTES_MAX,
     PAGE_BYTES_MAX, Pbft, Refusal, Sizes, ViewStatus, Watermarks,
 };
+use quorate_protocols::consensus::raft::EncodingError;
 use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::keyspace::Keyspace;
 use quorate_protocols::values::kv::{IntoReply as _, Operation, Records, Reply, Seen};
@@ -424,13 +425,13 @@ impl<K: MemberKeys> Members<Self> for Pbft<K> {
 }
 
 impl<K: MemberKeys> FullCopy<Self> for Pbft<K> {
-    fn export(&self, state: &State<Self>) -> Result<Keyspace, String> {
+    fn export(&self, state: &State<Self>) -> Result<Keyspace, EncodingError> {
         Ok(self.keyspace(state).clone())
     }
 
     /// Takes only the state that the replica has executed. A request that was only prepared here is
     /// left out, because it may conflict with one that was committed elsewhere.
-    fn salvage(&self, durable: <Self as Machine>::Durable) -> Result<Salvaged, String> {
+    fn salvage(&self, durable: <Self as Machine>::Durable) -> Result<Salvaged, SalvageError> {
         let service = durable.service;
         Ok(Salvaged {
             requests: remembered(&service.sessions),

@@ -11,14 +11,15 @@ use crate::served::key_value;
 use crate::served::request_ids::{self, Serials, remembered};
 use crate::served::{
     Answer, Applied, Audit, Calls, Command, FromSettings, FullCopy, Health, IssuedId, Leadership,
-    Members, Progress, RememberedRequest, RequestIds, Salvaged, Served, Stored, Transactions,
+    Members, Progress, RememberedRequest, RequestIds, SalvageError, Salvaged, Served, Stored,
+    Transactions,
 };
 use crate::settings::Cluster;
 use crate::settings::profile::{Data, Deduplication, MemberChanges, Profile, Replication};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server};
 use quorate_protocols::consensus::raft::{
-    self, Application, Index, Outcome, Refusal, Role, Snapshots, Store,
+    self, Application, EncodingError, Index, Outcome, Refusal, Role, Snapshots, Store,
 };
 use quorate_protocols::timeouts::Timeout;
 use quorate_protocols::values::wall_clock::Witnesses;
@@ -72,8 +73,8 @@ pub trait Front: Application<Query = <Self as Application>::Operation> {
     ///
     /// # Errors
     ///
-    /// The reason why no cluster could import the state.
-    fn export(store: &Store<Self>) -> Result<Keyspace, String>;
+    /// If no cluster could import the state.
+    fn export(store: &Store<Self>) -> Result<Keyspace, EncodingError>;
 
     /// See [`Health::snapshot_fault`].
     fn snapshot_fault(&self) -> Option<&str> {
@@ -126,7 +127,7 @@ impl Front for Keyspace {
         ("keys", self.count().to_string())
     }
 
-    fn export(store: &Store<Self>) -> Result<Self, String> {
+    fn export(store: &Store<Self>) -> Result<Self, EncodingError> {
         Ok(store.values.clone())
     }
 
@@ -429,7 +430,7 @@ impl<A: Front> Members<Self> for Server<A> {
 }
 
 impl<A: Front> FullCopy<Self> for Server<A> {
-    fn export(&self, state: &State<Self>) -> Result<Keyspace, String> {
+    fn export(&self, state: &State<Self>) -> Result<Keyspace, EncodingError> {
         A::export(&state.volatile.raft.store)
     }
 
@@ -439,7 +440,7 @@ impl<A: Front> FullCopy<Self> for Server<A> {
     ///
     /// If a command panics, the data is that from just before it. No member has got further, so no
     /// later command was acknowledged.
-    fn salvage(&self, durable: <Self as Machine>::Durable) -> Result<Salvaged, String> {
+    fn salvage(&self, durable: <Self as Machine>::Durable) -> Result<Salvaged, SalvageError> {
         let replay = |until: Index| {
             let mut store = durable.snapshot.store.clone();
             let mut last = durable.snapshot.position;
@@ -459,7 +460,9 @@ impl<A: Front> FullCopy<Self> for Server<A> {
             (store, last) = replay(Index(last.index.0 - 1));
             remark = ", after which a command panics";
         }
-        store.values.failure().map_or(Ok(()), Err)?;
+        if let Some(advice) = store.values.failure() {
+            return Err(SalvageError::Unreadable { advice });
+        }
         Ok(Salvaged {
             requests: A::remembered(&store),
             keyspace: A::export(&store)?,
