@@ -37,8 +37,9 @@ pub(crate) struct ClockGuard {
     doubted_since: Option<Duration>,
     /// The clock minus the uptime, in milliseconds, when the other clocks last agreed.
     agreed_start: Option<u64>,
-    /// True if the last line in the log says that the clock is far off.
-    is_logged_as_far_off: bool,
+    /// True from a verdict that the clock is far off until one that it agrees. Unlike `verdict`,
+    /// this outlasts the readings that have objected.
+    is_discredited: bool,
 }
 
 impl ClockGuard {
@@ -54,7 +55,7 @@ impl ClockGuard {
             verdict: Err(Doubt::Uncompared),
             doubted_since: None,
             agreed_start: None,
-            is_logged_as_far_off: false,
+            is_discredited: false,
         }
     }
 
@@ -107,8 +108,8 @@ impl ClockGuard {
             .comparison
             .check(self.clock, self.uptime, self.witnesses);
         match verdict {
-            Err(doubt @ Doubt::FarOff { .. }) if !self.is_logged_as_far_off => {
-                self.is_logged_as_far_off = true;
+            Err(doubt @ Doubt::FarOff { .. }) if !self.is_discredited => {
+                self.is_discredited = true;
                 let event = "clock_far_off";
                 tracing::error!(
                     node = %node,
@@ -116,8 +117,8 @@ impl ClockGuard {
                     "{node} refuses what depends on time: {doubt}"
                 );
             }
-            Ok(()) if self.is_logged_as_far_off => {
-                self.is_logged_as_far_off = false;
+            Ok(()) if self.is_discredited => {
+                self.is_discredited = false;
                 let event = "clock_agrees";
                 tracing::info!(node = %node, event, "{node}'s clock agrees with the others again");
             }
@@ -185,7 +186,7 @@ impl ClockGuard {
         let counted = self.agreed_start.map(|start| start + self.uptime);
         self.confirm(0).or_else(|doubt| match doubt {
             Doubt::Uncompared => {
-                let guessed = (may_guess && !self.is_logged_as_far_off).then_some(self.clock);
+                let guessed = (may_guess && !self.is_discredited).then_some(self.clock);
                 counted.or(guessed).ok_or(doubt)
             }
             Doubt::FarOff { objecting, .. } => {
