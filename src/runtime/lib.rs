@@ -106,8 +106,8 @@
 //!   damaged, or belongs to another node or cluster. Other members reject a node that returns with
 //!   a different journal; [`Roster`](net::Roster) lists the cases that they miss.
 //! - **Nothing is written that cannot be read.** Messages and durable states may use any of serde's
-//!   attributes, and each is [read back](quorate_machine::encoding) first. If that fails, the event
-//!   `unencodable` is logged. A message is then lost, and a change of the state stops the node.
+//!   attributes, and each is [read back](quorate_machine::encoding) first. If that fails, the node
+//!   stops, and nothing of that step is stored or sent. The log names the type.
 //! - **A failed write stops the node.** The content of the disk is unknown until it is read again.
 //! - **With keys, only messages from members are accepted.** Forged, changed and replayed packets
 //!   are dropped. The lengths and times of packets are not hidden.

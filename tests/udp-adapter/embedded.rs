@@ -253,7 +253,8 @@ fn a_panic_of_the_machine_ends_all_calls_and_reaches_shutdown() {
 }
 
 state! {
-    /// Stores a note, passes it on, and replies with the one that it had before.
+    /// Stores a note, and replies with the one that it had before. It passes the note on unless it
+    /// is lost, so that only the journal can object to such a note.
     struct Relay;
     #[derive(Default)]
     struct Note {
@@ -277,7 +278,9 @@ impl Protocol for Relay {
         node.reply(id, node.durable.clone());
         if let Some(note) = note {
             node.durable = note.clone();
-            node.broadcast(note);
+            if !note.is_lost {
+                node.broadcast(note);
+            }
         }
     }
 
@@ -306,6 +309,40 @@ fn values_of_any_shape_are_sent_and_stored_unless_they_cannot_be_read_back() {
     assert_eq!(n1.call(Some(lost)), Err(CallError::Unknown));
     assert!(n1.shutdown().is_err());
     assert_eq!(relay(cluster.options(1)).call(None), Ok(note));
+}
+
+state! {
+    /// Passes a note on, and stores nothing.
+    struct Courier;
+}
+
+impl Protocol for Courier {
+    type Call = Note;
+    type Reply = ();
+    type Message = Note;
+    type Timer = ();
+    type Durable = ();
+    type Volatile = ();
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, note: Note) {
+        node.broadcast(note);
+        node.reply(id, ());
+    }
+
+    fn on_message(&self, _: &mut Node<Self>, _: NodeId, _: Note) {}
+}
+
+#[test]
+fn a_message_that_cannot_be_read_back_stops_its_sender() {
+    let cluster = Cluster::new(2);
+    let node = start_protocol("courier", Courier, cluster.options(0).bootstrap()).unwrap();
+    let lost = Note {
+        is_lost: true,
+        ..Note::default()
+    };
+    assert_eq!(node.call(lost), Err(CallError::Unknown));
+    let reason = node.shutdown().unwrap_err().to_string();
+    assert!(reason.contains("is decoded as another value"), "{reason}");
 }
 
 #[test]

@@ -2,7 +2,9 @@
 //!
 //! The transport and the journal use postcard, and trust it. That is right for quorate's own types,
 //! but a user's may be written in a way that nobody can read. So each message and each change is
-//! first [encoded](quorate_machine::encoding) and read back, and they carry only its bytes.
+//! first [encoded](quorate_machine::encoding) and read back, and they carry only its bytes. If
+//! that fails, the node stops, and nothing of the step is stored or sent. A served member does the
+//! same. Dropping a message would be safe, but each repetition of it would be dropped too.
 
 use std::hash::{Hash, Hasher};
 use std::mem::{replace, take};
@@ -10,7 +12,7 @@ use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate_machine::encoding::{decode, encode};
+use quorate_machine::encoding::{Unencodable, decode, encode};
 use quorate_machine::{Durable, Input, Machine, NodeId, Outbox, Output, State, Value, handle};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de, ser};
 
@@ -28,7 +30,12 @@ pub(super) struct Framed<M: Machine> {
 
 /// A value that is written as a string of bytes. It has no encoding unless those give it back.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Frame<T>(T);
+pub(super) struct Frame<T> {
+    value: T,
+    /// The encoding, if the step has made it already. It does so for a message. A change is left to
+    /// the journal's thread, so that a large one does not delay the node.
+    bytes: Option<Vec<u8>>,
+}
 
 /// A message of a [`Framed`] machine.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -43,7 +50,8 @@ pub(super) struct Message<T> {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Disk<D>(D);
 
-/// The state after a step that has violated the machine's invariant.
+/// The state after a step that has violated the machine's invariant, or has sent a message that
+/// cannot be encoded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Violation {
     /// The `Debug` text of the volatile state.
@@ -62,33 +70,44 @@ impl<M: Machine> Framed<M> {
         let mut state = State { durable, volatile };
         let mut inner = out.nested();
         handle(&self.machine, &mut state, input, &mut inner);
-        self.pass_on(inner, out);
         let holds = self.machine.still_holds(&before, &state);
-        framed.volatile = self.take_apart(state, holds, &mut framed.durable);
+        framed.volatile = self.finish(state, holds, inner, &mut framed.durable, out);
     }
 
-    fn take_apart(
+    /// Ends a step or a boot: passes on the outputs in `inner`, puts the durable state into `disk`,
+    /// and returns the volatile one.
+    fn finish(
         &self,
         state: State<M>,
         holds: bool,
+        inner: Outbox<M>,
         disk: &mut Disk<M::Durable>,
+        out: &mut Outbox<Self>,
     ) -> Result<M::Volatile, Violation> {
-        let violation = (!holds).then(|| Violation {
+        let violated = |remedy| Violation {
             volatile: format!("{:?}", state.volatile),
-            remedy: self.machine.remedy(&state),
-        });
+            remedy,
+        };
+        let violation = match self.pass_on(inner, out) {
+            Ok(()) if holds => None,
+            Ok(()) => Some(violated(self.machine.remedy(&state))),
+            Err(error) => {
+                let remedy = format!("{error}, and nothing of that step was stored or sent");
+                Some(violated(Some(remedy)))
+            }
+        };
         disk.0 = state.durable;
         violation.map_or(Ok(state.volatile), Err)
     }
 
-    fn pass_on(&self, mut inner: Outbox<M>, out: &mut Outbox<Self>) {
+    fn pass_on(&self, mut inner: Outbox<M>, out: &mut Outbox<Self>) -> Result<(), Unencodable> {
         let is_heartbeat = *locked(&self.is_heartbeat);
         for output in inner.drain() {
             match output {
                 Output::Send { to, message } => {
                     let message = Message {
                         is_heartbeat: is_heartbeat(&message),
-                        content: Frame(message),
+                        content: Frame::encoded(message)?,
                     };
                     out.send(to, message);
                 }
@@ -97,6 +116,7 @@ impl<M: Machine> Framed<M> {
                 Output::Event(event) => out.emit(event),
             }
         }
+        Ok(())
     }
 }
 
@@ -112,10 +132,9 @@ impl<M: Machine> Machine for Framed<M> {
         let mut durable = take(&mut disk.0);
         let mut inner = out.nested();
         let volatile = self.machine.boot(&mut durable, &mut inner);
-        self.pass_on(inner, out);
         let state = State { durable, volatile };
         let holds = self.machine.holds(&state);
-        self.take_apart(state, holds, disk)
+        self.finish(state, holds, inner, disk, out)
     }
 
     fn on_call(&self, state: &mut State<Self>, call: M::Call, out: &mut Outbox<Self>) {
@@ -129,7 +148,7 @@ impl<M: Machine> Machine for Framed<M> {
         message: Self::Message,
         out: &mut Outbox<Self>,
     ) {
-        let Frame(message) = message.content;
+        let message = message.content.value;
         self.step(state, Input::Message { from, message }, out);
     }
 
@@ -155,17 +174,31 @@ impl<D: Durable> Durable for Disk<D> {
 
     fn changes_since(&self, older: &Self) -> Vec<Self::Change> {
         let changes = self.0.changes_since(&older.0);
-        changes.into_iter().map(Frame).collect()
+        changes.into_iter().map(Frame::new).collect()
     }
 
-    fn apply(&mut self, Frame(change): Self::Change) {
-        self.0.apply(change);
+    fn apply(&mut self, change: Self::Change) {
+        self.0.apply(change.value);
+    }
+}
+
+impl<T: Value> Frame<T> {
+    fn new(value: T) -> Self {
+        Self { value, bytes: None }
+    }
+
+    fn encoded(value: T) -> Result<Self, Unencodable> {
+        let bytes = Some(encode(&value)?);
+        Ok(Self { value, bytes })
     }
 }
 
 impl<T: Value> Serialize for Frame<T> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        let bytes = encode(&self.0).map_err(|error| {
+        if let Some(bytes) = &self.bytes {
+            return serializer.serialize_bytes(bytes);
+        }
+        let bytes = encode(&self.value).map_err(|error| {
             // postcard's errors cannot carry the reason.
             tracing::error!(event = "unencodable", "{error}");
             ser::Error::custom(error)
@@ -178,7 +211,7 @@ impl<'de, T: Value> Deserialize<'de> for Frame<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let value = decode(&Vec::deserialize(deserializer)?);
         let wrong = || de::Error::custom("a value of another type");
-        value.map(Self).ok_or_else(wrong)
+        value.map(Self::new).ok_or_else(wrong)
     }
 }
 
