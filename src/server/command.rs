@@ -22,6 +22,5 @@ mod waiting;
 pub use cli::{INVALID, MemberCommand, begin, fail, protocol_parser};
 pub use handle::{Handle, HandleError, Status};
 pub use program::main;
-pub use quorate_runtime::Start;
 pub use registry::Registry;
-pub use serve::{Cause, FaultInjection, ServeError, ServeOptions};
+pub use serve::{Cause, ServeError};

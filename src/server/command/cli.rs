@@ -16,7 +16,6 @@ use clap::builder::ValueParser;
 use clap::{Arg, ArgMatches, Args, FromArgMatches, Subcommand};
 use quorate_machine::NodeId;
 use quorate_protocols::clients::service::Tenant;
-use quorate_runtime::Start;
 
 use super::log::{Log, LogOptions, unless_blocked};
 use super::registry::Registry;
@@ -767,7 +766,6 @@ fn run_serve(arguments: Serve, registry: &Registry) -> ExitCode {
         FaultInjection::Refused
     };
     let options = ServeOptions {
-        start: Start::Recover,
         fault_injection,
         record: arguments.record,
     };

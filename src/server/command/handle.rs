@@ -12,11 +12,10 @@ use std::time::Duration;
 
 use quorate_machine::NodeId;
 use quorate_machine::encoding::Unencodable;
-use quorate_runtime::Start;
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::serve::{Control, Ready};
-use super::{FaultInjection, Registry, ServeError, ServeOptions};
+use super::serve::{Control, FaultInjection, Ready, ServeOptions};
+use super::{Registry, ServeError};
 use crate::member::Value;
 use crate::member::requests::{Reply, RequestKind};
 use crate::operations::operator::{Operator, OperatorError};
@@ -114,7 +113,6 @@ impl<S: StateMachine> Handle<S> {
         let factory = state::factory::<S>(name);
         let profile = factory.profile();
         let options = ServeOptions {
-            start: Start::Recover,
             fault_injection: FaultInjection::Refused,
             record: None,
         };

@@ -19,7 +19,7 @@ use std::time::Instant;
 use quorate_machine::NodeId;
 use quorate_runtime::journal::{JournalError, Problem, Writer};
 use quorate_runtime::net::Transport;
-use quorate_runtime::{Identity, Io, OpenedJournal, Start, Stop, catch_panic};
+use quorate_runtime::{Identity, Io, OpenedJournal, Stop, catch_panic};
 use tokio::sync::Notify;
 use tokio::task::{LocalSet, spawn_local};
 use tracing_appender::non_blocking::ErrorCounter;
@@ -52,7 +52,7 @@ mod socket;
 
 /// Permission for clients to inject network and clock faults.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum FaultInjection {
+pub(super) enum FaultInjection {
     /// Clients may not inject faults.
     Refused,
     /// Clients may inject faults. This is for demonstrations and tests.
@@ -187,10 +187,7 @@ impl ServeError {
 
 /// The options of a member that are not settings of its cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ServeOptions {
-    /// Whether the member recovers its journal or creates a new one. [`Start::Recover`] creates one
-    /// too, if `quorate init` or `quorate bootstrap` has permitted that.
-    pub start: Start,
+pub(super) struct ServeOptions {
     /// Permission for clients to inject faults.
     pub fault_injection: FaultInjection,
     /// The new file that records all inputs and outputs of the node, if any.
@@ -512,8 +509,7 @@ impl Serving<'_> {
             journal,
             durable,
             roster,
-        } = bootstrap::open_journal(&local.data, &boot.identity, self.options.start)
-            .map_err(ServeError::Journal)?;
+        } = bootstrap::open_journal(&local.data, &boot.identity).map_err(ServeError::Journal)?;
         // The recording must be a new file, so it is created after all that a member may wait for.
         let recorder = self.recorder(boot.started)?;
         let wake = Arc::clone(&self.control.wake);

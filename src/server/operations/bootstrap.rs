@@ -94,14 +94,13 @@ pub(crate) fn has_journal(data: &Path) -> Result<bool, JournalError> {
     Ok(!names.is_empty())
 }
 
-/// Opens a member's journal, or creates it if `start` or a permit says so. Uses up the permit.
+/// Opens a member's journal, or creates it if there is a permit. Uses up the permit.
 pub(crate) fn open_journal<D: Durable>(
     data: &Path,
     identity: &Identity,
-    start: Start,
 ) -> Result<OpenedJournal<D>, JournalError> {
     let permit = data.join(PERMIT);
-    let opened = match quorate_runtime::open_journal(data, identity, start) {
+    let opened = match quorate_runtime::open_journal(data, identity, Start::Recover) {
         Err(error) if matches!(error.problem, Problem::Missing) && permit.exists() => {
             verdict::discard(data)?;
             quorate_runtime::open_journal(data, identity, Start::Bootstrap)
