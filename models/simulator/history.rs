@@ -33,6 +33,7 @@ pub(crate) fn effect(command: &Command, answer: Answer) -> Effect {
         | Answer::Busy
         | Answer::Declined(_)
         | Answer::Refused(_)
+        | Answer::RefusedHere
         | Answer::Unanswered => Effect::Nothing,
         Answer::Siblings(_)
         | Answer::Items(_)

@@ -208,6 +208,7 @@ fn is_answer(event: &ClientEvent) -> bool {
         Answer::NotLeader(_)
             | Answer::Busy
             | Answer::Refused(_)
+            | Answer::RefusedHere
             | Answer::Unanswered
             | Answer::Unknown
             | Answer::UnknownForGood
@@ -602,6 +603,7 @@ fn check_quorum_reads(events: Vec<ClientEvent>) -> Result<Checked, String> {
             | Answer::Busy
             | Answer::Declined(_)
             | Answer::Refused(_)
+            | Answer::RefusedHere
             | Answer::Items(_)
             | Answer::Batch(_)
             | Answer::Encoded(_)

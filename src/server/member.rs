@@ -41,6 +41,7 @@ pub(crate) mod metrics;
 pub mod notes;
 pub mod pace;
 mod projection;
+mod ready_field;
 pub mod recording;
 pub mod requests;
 mod standing;
@@ -50,16 +51,13 @@ mod watch;
 pub use chaos::Chaos;
 pub(crate) use hosted::Hosted;
 pub use metrics::{CommandMetrics, summary};
+pub(crate) use ready_field::ReadyField;
 pub use value::Value;
 pub use watch::{TypeCounts, Watch};
 
 /// The size of one page, in bytes, when `FETCH` or `EXPORT` sends state to an operator. A page of
 /// `FETCH` fits in one reply even in hexadecimal.
 const PAGE_BYTES: usize = 30_000;
-
-/// The value of the field `ready` if nothing is known against a member, but the server cannot tell
-/// [which members its machine needs](crate::served::Health::KNOWS_ITS_QUORUMS).
-pub(crate) const READINESS_UNKNOWN: &str = "unknown";
 
 /// The connection in whose name a member gives itself commands. Those of clients are random.
 const OWN_CONNECTION: u64 = 0;
@@ -171,13 +169,6 @@ pub struct Seeds {
 }
 
 impl<M: Served> Member<M> {
-    /// The value of the field `ready` if nothing is known against the member.
-    const READY: &str = if M::KNOWS_ITS_QUORUMS {
-        "yes"
-    } else {
-        READINESS_UNKNOWN
-    };
-
     /// Boots the member `node` from `durable`, the content of its disk, at time zero.
     ///
     /// # Errors
@@ -773,10 +764,13 @@ impl<M: Served> Member<M> {
         states.extend(self.keyspace().into_iter().flat_map(usage));
         let resident = memory_stats::memory_stats().map(|it| it.physical_mem.to_string());
         states.extend(resident.map(|bytes| ("used_memory_rss", bytes)));
-        states.push((
-            "ready",
-            self.unreadiness().unwrap_or_else(|| Self::READY.into()),
-        ));
+        let unreadiness = self.unreadiness();
+        let ready = match &unreadiness {
+            Some(reason) => ReadyField::No(reason),
+            None if M::KNOWS_ITS_QUORUMS => ReadyField::Yes,
+            None => ReadyField::Unknown,
+        };
+        states.push(("ready", ready.to_string()));
         if self.event_loop.machine().applied(self.state()).is_some() {
             states.push((
                 "leader",
@@ -878,7 +872,7 @@ impl<M: Served> Member<M> {
             RequestKind::Metrics => Value::Bulk(self.metrics()),
             RequestKind::Ready => self
                 .unreadiness()
-                .map_or_else(|| Value::Bulk(Self::READY.into()), Value::Error),
+                .map_or_else(|| Value::Bulk("ready".into()), Value::Error),
             RequestKind::Forget(node) => self.forget(node),
             RequestKind::Fence(node, journal) => self.fence(now, node, journal)?,
             RequestKind::FetchDisk(node, journal) => self.fetch_disk(connection, node, journal),
@@ -1073,6 +1067,10 @@ impl<M: Served> Hosted for Member<M> {
     fn waits_for_disk(&self) -> bool {
         let is_held = self.barrier.is_some() && 0 < self.event_loop.io().flush.in_flight();
         is_held || !self.event_loop.has_room()
+    }
+
+    fn knows_its_quorums(&self) -> bool {
+        M::KNOWS_ITS_QUORUMS
     }
 
     fn unreadiness(&self) -> Option<String> {

@@ -143,7 +143,7 @@ fn a_lone_member_without_glue_refuses_once_and_guesses_no_readiness() {
     members.serve(0, "");
     let reply = call(&members, ANY, "Set x 1");
     assert!(
-        reply.starts_with("failed with 2: quorate: REFUSED by this member"),
+        reply.starts_with("failed with 2: quorate: REFUSED here:"),
         "{reply}"
     );
     assert!(http(admin, "GET /readyz").starts_with("HTTP/1.1 501 "));

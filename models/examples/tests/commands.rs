@@ -242,7 +242,7 @@ fn the_chain_serves_and_keeps_its_value_when_all_members_are_killed() {
     call(r#"{"Put":"a"}"#, 0, "Done");
     call("Put 5", 0, "Done");
     call("Take", 2, "expected `Put` or `Get`");
-    call("Get --at 1", 2, "REFUSED by this member");
+    call("Get --at 1", 2, "REFUSED here:");
     drop(members);
     chain.expect("backup --config try/n2.toml copy", 0, "copied");
     let admin = free_addresses(3).unwrap();

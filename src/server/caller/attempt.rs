@@ -7,10 +7,9 @@ use super::pool::{Pool, Usage};
 use super::{ClusterReply, ClusterRequest, Commands, Policy};
 use crate::locked;
 use crate::member::Value;
-use crate::ports::redis::listener::{FORGOTTEN, FULL, NOT_THIS_ATTEMPT};
+use crate::ports::redis::listener::{FORGOTTEN, FULL, NOT_THIS_ATTEMPT, REFUSED_HERE};
 use crate::ports::redis::remote::{Remote, RemoteError};
 use crate::ports::redis::resp::Version;
-use crate::served::own::ELSEWHERE;
 use crate::settings::Cluster;
 use crate::settings::credentials::Credentials;
 use crate::settings::profile::Deduplication;
@@ -237,7 +236,7 @@ impl Router {
                 return Ok(MemberOutcome::NotExecuted(leader(error), error.into()));
             } else if error.starts_with(FORGOTTEN) {
                 return Ok(MemberOutcome::Forgotten);
-            } else if error.strip_prefix("REFUSED ") == Some(ELSEWHERE) {
+            } else if error.starts_with(REFUSED_HERE) {
                 return Ok(MemberOutcome::Elsewhere(reply));
             } else if error.starts_with("UNKNOWN") && !is_final {
                 return Ok(MemberOutcome::Unknown);

@@ -24,7 +24,7 @@ use super::signals::{reload_on_hangup, stop_member_on_signals, stop_on_end_of_in
 use super::waiting::serve_patiently;
 use crate::ParseError;
 use crate::caller::{CallError, Caller, Policy, ServerErrorKind};
-use crate::member::{READINESS_UNKNOWN, Value};
+use crate::member::{ReadyField, Value};
 use crate::operations::backup::Direction;
 use crate::operations::bootstrap::{Occasion, bootstrap};
 use crate::operations::export::{Needed, export, import};
@@ -863,11 +863,11 @@ fn format_status(info: &str) -> String {
     for (name, value) in info.lines().filter_map(|line| line.split_once(':')) {
         let field = format!("{name} {value}");
         match &mut lines[..] {
-            [first, ..] if name == "ready" && value == "yes" => *first += "ready",
-            [first, ..] if name == "ready" && value == READINESS_UNKNOWN => {
-                *first += "runs; whether its protocol can serve is unknown";
-            }
-            [first, ..] if name == "ready" => *first += &format!("not ready: {value}"),
+            [first, ..] if name == "ready" => match ReadyField::parse(value) {
+                ReadyField::Yes => *first += "ready",
+                ReadyField::Unknown => *first += "runs; whether its protocol can serve is unknown",
+                ReadyField::No(reason) => *first += &format!("not ready: {reason}"),
+            },
             [_, .., last] if last.len() + ", ".len() + field.len() <= COLUMNS => {
                 *last += &format!(", {field}");
             }

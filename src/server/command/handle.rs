@@ -16,8 +16,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::serve::{Control, FaultInjection, Ready, ServeOptions};
 use super::{Registry, ServeError};
-use crate::member::Value;
 use crate::member::requests::{Reply, RequestKind};
+use crate::member::{ReadyField, Value};
 use crate::operations::operator::{Operator, OperatorError};
 use crate::ports::redis::listener::{LocalCall, LocalClients};
 use crate::served::state::{self, StateMachine};
@@ -208,8 +208,10 @@ impl<S: StateMachine> Handle<S> {
         let leader = fields
             .get("leader")
             .and_then(|it| it.get(1..)?.parse().ok());
+        let ready = fields.get("ready");
+        let unreadiness = ready.filter(|it| ReadyField::parse(it) != ReadyField::Yes);
         Status {
-            unreadiness: fields.get("ready").filter(|it| *it != "yes").cloned(),
+            unreadiness: unreadiness.cloned(),
             leader: leader.map(NodeId),
             fields,
         }

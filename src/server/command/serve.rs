@@ -335,6 +335,7 @@ impl Serving<'_> {
             clients: Arc::clone(&connections),
             commands: CommandMetrics::default(),
             dropped_lines: control.dropped_lines.clone(),
+            knows_quorums: member.knows_its_quorums(),
         };
         let metrics = admin.commands.clone();
         let listener = Listener::new(ports.settings, metrics, &control.wake, Rc::new(random));
@@ -356,8 +357,7 @@ impl Serving<'_> {
         let _admin_thread = admin_thread.transpose().map_err(ServeError::System)?;
         // Dropping the set ends all tasks, which closes the client port and its connections.
         let tasks = LocalSet::new();
-        let serving = self.drive(driver, ports.clients, reloader);
-        tasks.block_on(&runtime, serving)
+        tasks.block_on(&runtime, self.drive(driver, ports.clients, reloader))
     }
 
     /// Connects to the other members, opens the client port, and runs the event loop to its end.

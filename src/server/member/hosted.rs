@@ -74,6 +74,9 @@ pub(crate) trait Hosted {
     /// The reason why clients should use another member now, if there is one.
     fn unreadiness(&self) -> Option<String>;
 
+    /// See [`Health::KNOWS_ITS_QUORUMS`](crate::served::Health::KNOWS_ITS_QUORUMS).
+    fn knows_its_quorums(&self) -> bool;
+
     /// The reason why this member must take no part, according to the other members' reports.
     /// Returns `None` if it may take part.
     fn exclusion(&self) -> Option<Exclusion>;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::group::Group;
 
-use crate::member::Value;
+use crate::member::{ReadyField, Value};
 use crate::ports::redis::remote::{Remote, RemoteError, display};
 use crate::settings::Cluster;
 use crate::settings::credentials::Credentials;
@@ -52,6 +52,12 @@ impl Info {
             .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
     }
 
+    /// The field `ready`.
+    pub(crate) fn ready(&self) -> ReadyField<'_> {
+        let missing = ReadyField::No("it is not ready");
+        self.get("ready").map_or(missing, ReadyField::parse)
+    }
+
     /// The nodes in a line such as `voters:{n0, n1}`. The set is empty if there is no such line.
     pub(crate) fn nodes(&self, name: &str) -> NodeSet {
         self.group(name).ids().iter().copied().collect()
@@ -70,10 +76,12 @@ impl Info {
     /// member is connected to only some nodes, so it is only required to be ready and to reject the
     /// journal of none of `nodes`.
     pub(crate) fn reaches(&self, nodes: &Group, cluster: &Cluster) -> Result<(), OperatorError> {
-        let reachable = match self.get("ready") {
+        let reachable = match self.ready() {
             _ if !cluster.is_large() => self.group("reachable"),
-            Some("yes") => nodes.without(&self.group("rejected")),
-            why => return Err(Unavailable(why.unwrap_or("it is not ready").into())),
+            ReadyField::Yes => nodes.without(&self.group("rejected")),
+            why @ (ReadyField::Unknown | ReadyField::No(_)) => {
+                return Err(Unavailable(why.to_string()));
+            }
         };
         let missing = nodes.without(&reachable);
         missing

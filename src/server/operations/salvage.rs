@@ -12,6 +12,7 @@ use std::path::Path;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::bytes::Bytes;
 
+use crate::member::ReadyField;
 use crate::operations::export::{self, Stored};
 use crate::operations::operator::OperatorError::{self, Invalid};
 use crate::operations::operator::{Info, survey};
@@ -49,7 +50,7 @@ pub(crate) fn salvage<M: Served>(
     // writes that exist nowhere else.
     let differs = verdict::read(&local.data).map_err(invalid)?.is_some();
     for (other, info) in survey(cluster, local.node)? {
-        let serves = info.get("ready") == Some("yes") || reaches_quorum(cluster, &info, local.node);
+        let serves = info.ready() == ReadyField::Yes || reaches_quorum(cluster, &info, local.node);
         if serves && !differs && !info.nodes("differing").contains(local.node) {
             return Err(Invalid(format!(
                 "{other} reaches a quorum, so the cluster is not lost: once it is ready, use \

@@ -31,9 +31,9 @@ use tokio::sync::Notify;
 use tokio::time::timeout;
 use tracing_appender::non_blocking::ErrorCounter;
 
+use crate::member::Value;
 use crate::member::metrics::{CommandMetrics, log_page};
 use crate::member::requests::{Reply, Request, RequestKind};
-use crate::member::{READINESS_UNKNOWN, Value};
 use crate::ports::connections::{self, Connections, Role, Slot, WRITE_TIMEOUT};
 
 /// The maximum number of requests that are answered at the same time.
@@ -99,6 +99,9 @@ pub(crate) struct Admin {
     pub(crate) commands: CommandMetrics,
     /// The count of the log's dropped lines, if the log can drop any.
     pub(crate) dropped_lines: Option<ErrorCounter>,
+    /// False if the server cannot tell which members the machine needs, and so never calls the
+    /// member ready.
+    pub(crate) knows_quorums: bool,
 }
 
 /// The thread of the admin port. Dropping this closes the port and its connections.
@@ -171,7 +174,7 @@ impl Admin {
             Route::Refused(status, text) => return (status, text.into()),
             Route::Health => self.check_health().await,
             Route::Readiness => match self.query(RequestKind::Ready).await {
-                Ok(ready) if ready == READINESS_UNKNOWN => {
+                Ok(_) if !self.knows_quorums => {
                     let text = "the quorums of this protocol are unknown: use /healthz\n";
                     return ("501 Not Implemented", text.into());
                 }

@@ -188,6 +188,9 @@ pub enum Answer {
     GivenUp(String),
     /// The command of a user's machine has taken effect, but its reply cannot be encoded.
     ReplyLost,
+    /// A machine without glue has refused the call and named no reason, as a follower does. Another
+    /// member may accept it.
+    RefusedHere,
 }
 
 impl Answer {

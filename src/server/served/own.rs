@@ -18,9 +18,6 @@ use crate::ParseError;
 use crate::settings::profile::{Data, Profile};
 use crate::settings::{Cluster, ConfigurationError, LocalMember};
 
-/// The reason that a client is given when a machine refuses a call and names no reason, as a
-/// follower does. Another member may accept the call.
-pub(crate) const ELSEWHERE: &str = "by this member, without effect: try again, or at another";
 /// The reason for refusing any command but a call.
 pub(super) const NO_KEYS: &str = "this is no key-value store: use CALL";
 
@@ -309,7 +306,7 @@ impl Calls for AnyMachine {
             .replacen(&field, "", 1);
         match outcome {
             protocol::Answer::Reply(()) => Answer::Value(Some(json)),
-            protocol::Answer::Refused if json.is_empty() => Answer::Refused(ELSEWHERE.into()),
+            protocol::Answer::Refused if json.is_empty() => Answer::RefusedHere,
             protocol::Answer::Refused => Answer::Refused(json),
             protocol::Answer::Unknown if json.is_empty() => Answer::GivenUp("Unknown".into()),
             protocol::Answer::Unknown => Answer::GivenUp(json),

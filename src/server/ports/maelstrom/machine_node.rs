@@ -324,6 +324,7 @@ pub(super) fn failure(answer: Answer) -> Failure {
             "too many requests are in progress",
         ),
         Answer::Unanswered => (Code::TemporarilyUnavailable, "no quorum answered"),
+        Answer::RefusedHere => (Code::NotSupported, "this node has refused the call"),
         Answer::Refused(why) => return Failure::new(Code::NotSupported, &why),
         Answer::Unknown
         | Answer::UnknownForGood

@@ -104,6 +104,9 @@ pub(crate) const WAIT_MAX: Duration = Duration::from_millis(100);
 /// The error for a request id that the store no longer remembers, if this attempt has not run.
 pub const FORGOTTEN: &str = "UNKNOWN forgotten: this attempt had no effect; an earlier one with \
     the same request id may have had one";
+/// The code of the error for [`Answer::RefusedHere`]. To a client that reads only the first word,
+/// it is a refusal like any other.
+pub(crate) const REFUSED_HERE: &str = "REFUSED here:";
 /// The start of the error for an attempt with a request id that a member has declined. The member's
 /// reason follows, such as `BUSY`.
 pub const NOT_THIS_ATTEMPT: &str =
@@ -951,6 +954,9 @@ impl Connection {
                 error("BUSY other requests are still in progress; this one was not executed")
             }
             Answer::Refused(why) => error(&format!("REFUSED {why}")),
+            Answer::RefusedHere => error(&format!(
+                "{REFUSED_HERE} the call had no effect; try again, or at another member"
+            )),
             Answer::Unanswered => error("UNANSWERED no answer in time; nothing was changed"),
             Answer::Unknown => error(
                 "UNKNOWN outcome: no acknowledgement in time; it may or may not take effect, now \
