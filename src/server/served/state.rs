@@ -53,7 +53,11 @@ pub fn factory<S: StateMachine>(name: &'static str) -> Factory<Server<Whole<S>>>
     }
 }
 
-/// The command that has a member in this process execute `command`, or the reason why none could.
+/// Encodes a command of the state machine, so that a `Handle` can give it to its member.
+///
+/// # Errors
+///
+/// If the command does not survive its encoding.
 pub(crate) fn call<S: StateMachine>(command: &S::Command) -> Result<Command, Unencodable> {
     Ok(encoded(&instruction::<S>(command)?))
 }
