@@ -165,21 +165,6 @@ fn pbft_refuses_only_what_depends_on_time() {
     only_what_depends_on_time_is_refused("pbft", 4);
 }
 
-/// Writes a key at each member and then at the next one. After a stamp from the future, the clocks
-/// no longer order such writes.
-fn assert_later_writes_win(members: &Members) {
-    let count = members.settings.len();
-    for round in 0..4 * count {
-        let key = format!("key{round}");
-        for (id, value) in [(round % count, 1), ((round + 1) % count, 2)] {
-            let write = format!("SET {key} {value}");
-            eventually("a write", || members.ask(id, &write) == "OK");
-            thread::sleep(Duration::from_millis(5));
-        }
-        assert_eq!(members.ask(0, &format!("GET {key}")), "2");
-    }
-}
-
 #[test]
 fn a_member_of_the_database_that_is_cut_off_ignores_a_step_of_its_clock() {
     let members = Members::start("database", 3, "--chaos --timeout=command_ms=900");
@@ -221,7 +206,7 @@ mod frozen {
     use std::thread;
     use std::time::{Duration, Instant};
 
-    use super::{assert_later_writes_win, await_ready};
+    use super::await_ready;
     use crate::members::{Members, ask, eventually};
 
     const TIME_TO_LIVE: Duration = Duration::from_secs(2);
@@ -236,8 +221,8 @@ mod frozen {
     fn serve(members: &mut Members, id: usize, ahead_s: u32) {
         let source = members.directory.path().join("frozen_clocks.c");
         let library = source.with_extension("so");
-        fs::write(&source, include_str!("frozen_clocks.c")).unwrap();
         if !library.exists() {
+            fs::write(&source, include_str!("frozen_clocks.c")).unwrap();
             let mut cc = Command::new("cc");
             cc.args(["-shared", "-fPIC", "-o"])
                 .args([&library, &source]);
@@ -252,6 +237,21 @@ mod frozen {
             format!("AHEAD_S={ahead_s}"),
         ];
         members.serve(id, "");
+    }
+
+    /// Writes a key at each member and then at the next one. After a stamp from the future, the
+    /// clocks no longer order such writes.
+    fn assert_later_writes_win(members: &Members) {
+        let count = members.settings.len();
+        for round in 0..4 * count {
+            let key = format!("key{round}");
+            for (id, value) in [(round % count, 1), ((round + 1) % count, 2)] {
+                let write = format!("SET {key} {value}");
+                eventually("a write", || members.ask(id, &write) == "OK");
+                thread::sleep(Duration::from_millis(5));
+            }
+            assert_eq!(members.ask(0, &format!("GET {key}")), "2");
+        }
     }
 
     #[test]

@@ -15,8 +15,7 @@ use quorate_server::command::local_cluster::{Launch, LocalCluster, Process};
 use quorate_server::command::loopback::free_addresses;
 use quorate_server::member::Value;
 use quorate_server::ports::redis::remote::{Remote, display};
-use quorate_server::served::BuiltIn;
-use quorate_server::served::IssuedId;
+use quorate_server::served::{BuiltIn, IssuedId};
 use quorate_server::settings::profile::{Profile, Writes};
 use tempfile::TempDir;
 

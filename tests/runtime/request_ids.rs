@@ -277,8 +277,8 @@ fn a_failed_watch_does_not_abort_the_next_transaction() {
 fn an_id_from_the_future_is_declined_only_for_the_time_being() {
     let members = acquainted(&format!("{AGREED} --chaos {LONG_DEADLINE}"), 3);
     let mut client = members.connect_patiently(0);
-    let issued = named(&mut client, "n", "INCR n");
-    let mut id: IssuedId = issued.split(' ').nth(1).unwrap().parse().unwrap();
+    let mut id: IssuedId = request_id(&mut client, "n").parse().unwrap();
+    // The field counts from 1970, so a thousandth more is about three weeks ahead.
     id.since += id.since / 1000;
     let reply = ask(&mut client, &format!("ONCE {id} INCR n"));
     let is_declined = reply.starts_with(NOT_THIS_ATTEMPT) && reply.contains("the clock of n0");

@@ -51,7 +51,8 @@ fn commands_of_the_store_wait_while_its_leader_restarts() {
         let _done = SetOnDrop(&is_done);
         for follower in [1, 1, 2, 2].map(|offset| (leader + offset) % 3) {
             let mut client = members.connect_patiently(follower);
-            let (is_done, sum) = (&is_done, &sum);
+            let is_done = &is_done;
+            let sum = &sum;
             scope.spawn(move || {
                 while !is_done.load(Ordering::Relaxed) {
                     let reply = ask(&mut client, "INCR visits");

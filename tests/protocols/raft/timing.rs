@@ -323,8 +323,9 @@ fn reordering_neither_stalls_a_snapshot_nor_multiplies_its_bytes() {
             server.snapshot_bytes = 100_000;
             server.kept_bytes_max = 100_000;
             server.raft.batch_bytes_max = 30_000;
-            // The bound below holds for most seeds only: in about one run of 125, with or without
-            // this feature, the follower is sent twice the bytes. Its timer would draw other runs.
+            // The bound below fails for about one seed in 125, whether or not the journal gets the
+            // commit index: the follower is then sent twice the bytes. The index is left out,
+            // because its timer draws random delays, and so would change the runs of these seeds.
             server.commit_interval = 0;
         });
         let follower = cluster.leave_behind(200);
