@@ -10,7 +10,7 @@ use quorate_checker_core::world::AnyWorld;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, NodeId, NodeSet};
 
-use crate::dice::Dice;
+use crate::Dice;
 use crate::erased::AnyInput;
 use crate::monitor::Monitor;
 use crate::ms;

@@ -12,8 +12,8 @@ use quorate_checker_core::world::AnyWorld;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet};
 
+use crate::Dice;
 use crate::clients::{AnyAttempt, AnyCluster, Clients, next_pause};
-use crate::dice::Dice;
 use crate::monitor::Monitor;
 use crate::nemesis::AnyAdversary;
 use crate::network::{AnySimulation, FAST};

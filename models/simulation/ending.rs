@@ -5,9 +5,9 @@ use std::time::Duration;
 use quorate_checker_core::action::Cut;
 use quorate_machine::{NodeId, NodeSet};
 
+use crate::Dice;
 use crate::clients::AnyCluster;
 use crate::cluster::Cluster;
-use crate::dice::Dice;
 use crate::ms;
 use crate::subject::{Subject, Tolerance};
 

@@ -25,7 +25,7 @@ use quorate_checker_core::world::run::{Outputs, Run};
 use quorate_machine::{Data, Machine, NodeId, NodeSet, Outbox, State};
 use serde::{Deserialize, Serialize};
 
-use crate::dice::Dice;
+use crate::Dice;
 use crate::ms;
 use crate::nemesis::Nemesis;
 use crate::network::FAST;
@@ -57,7 +57,8 @@ pub struct Enlarged {
 impl Enlarged {
     /// The test of a world with so many `nodes`, by default its own number. Each client makes its
     /// calls up to `rounds` times, and the world's crashes may happen as often. The default is
-    /// eight rounds, or one if the world does not number its calls itself.
+    /// eight rounds, or one if the world does not number its calls itself. With
+    /// `World::random_calls`, a round is up to sixteen calls that the seed draws.
     ///
     /// # Errors
     ///
@@ -113,8 +114,12 @@ impl Plan for Enlarged {
     ) -> Result<Tally, Failure> {
         let (steps, mut dice) = draw(seed);
         let mut driver = Driver::new(self, seed, &mut dice);
-        for (_, step) in steps.iter().enumerate().filter(|it| is_kept(it.0)) {
-            driver.take(step);
+        for (place, step) in steps.iter().enumerate() {
+            if is_kept(place) {
+                driver.take(step);
+            }
+            // A step that is left out counts too, so that the others keep their calls.
+            driver.next_call += u32::from(step.action == Action::Call);
         }
         driver.simulation.run_for(ms(dice.any_of(&[0, 10, 300])));
         let mut stage = driver.stage.lock();
@@ -165,9 +170,18 @@ fn is_ordered(run: &Run) -> bool {
     matches!(run.world().chosen_network(), Network::Ordered { .. })
 }
 
+/// An action that the driver has chosen.
+#[derive(Clone)]
+struct Chosen {
+    action: Move,
+    /// The number of the call that the seed draws for the action, if it draws one.
+    drawn: Option<u32>,
+}
+
 /// The run of the world, which all simulated nodes share.
 struct Stage {
     run: Run,
+    seed: u64,
     /// Tosses the protocol's coins.
     dice: Dice,
     /// The messages that were sent, by their numbers.
@@ -179,7 +193,7 @@ struct Stage {
     slowness: &'static [u32],
     timer_numbers: BTreeMap<AnyValue, usize>,
     /// The actions that the driver has chosen, by their numbers.
-    chosen: Vec<Move>,
+    chosen: Vec<Chosen>,
     /// The longest delay of a timer. In a world, a timer may fire at any time. A run with a low
     /// limit lets timers overtake messages, and reaches those that are longer than a whole run.
     delay_max: Duration,
@@ -324,7 +338,14 @@ impl Machine for Actor {
 
     fn on_call(&self, _: &mut State<Self>, number: usize, out: &mut Outbox<Self>) {
         let mut stage = self.stage.lock();
-        let action = stage.chosen[number].clone();
+        let Chosen { action, drawn } = stage.chosen[number].clone();
+        if let Some(drawn) = drawn {
+            if stage.inputs_left == 0 || !stage.run.drawn_calls(drawn).contains(&action) {
+                return;
+            }
+            let seed = stage.seed;
+            stage.run.draw_call(seed, drawn);
+        }
         stage.take_if_possible(action, out);
     }
 
@@ -371,6 +392,8 @@ struct Driver {
     nemesis: Nemesis,
     /// Only one call in this many is made. A short script would otherwise end before the faults.
     calls_one_in: u64,
+    /// The number of the next call that the seed draws, if the world has random calls.
+    next_call: u32,
     /// Only one crash in this many happens in the world, whose budget is soon used up.
     crashes_one_in: u64,
     down_max: usize,
@@ -382,6 +405,7 @@ impl Driver {
         let nodes = NodeSet::first(world.len());
         let stage = SharedStage(Arc::new(Mutex::new(Stage {
             run: Run::new(world),
+            seed,
             dice: dice.fork(),
             messages: Vec::new(),
             timers: Vec::new(),
@@ -403,6 +427,7 @@ impl Driver {
             simulation,
             nemesis,
             calls_one_in: dice.any_of(&[1, 1, 2, 6]),
+            next_call: 0,
             down_max: plan.down_max,
             crashes_one_in: dice.any_of(&[1, 1, 3]),
         }
@@ -423,10 +448,12 @@ impl Driver {
         } else {
             step.action
         };
-        if matches!(action, Action::Call | Action::Retry) {
-            return self.choose(self.any_call(dice));
+        if action == Action::Call && self.stage.lock().run.world().draws_calls() {
+            return self.choose(self.drawn_call(victim, dice), Some(self.next_call));
+        } else if matches!(action, Action::Call | Action::Retry) {
+            return self.choose(self.any_call(dice), None);
         } else if action == Action::Meddle {
-            return self.choose(self.meddling(dice));
+            return self.choose(self.meddling(dice), None);
         } else if matches!(action, Action::Crash | Action::Restart) {
             self.crash_in_world(victim, dice);
         } else if action == Action::Heal {
@@ -454,6 +481,14 @@ impl Driver {
         let of_client = dice.pick(&by_client.collect::<Vec<_>>())?;
         dice.pick(of_client)
             .filter(|_| dice.one_in(self.calls_one_in))
+    }
+
+    /// The next call that the seed draws. It goes to `favourite` if it can, which is often the
+    /// leader: other nodes may only refuse.
+    fn drawn_call(&self, favourite: NodeId, dice: &mut Dice) -> Option<Move> {
+        let calls = self.stage.lock().run.drawn_calls(self.next_call);
+        let at_favourite = calls.iter().find(|it| it.node() == Some(favourite));
+        at_favourite.cloned().or_else(|| dice.pick(&calls))
     }
 
     /// May let the node crash in the world too, if the world permits that.
@@ -494,13 +529,13 @@ impl Driver {
     }
 
     /// Has an action taken at once, by its own node if it has one.
-    fn choose(&mut self, action: Option<Move>) {
+    fn choose(&mut self, action: Option<Move>, drawn: Option<u32>) {
         let Some(action) = action else {
             return;
         };
         let node = action.node().unwrap_or(NodeId(0));
         let chosen = &mut self.stage.lock().chosen;
-        chosen.push(action);
+        chosen.push(Chosen { action, drawn });
         self.simulation.call(node, |_| chosen.len() - 1);
     }
 }

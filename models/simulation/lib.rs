@@ -29,7 +29,6 @@
 
 mod clients;
 mod cluster;
-mod dice;
 mod directed;
 mod ending;
 mod enlarged;
@@ -49,12 +48,13 @@ mod workload;
 
 pub use clients::Clients;
 pub use cluster::Cluster;
-pub use dice::Dice;
 pub use enlarged::Enlarged;
 pub use manual::Manual;
 pub use monitor::Monitor;
 pub use network::{FAST, Faults, Network, Speed, Traffic};
 pub use plan::{Failure, Path, Plan};
+#[doc(inline)]
+pub use quorate_checker_core::world::Dice;
 pub use simulation::{Heartbeats, Interceptor, Member, Rules, Sent, Simulation, encoded_bytes};
 pub use subject::{
     Adversary, Attempt, Bug, Collection, Observer, Promises, Retries, Subject, Tolerance,

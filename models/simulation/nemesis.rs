@@ -8,7 +8,7 @@ use quorate_checker_core::action::Cut;
 use quorate_checker_core::value::AnyValue;
 use quorate_machine::{NodeId, NodeSet};
 
-use crate::dice::Dice;
+use crate::Dice;
 use crate::erased::{AnyInput, AnySent};
 use crate::ms;
 use crate::network::{AnySimulation, FAST, Faults, Network};

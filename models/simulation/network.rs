@@ -14,7 +14,7 @@ use quorate_checker_core::action::Cut;
 use quorate_checker_core::value::AnyValue;
 use quorate_machine::{Coins, NodeId, NodeSet};
 
-use crate::dice::Dice;
+use crate::Dice;
 use crate::erased::{AnyInput, AnyOutput};
 use crate::monitor::Monitor;
 use crate::recording::{Happening, Recording};

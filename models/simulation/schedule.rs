@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::dice::Dice;
+use crate::Dice;
 use crate::ms;
 
 /// The number of periods of a run. Each has its own faults.

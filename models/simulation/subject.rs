@@ -7,7 +7,7 @@ use quorate_checker_core::refinement::Oracle;
 use quorate_checker_core::variant::Modification;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 
-use crate::dice::Dice;
+use crate::Dice;
 use crate::simulation::{Member, Simulation};
 use crate::workload::Workload;
 

@@ -10,9 +10,9 @@ use std::time::Duration;
 use quorate_checker_core::rules::guard::quietly;
 use quorate_machine::{NodeId, NodeSet};
 
+use crate::Dice;
 use crate::clients::AnyCluster;
 use crate::cluster::Cluster;
-use crate::dice::Dice;
 use crate::ms;
 use crate::nemesis::{AnyAdversary, Nemesis};
 use crate::plan::{Failure, Plan};

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_checker_core::value::AnyValue;
 use quorate_machine::{NodeId, Value};
 
-use crate::dice::Dice;
+use crate::Dice;
 
 /// The operations of clients on one kind of object, such as a key-value store, and the oracle for
 /// their replies. All protocols that implement the object share its workload.

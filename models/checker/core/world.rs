@@ -42,6 +42,8 @@ pub mod transition_kind;
 
 // Wrappers that give a machine a bound, a clock or a seeded bug.
 pub mod bounded;
+mod dice;
+mod drawn;
 mod enlarged;
 mod extent;
 mod playground;
@@ -85,6 +87,8 @@ use quorate_machine::Machine;
 pub use crate::__kind as kind;
 pub use crate::world::builder::faults::{Byzantine, FaultBudget};
 pub(crate) use crate::world::builder::reductions::{IsObsolete, Steps};
+pub use crate::world::dice::Dice;
+pub use crate::world::drawn::Draw;
 pub use crate::world::erased::{AnyWorld, INVARIANTS, NO_PANIC};
 pub use crate::world::forger::Domains;
 use crate::world::ghost::{AnyGhost, Ghost};
@@ -99,8 +103,8 @@ pub use crate::world::transition_kind::TransitionKind;
 ///
 /// The methods that build a world are grouped by subject: [clients](#clients), [faults](#faults),
 /// [safety](#safety), [refinement](#refinement), [progress](#progress), [bounds](#bounds),
-/// [calls and answers](#calls-and-answers), [reductions](#reductions) and
-/// [seeded bugs](#seeded-bugs).
+/// [calls and answers](#calls-and-answers), [random calls](#random-calls),
+/// [reductions](#reductions) and [seeded bugs](#seeded-bugs).
 ///
 /// No method of the builder panics. A mistake, such as two properties with one name, is reported
 /// when the world is checked: see [`AnyWorld::validate`].

@@ -10,7 +10,6 @@ use crate::error::CheckError;
 use crate::world::AnyWorld;
 use crate::world::property::{Kind, Within};
 use crate::world::state::Client;
-use crate::world::value::AnyValue;
 
 /// The number of rounds of a world that can repeat its calls, unless another is asked for.
 const ROUNDS: usize = 8;
@@ -19,7 +18,8 @@ const ROUNDS_MAX: usize = 100;
 
 impl AnyWorld {
     /// A copy without bounds, with so many `nodes`, in which each client makes all its calls
-    /// `rounds` times, and which has the budget of crashes as often.
+    /// `rounds` times, and which has the budget of crashes as often. If the world has
+    /// [random calls](super::drawn), its scripts are empty instead, until a run draws them.
     ///
     /// A client that could call every node can call the new ones too, and if every correct node
     /// could crash, so can they. No new node is Byzantine. The properties that hold only within the
@@ -39,7 +39,7 @@ impl AnyWorld {
         let refuse = |why: String| Err(CheckError::InvalidWorld(format!("{name} {why}")));
         let nodes = nodes.unwrap_or(self.len());
         // Only a world that numbers its calls itself has reruns.
-        let can_repeat = !self.reruns.is_empty();
+        let can_repeat = !self.reruns.is_empty() || self.random_calls.is_some();
         let rounds = rounds.unwrap_or(if can_repeat { ROUNDS } else { 1 });
         let is_fixed = !self.prefix.is_empty() || self.quiet_suffix_machines.is_some();
         let resize = self.resize.filter(|_| !is_fixed);
@@ -71,12 +71,19 @@ impl AnyWorld {
             // The new machines have no bounds, on which this reduction may rely.
             world.obsolete = None;
         }
-        world.repeat(rounds);
+        world.rounds = rounds;
+        let factor = u32::try_from(rounds).unwrap_or(u32::MAX);
+        world.faults.crashes = self.faults.crashes.saturating_mul(factor);
         world.symmetric.clear();
         world.lift_bounds();
         let bounded = &self.only_within_bounds;
         world.properties.retain(|it| !bounded.contains(&it.name));
         world.is_enlarged = true;
+        if world.random_calls.is_some() {
+            world.clear_scripts()?;
+        } else {
+            world.repeat(rounds);
+        }
         Ok(world)
     }
 
@@ -111,17 +118,25 @@ impl AnyWorld {
         }
     }
 
-    /// For each client, the place in its script at which its present round ends.
-    pub(super) fn ends_of_rounds(&self, clients: &[Client]) -> Vec<usize> {
-        let end = |(script, at): (&Vec<AnyValue>, &Client)| {
-            let round = (script.len() / self.rounds).max(1);
-            script.len().min((at.next as usize / round + 1) * round)
-        };
-        self.scripts.iter().zip(clients).map(end).collect()
+    /// The number of calls in the script of a client, before it was repeated or drawn.
+    pub(super) fn calls_per_round(&self, client: usize) -> usize {
+        match &self.drawn {
+            Some(drawn) => drawn.scripted[client],
+            None => self.scripts[client].len() / self.rounds,
+        }
     }
 
-    /// Repeats the scripts and the budget of crashes. The first round keeps the ids of its calls,
-    /// to which properties refer.
+    /// For each client, the place in its script at which its present round ends.
+    pub(super) fn ends_of_rounds(&self, clients: &[Client]) -> Vec<usize> {
+        let end = |(client, at): (usize, &Client)| {
+            let round = self.calls_per_round(client).max(1);
+            let end = (at.next as usize / round + 1) * round;
+            end.min(self.scripts[client].len())
+        };
+        clients.iter().enumerate().map(end).collect()
+    }
+
+    /// Repeats the scripts. The first round keeps the ids of its calls, to which properties refer.
     pub(super) fn repeat(&mut self, rounds: usize) {
         let mut last_id = self.scripts.iter().flatten().count() as CallId;
         let first_round = self.scripts.clone();
@@ -133,8 +148,6 @@ impl AnyWorld {
                 }
             }
         }
-        let factor = u32::try_from(rounds).unwrap_or(u32::MAX);
-        self.faults.crashes = self.faults.crashes.saturating_mul(factor);
         self.rounds = rounds;
     }
 
@@ -147,12 +160,21 @@ impl AnyWorld {
     #[doc(hidden)]
     pub fn copy_named(&self, name: &str) -> Result<Self, CheckError> {
         let size = || {
-            let (_, size) = name.strip_suffix("-rounds")?.rsplit_once('+')?;
+            let (size, calls) = name.rsplit_once('+')?.1.split_once("-rounds")?;
             let (nodes, rounds) = size.split_once("-nodes-")?;
-            Some((nodes.parse().ok()?, rounds.parse().ok()?))
+            Some((nodes.parse().ok()?, rounds.parse().ok()?, calls))
         };
         match size() {
-            Some((nodes, rounds)) => self.enlarged(Some(nodes), Some(rounds)),
+            Some((nodes, rounds, calls)) => {
+                let world = self.enlarged(Some(nodes), Some(rounds))?;
+                world.with_calls_named(calls).ok_or_else(|| {
+                    CheckError::InvalidWorld(format!(
+                        "{name} names calls that {} cannot draw: restore that name, or the \
+                         world's `.random_calls(..)`",
+                        self.name
+                    ))
+                })
+            }
             None if name.ends_with(Self::PLAYGROUND) => Ok(self.clone().playground()),
             None => Ok(self.clone()),
         }

@@ -17,6 +17,7 @@ use crate::world::bounded::Unbounded;
 use crate::world::builder::bounds::{Assumption, LateTimers};
 use crate::world::builder::faults::Faults;
 use crate::world::builder::reductions::{Obsolete, Steps};
+use crate::world::drawn::{Drawn, RandomCalls};
 use crate::world::encoded::EncodedMachine;
 use crate::world::explanation::Notes;
 use crate::world::ghost::AnyGhost;
@@ -51,6 +52,10 @@ pub struct AnyWorld {
     pub scripts: Vec<Vec<AnyValue>>,
     /// The number of times that each script repeats its first calls: see [`AnyWorld::enlarged`].
     pub(super) rounds: usize,
+    /// The function of [`World::random_calls`].
+    pub(super) random_calls: Option<RandomCalls>,
+    /// In an enlarged world with such a function, the calls that it has drawn.
+    pub(super) drawn: Option<Drawn>,
     /// True if [`AnyWorld::enlarged`] or [`AnyWorld::playground`] has made this world.
     pub(super) is_enlarged: bool,
     /// Makes the machines of a larger cluster, if the world knows how to.
@@ -106,7 +111,7 @@ pub struct AnyWorld {
     pub notes: Notes,
     pub(super) quiet_suffix_machines: Option<Vec<Arc<dyn AnyMachine>>>,
     /// The copy of this world in which quiet suffixes run, built on first use.
-    for_quiet_suffixes: OnceLock<Box<Self>>,
+    pub(super) for_quiet_suffixes: OnceLock<Box<Self>>,
     /// The permutations under which properties are audited, computed on first use.
     pub(crate) audited: OnceLock<Vec<Permutation>>,
     /// True if this world is the copy in which quiet suffixes run.
@@ -145,6 +150,8 @@ impl Clone for AnyWorld {
             own_contacts: self.own_contacts.clone(),
             scripts: self.scripts.clone(),
             rounds: self.rounds,
+            random_calls: self.random_calls.clone(),
+            drawn: self.drawn.clone(),
             is_enlarged: self.is_enlarged,
             resize: self.resize,
             faults: self.faults.clone(),
@@ -199,6 +206,8 @@ impl AnyWorld {
             machines,
             scripts: Vec::new(),
             rounds: 1,
+            random_calls: None,
+            drawn: None,
             is_enlarged: false,
             resize: None,
             faults: Faults::NONE,

@@ -47,8 +47,9 @@ impl AnyWorld {
         if let Some(whole) = whole {
             world.machines = whole.machines;
         }
-        // Only a world that numbers its calls itself has reruns.
-        if !world.reruns.is_empty() {
+        // Only a world that numbers its calls itself has reruns. Drawn calls have taken the ids
+        // that a repetition would use.
+        if !world.reruns.is_empty() && !world.draws_calls() {
             world.repeat(CALLS.div_ceil(world.reruns.len()));
         }
         world.allow_faults_at_will();

@@ -35,11 +35,10 @@ impl Rerun {
     /// The first call that still needs a reply, with the `running` nodes that its client may call.
     /// A call whose contacts are all down is left out.
     fn pending(self, world: &AnyWorld, running: NodeSet) -> Option<(u32, NodeSet)> {
-        let scripts = world.scripts.iter().enumerate();
-        let contacts = scripts.flat_map(|(client, script)| {
+        let contacts = (0..world.scripts.len()).flat_map(|client| {
             std::iter::repeat_n(
                 world.contacts_of(client).intersection(running),
-                script.len() / world.rounds,
+                world.calls_per_round(client),
             )
         });
         (0..)

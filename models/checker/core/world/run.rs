@@ -90,6 +90,25 @@ impl Run {
         self.violated.is_none() && self.world.is_offered(&self.state, action)
     }
 
+    /// The ways to make the [drawn](super::drawn) call with this `number` now: one for each node
+    /// that its client may call. There are none while that client waits.
+    pub fn drawn_calls(&self, number: u32) -> Vec<Action> {
+        let is_running = self.violated.is_none() && self.state.environment.is_running();
+        let client = self.world.client_for(&self.state, number);
+        let Some(client) = client.filter(|_| is_running) else {
+            return Vec::new();
+        };
+        let contacts = self.world.contacts_of(client);
+        let nodes = self.state.running().filter(|it| contacts.contains(*it));
+        nodes.map(|node| Action::Call { client, node }).collect()
+    }
+
+    /// Gives the world the call with this `number` of a `seed`, so that its
+    /// [actions](Run::drawn_calls) become possible.
+    pub fn draw_call(&mut self, seed: u64, number: u32) {
+        self.world.draw_call(seed, number);
+    }
+
     /// The messages that the Byzantine nodes can send now. There may be many thousands.
     pub fn forgeries(&self) -> Vec<Action> {
         let mut actions = Vec::new();

@@ -84,7 +84,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 }
 
 impl AnyWorld {
-    fn add_client(&mut self, contacts: Option<NodeSet>, calls: Vec<AnyValue>) {
+    pub(crate) fn add_client(&mut self, contacts: Option<NodeSet>, calls: Vec<AnyValue>) {
         self.scripts.push(calls);
         self.own_contacts.push(contacts);
     }

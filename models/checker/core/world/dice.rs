@@ -17,7 +17,7 @@ impl Dice {
 
     /// The dice of a run. Those of [`Dice::new`] make related choices for neighbouring seeds, so a
     /// hundred runs in a row could all lack some combination. The seed is mixed as in `SplitMix64`.
-    pub(crate) fn of_run(seed: u64) -> Self {
+    pub fn of_run(seed: u64) -> Self {
         let mut state = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
         state = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         state = (state ^ (state >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
