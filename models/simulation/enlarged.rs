@@ -32,7 +32,7 @@ use crate::network::FAST;
 use crate::plan::{Failure, Path, Plan};
 use crate::schedule::{self, Action, Step};
 use crate::simulation::Simulation;
-use crate::tally::{Tally, beginning, kind_of};
+use crate::tally::{Tally, kind_of};
 
 /// The number of inputs of each node after which a run ends. Only a protocol that never falls
 /// silent, or whose timers were shortened, gets that far.
@@ -184,8 +184,8 @@ struct Stage {
     seed: u64,
     /// Tosses the protocol's coins.
     dice: Dice,
-    /// The messages that were sent, by their numbers.
-    messages: Vec<Shared<AnyEnvelope>>,
+    /// The number of messages that were sent.
+    tickets: usize,
     /// The timers that were set, by their numbers, each with the factor by which it is too slow.
     timers: Vec<(AnyValue, u32)>,
     /// The factors from which each timer draws its own. Some runs let a few timers be far too late,
@@ -207,9 +207,7 @@ impl Stage {
             return;
         };
         self.inputs_left -= 1;
-        let outputs = self
-            .run
-            .take(action, &mut |count| self.dice.any_place(count));
+        let outputs = self.run.take_at_random(action, &mut self.dice);
         self.emit(outputs, out);
     }
 
@@ -217,6 +215,17 @@ impl Stage {
     fn take_if_possible(&mut self, action: Move, out: &mut Outbox<Actor>) {
         let action = Some(action).filter(|it| self.run.is_possible(it));
         self.take(action, out);
+    }
+
+    /// Like [`Stage::take_if_possible`], for the call that the seed draws with this number.
+    fn take_drawn(&mut self, action: Move, number: u32, out: &mut Outbox<Actor>) {
+        if self.inputs_left > 0 {
+            self.inputs_left -= 1;
+            let outputs = self
+                .run
+                .take_drawn(action, self.seed, number, &mut self.dice);
+            self.emit(outputs, out);
+        }
     }
 
     fn emit(&mut self, outputs: Outputs, out: &mut Outbox<Actor>) {
@@ -234,12 +243,11 @@ impl Stage {
     }
 
     fn ticket(&mut self, sent: Shared<AnyEnvelope>) -> Ticket {
-        let ticket = Ticket {
-            number: self.messages.len(),
-            text: beginning(&sent.message),
-        };
-        self.messages.push(sent);
-        ticket
+        self.tickets += 1;
+        Ticket {
+            number: self.tickets,
+            sent: Some(sent),
+        }
     }
 
     /// Checks progress, unless timers were shortened. A timeout that doubles could then have grown
@@ -270,15 +278,17 @@ impl SharedStage {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 struct Ticket {
     number: usize,
-    /// The beginning of the message's text, by which the nemesis tells its kind.
-    text: String,
+    /// The simulated network encodes a ticket only to count its bytes, and decodes none.
+    #[serde(skip)]
+    sent: Option<Shared<AnyEnvelope>>,
 }
 
 impl Data for Ticket {}
 
+/// Prints the message, by whose beginning the nemesis tells its kind.
 impl fmt::Debug for Ticket {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.text)
+        self.sent.iter().try_for_each(|sent| sent.message.fmt(f))
     }
 }
 
@@ -339,25 +349,21 @@ impl Machine for Actor {
     fn on_call(&self, _: &mut State<Self>, number: usize, out: &mut Outbox<Self>) {
         let mut stage = self.stage.lock();
         let Chosen { action, drawn } = stage.chosen[number].clone();
-        if let Some(drawn) = drawn {
-            if stage.inputs_left == 0 || !stage.run.drawn_calls(drawn).contains(&action) {
-                return;
-            }
-            let seed = stage.seed;
-            stage.run.draw_call(seed, drawn);
+        match drawn {
+            Some(drawn) => stage.take_drawn(action, drawn, out),
+            None => stage.take_if_possible(action, out),
         }
-        stage.take_if_possible(action, out);
     }
 
     fn on_message(&self, _: &mut State<Self>, _: NodeId, ticket: Ticket, out: &mut Outbox<Self>) {
         let mut stage = self.stage.lock();
-        let sent = stage.messages[ticket.number].clone();
+        let sent = ticket.sent.expect("no ticket is decoded");
+        if !is_ordered(&stage.run) {
+            return stage.take_if_possible(Move::Deliver(sent), out);
+        }
         // On an ordered link, only the oldest message can arrive.
-        let is_ordered = is_ordered(&stage.run);
-        let delivery = stage.any(|it| {
-            matches!(it, Move::Deliver(it) if (it.from, it.to) == (sent.from, sent.to)
-                && (is_ordered || *it == sent))
-        });
+        let delivery = stage
+            .any(|it| matches!(it, Move::Deliver(it) if (it.from, it.to) == (sent.from, sent.to)));
         stage.take(delivery, out);
     }
 
@@ -407,7 +413,7 @@ impl Driver {
             run: Run::new(world),
             seed,
             dice: dice.fork(),
-            messages: Vec::new(),
+            tickets: 0,
             timers: Vec::new(),
             slowness: if dice.one_in(3) { &[1, 1, 30] } else { &[1] },
             timer_numbers: BTreeMap::new(),

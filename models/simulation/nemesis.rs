@@ -1,6 +1,6 @@
 //! The execution of a schedule's faults, on a simulation of any machine.
 
-use std::cell::RefCell;
+use std::cell::{OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -57,6 +57,13 @@ enum Manner {
     Silence,
 }
 
+/// A message with its sender and its receiver, and with its kind once that has been asked for.
+#[derive(Clone)]
+struct Old {
+    sent: AnySent,
+    kind: OnceCell<String>,
+}
+
 /// The faults that depend on the content of messages, and what is remembered of the traffic.
 struct Links {
     dice: Dice,
@@ -65,8 +72,8 @@ struct Links {
     manners: BTreeMap<NodeId, Manner>,
     /// The kinds of messages that are lost, each with the receivers that miss them.
     lost_kinds: Vec<(String, NodeSet)>,
-    /// A sample of all messages so far, each with its sender and its receiver.
-    old_messages: Vec<AnySent>,
+    /// A sample of all messages so far.
+    old_messages: Vec<Old>,
     /// The senders of the latest messages. The most frequent one is usually the leader.
     senders: Vec<NodeId>,
 }
@@ -77,10 +84,13 @@ impl Links {
             self.senders.drain(..32);
         }
         self.senders.push(from);
-        let sent = || AnySent {
-            from,
-            to,
-            message: message.clone(),
+        let sent = || Old {
+            sent: AnySent {
+                from,
+                to,
+                message: message.clone(),
+            },
+            kind: OnceCell::new(),
         };
         // Few messages replace an old one, so that some outlive many terms.
         if self.old_messages.len() < OLD_MESSAGES_MAX {
@@ -238,11 +248,11 @@ impl Nemesis {
     /// The kinds of messages that have been sent lately.
     fn kinds(&self) -> Vec<String> {
         let messages = &self.links.borrow().old_messages;
-        let kinds: BTreeSet<String> = messages
-            .iter()
-            .map(|it| kind_of("message", &it.message))
-            .collect();
-        Vec::from_iter(kinds)
+        let mut kinds = BTreeSet::new();
+        for Old { sent, kind } in messages {
+            kinds.insert(kind.get_or_init(|| kind_of("message", &sent.message)));
+        }
+        kinds.into_iter().cloned().collect()
     }
 
     fn ambush_kinds(&self, faults: &mut Faults, dice: &mut Dice) -> Option<String> {
@@ -275,7 +285,7 @@ impl Nemesis {
         let links = self.links.borrow();
         let mut count = 0;
         for old in links.old_messages.iter().filter(|_| dice.one_in(6)) {
-            let AnySent { from, to, message } = old.clone();
+            let AnySent { from, to, message } = old.sent.clone();
             network.give(to, AnyInput::Message { from, message });
             count += 1;
         }
@@ -298,7 +308,7 @@ impl Nemesis {
         let from = dice.any_node(links.byzantine)?;
         let to = dice.any_node(self.nodes)?;
         let message = match dice.pick(&links.old_messages).filter(|_| dice.one_in(2)) {
-            Some(overheard) => overheard.message,
+            Some(overheard) => overheard.sent.message,
             None => (links.adversary.as_ref()?.invent)(dice, from),
         };
         let done = format!("{from} sends {to} {message:?}");

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use quorate_checker_core::action::Action;
 use quorate_checker_core::world::AnyWorld;
-use quorate_checker_core::world::run::{Run, shrink};
+use quorate_checker_core::world::run::{Run, Shrunk};
 
 use crate::tally::Tally;
 
@@ -55,14 +55,10 @@ pub struct Path {
 impl Path {
     /// The steps of a run, without those that its violation does not need.
     pub(crate) fn shrunk(run: &Run) -> Box<Self> {
-        let world = run.world();
-        let actions = match run.violated {
-            Some(property) => shrink(world, property, run.path.clone()),
-            None => run.path.clone(),
-        };
+        let Shrunk { world, path } = run.shrunk();
         Box::new(Self {
-            world: world.clone(),
-            actions,
+            world,
+            actions: path,
             violated: run.violated,
         })
     }

@@ -75,7 +75,7 @@ impl fmt::Write for Beginning {
 }
 
 /// The beginning of a value's `Debug` text, which has the same [kind](kind_of) as the value.
-pub(crate) fn beginning(value: &dyn fmt::Debug) -> String {
+fn beginning(value: &dyn fmt::Debug) -> String {
     let mut beginning = Beginning(String::with_capacity(2 * BEGINNING_BYTES));
     // The error only says that the rest was left out.
     let _ = write!(beginning, "{value:?}");

@@ -92,6 +92,17 @@ impl Action {
         }
     }
 
+    /// This plain action with the `outcomes` of its choices, of which there may be none.
+    pub(crate) fn choosing(self, outcomes: &[usize]) -> Self {
+        if outcomes.is_empty() {
+            return self;
+        }
+        Self::Choosing {
+            action: Box::new(self),
+            outcomes: outcomes.into(),
+        }
+    }
+
     /// The outcomes of the action's choices, in order. Empty if it makes none.
     pub fn outcomes(&self) -> &[usize] {
         if let Self::Choosing { outcomes, .. } = self {

@@ -26,7 +26,7 @@ use crate::world::node::Effect;
 /// The most lists of outcomes of one step.
 const OUTCOMES_MAX: usize = 1024;
 /// The most choices in one step. A loop that chooses until it likes the outcome would never end.
-const CHOICES_MAX: usize = 16;
+pub(crate) const CHOICES_MAX: usize = 16;
 
 /// Returns the effect of an input for each list of outcomes, in ascending order of the lists.
 /// `step` computes the effect if the first choices have the given outcomes. The result is empty if

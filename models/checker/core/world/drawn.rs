@@ -12,6 +12,7 @@ use quorate_machine::{CallId, Machine, NodeSet};
 
 use crate::error::CheckError;
 use crate::rules::guard::guarded;
+use crate::world::action::Action;
 use crate::world::dice::Dice;
 use crate::world::ghost::Ghost;
 use crate::world::state::WorldState;
@@ -51,6 +52,18 @@ pub(super) struct Drawn {
     made: u128,
     /// The length of each client's script in the original world.
     pub(super) scripted: Vec<usize>,
+}
+
+impl Drawn {
+    fn full_name(&self) -> String {
+        let Self {
+            name, seed, made, ..
+        } = self;
+        if *made == 0 {
+            return name.clone();
+        }
+        format!("{name}-seed-{seed}-calls-{made:x}")
+    }
 }
 
 /// # Random calls
@@ -110,18 +123,43 @@ impl AnyWorld {
         self.drawn.is_some()
     }
 
-    /// The client that makes the drawn call with this `number`, if it can do so in `state`. It must
-    /// have finished its script, and the world must have no call with a higher number.
-    pub(super) fn client_for(&self, state: &WorldState, number: u32) -> Option<usize> {
-        let made = self.drawn.as_ref()?.made;
+    /// The actions that would make the call with this `number` in `state`, once it is drawn. Its
+    /// client must have finished its script.
+    pub(super) fn drawn_calls(&self, state: &WorldState, number: u32) -> Vec<Action> {
+        if self.drawn.is_none() {
+            return Vec::new();
+        }
         let client = number as usize % self.scripts.len();
-        let at = state.environment.clients[client];
-        let is_due = made.checked_shr(number) == Some(0)
-            && ((number / CALLS_PER_ROUND) as usize) < self.rounds;
-        (is_due && self.call(client, at).is_none()).then_some(client)
+        let is_due = number < u128::BITS
+            && ((number / CALLS_PER_ROUND) as usize) < self.rounds
+            && state.environment.is_running()
+            && self
+                .call(client, state.environment.clients[client])
+                .is_none();
+        let contacts = self.contacts_of(client);
+        let nodes = state
+            .running()
+            .filter(|it| is_due && contacts.contains(*it));
+        nodes.map(|node| Action::Call { client, node }).collect()
     }
 
-    /// Appends the call with this `number` of a `seed` to the script of its client.
+    /// The seed and the number of each call that was drawn, in their order.
+    pub(super) fn drawn_so_far(&self) -> impl Iterator<Item = (u64, u32)> {
+        let drawn = self.drawn.iter();
+        drawn.flat_map(|drawn| numbers(drawn.made).map(|number| (drawn.seed, number)))
+    }
+
+    /// The world as it was before any call was drawn.
+    pub(super) fn without_drawn_calls(&self) -> Self {
+        let mut world = self.clone();
+        for (_, number) in self.drawn_so_far() {
+            world.forget_call(number);
+        }
+        world
+    }
+
+    /// Appends the call with this `number` of a `seed` to the script of its client. The numbers
+    /// must ascend from call to call.
     pub(super) fn draw_call(&mut self, seed: u64, number: u32) {
         let nodes = NodeSet::first(self.len());
         let (Some(drawn), Some(random_calls)) = (&mut self.drawn, &self.random_calls) else {
@@ -129,7 +167,7 @@ impl AnyWorld {
         };
         drawn.seed = seed;
         drawn.made |= 1 << number;
-        self.name = format!("{}-seed-{seed}-calls-{:x}", drawn.name, drawn.made);
+        self.name = drawn.full_name();
         let id = drawn.scripted.iter().sum::<usize>() as CallId + CallId::from(number) + 1;
         let client = number as usize % self.scripts.len();
         // The schedule of the run has the dice of `seed` itself.
@@ -145,6 +183,17 @@ impl AnyWorld {
         self.scripts[client].push(self.ghost.with_id(&call, id));
         // That copy has the old scripts.
         self.for_quiet_suffixes.take();
+    }
+
+    /// Undoes [`AnyWorld::draw_call`] for the last call of its client.
+    pub(super) fn forget_call(&mut self, number: u32) {
+        if let Some(drawn) = &mut self.drawn {
+            drawn.made &= !(1 << number);
+            self.name = drawn.full_name();
+            let client = number as usize % self.scripts.len();
+            self.scripts[client].pop();
+            self.for_quiet_suffixes.take();
+        }
     }
 
     /// Draws the calls that the end of a name lists, such as `-seed-7-calls-19`. Returns `None` if

@@ -247,6 +247,38 @@ impl AnyWorld {
         Some(after.unwrap_or(next))
     }
 
+    /// Takes the messages out of `state` that neither `action` nor the messages that it has `sent`
+    /// can affect, and returns them. A step copies the messages of its state, and a long run has
+    /// thousands. Unless links are ordered, a message affects only its own copies.
+    pub(super) fn set_aside_messages(
+        &self,
+        state: &mut WorldState,
+        action: &Action,
+        sent: &[Shared<AnyEnvelope>],
+    ) -> Vec<Shared<AnyEnvelope>> {
+        let network = self.faults.network;
+        let leaves = if let Action::Deliver(received) = action.plain() {
+            network.has_queues().then_some(received)
+        } else {
+            None
+        };
+        if network.is_ordered() || self.obsolete.is_some() || sent.is_empty() && leaves.is_none() {
+            return Vec::new();
+        }
+        let mut aside = state.network.take();
+        let mut affected = Vec::new();
+        for message in sent.iter().chain(leaves) {
+            let mut copy = message.clone();
+            while let Ok(place) = aside.binary_search(&copy) {
+                affected.push(aside.remove(place));
+                copy = copy.at_position(copy.position + 1);
+            }
+        }
+        affected.sort_unstable();
+        state.network = Shared::new(affected);
+        aside
+    }
+
     /// True if a link is cut or has a crashed node at an end, so that a reset costs no budget.
     pub(super) fn is_broken(&self, state: &WorldState, from: NodeId, to: NodeId) -> bool {
         let is_up = |node| state.node(node).is_some_and(AnyNode::is_up);

@@ -5,6 +5,9 @@
 //! many nodes, that would cost more than the run itself. A [`Run`] computes only the steps that it
 //! takes.
 
+mod shrinking;
+
+use std::cell::LazyCell;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -12,7 +15,10 @@ use quorate_machine::NodeId;
 
 use crate::world::AnyWorld;
 use crate::world::action::Action;
+use crate::world::choices::CHOICES_MAX;
+use crate::world::dice::Dice;
 use crate::world::property::{Condition, Kind, Property, Scope};
+pub use crate::world::run::shrinking::{Shrunk, shrink};
 use crate::world::state::{AnyEnvelope, AnyNode, WorldState};
 use crate::world::value::{AnyValue, Shared};
 
@@ -27,6 +33,8 @@ pub struct Run {
     pub violated: Option<&'static str>,
     /// The `sometimes` properties that have been true in some state.
     pub reached: Vec<&'static str>,
+    /// True once a handler has tossed coins in [`Run::take_at_random`].
+    has_coins: bool,
 }
 
 /// The messages that a node sends in a step, and the timers that it sets.
@@ -53,6 +61,7 @@ impl Run {
             path: Vec::new(),
             violated: None,
             reached: Vec::new(),
+            has_coins: false,
         };
         run.evaluate(true);
         run
@@ -93,20 +102,31 @@ impl Run {
     /// The ways to make the [drawn](super::drawn) call with this `number` now: one for each node
     /// that its client may call. There are none while that client waits.
     pub fn drawn_calls(&self, number: u32) -> Vec<Action> {
-        let is_running = self.violated.is_none() && self.state.environment.is_running();
-        let client = self.world.client_for(&self.state, number);
-        let Some(client) = client.filter(|_| is_running) else {
-            return Vec::new();
-        };
-        let contacts = self.world.contacts_of(client);
-        let nodes = self.state.running().filter(|it| contacts.contains(*it));
-        nodes.map(|node| Action::Call { client, node }).collect()
+        let mut calls = self.world.drawn_calls(&self.state, number);
+        calls.retain(|_| self.violated.is_none());
+        calls
     }
 
-    /// Gives the world the call with this `number` of a `seed`, so that its
-    /// [actions](Run::drawn_calls) become possible.
-    pub fn draw_call(&mut self, seed: u64, number: u32) {
+    /// Takes one of the [actions](Run::drawn_calls) of the call with this `number` of a `seed`, if
+    /// it is still possible. The numbers must ascend from call to call.
+    pub fn take_drawn(
+        &mut self,
+        action: Action,
+        seed: u64,
+        number: u32,
+        dice: &mut Dice,
+    ) -> Outputs {
+        if !self.drawn_calls(number).contains(&action) {
+            return Outputs::default();
+        }
+        let steps = self.path.len();
         self.world.draw_call(seed, number);
+        let outputs = self.take_at_random(action, dice);
+        // A full link or an assumption may have held the call back.
+        if self.path.len() == steps {
+            self.world.forget_call(number);
+        }
+        outputs
     }
 
     /// The messages that the Byzantine nodes can send now. There may be many thousands.
@@ -146,12 +166,39 @@ impl Run {
             1 => branches.swap_remove(0),
             count => branches.swap_remove(choose(count)),
         };
+        self.perform(action)
+    }
+
+    /// As [`Run::take`], but `dice` toss each coin when the handler asks for it. So the handler
+    /// need not run once for each outcome.
+    pub fn take_at_random(&mut self, action: Action, dice: &mut Dice) -> Outputs {
+        if !self.has_coins {
+            let effect = self.world.effect(&self.state, &action);
+            self.has_coins = effect.is_some_and(|(_, effect)| !effect.choices.is_empty());
+        }
+        if !self.has_coins {
+            return self.perform(action);
+        }
+        // An outcome that is too large for its choice wraps around.
+        let outcomes = [(); CHOICES_MAX].map(|()| dice.any_place(1 << 31));
+        self.perform(action.choosing(&outcomes))
+    }
+
+    fn perform(&mut self, action: Action) -> Outputs {
         let effect = self.world.effect(&self.state, &action);
-        if let Some(next) = self.world.apply(&self.state, &action) {
-            let is_observed = next.environment != self.state.environment;
-            self.state = next;
-            self.path.push(action);
-            self.evaluate(is_observed);
+        let sent = effect.as_ref().map_or(&[][..], |(_, effect)| &effect.sent);
+        let aside = self
+            .world
+            .set_aside_messages(&mut self.state, &action, sent);
+        let next = self.world.apply(&self.state, &action);
+        let last = next.map(|next| std::mem::replace(&mut self.state, next));
+        self.state.put_back_messages(aside);
+        if let Some(last) = last {
+            let outcomes = effect.as_ref().map(|(_, effect)| effect.outcomes());
+            let plain = action.plain().clone();
+            self.path
+                .push(plain.choosing(&outcomes.unwrap_or_default()));
+            self.evaluate(last.environment != self.state.environment);
         }
         effect.map_or_else(Outputs::default, |(_, effect)| Outputs {
             sent: effect.sent.clone(),
@@ -160,9 +207,13 @@ impl Run {
     }
 
     fn evaluate(&mut self, has_environment_changed: bool) {
+        if self.state.environment.is_starting() {
+            return;
+        }
+        let parts = LazyCell::new(|| self.state.parts());
         let properties = self.world.properties().iter();
         for property in properties.filter(|it| has_environment_changed || !is_of_environment(it)) {
-            let holds = || self.world.satisfies(property, &self.state);
+            let holds = || property.condition.holds(&parts);
             match property.kind {
                 Kind::Always if self.violated.is_none() && !holds() => {
                     self.violated = Some(property.name);
@@ -184,69 +235,4 @@ impl Run {
             self.violated = progress.find_map(|it| self.world.violated_by(it, &self.state));
         }
     }
-}
-
-/// Removes the steps of `path` that are not needed to violate the property. It tries to remove long
-/// runs of steps first, then shorter ones.
-pub fn shrink(world: &AnyWorld, property: &str, path: Vec<Action>) -> Vec<Action> {
-    let direct = violating(world, property, false, path.iter());
-    // A violation in the last state of a path is not traded for one in a quiet suffix.
-    let in_quiet_suffix = direct.is_none();
-    let mut path = direct.unwrap_or(path);
-    let mut piece = path.len().div_ceil(2);
-    while 0 < piece {
-        let mut start = 0;
-        let before = path.len();
-        while start < path.len() {
-            let end = (start + piece).min(path.len());
-            let rest = path[..start].iter().chain(&path[end..]);
-            match violating(world, property, in_quiet_suffix, rest) {
-                Some(shorter) => path = shorter,
-                None => start = end,
-            }
-        }
-        // Removing one step can make an earlier one needless, so single steps are tried until none
-        // can be removed.
-        if piece == 1 && path.len() < before {
-            continue;
-        }
-        piece /= 2;
-    }
-    path
-}
-
-/// Replays `path`, skipping actions that are impossible or change nothing. Returns the actions
-/// taken up to the violation, or `None` if the property is not violated. With `in_quiet_suffix`, a
-/// quiet suffix from the last state may violate a safety property, too.
-fn violating<'p>(
-    world: &AnyWorld,
-    property: &str,
-    in_quiet_suffix: bool,
-    path: impl Iterator<Item = &'p Action>,
-) -> Option<Vec<Action>> {
-    let property = world.properties().iter().find(|p| p.name == property)?;
-    let mut state = world.initial();
-    let mut taken = Vec::new();
-    let mut may_differ = true;
-    for action in path {
-        // Only `always` is evaluated at every step. A `recovers` property is slow, and is evaluated
-        // only at the end.
-        if property.kind == Kind::Always && may_differ && !world.satisfies(property, &state) {
-            return Some(taken);
-        }
-        may_differ = false;
-        if world.is_possible(&state, action)
-            && let Some(next) = world.apply(&state, action)
-        {
-            may_differ = !is_of_environment(property) || next.environment != state.environment;
-            taken.push(action.clone());
-            state = next;
-        }
-    }
-    let is_violated = if in_quiet_suffix {
-        world.is_refuted_in(property, &state)
-    } else {
-        world.violated_by(property, &state) == Some(property.name)
-    };
-    is_violated.then_some(taken)
 }

@@ -179,6 +179,17 @@ impl WorldState {
         self.network = Shared::new(kept.cloned().collect());
     }
 
+    /// Adds the messages that were [set aside](super::AnyWorld::set_aside_messages) again.
+    pub(super) fn put_back_messages(&mut self, mut aside: Vec<Shared<AnyEnvelope>>) {
+        if aside.is_empty() {
+            return;
+        }
+        for message in self.network.iter() {
+            aside.insert(aside.partition_point(|it| it < message), message.clone());
+        }
+        self.network = Shared::new(aside);
+    }
+
     #[doc(hidden)]
     pub fn parts(&self) -> Parts<'_> {
         Parts::new(&self.nodes, &*self.network, &self.environment)

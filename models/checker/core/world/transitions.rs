@@ -17,7 +17,7 @@ use crate::world::input::NodeInput;
 use crate::world::memo::{At, End};
 use crate::world::node::{Detail, Effect, Status};
 use crate::world::state::{
-    Adversary, AnyEnvelope, Attempt, Client, Environment, Failure, WorldState,
+    Adversary, AnyEnvelope, AnyNode, Attempt, Client, Environment, Failure, WorldState,
 };
 use crate::world::value::{AnyValue, Shared};
 use crate::world::{AnyWorld, IsObsolete};
@@ -515,6 +515,16 @@ impl AnyWorld {
         let mut compare = |other| is_offered |= other == *action;
         if matches!(action, Action::Forge(_)) {
             self.offer_forgeries(last, &mut compare);
+        } else if let Action::Deliver(sent) = action {
+            // A long run has many messages in flight, so they are not all offered.
+            return last.environment.is_running()
+                && last.network.binary_search(sent).is_ok()
+                && self.can_arrive(last, sent);
+        } else if let Action::Fire { node, timer } = action {
+            let is_set = last
+                .node(*node)
+                .is_some_and(|it| it.timers().contains(timer));
+            return last.environment.is_running() && is_set && self.may_fire(timer);
         } else {
             self.offer(last, &mut compare);
             self.offer_breaks(last, &mut compare);
@@ -577,13 +587,8 @@ impl AnyWorld {
                     .for_each(|node| visit(Action::Retry { client, node }));
             }
         }
-        let cut = environment.adversary.cut;
-        let cut = cut.and_then(|cut| self.faults.cuts.get(cut));
         for envelope in last.network.iter() {
-            let arrives = cut.is_none_or(|cut| !cut.blocks(envelope.from, envelope.to));
-            // A notice comes from the receiver's own end of the connection, so no cut blocks it.
-            let is_next = (arrives || envelope.notice.is_some()) && Self::is_next(last, envelope);
-            if is_next && running.contains(envelope.to) {
+            if self.can_arrive(last, envelope) {
                 visit(Action::Deliver(envelope.clone()));
             }
         }
@@ -594,6 +599,17 @@ impl AnyWorld {
             }
         }
         self.offer_faults(last, visit);
+    }
+
+    /// True if a message that is in flight can arrive now.
+    fn can_arrive(&self, last: &WorldState, envelope: &AnyEnvelope) -> bool {
+        let cut = last.environment.adversary.cut;
+        let cut = cut.and_then(|cut| self.faults.cuts.get(cut));
+        let arrives = cut.is_none_or(|cut| !cut.blocks(envelope.from, envelope.to));
+        // A notice comes from the receiver's own end of the connection, so no cut blocks it.
+        (arrives || envelope.notice.is_some())
+            && Self::is_next(last, envelope)
+            && last.node(envelope.to).is_some_and(AnyNode::is_up)
     }
 
     /// Offers the resets and the broken connections of ordered links.

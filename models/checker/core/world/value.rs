@@ -52,6 +52,14 @@ impl<T: Hash> Shared<T> {
     }
 }
 
+impl<T: Clone + Default + Hash> Shared<T> {
+    /// Takes the value out, and leaves the default. The value is copied only if others share it.
+    pub(crate) fn take(&mut self) -> T {
+        let Self(old) = std::mem::replace(self, Self::new(T::default()));
+        Arc::try_unwrap(old).map_or_else(|shared| shared.value.clone(), |own| own.value)
+    }
+}
+
 impl<T> Shared<T> {
     /// The content hash, computed when the value was shared.
     pub fn fingerprint(&self) -> u64 {
