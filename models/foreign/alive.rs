@@ -36,7 +36,8 @@ impl Drop for Kept {
 
 /// The living cores of one node of one world.
 pub(crate) struct Alive {
-    owner: u64,
+    /// A number that no other node of any world has.
+    pub(crate) owner: u64,
 }
 
 impl Alive {
@@ -70,10 +71,15 @@ impl Alive {
             kept.remove(index)?.core.take()
         })
     }
+
+    /// Drops the cores that this thread has.
+    pub(crate) fn clear(&self) {
+        _ = KEPT.try_with(|kept| kept.borrow_mut().retain(|it| it.owner != self.owner));
+    }
 }
 
 impl Drop for Alive {
     fn drop(&mut self) {
-        _ = KEPT.try_with(|kept| kept.borrow_mut().retain(|it| it.owner != self.owner));
+        self.clear();
     }
 }

@@ -135,7 +135,7 @@ impl<L: Answering, H> Observer<H, Calls<L>> {
     pub fn operations(&self) -> Vec<Operation<'_, L::Call, L::Reply>> {
         let stored = self.calls.0.operations().into_iter();
         stored
-            .map(|one| one.with(one.call.get(), one.reply.map(|reply| reply.get())))
+            .map(|one| one.with(one.call.get(), one.reply.map(Opaque::get)))
             .collect()
     }
 }

@@ -29,7 +29,7 @@ impl<L: Library> Bounds<L> {
     ///
     /// Budgets above zero are not enforced here. They count over all nodes, so a single node cannot
     /// tell whether one is used up. The world's history variable, `Observer`, enforces them.
-    pub(crate) fn allow(&self, id: NodeId, view: Option<Opaque>, timer: Opaque) -> bool {
+    pub(crate) fn allow(&self, id: NodeId, view: Option<&Opaque>, timer: &Opaque) -> bool {
         let Some(view) = view else {
             return false;
         };
@@ -45,7 +45,7 @@ impl<L: Library> Bounds<L> {
     }
 
     /// The indices of the budgets against which the timer counts.
-    pub(crate) fn budgets_of(&self, timer: Opaque) -> impl Iterator<Item = usize> {
+    pub(crate) fn budgets_of(&self, timer: &Opaque) -> impl Iterator<Item = usize> {
         (0..self.budgets.len()).filter(move |at| self.budgets[*at].timers.matches(timer.get()))
     }
 }

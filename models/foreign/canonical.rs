@@ -12,8 +12,7 @@ pub(crate) fn canonical(text: &str) -> String {
         match character {
             '"' => copy_string(&mut characters, &mut element),
             '{' | '[' | '(' => {
-                let name = element.strip_suffix(' ').unwrap_or_default();
-                let is_struct = name.ends_with(|last: char| last.is_alphanumeric() || last == '_');
+                let is_struct = ends_with_name(&element);
                 element.push(character);
                 outer.push(std::mem::take(&mut element));
                 open.push((character == '{' && !is_struct, Vec::new()));
@@ -43,6 +42,18 @@ pub(crate) fn canonical(text: &str) -> String {
     } else {
         text.to_owned()
     }
+}
+
+/// False if the text surely has no set and no map, so that [`canonical`] would not change it.
+pub(crate) fn may_have_set(text: &str) -> bool {
+    let mut braces = text.match_indices('{');
+    braces.any(|(place, _)| !ends_with_name(&text[..place]))
+}
+
+/// True if a brace after this text begins a struct.
+fn ends_with_name(text: &str) -> bool {
+    let name = text.strip_suffix(' ').unwrap_or_default();
+    name.ends_with(|last: char| last.is_alphanumeric() || last == '_')
 }
 
 /// Copies a string literal, whose opening quote has been read, up to its closing quote.

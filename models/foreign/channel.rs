@@ -3,7 +3,8 @@
 //! Use this module's [`Call`] and [`View`] in your implementation of `Library` (the *glue*), and
 //! build the world with [`Cluster::channel_world`]. A call asks a node to send a [`Payload`] to the
 //! other node, or to close the channel. The glue only says what the library has accepted, what it
-//! has handed over, and how much it still holds.
+//! has handed over, and how much it still holds. A simulation draws its own messages, with the
+//! lengths that the scripts have.
 //!
 //! ```
 //! use quorate_foreign::channel::{Call, ChannelWorld, Order, View};
@@ -27,7 +28,7 @@ use std::time::Duration;
 use quorate_checker::ghost::NoGhost;
 use quorate_checker::state::Snapshot;
 
-use crate::{Cluster, Hosted, Library, LibraryWorld, Observer, views};
+use crate::{Cluster, Draw, Hosted, Library, LibraryWorld, Observer, views};
 
 /// Every message that a node receives was sent by the other node, with the same bytes.
 pub const INTEGRITY: &str = "only what was sent arrives";
@@ -223,6 +224,17 @@ fn describe_calls(calls: &[Call], order: Order) -> String {
     words
 }
 
+/// Draws a message with one of the `scripted` lengths. If the scripts close the channel, so does
+/// one call in twenty.
+fn any_call(draw: &mut Draw, scripted: &[Call]) -> Call {
+    let payloads: Vec<Payload> = scripted.iter().filter_map(|it| it.payload()).collect();
+    let closes = scripted.contains(&Call::Close) && draw.dice.one_in(20);
+    match draw.dice.pick(&payloads).filter(|_| !closes) {
+        Some(payload) => Call::send(draw.id.to_le_bytes()[0], payload.length),
+        None => Call::Close,
+    }
+}
+
 /// Adds the properties of a close. [`ARRIVAL`] needs no change, since a close does not excuse it.
 fn with_close<L: Library<View = View>>(world: ChannelWorld<L>) -> ChannelWorld<L> {
     world
@@ -246,11 +258,12 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
     /// [`RELEASE`] follow one fair schedule from every state, and must come true within `patience`.
     /// The properties concern a single connection, so add no crashes.
     pub fn channel_world(self, name: &str, order: Order, patience: Duration) -> ChannelWorld<L> {
-        let mut world = self.world(name);
-        let scripts: Vec<Vec<Call>> = world
-            .clients()
-            .map(|(_, calls)| calls.iter().map(|call| *call.get()).collect())
-            .collect();
+        let scripts = self.scripts();
+        let calls = scripts.concat();
+        let scripted = calls.clone();
+        let mut world = self
+            .random_calls_by_default(move |draw| any_call(draw, &scripted))
+            .world(name);
         // A library may refuse the messages that follow a close, so those need not arrive.
         let messages = scripts
             .iter()
@@ -271,7 +284,6 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
                 in_both_directions(state, Direction::is_in_order)
             });
         }
-        let calls = scripts.concat();
         if calls.contains(&Call::Close) {
             world = with_close(world);
         }

@@ -14,12 +14,13 @@ use quorate_checker::prefix::{Pattern, PrefixStep};
 use quorate_checker::scope::observed;
 use quorate_checker::state::{Envelope, Snapshot};
 use quorate_checker::symmetry::Permutation;
-use quorate_checker::world::World;
+use quorate_checker::world::{Draw, World};
 use quorate_machine::{CallId, NodeId, NodeSet};
 
 use crate::bounds::{Bounds, Budget, Condition};
 use crate::forgers::{Forge, Forger};
-use crate::hosted::{Event, Timer};
+use crate::hosted::{Cores, Event, Timer, Timing};
+use crate::live::Live;
 use crate::replay::{Cause, ConnectionBroke, Outcome, Replay, Seeded, Step};
 use crate::states::States;
 use crate::{Hosted, Input, Library, Opaque};
@@ -89,9 +90,9 @@ impl<L: Library, H: History<L>, C: Ghost<Hosted<L>>> Ghost<Hosted<L>> for Observ
     }
 
     fn on_event(&mut self, node: NodeId, event: &Event) {
-        match *event {
+        match event {
             Event::View(view) => self.history.on_view(node, view.get()),
-            Event::Spent(index) if self.budgets[index] > 0 => self.budgets[index] -= 1,
+            Event::Spent(index) if self.budgets[*index] > 0 => self.budgets[*index] -= 1,
             Event::Spent(_) => self.is_excluded = true,
             Event::Answer(_) => self.calls.on_event(node, event),
         }
@@ -118,6 +119,8 @@ pub struct Cluster<L: Library> {
     seeded: Seeded<L>,
     bounds: Bounds<L>,
     clients: Vec<(NodeSet, Vec<Opaque>)>,
+    /// The function of [`Cluster::random_calls`].
+    random_calls: Option<Box<dyn Fn(&mut Draw) -> L::Call + Send + Sync>>,
     prefix: Vec<PrefixStep<L::Message, L::Timer>>,
     /// The description of the prefix.
     beginning: String,
@@ -140,6 +143,7 @@ impl<L: Library> Cluster<L> {
                 conditions: Vec::new(),
             },
             clients: Vec::new(),
+            random_calls: None,
             prefix: Vec::new(),
             beginning: String::new(),
             forgers: Vec::new(),
@@ -166,10 +170,44 @@ impl<L: Library> Cluster<L> {
         self
     }
 
+    /// As [`World::random_calls`], with the library's own calls: each seed of a simulation draws
+    /// them, in place of the scripts. The ready worlds do so without this method.
+    ///
+    /// ```
+    /// # use quorate_foreign::prelude::*;
+    /// # fn calls<L: Library<Call = u64>>(cluster: Cluster<L>) -> Cluster<L> {
+    /// cluster.random_calls(|draw| draw.dice.below(10))
+    /// # }
+    /// ```
+    pub fn random_calls(
+        mut self,
+        draw: impl Fn(&mut Draw) -> L::Call + Send + Sync + 'static,
+    ) -> Self {
+        self.random_calls = Some(Box::new(draw));
+        self
+    }
+
+    /// As [`Cluster::random_calls`], unless that has been called.
+    pub(crate) fn random_calls_by_default(
+        self,
+        draw: impl Fn(&mut Draw) -> L::Call + Send + Sync + 'static,
+    ) -> Self {
+        if self.random_calls.is_some() {
+            return self;
+        }
+        self.random_calls(draw)
+    }
+
+    /// The script of each client.
+    pub(crate) fn scripts(&self) -> Vec<Vec<L::Call>> {
+        let typed = |calls: &[Opaque]| calls.iter().map(|it| it.get::<L::Call>().clone()).collect();
+        self.clients.iter().map(|(_, calls)| typed(calls)).collect()
+    }
+
     /// Lets the timers that match the pattern fire at most `times` times in a run, over all nodes
     /// together. The limit does not apply while a `recovers` property is checked, but does apply to
     /// `eventually` properties. A budget that no run uses up fails the check, since it probably
-    /// names the wrong timers.
+    /// names the wrong timers. A simulation has no budgets.
     ///
     /// ```
     /// # use quorate_foreign::prelude::*;
@@ -195,7 +233,8 @@ impl<L: Library> Cluster<L> {
 
     /// Lets a timer fire only if `may_fire` is true of its node, that node's view and the timer.
     /// The limit does not apply while a `recovers` property is checked, but does apply to
-    /// `eventually` properties. `words` states the limit as a clause, for the verdict.
+    /// `eventually` properties. `words` states the limit as a clause, for the verdict. A simulation
+    /// has no such limit.
     ///
     /// ```
     /// # use quorate_foreign::prelude::*;
@@ -313,18 +352,22 @@ impl<L: Library> Cluster<L> {
         let library: Arc<dyn Replay> = seeded.clone();
         let bounds = Arc::new(self.bounds);
         let has_digest = L::DIGESTS_INPUTS || has_digest(&*library);
-        let host = |id| Hosted {
-            id,
-            states: Arc::new(Mutex::new(States::new(
-                Arc::clone(&library),
+        let searched = |id| {
+            let states = States::new(Arc::clone(&library), id, has_digest);
+            Hosted {
                 id,
-                has_digest,
-            ))),
-            bounds: Some(Arc::clone(&bounds)),
+                cores: Cores::Searched(Arc::new(Mutex::new(states))),
+                timing: Timing::Bounded(Arc::clone(&bounds)),
+            }
         };
-        let machines: Vec<_> = nodes.iter().map(host).collect();
-        let mut unbounded = machines.clone();
-        unbounded.iter_mut().for_each(|it| it.bounds = None);
+        let live = |id| Hosted {
+            id,
+            cores: Cores::Live(Arc::new(Live::new(Arc::clone(&seeded), id))),
+            timing: Timing::Simulated,
+        };
+        let machines: Vec<_> = nodes.iter().map(searched).collect();
+        let unbounded = in_quiet_suffixes(&machines);
+        let live: Vec<_> = nodes.iter().map(live).collect();
         let budgets = bounds.budgets.iter().map(|it| it.times).collect();
         let observer = Observer {
             history,
@@ -341,7 +384,7 @@ impl<L: Library> Cluster<L> {
             .begins_after_wrapped(
                 &self.beginning,
                 &self.prefix,
-                |message| message.downcast(),
+                Opaque::downcast,
                 Timer::of_library,
             );
         if self.notices_broken_connections {
@@ -354,35 +397,65 @@ impl<L: Library> Cluster<L> {
         for (contacts, calls) in self.clients {
             world = world.client_at(contacts, calls);
         }
+        if let Some(draw) = self.random_calls {
+            world = world.random_calls(move |it| Opaque::new(draw(it)));
+        }
         if !bounds.budgets.is_empty() || !bounds.conditions.is_empty() {
             world = world.quiet_suffix_machines(unbounded);
         }
+        // The words of all that concerns only a search.
+        let mut lifted = Vec::new();
         for Condition { words, .. } in &bounds.conditions {
             world = world.bounded_by(words);
+            lifted.push(words.clone());
         }
-        world = with_budgets(world, &bounds);
-        let types = std::any::type_name::<(L::Call, L::Message, L::Timer, L::Durable, L::View)>();
-        if types.contains("::ByDebug<") {
-            world = world.rests_on("complete `Debug` output inside `ByDebug` (not audited)");
-        }
-        if types.contains("::asynchronous::Packet<") {
-            world = world
-                .rests_on("one order of tasks, whose messages leave sorted by the task's age")
-                .rests_on("clocks that only the glue advances");
-        }
-        if L::DIGESTS_INPUTS {
-            world = world.rests_on("the digest of the inputs that were not ignored (audited)");
-        } else if has_digest {
-            world = world.rests_on("the glue's digest (audited from second lists of inputs)");
-        }
-        world
+        world = with_budgets(world, &bounds, &mut lifted);
+        world = with_premises(world, has_digest, &mut lifted);
+        let quiet = in_quiet_suffixes(&live);
+        world.simulated_by(live, quiet, lifted)
     }
 }
 
-/// Enforces the budgets of timers, and names them in the verdict.
+/// The machines that continue from the states of these in a quiet suffix.
+fn in_quiet_suffixes<L: Library>(machines: &[Hosted<L>]) -> Vec<Hosted<L>> {
+    let mut quiet = machines.to_vec();
+    quiet.iter_mut().for_each(|it| it.timing = Timing::Quiet);
+    quiet
+}
+
+/// Names the premises of the verdict. Adds to `lifted` the words of that about the digest.
+fn with_premises<L: Library, G: Ghost<Hosted<L>>>(
+    mut world: World<Hosted<L>, G>,
+    has_digest: bool,
+    lifted: &mut Vec<String>,
+) -> World<Hosted<L>, G> {
+    let types = std::any::type_name::<(L::Call, L::Message, L::Timer, L::Durable, L::View)>();
+    if types.contains("::ByDebug<") {
+        world = world.rests_on("complete `Debug` output inside `ByDebug` (not audited)");
+    }
+    if types.contains("::asynchronous::Packet<") {
+        world = world
+            .rests_on("one order of tasks, whose messages leave sorted by the task's age")
+            .rests_on("clocks that only the glue advances");
+    }
+    if has_digest {
+        let premise = if L::DIGESTS_INPUTS {
+            "the digest of the inputs that were not ignored (audited)"
+        } else {
+            "the glue's digest (audited from second lists of inputs)"
+        };
+        world = world.rests_on(premise);
+        lifted.push(premise.to_owned());
+    }
+    world
+}
+
+/// Enforces the budgets of timers, and names them in the verdict. Adds to `lifted` the words of all
+/// that it adds to the world, except a promise that holds without budgets too.
 fn with_budgets<L: Library, H: History<L>, C: Ghost<Hosted<L>>>(
     mut world: World<Hosted<L>, Observer<H, C>>,
     bounds: &Bounds<L>,
+    lifted: &mut Vec<String>,
 ) -> World<Hosted<L>, Observer<H, C>> {
     if !bounds.budgets.is_empty() {
         const ASSUMED: &str = "timers keep to their budgets";
@@ -392,13 +465,18 @@ fn with_budgets<L: Library, H: History<L>, C: Ghost<Hosted<L>>>(
             .built_in(NOT_REPLACED)
             .assuming(ASSUMED, |observer| !observer.is_excluded)
             .always(observed(NOT_REPLACED), |it| !it.ghost.is_excluded);
+        lifted.push(ASSUMED.to_owned());
     }
     for (index, Budget { timers, times }) in bounds.budgets.iter().enumerate() {
         let timers = timers.text();
-        let name = format!("the budget of `{timers}` timers is used up").leak();
+        let name = format!("the budget of `{timers}` timers is used up");
+        let bound = format!("`{timers}` timers have a budget of {times}");
+        lifted.extend([name.clone(), bound.clone()]);
         world = world
-            .bounded_by(&format!("`{timers}` timers have a budget of {times}"))
-            .sometimes(observed(name), move |state| state.ghost.budgets[index] == 0);
+            .bounded_by(&bound)
+            .sometimes(observed(name.leak()), move |state| {
+                state.ghost.budgets[index] == 0
+            });
     }
     world
 }
@@ -422,7 +500,7 @@ pub fn views<'a, L: Library, G: Ghost<Hosted<L>>>(
 ) -> impl Iterator<Item = (NodeId, &'a L::View)> + use<'a, L, G> {
     state
         .running()
-        .filter_map(|(id, node)| Some((id, node.volatile.view?.get())))
+        .filter_map(|(id, node)| Some((id, node.volatile.view.as_ref()?.get())))
 }
 
 /// A message that has yet to arrive, or the pending notice of a broken connection.

@@ -1,16 +1,20 @@
 //! Random draws whose outcomes the search chooses.
 //!
 //! A step of the library is given a list of outcomes for its draws. If it draws more often than
-//! that, it unwinds, and is run again later with a longer list.
+//! that, it unwinds, and is run again later with a longer list. In a simulation, it is given coins
+//! instead, and runs once.
 
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 
+/// Decides a draw, given the number of its outcomes. `None` leaves the draw undecided.
+pub(crate) type Decide = Box<dyn FnMut(usize) -> Option<usize>>;
+
 thread_local! {
-    /// The outcomes that the running step has not drawn yet, or `None` outside a step. They are
+    /// The function that decides the draws of the running step, or `None` outside a step. It is
     /// thread-local because a library's node usually owns its random generator, so the generator
-    /// cannot borrow them from the step's `Io`.
-    static OUTCOMES: RefCell<Option<std::vec::IntoIter<usize>>> = const { RefCell::new(None) };
+    /// cannot borrow it from the step's `Io`.
+    static DECIDE: RefCell<Option<Decide>> = const { RefCell::new(None) };
     /// The running step's first draw that had no outcome. It is kept here so that it is noticed
     /// even if the library catches the unwinding.
     static UNDECIDED: Cell<Option<Undecided>> = const { Cell::new(None) };
@@ -45,7 +49,7 @@ pub fn choose(outcomes: usize) -> usize {
     if outcomes == 1 {
         return 0;
     }
-    let next = OUTCOMES.with_borrow_mut(|left| left.as_mut().map(Iterator::next));
+    let next = DECIDE.with_borrow_mut(|decide| decide.as_mut().map(|decide| decide(outcomes)));
     let next = next.expect("`choose` may be called only during `start` and `step`");
     next.unwrap_or_else(|| {
         let first = UNDECIDED.get().unwrap_or(Undecided { outcomes });
@@ -56,9 +60,15 @@ pub fn choose(outcomes: usize) -> usize {
 
 /// Runs `step`, whose calls of [`choose`] return `outcomes` in order.
 pub(crate) fn with_outcomes<T>(outcomes: Vec<usize>, step: impl FnOnce() -> T) -> T {
-    OUTCOMES.set(Some(outcomes.into_iter()));
+    let mut left = outcomes.into_iter();
+    deciding(Box::new(move |_| left.next()), step)
+}
+
+/// Runs `step`, whose calls of [`choose`] return what `decide` says.
+pub(crate) fn deciding<T>(decide: Decide, step: impl FnOnce() -> T) -> T {
+    DECIDE.set(Some(decide));
     let result = catch_unwind(AssertUnwindSafe(step));
-    OUTCOMES.set(None);
+    DECIDE.set(None);
     if let Some(undecided) = UNDECIDED.take() {
         resume_unwind(Box::new(undecided));
     }

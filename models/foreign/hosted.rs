@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::{Hash, Hasher};
+use std::mem::discriminant;
 use std::ops::Range;
 use std::panic::resume_unwind;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -18,8 +19,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::bounds::Bounds;
 use crate::library::Output;
+use crate::live::Live;
 use crate::replay::{Cause, Effect, Outcome, Step};
-use crate::states::{Key, States, UNSTARTED, successor};
+use crate::states::{Inputs, Key, States, UNSTARTED, successor};
 use crate::{Library, Opaque};
 
 /// A timer of the library, or of its host.
@@ -27,7 +29,23 @@ use crate::{Library, Opaque};
 pub enum Timer {
     /// Reports the panic of the previous step: see [`Volatile::panic`].
     Panic,
-    Library(Opaque, Duration),
+    Library(Opaque, Delays),
+}
+
+/// The shortest and the longest delay of a timer.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Delays {
+    shortest: Duration,
+    longest: Duration,
+}
+
+impl Delays {
+    fn exactly(delay: Duration) -> Self {
+        Self {
+            shortest: delay,
+            longest: delay,
+        }
+    }
 }
 
 impl Timer {
@@ -70,15 +88,24 @@ impl fmt::Debug for Event {
     }
 }
 
-/// The volatile state of a node. The core cannot be cloned or hashed, so `core` holds only a key
-/// that identifies its state.
+/// Identifies the state of a core.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+enum Identity {
+    /// In a search, the key among the known [`States`].
+    Known(Key),
+    /// In a simulation, the core's [`Inputs`].
+    Inputs(Opaque),
+}
+
+/// The volatile state of a node. The core cannot be cloned or hashed, so `core` holds only what
+/// identifies its state.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volatile {
-    core: Key,
+    core: Identity,
     /// The part of the core that properties read. `None` until the core has finished starting.
     pub(crate) view: Option<Opaque>,
     /// The delay of each timer that is set.
-    timers: BTreeMap<Opaque, Duration>,
+    timers: BTreeMap<Opaque, Delays>,
     /// The message of a panic in the step of a timer that has a budget. The step may exceed that
     /// budget, which only the observer can tell, and a panic would end the run before the observer
     /// could discard the step. So the node panics at its next input instead.
@@ -89,7 +116,7 @@ pub struct Volatile {
 
 impl fmt::Debug for Volatile {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(view) = self.view {
+        if let Some(view) = &self.view {
             view.fmt(f)?;
         }
         if self.panic.is_some() {
@@ -102,37 +129,72 @@ impl fmt::Debug for Volatile {
 /// The machine that runs a library at one node. [`Cluster`](crate::Cluster) builds it.
 pub struct Hosted<L: Library> {
     pub(crate) id: NodeId,
-    pub(crate) states: Arc<Mutex<States>>,
-    /// The limits on timers. `None` in a quiet suffix, where all timers fire.
-    pub(crate) bounds: Option<Arc<Bounds<L>>>,
+    pub(crate) cores: Cores<L>,
+    pub(crate) timing: Timing<L>,
+}
+
+/// The way in which a node's steps are taken.
+pub(crate) enum Cores<L: Library> {
+    Searched(Arc<Mutex<States>>),
+    Live(Arc<Live<L>>),
+}
+
+/// The way in which a node's timers fire.
+pub(crate) enum Timing<L: Library> {
+    /// In a search, they fire at any time, within these limits.
+    Bounded(Arc<Bounds<L>>),
+    /// In a simulation, all fire, after delays that the simulation draws.
+    Simulated,
+    /// In a quiet suffix, all fire, after delays that the node picks.
+    Quiet,
 }
 
 impl<L: Library> Hosted<L> {
     fn handle(&self, state: &mut State<Self>, cause: Cause, out: &mut Outbox<Self>) {
         Self::report_panic(&state.volatile);
-        if let Cause::Timer(timer) = cause {
-            state.volatile.timers.remove(&timer);
+        if let Cause::Timer(timer) = &cause {
+            state.volatile.timers.remove(timer);
         }
         let mut step = Step {
             cause,
             draws: Vec::new(),
         };
         loop {
-            let mut states = self.states.lock().unwrap_or_else(PoisonError::into_inner);
-            let outcome = states.step(state.volatile.core, &step);
-            drop(states);
-            match outcome.unwrap_or_else(|error| error.raise()) {
+            match self.take(&mut state.volatile, &step, out) {
                 Outcome::Draws(outcomes) => step.draws.push(out.choose(outcomes)),
-                Outcome::Finished(effect) => {
-                    state.volatile.core = successor(state.volatile.core, &step, &effect);
-                    return self.apply(state, cause, effect, out);
-                }
-                Outcome::Failed(message) if self.has_budget(cause) => {
+                Outcome::Finished(effect) => return self.apply(state, &step.cause, effect, out),
+                Outcome::Failed(message) if self.has_budget(&step.cause) => {
                     state.volatile.panic = Some(message);
                     return out.set_timer(Timer::Panic);
                 }
                 Outcome::Failed(message) => resume_unwind(Box::new(message)),
                 Outcome::Mistake(advice) => CheckError::InvalidWorld(advice.into()).raise(),
+            }
+        }
+    }
+
+    /// Takes a step on the core. If the step finishes, `memory` identifies the core after it.
+    fn take(&self, memory: &mut Volatile, step: &Step, out: &Outbox<Self>) -> Outcome {
+        match (&self.cores, &mut memory.core) {
+            (Cores::Searched(states), Identity::Known(key)) => {
+                let mut states = states.lock().unwrap_or_else(PoisonError::into_inner);
+                let outcome = states.step(*key, step);
+                drop(states);
+                if let Ok(Outcome::Finished(effect)) = &outcome {
+                    *key = successor(*key, step, effect);
+                }
+                outcome.unwrap_or_else(|error| error.raise())
+            }
+            (Cores::Live(live), Identity::Inputs(wrapped)) => {
+                let mut inputs = wrapped.get::<Inputs>().clone();
+                let mut coins = out.nested::<Self>();
+                let toss = move |outcomes| coins.choose(outcomes);
+                let outcome = live.step(&mut inputs, memory.view.as_ref(), &step.cause, toss);
+                *wrapped = inputs.wrapped();
+                outcome
+            }
+            (Cores::Searched(_), Identity::Inputs(_)) | (Cores::Live(_), Identity::Known(_)) => {
+                unreachable!("a search and a simulation share no states")
             }
         }
     }
@@ -144,19 +206,23 @@ impl<L: Library> Hosted<L> {
     }
 
     /// True if the cause is a timer that counts against a budget.
-    fn has_budget(&self, cause: Cause) -> bool {
-        let (Cause::Timer(timer), Some(bounds)) = (cause, &self.bounds) else {
+    fn has_budget(&self, cause: &Cause) -> bool {
+        let (Cause::Timer(timer), Timing::Bounded(bounds)) = (cause, &self.timing) else {
             return false;
         };
         bounds.budgets_of(timer).next().is_some()
     }
 
     /// Chooses the delay of a timer that is set in a step with this `cause`.
-    fn pick_delay(&self, memory: &mut Volatile, cause: Cause, delays: Range<Duration>) -> Duration {
-        // Outside a quiet suffix, delays have no effect, and different ones would only split
-        // states.
-        if self.bounds.is_some() || delays.is_empty() {
-            return delays.start;
+    fn pick_delay(&self, memory: &mut Volatile, cause: &Cause, delays: Range<Duration>) -> Delays {
+        // In a search, delays have no effect, and different ones would only split states.
+        if matches!(self.timing, Timing::Bounded(_)) || delays.is_empty() {
+            return Delays::exactly(delays.start);
+        } else if matches!(self.timing, Timing::Simulated) {
+            return Delays {
+                shortest: delays.start,
+                longest: delays.end,
+            };
         }
         // Most timers are restarted by heartbeats. If each restart advanced `delays_drawn`, an
         // idle cluster would never repeat a state. So when a message sets a timer, the message's
@@ -168,20 +234,27 @@ impl<L: Library> Hosted<L> {
             memory.delays_drawn = memory.delays_drawn.wrapping_add(1);
             fastrand::Rng::with_seed(self.id.0 << 8 | u64::from(memory.delays_drawn)).u32(..100)
         };
-        delays.start + delays.end.saturating_sub(delays.start) / 100 * percent
+        Delays::exactly(delays.start + delays.end.saturating_sub(delays.start) / 100 * percent)
     }
 
-    fn apply(&self, state: &mut State<Self>, cause: Cause, effect: Effect, out: &mut Outbox<Self>) {
+    fn apply(
+        &self,
+        state: &mut State<Self>,
+        cause: &Cause,
+        effect: Effect,
+        out: &mut Outbox<Self>,
+    ) {
         state.durable = effect.durable;
         let memory = &mut state.volatile;
-        if memory.view.replace(effect.view) != Some(effect.view) {
+        if memory.view.as_ref() != Some(&effect.view) {
+            memory.view = Some(effect.view.clone());
             out.emit(Event::View(effect.view));
         }
         for output in effect.outputs {
             // To the checker, the same timer with a different delay is a different timer. So the
             // old timer has to be cancelled even when the library sets it again.
-            if let Output::SetTimer(timer, _) | Output::CancelTimer(timer) = output
-                && let Some(delay) = memory.timers.remove(&timer)
+            if let Output::SetTimer(timer, _) | Output::CancelTimer(timer) = &output
+                && let Some((timer, delay)) = memory.timers.remove_entry(timer)
             {
                 out.cancel_timer(Timer::Library(timer, delay));
             }
@@ -189,7 +262,7 @@ impl<L: Library> Hosted<L> {
                 Output::Send(to, message) => out.send(to, message),
                 Output::SetTimer(timer, delays) => {
                     let delay = self.pick_delay(memory, cause, delays);
-                    memory.timers.insert(timer, delay);
+                    memory.timers.insert(timer.clone(), delay);
                     out.set_timer(Timer::Library(timer, delay));
                 }
                 Output::CancelTimer(_) => {}
@@ -209,17 +282,20 @@ impl<L: Library> Machine for Hosted<L> {
 
     fn boot(&self, durable: &mut Option<Opaque>, out: &mut Outbox<Self>) -> Volatile {
         let volatile = Volatile {
-            core: UNSTARTED,
+            core: match &self.cores {
+                Cores::Searched(_) => Identity::Known(UNSTARTED),
+                Cores::Live(live) => Identity::Inputs(live.no_inputs().wrapped()),
+            },
             view: None,
             timers: BTreeMap::new(),
             panic: None,
             delays_drawn: 0,
         };
         let mut state = State {
-            durable: *durable,
+            durable: durable.clone(),
             volatile,
         };
-        self.handle(&mut state, Cause::Start(*durable), out);
+        self.handle(&mut state, Cause::Start(durable.clone()), out);
         *durable = state.durable;
         state.volatile
     }
@@ -239,28 +315,28 @@ impl<L: Library> Machine for Hosted<L> {
     }
 
     fn on_timer(&self, state: &mut State<Self>, fired: Timer, out: &mut Outbox<Self>) {
-        let timer = match fired {
+        let timer = match &fired {
             Timer::Panic => return Self::report_panic(&state.volatile),
-            Timer::Library(timer, _) => timer,
+            Timer::Library(timer, _) => timer.clone(),
         };
-        if let Some(bounds) = &self.bounds {
-            if !bounds.allow(self.id, state.volatile.view, timer) {
+        if let Timing::Bounded(bounds) = &self.timing {
+            if !bounds.allow(self.id, state.volatile.view.as_ref(), &timer) {
                 // Setting the timer again leaves the state as it was.
                 return out.set_timer(fired);
             }
             bounds
-                .budgets_of(timer)
+                .budgets_of(&timer)
                 .for_each(|index| out.emit(Event::Spent(index)));
         }
         self.handle(state, Cause::Timer(timer), out);
     }
 
     fn delay(&self, timer: &Timer) -> Range<Duration> {
-        let delay = match timer {
-            Timer::Panic => Duration::ZERO,
-            Timer::Library(_, delay) => *delay,
+        let delays = match timer {
+            Timer::Panic => Delays::exactly(Duration::ZERO),
+            Timer::Library(_, delays) => *delays,
         };
-        delay..delay.saturating_add(Duration::from_nanos(1))
+        delays.shortest..delays.longest.saturating_add(Duration::from_nanos(1))
     }
 }
 
@@ -268,8 +344,15 @@ impl<L: Library> Clone for Hosted<L> {
     fn clone(&self) -> Self {
         Self {
             id: self.id,
-            states: Arc::clone(&self.states),
-            bounds: self.bounds.clone(),
+            cores: match &self.cores {
+                Cores::Searched(states) => Cores::Searched(Arc::clone(states)),
+                Cores::Live(live) => Cores::Live(Arc::clone(live)),
+            },
+            timing: match &self.timing {
+                Timing::Bounded(bounds) => Timing::Bounded(Arc::clone(bounds)),
+                Timing::Simulated => Timing::Simulated,
+                Timing::Quiet => Timing::Quiet,
+            },
         }
     }
 }
@@ -282,7 +365,12 @@ impl<L: Library> fmt::Debug for Hosted<L> {
 
 impl<L: Library> PartialEq for Hosted<L> {
     fn eq(&self, other: &Self) -> bool {
-        Arc::ptr_eq(&self.states, &other.states) && self.bounds.is_some() == other.bounds.is_some()
+        let has_same_cores = match (&self.cores, &other.cores) {
+            (Cores::Searched(one), Cores::Searched(other)) => Arc::ptr_eq(one, other),
+            (Cores::Live(one), Cores::Live(other)) => Arc::ptr_eq(one, other),
+            (Cores::Searched(_) | Cores::Live(_), _) => false,
+        };
+        has_same_cores && discriminant(&self.timing) == discriminant(&other.timing)
     }
 }
 

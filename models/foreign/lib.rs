@@ -69,6 +69,7 @@ mod draw;
 mod forgers;
 mod hosted;
 mod library;
+mod live;
 pub mod log;
 mod opaque;
 #[cfg(feature = "tokio")]
@@ -84,6 +85,7 @@ pub use hosted::Hosted;
 pub use library::{ByDebug, Fallible, Input, Io, Library, Plain};
 pub use opaque::Opaque;
 pub use quorate_checker as checker;
+pub use quorate_checker::world::Draw;
 pub use quorate_machine::protocol::Numbered;
 
 /// The names that glue and its worlds need.

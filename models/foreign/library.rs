@@ -88,6 +88,7 @@ pub trait Library: Sized + Send + Sync + 'static {
 
     /// Set this to `false` if a core takes megabytes. Each thread of the search keeps up to 1,024
     /// cores alive between their steps. It then keeps none, and replays the inputs for every step.
+    /// A simulation always keeps one core for each node.
     const KEEPS_CORES_ALIVE: bool = true;
 
     /// Builds a core. `durable` is `None` at the first start; after a crash it is the last result
@@ -145,7 +146,8 @@ pub trait Library: Sized + Send + Sync + 'static {
     }
 
     /// Prints everything that decides the core's future behaviour, apart from its disk and view.
-    /// Two cores of one node are one state if their digests, disks and views are equal.
+    /// Two cores of one node are one state if their digests, disks and views are equal. Only a
+    /// search asks for this: a simulation compares no states.
     ///
     /// With `None`, the default, a core's state is identified by the list of all inputs that it has
     /// received. That is always sound, but the number of states is then finite only on a network
@@ -162,9 +164,10 @@ pub trait Library: Sized + Send + Sync + 'static {
 
     /// Describes a message in traces, for example by decoding bytes. Details may be left out. Begin
     /// with the kind of the message, capitalised, since the checker uses that word to count how
-    /// often each kind of message is delivered.
-    fn describe(&self, message: &Self::Message) -> String {
-        format!("{message:?}")
+    /// often each kind of message is delivered. An empty text, which is the default, stands for the
+    /// message's `Debug` output.
+    fn describe(&self, _message: &Self::Message) -> String {
+        String::new()
     }
 }
 
@@ -198,6 +201,40 @@ pub struct Io<L: Library> {
 }
 
 impl<L: Library> Io<L> {
+    pub(crate) fn new(id: NodeId, nodes: NodeSet) -> Self {
+        Self {
+            id,
+            nodes,
+            call: None,
+            outputs: Vec::new(),
+            ignores_input: false,
+        }
+    }
+
+    /// The outputs of the step, with their messages and timers wrapped by these functions.
+    pub(crate) fn erased_outputs(
+        self,
+        message: impl Fn(L::Message) -> Opaque,
+        timer: impl Fn(L::Timer) -> Opaque,
+    ) -> Vec<Output<Opaque, Opaque>> {
+        let mut outputs = self.outputs;
+        // The order of messages to different nodes has no effect, and often follows a hash map.
+        // The same goes for answers to different calls. The sort is stable, so each link keeps its
+        // order, as do the timers.
+        outputs.sort_by_key(|output| match output {
+            Output::Send(to, _) => (Some(*to), None),
+            Output::Answer(id, _) => (None, Some(*id)),
+            Output::SetTimer(..) | Output::CancelTimer(_) => (None, None),
+        });
+        let erase = |output| match output {
+            Output::Send(to, sent) => Output::Send(to, message(sent)),
+            Output::Answer(id, answer) => Output::Answer(id, answer),
+            Output::SetTimer(set, delay) => Output::SetTimer(timer(set), delay),
+            Output::CancelTimer(set) => Output::CancelTimer(timer(set)),
+        };
+        outputs.into_iter().map(erase).collect()
+    }
+
     /// The id of this node. Ids count from 0.
     pub fn id(&self) -> NodeId {
         self.id

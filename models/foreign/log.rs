@@ -3,6 +3,9 @@
 //! Use this module's [`Call`] and [`View`] in your implementation of `Library` (the *glue*), and
 //! build the world with [`Cluster::log_world`]. The glue only says who leads and what is committed.
 //!
+//! A simulation draws the calls, and needs neither clients nor budgets. If there are scripts, it
+//! draws only their kinds of calls.
+//!
 //! ```
 //! use quorate_foreign::log::{Call, LogWorld, View};
 //! use quorate_foreign::prelude::*;
@@ -24,6 +27,8 @@
 //! ```
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::mem::discriminant;
 use std::time::Duration;
 
 use quorate_checker::ghost::Violations;
@@ -31,13 +36,14 @@ use quorate_checker::scope::observed;
 use quorate_checker::state::NodeState;
 use quorate_machine::{NodeId, NodeSet};
 
-use crate::{Cluster, History, Hosted, Library, LibraryWorld, Opaque, views};
+use crate::{Cluster, Draw, History, Hosted, Library, LibraryWorld, Opaque, views};
 
 /// No two nodes ever lead in the same term, even at different times.
 pub const ONE_LEADER: &str = "one leader a term";
 /// No two nodes ever commit different entries at one index, even at different times.
 pub const AGREEMENT: &str = "committed logs agree";
-/// Every committed write is in the script of a client. A write may be committed more than once.
+/// Every committed write is in the script of a client, or was drawn by a simulation. A write may be
+/// committed more than once.
 pub const VALIDITY: &str = "only requested writes are committed";
 /// A guard against a mistake in a client's script. It fails the check if the reads that follow a
 /// write all reuse ids from before that write. Such reads are retries, which need not see the
@@ -101,7 +107,7 @@ pub struct View {
 
 /// The history variable of a [`LogWorld`]: what the nodes have reported in their views, as far as
 /// the properties need it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub struct LogHistory {
     leaders: BTreeMap<u64, NodeId>,
     committed: Vec<Entry>,
@@ -110,6 +116,22 @@ pub struct LogHistory {
     open_reads: BTreeMap<u8, usize>,
     answered_reads: BTreeSet<u8>,
     violations: Violations,
+    /// The values of the requested writes, as a set of bits. Those of the scripts are in it from
+    /// the start, so that a search does not tell histories apart by them.
+    requested: [u64; 4],
+}
+
+/// Leaves out the requested writes, which a trace shows as calls.
+impl fmt::Debug for LogHistory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("LogHistory")
+            .field("leaders", &self.leaders)
+            .field("committed", &self.committed)
+            .field("open_reads", &self.open_reads)
+            .field("answered_reads", &self.answered_reads)
+            .field("violations", &self.violations)
+            .finish_non_exhaustive()
+    }
 }
 
 impl LogHistory {
@@ -121,6 +143,19 @@ impl LogHistory {
     /// The longest log that any node has committed.
     pub fn committed(&self) -> &[Entry] {
         &self.committed
+    }
+
+    fn note_request(&mut self, call: Call) {
+        if let Call::Write(value) = call {
+            self.requested[usize::from(value / 64)] |= 1 << (value % 64);
+        }
+    }
+
+    fn is_valid(&self) -> bool {
+        self.committed.iter().all(|entry| match entry {
+            Entry::Write(value) => self.requested[usize::from(value / 64)] >> (value % 64) & 1 == 1,
+            Entry::Membership | Entry::Internal(_) => true,
+        })
     }
 
     /// True if the call has had its effect. A compaction has no effect that a view shows, so it
@@ -143,6 +178,7 @@ fn writes(log: &[Entry]) -> usize {
 
 impl<L: Library<Call = Call, View = View>> History<L> for LogHistory {
     fn on_call(&mut self, _: NodeId, call: &Call) {
+        self.note_request(*call);
         // A node may acknowledge a write as soon as it has committed the write. Other entries do
         // not change what a read returns, so missing them is no violation.
         if let Call::Read(id) = call
@@ -190,8 +226,33 @@ fn only_retries_follow_a_write(script: &[Call]) -> bool {
     })
 }
 
+/// Draws a call of one of the kinds that are `scripted`, or of any kind if none is. Each run weighs
+/// the kinds anew, and may leave some out.
+fn any_call(draw: &mut Draw, scripted: &BTreeSet<Call>) -> Call {
+    let number = u8::try_from(draw.id % u64::from(PROBE)).unwrap_or_default();
+    let node = draw.dice.any_node(draw.nodes).unwrap_or(NodeId(0));
+    let mut kinds = vec![
+        Call::Write(number),
+        Call::Read(number),
+        Call::Add(node),
+        Call::Remove(node),
+        Call::Compact,
+    ];
+    let is_scripted = |kind: &Call| {
+        scripted
+            .iter()
+            .any(|it| discriminant(it) == discriminant(kind))
+    };
+    kinds.retain(|kind| scripted.is_empty() || is_scripted(kind));
+    let mut weighted = vec![kinds[0]];
+    for kind in kinds {
+        weighted.extend(std::iter::repeat_n(kind, draw.shape.any_of(&[0, 1, 1, 3])));
+    }
+    draw.dice.any_of(&weighted)
+}
+
 fn has_committed_probe<L: Library>(node: &NodeState<Hosted<L>>) -> bool {
-    let view = node.up().and_then(|state| state.volatile.view);
+    let view = node.up().and_then(|state| state.volatile.view.as_ref());
     view.is_some_and(|view| view.get::<View>().committed.contains(&Entry::Write(PROBE)))
 }
 
@@ -204,29 +265,23 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
     /// `election_timeout` is the longest time for which a node waits before it campaigns.
     /// [`PROGRESS`] and [`SURVIVAL`] allow 20 times as long for each of their goals.
     pub fn log_world(self, name: &str, election_timeout: Duration) -> LogWorld<L> {
-        let mut world = self.world_with(name, LogHistory::default());
+        let scripts = self.scripts();
+        let mut calls: BTreeSet<Call> = scripts.iter().flatten().copied().collect();
+        let mut history = LogHistory::default();
+        calls.iter().for_each(|call| history.note_request(*call));
+        let scripted = calls.clone();
+        let mut world = self
+            .random_calls_by_default(move |draw| any_call(draw, &scripted))
+            .world_with(name, history);
         for property in [ONE_LEADER, AGREEMENT, LINEARIZABLE_READS] {
             world = world.always(observed(property), move |it| {
                 !it.ghost.history.violations.of(property)
             });
         }
-        // The next two properties look at the clients' scripts instead of the calls made so far,
-        // since recording those calls in the history would multiply the states.
-        let scripts: Vec<Vec<Call>> = world
-            .clients()
-            .map(|(_, calls)| calls.iter().map(|call| *call.get()).collect())
-            .collect();
         if scripts.iter().any(|it| only_retries_follow_a_write(it)) {
             world = world.sometimes(observed(FRESH_READS), |_| false);
         }
-        let mut calls: BTreeSet<Call> = scripts.into_iter().flatten().collect();
-        let requested = calls.clone();
-        world = world.always(observed(VALIDITY), move |it| {
-            it.ghost.history.committed.iter().all(|entry| match entry {
-                Entry::Write(value) => requested.contains(&Call::Write(*value)),
-                Entry::Membership | Entry::Internal(_) => true,
-            })
-        });
+        world = world.always(observed(VALIDITY), |it| it.ghost.history.is_valid());
         calls.remove(&Call::Compact);
         for call in calls {
             let name = format!("{call:?} succeeds").leak();

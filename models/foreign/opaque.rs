@@ -1,13 +1,16 @@
 //! Gives a third-party library's values the `Ord`, `Hash` and serde implementations that the
-//! checker needs. Each distinct value is interned, under a key that is a hash of its `Debug`
-//! output.
+//! checker needs. Each value has a key, by which it is compared.
+//!
+//! A search meets the same few values again and again. It interns each, under a hash of its `Debug`
+//! output. A [simulation](crate::live) makes millions of values and meets few of them twice, so it
+//! interns none, and prints only the messages.
 
-use std::any::{Any, type_name};
+use std::any::{Any, TypeId, type_name};
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
-use std::fmt;
+use std::fmt::{self, Write as _};
 use std::hash::{DefaultHasher, Hash, Hasher};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_checker::error::CheckError;
 use quorate_machine::protocol::Numbered;
@@ -15,7 +18,10 @@ use quorate_machine::{CallId, Data};
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 
 use crate::Plain;
-use crate::canonical::canonical;
+use crate::canonical::{canonical, may_have_set};
+
+/// Room for the `Debug` output of most messages.
+const TEXT_BYTES: usize = 256;
 
 /// A hash of 128 bits, so that collisions are negligible beside those of the checker's own hashes.
 pub(crate) fn fingerprint(value: &impl Hash) -> u128 {
@@ -26,29 +32,36 @@ pub(crate) fn fingerprint(value: &impl Hash) -> u128 {
     u128::from(high) << 64 | u128::from(hasher.finish())
 }
 
-struct Interned {
+trait Value: Any + fmt::Debug + Send + Sync {}
+
+impl<T: Any + fmt::Debug + Send + Sync> Value for T {}
+
+struct Keyed<T: ?Sized> {
     key: u128,
-    text: String,
+    /// The `Debug` output, unless the value was never printed.
+    text: Option<String>,
     description: Option<String>,
-    value: Box<dyn Any + Send + Sync>,
+    value: T,
 }
 
-/// Every distinct value, by its key. A value is encoded as its key, and decoding has no context,
-/// so the table is global and its values live as long as the process.
+/// Every value that was interned or encoded, by its key. A value is encoded as its key, and
+/// decoding has no context, so the table is global and its values live as long as the process.
 fn table() -> MutexGuard<'static, BTreeMap<u128, Opaque>> {
     static TABLE: Mutex<BTreeMap<u128, Opaque>> = Mutex::new(BTreeMap::new());
     TABLE.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// A library's value as the checker holds it. You need this type only for the few methods of
-/// `World` that [`Cluster`](crate::Cluster) has no counterpart of, such as `drop_obsolete`.
+/// `World` that [`Cluster`](crate::Cluster) has no counterpart of, such as `drop_obsolete`. To
+/// compare two disks, compare what [`Opaque::get`] returns: in a simulation, the wrappers of equal
+/// disks differ.
 ///
 /// ```
 /// let call = quorate_foreign::Opaque::new(7_u8);
 /// assert_eq!(*call.get::<u8>(), 7);
 /// ```
-#[derive(Clone, Copy)]
-pub struct Opaque(&'static Interned);
+#[derive(Clone)]
+pub struct Opaque(Arc<Keyed<dyn Value>>);
 
 impl Opaque {
     /// Wraps a value. Ends the check with an error if a different value had the same `Debug`
@@ -81,39 +94,66 @@ impl Opaque {
     /// `form`.
     fn intern<T: Plain>(value: &T, text: String, description: Option<String>, form: &str) -> Self {
         let key = fingerprint(&(type_name::<T>(), form, &text, &description));
-        *table().entry(key).or_insert_with(|| {
-            let value = Box::new(value.clone());
-            Self(Box::leak(Box::new(Interned {
+        let mut table = table();
+        let known = table.entry(key).or_insert_with(|| {
+            Self(Arc::new(Keyed {
                 key,
-                text,
+                text: Some(text),
                 description,
-                value,
-            })))
-        })
+                value: value.clone(),
+            }))
+        });
+        known.clone()
+    }
+
+    /// Wraps a value that equals all others with the same `Debug` output, and is not interned.
+    pub(crate) fn printed<T: Plain>(value: T, description: Option<String>) -> Self {
+        let mut text = String::with_capacity(TEXT_BYTES);
+        write!(text, "{value:?}").expect("`Debug` does not fail");
+        if may_have_set(&text) {
+            text = canonical(&text);
+        }
+        Self(Arc::new(Keyed {
+            key: fingerprint(&(TypeId::of::<T>(), &text)),
+            text: Some(text),
+            description,
+            value,
+        }))
+    }
+
+    /// Wraps a value that is neither printed nor interned. It equals only those with the same
+    /// `key`, which must therefore determine the value.
+    pub(crate) fn keyed<T: Any + fmt::Debug + Send + Sync>(value: T, key: u128) -> Self {
+        Self(Arc::new(Keyed {
+            key,
+            text: None,
+            description: None,
+            value,
+        }))
     }
 
     /// Returns the value, if its type is `T`.
-    pub(crate) fn downcast<T: Plain>(self) -> Option<&'static T> {
-        self.0.value.downcast_ref()
+    pub(crate) fn downcast<T: Any>(&self) -> Option<&T> {
+        (&self.0.value as &dyn Any).downcast_ref()
     }
 
     /// Returns the value. Panics if its type is not `T`.
-    pub fn get<T: Plain>(self) -> &'static T {
+    pub fn get<T: Any>(&self) -> &T {
         let value = self.downcast();
         value.unwrap_or_else(|| panic!("{self:?} is not a `{}`", type_name::<T>()))
     }
 
     /// Returns a call of type `C`, and its id if a client waits for the answer. Such a call is held
     /// as a `Numbered<C>`.
-    pub(crate) fn as_call<C: Plain>(self) -> (Option<CallId>, &'static C) {
+    pub(crate) fn as_call<C: Plain>(&self) -> (Option<CallId>, &C) {
         match self.downcast() {
             Some(Numbered(id, call)) => (Some(*id), call),
             None => (None, self.get()),
         }
     }
 
-    pub(crate) fn text(self) -> &'static str {
-        &self.0.text
+    pub(crate) fn text(&self) -> &str {
+        self.0.text.as_deref().unwrap_or_default()
     }
 }
 
@@ -121,7 +161,10 @@ impl Data for Opaque {}
 
 impl fmt::Debug for Opaque {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.0.description.as_ref().unwrap_or(&self.0.text))
+        match self.0.description.as_ref().or(self.0.text.as_ref()) {
+            Some(text) => f.write_str(text),
+            None => f.write_str(&canonical(&format!("{:?}", &self.0.value))),
+        }
     }
 }
 
@@ -155,6 +198,7 @@ impl Hash for Opaque {
 
 impl Serialize for Opaque {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        table().entry(self.0.key).or_insert_with(|| self.clone());
         self.0.key.serialize(serializer)
     }
 }
@@ -162,7 +206,7 @@ impl Serialize for Opaque {
 impl<'de> Deserialize<'de> for Opaque {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let key = u128::deserialize(deserializer)?;
-        let known = table().get(&key).copied();
+        let known = table().get(&key).cloned();
         known.ok_or_else(|| de::Error::custom("a value that this process has not seen"))
     }
 }

@@ -16,7 +16,6 @@ use crate::{Fallible, Input, Io, Library, Opaque};
 state! {
     /// An input without the library's types. A start, with or without a disk, also counts as an
     /// input.
-    #[derive(Copy)]
     pub(crate) enum Cause {
         Start(Option<Opaque>),
         Call(Opaque),
@@ -74,6 +73,18 @@ pub(crate) struct Core {
     heeded: u128,
 }
 
+impl Core {
+    /// Wraps the core of a simulation, which has no digest.
+    pub(crate) fn new<T: Any>(core: T) -> Self {
+        let value = Box::new(core);
+        Self { value, heeded: 0 }
+    }
+
+    pub(crate) fn typed<T: Any>(self) -> T {
+        *self.value.downcast().expect("the core is of this library")
+    }
+}
+
 /// A library without its types, so that the code that drives it is compiled once.
 pub(crate) trait Replay: Send + Sync {
     /// Takes `steps` on `core`, which is `None` before a start and after an unfinished step,
@@ -101,11 +112,17 @@ pub(crate) struct Seeded<L: Library> {
 }
 
 impl<L: Library> Seeded<L> {
-    fn take(&self, cause: Cause, core: Option<L::Core>, io: &mut Io<L>) -> Fallible<L::Core> {
+    /// Gives an input to a core, which is `None` before a start.
+    pub(crate) fn take(
+        &self,
+        cause: &Cause,
+        core: Option<L::Core>,
+        io: &mut Io<L>,
+    ) -> Fallible<L::Core> {
         io.call = None;
         let mut input = match cause {
             Cause::Start(durable) => {
-                let mut durable = durable.map(|durable| durable.get::<L::Durable>().clone());
+                let mut durable = durable.as_ref().map(|it| it.get::<L::Durable>().clone());
                 if let Some(durable) = &mut durable {
                     (self.at_restart)(durable);
                 }
@@ -118,10 +135,10 @@ impl<L: Library> Seeded<L> {
             }
             Cause::Message(peer, sent) if sent.downcast::<ConnectionBroke>().is_some() => {
                 let mut core = core.expect("the first step is a start");
-                self.library.on_disconnect(&mut core, peer, io)?;
+                self.library.on_disconnect(&mut core, *peer, io)?;
                 return Ok(core);
             }
-            Cause::Message(from, sent) => Input::Message(from, sent.get::<L::Message>().clone()),
+            Cause::Message(from, sent) => Input::Message(*from, sent.get::<L::Message>().clone()),
             Cause::Timer(timer) => Input::Timer(timer.get::<L::Timer>().clone()),
         };
         let mut core = core.expect("the first step is a start");
@@ -136,36 +153,22 @@ impl<L: Library> Seeded<L> {
         core: Option<Core>,
         steps: &[&Step],
     ) -> Fallible<(Effect, Option<String>, Core)> {
-        let mut io = Io {
-            id,
-            nodes: self.nodes,
-            call: None,
-            outputs: Vec::new(),
-            ignores_input: false,
-        };
+        let mut io = Io::new(id, self.nodes);
         let mut heeded = core.as_ref().map_or(0, |it| it.heeded);
-        let mut core = core.map(|it| *it.value.downcast().expect("the core is of this library"));
+        let mut core = core.map(Core::typed);
         for step in steps {
             io.outputs.clear();
             io.ignores_input = false;
-            let take = || self.take(step.cause, core, &mut io);
+            let take = || self.take(&step.cause, core, &mut io);
             core = Some(with_outcomes(step.draws.clone(), take)?);
             if L::DIGESTS_INPUTS && (!io.ignores_input || matches!(step.cause, Cause::Start(_))) {
                 heeded = fingerprint(&(heeded, step));
             }
         }
         let core = core.expect("there is at least a start");
-        // The order of messages to different nodes has no effect, and often follows a hash map.
-        // The same goes for answers to different calls. The sort is stable, so each link keeps its
-        // order, as do the timers.
-        io.outputs.sort_by_key(|output| match output {
-            Output::Send(to, _) => (Some(*to), None),
-            Output::Answer(id, _) => (None, Some(*id)),
-            Output::SetTimer(..) | Output::CancelTimer(_) => (None, None),
-        });
         let digest = self.digest(&core, heeded);
         let effect = Effect {
-            outputs: io.outputs.into_iter().map(|it| self.erase(it)).collect(),
+            outputs: io.erased_outputs(|it| self.erase_message(it), Opaque::new),
             view: Opaque::new(self.library.view(&core)),
             durable: self.library.durable(&core).map(Opaque::new),
             digest: digest.as_ref().map(fingerprint),
@@ -192,17 +195,14 @@ impl<L: Library> Seeded<L> {
     /// The description is part of a message's identity, so honest and forged messages must both be
     /// wrapped here.
     pub(crate) fn erase_message(&self, message: L::Message) -> Opaque {
-        let description = self.library.describe(&message);
+        let description = self.description(&message);
+        let description = description.unwrap_or_else(|| format!("{message:?}"));
         Opaque::described(message, Some(description))
     }
 
-    fn erase(&self, output: Output<L::Message, L::Timer>) -> Output<Opaque, Opaque> {
-        match output {
-            Output::Send(to, message) => Output::Send(to, self.erase_message(message)),
-            Output::Answer(id, answer) => Output::Answer(id, answer),
-            Output::SetTimer(timer, delay) => Output::SetTimer(Opaque::new(timer), delay),
-            Output::CancelTimer(timer) => Output::CancelTimer(Opaque::new(timer)),
-        }
+    /// The glue's own description of a message, if it has one.
+    pub(crate) fn description(&self, message: &L::Message) -> Option<String> {
+        Some(self.library.describe(message)).filter(|it| !it.is_empty())
     }
 }
 
@@ -213,8 +213,8 @@ impl<L: Library> Replay for Seeded<L> {
         core: &mut Option<Core>,
         steps: &[&Step],
     ) -> (Outcome, Option<String>) {
-        match catch_unwind(AssertUnwindSafe(|| self.run(id, core.take(), steps))) {
-            Ok(Ok((effect, digest, after))) => {
+        match attempt(|| self.run(id, core.take(), steps)) {
+            Ok((effect, digest, after)) => {
                 if L::KEEPS_CORES_ALIVE {
                     *core = Some(after);
                 } else {
@@ -223,12 +223,18 @@ impl<L: Library> Replay for Seeded<L> {
                 }
                 (Outcome::Finished(effect), digest)
             }
-            Ok(Err(error)) => (
-                Outcome::Failed(format!("the glue returns an error: {error}")),
-                None,
-            ),
-            Err(payload) => (interrupted(&*payload), None),
+            Err(outcome) => (outcome, None),
         }
+    }
+}
+
+/// Runs code of the glue. If that does not finish, the error is the outcome of the step.
+pub(crate) fn attempt<T>(work: impl FnOnce() -> Fallible<T>) -> Result<T, Outcome> {
+    match catch_unwind(AssertUnwindSafe(work)) {
+        Ok(result) => {
+            result.map_err(|error| Outcome::Failed(format!("the glue returns an error: {error}")))
+        }
+        Err(payload) => Err(interrupted(&*payload)),
     }
 }
 

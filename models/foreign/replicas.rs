@@ -213,6 +213,8 @@ impl<R: Replica> Replicas<R> {
             cluster = cluster.client(vec![Call::SendState; merges]);
         }
         let mut world = cluster
+            // A simulation makes many more edits and merges, and has the same two clients.
+            .random_calls(|draw| [Call::Edit, Call::SendState][draw.client])
             .world(name)
             .describe(&format!(
                 "{count} replicas, and {edits} edits from {alphabet:?}"
@@ -320,6 +322,10 @@ impl<R: Replica> Replicas<R> {
         let after: BTreeSet<u64> = core.edits.keys().chain(causes).copied().collect();
         let own = after.iter().filter(|number| author(**number) == io.id());
         let number = own.max().unwrap_or(&(io.id().0 * NUMBERS_PER_AUTHOR)) + 1;
+        if author(number) != io.id() {
+            io.ignore_input();
+            return Ok(());
+        }
         let Some(operation) = core.replica.edit(&edit, number)? else {
             io.ignore_input();
             return Ok(());
@@ -370,7 +376,8 @@ fn counted(count: impl Into<usize>, noun: &str) -> String {
     }
 }
 
-/// No search could finish a world in which one author makes this many edits.
+/// No search could finish a world in which one author makes this many edits. In a simulation, an
+/// author that has used its numbers up makes no further edit.
 const NUMBERS_PER_AUTHOR: u64 = 100;
 
 fn author(number: u64) -> NodeId {

@@ -20,13 +20,14 @@
 //! returns to its own state, and extends other lists by several known steps in a row.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::fmt;
 use std::sync::Arc;
 
 use quorate_checker::error::{CheckError, Rule};
 use quorate_machine::NodeId;
 
 use crate::alive::Alive;
-use crate::opaque::fingerprint;
+use crate::opaque::{Opaque, fingerprint};
 use crate::replay::{Cause, ConnectionBroke, Effect, Outcome, Replay, Step};
 
 /// After this many audited steps of a node, a new list is tested with only one known step instead
@@ -63,28 +64,49 @@ pub(crate) const UNSTARTED: Key = 0;
 /// The state to which `step` leads from the state `from`.
 pub(crate) fn successor(from: Key, step: &Step, effect: &Effect) -> Key {
     match effect.digest {
-        Some(digest) => fingerprint(&(digest, effect.durable, effect.view)),
+        Some(digest) => fingerprint(&(digest, &effect.durable, &effect.view)),
         None => fingerprint(&(from, step)),
     }
 }
 
 /// A list of inputs. Lists share their beginnings.
 #[derive(Clone, Default)]
-struct Inputs {
+pub(crate) struct Inputs {
     /// The list without its last step, and that step. `None` for the empty list.
     split: Option<Arc<(Inputs, Step)>>,
-    hash: u128,
+    pub(crate) hash: u128,
+}
+
+/// Drops a long list in a loop. A recursion could overflow the stack.
+impl Drop for Inputs {
+    fn drop(&mut self) {
+        while let Some((mut earlier, _)) = self.split.take().and_then(Arc::into_inner) {
+            self.split = earlier.split.take();
+        }
+    }
+}
+
+impl fmt::Debug for Inputs {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_list().entries(self.steps()).finish()
+    }
 }
 
 impl Inputs {
-    fn then(&self, step: &Step) -> Self {
+    pub(crate) fn then(&self, step: &Step) -> Self {
         Self {
             split: Some(Arc::new((self.clone(), step.clone()))),
             hash: fingerprint(&(self.hash, step)),
         }
     }
 
-    fn steps(&self) -> Vec<&Step> {
+    /// The list as a part of a node's state.
+    pub(crate) fn wrapped(self) -> Opaque {
+        let key = self.hash;
+        Opaque::keyed(self, key)
+    }
+
+    pub(crate) fn steps(&self) -> Vec<&Step> {
         let mut steps = Vec::new();
         let mut rest = self;
         while let Some((earlier, last)) = rest.split.as_deref() {
@@ -99,7 +121,7 @@ impl Inputs {
     fn blame(&self) -> String {
         let mut times: BTreeMap<String, usize> = BTreeMap::new();
         for step in self.steps() {
-            let sentences = match step.cause {
+            let sentences = match &step.cause {
                 Cause::Timer(timer) => format!(
                     "the timer {timer:?}. Give it a budget, and a delay that is not very short"
                 ),

@@ -115,6 +115,6 @@ pub fn with_snapshot_at_n2<L: Library<Call = Call, View = View>>(
     world.sometimes("n2 installs a snapshot", move |state| {
         state
             .durable_states()
-            .any(|(id, durable)| id == N2 && durable.is_some_and(|it| has_snapshot(it.get())))
+            .any(|(id, durable)| id == N2 && durable.iter().any(|it| has_snapshot(it.get())))
     })
 }

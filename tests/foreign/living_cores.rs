@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorate_checker::error::Rule;
+use quorate_checker::simulation::{Enlarged, Plan as _};
 use quorate_foreign::prelude::*;
 
 thread_local! {
@@ -120,4 +121,48 @@ impl Library for Large {
 fn no_core_stays_alive_if_the_glue_says_so() {
     let world = Cluster::new(2, Large).client([(), ()]).world("large");
     world.assert_holds();
+}
+
+/// Adds a drawn number at each tick, and counts its steps.
+struct Ticking(Arc<AtomicUsize>);
+
+impl Library for Ticking {
+    type Core = usize;
+    type Call = ();
+    type Message = ();
+    type Timer = ();
+    type Durable = ();
+    type View = usize;
+
+    fn start(&self, _: Option<()>, io: &mut Io<Self>) -> Fallible<usize> {
+        io.set_timer((), Duration::from_millis(20));
+        Ok(0)
+    }
+
+    fn step(&self, sum: &mut usize, _: Input<Self>, io: &mut Io<Self>) -> Fallible {
+        self.0.fetch_add(1, Ordering::Relaxed);
+        *sum += 1 + choose(100);
+        io.set_timer((), Duration::from_millis(20));
+        Ok(())
+    }
+
+    fn view(&self, sum: &usize) -> usize {
+        *sum
+    }
+
+    fn digest(&self, sum: &usize) -> Option<String> {
+        assert_eq!(*sum, 0, "only a new core is asked for its digest");
+        None
+    }
+}
+
+#[test]
+fn a_simulation_has_no_budgets_and_takes_each_step_once() {
+    let taken = Arc::new(AtomicUsize::new(0));
+    let cluster = Cluster::new(1, Ticking(Arc::clone(&taken))).timer_budget(pattern!(()), 1);
+    let plan = Enlarged::new(&cluster.world("ticking"), None, None).unwrap();
+    let steps = plan.run(1).unwrap().of("steps");
+    assert!(steps > 1, "{steps} steps");
+    // The first step that draws is taken twice, since the run learns only then that it needs coins.
+    assert_eq!(taken.load(Ordering::Relaxed) as u64, steps + 1);
 }

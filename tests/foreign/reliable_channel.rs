@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_checker::simulation::{Enlarged, Plan as _};
 use quorate_foreign::channel::{Call, ChannelWorld, Order, Payload, View};
 use quorate_foreign::prelude::*;
 
@@ -287,4 +288,10 @@ fn a_close_must_wait_for_the_messages_before_it() {
 fn a_close_that_the_glue_ignores_fails_the_check() {
     let unreached = closing(Bug::IgnoresClose).report().unwrap().unreached;
     assert_eq!(unreached, [channel::EARLY_CLOSE, channel::CLOSE_ARRIVES]);
+}
+
+#[test]
+fn a_simulation_sends_more_messages_than_the_script() {
+    let plan = Enlarged::new(&world(ends(Bug::None)), None, None).unwrap();
+    assert!(plan.search(0..2).unwrap().of("calls") > 2 * 2);
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_checker::simulation::{Enlarged, Plan as _};
 use quorate_foreign::prelude::*;
 use quorate_foreign::replicas::Delivery::{self, AnyOrder, Causal, PerAuthor, StatesOnly};
 use quorate_foreign::replicas::{
@@ -160,4 +161,10 @@ fn a_network_without_the_faults_that_the_verdict_names_fails_the_check() {
     let three = Replicas::<Set<true>>::new(3, AnyOrder).edits(2, [Add]);
     let ordered = three.world("any").network(Network::Ordered { resets: 0 });
     assert_eq!(unreached(ordered), [OVERTAKING]);
+}
+
+#[test]
+fn a_simulation_makes_more_edits_than_a_search() {
+    let plan = Enlarged::new(&careful(Causal).world("careful"), None, Some(1)).unwrap();
+    assert!(plan.run(0).unwrap().of("calls") > 3);
 }

@@ -1,5 +1,8 @@
 //! Each property of a replicated log holds for a primary and its backup, and catches a seeded bug.
 
+use quorate_checker::simulation::{Enlarged, Plan as _};
+use quorate_checker::stored::{self, Ending};
+use quorate_checker::trace;
 use quorate_foreign::log::{Call, Entry, LogWorld, View};
 use quorate_foreign::prelude::*;
 
@@ -152,4 +155,31 @@ fn a_read_id_that_is_taken_for_a_key_fails_the_check() {
             .unwrap();
         assert_eq!(report.unreached, unreached);
     }
+}
+
+#[test]
+fn a_simulation_draws_calls_and_its_failure_is_shrunk_and_replayed() {
+    let correct = || Cluster::new(2, Pair);
+    let plan = Enlarged::new(&world(correct()), None, None).unwrap();
+    assert!(plan.search(0..3).unwrap().of("calls") > 0);
+
+    // The leader forgets its log when it is asked to compact it.
+    let forgetful = world(correct().bug_before_step(|replica, input| {
+        if let Input::Call(Call::Compact) = input {
+            replica.log.clear();
+        }
+    }));
+    let forgetful = forgetful.except(log::SURVIVAL).except(log::PROGRESS);
+    let forgetful = forgetful.always("the leader keeps what it has committed", |state| {
+        let stored = state.durable_states().filter_map(|(_, disk)| disk.as_ref());
+        let stored = stored.map(|disk| disk.get::<Vec<Entry>>().len()).next();
+        stored >= Some(state.ghost.history.committed().len())
+    });
+    let plan = Enlarged::new(&forgetful, None, None).unwrap();
+    let failure = plan.search(0..100).unwrap_err();
+    let text = trace::of_simulation("pair", &failure).unwrap().text;
+    // A write, the leader's timer, a message in each direction, and the compaction.
+    assert_eq!(failure.path.unwrap().actions.len(), 5, "{text}");
+    let replay = |world: &LogWorld<Pair>| stored::replay("pair", world, &text).unwrap().ending;
+    assert_eq!(replay(&forgetful), Ending::Fails);
 }

@@ -47,6 +47,7 @@ mod drawn;
 mod enlarged;
 mod extent;
 mod playground;
+mod sampled;
 pub mod timed;
 pub mod variant;
 

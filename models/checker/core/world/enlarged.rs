@@ -74,6 +74,7 @@ impl AnyWorld {
         world.rounds = rounds;
         let factor = u32::try_from(rounds).unwrap_or(u32::MAX);
         world.faults.crashes = self.faults.crashes.saturating_mul(factor);
+        world.use_sampled_machines();
         world.symmetric.clear();
         world.lift_bounds();
         let bounded = &self.only_within_bounds;

@@ -27,6 +27,7 @@ use crate::world::picture::Draw;
 use crate::world::prefix::AnyStep;
 use crate::world::property::{Condition, Kind, Plan, Property, Scope};
 use crate::world::refinement::{REFINES, Tie};
+use crate::world::sampled::Sampled;
 use crate::world::state::{FailureKind, Parts};
 use crate::world::transition_kind::TransitionKind;
 use crate::world::value::AnyValue;
@@ -56,6 +57,8 @@ pub struct AnyWorld {
     pub(super) random_calls: Option<RandomCalls>,
     /// In an enlarged world with such a function, the calls that it has drawn.
     pub(super) drawn: Option<Drawn>,
+    /// The machines of the enlarged world, if it has its own.
+    pub(super) sampled: Option<Sampled>,
     /// True if [`AnyWorld::enlarged`] or [`AnyWorld::playground`] has made this world.
     pub(super) is_enlarged: bool,
     /// Makes the machines of a larger cluster, if the world knows how to.
@@ -152,6 +155,7 @@ impl Clone for AnyWorld {
             rounds: self.rounds,
             random_calls: self.random_calls.clone(),
             drawn: self.drawn.clone(),
+            sampled: self.sampled.clone(),
             is_enlarged: self.is_enlarged,
             resize: self.resize,
             faults: self.faults.clone(),
@@ -208,6 +212,7 @@ impl AnyWorld {
             rounds: 1,
             random_calls: None,
             drawn: None,
+            sampled: None,
             is_enlarged: false,
             resize: None,
             faults: Faults::NONE,

@@ -132,7 +132,7 @@ impl AnyWorld {
             "`.quiet_suffix_machines(..)` has the wrong length: give it one for each node".into()
         })?;
         require(
-            machines.is_none() || !self.restrictions().is_empty(),
+            machines.is_none() || self.is_enlarged || !self.restrictions().is_empty(),
             || {
                 "`.quiet_suffix_machines(..)` lifts a bound that nothing names: add \
                  `.bounded_by(..)`"
