@@ -5,6 +5,12 @@
 //! is a counterexample like those of a search. A fault that the world lacks does not happen: a
 //! simulated node only seems to crash if its world has no crashes, and a lost message stays in
 //! flight.
+//!
+//! If the seed draws the calls, most runs are *split runs*. A protocol is often weakest just after
+//! some kind of call, such as a change of its members, and a fault at a random time seldom meets
+//! that moment. A split run picks some kinds of calls. When a node has sent the messages of such a
+//! call, the cluster is split before any answer can leave. Both sides then get many calls, and no
+//! other fault.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -14,12 +20,12 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use quorate_checker_core::Network;
-use quorate_checker_core::action::Action as Move;
+use quorate_checker_core::action::{Action as Move, Cut};
 use quorate_checker_core::calls::REPLIES;
 use quorate_checker_core::error::CheckError;
 use quorate_checker_core::property::Kind;
 use quorate_checker_core::state::AnyEnvelope;
-use quorate_checker_core::value::{AnyValue, Shared};
+use quorate_checker_core::value::{AnyValue, Shared, fingerprint};
 use quorate_checker_core::world::AnyWorld;
 use quorate_checker_core::world::run::{Outputs, Run};
 use quorate_machine::{Data, Machine, NodeId, NodeSet, Outbox, State};
@@ -119,7 +125,7 @@ impl Plan for Enlarged {
                 driver.take(step);
             }
             // A step that is left out counts too, so that the others keep their calls.
-            driver.next_call += u32::from(step.action == Action::Call);
+            driver.next_call += u32::from(step.action == Action::Call) * driver.burst;
         }
         driver.simulation.run_for(ms(dice.any_of(&[0, 10, 300])));
         let mut stage = driver.stage.lock();
@@ -197,6 +203,9 @@ struct Stage {
     /// The longest delay of a timer. In a world, a timer may fire at any time. A run with a low
     /// limit lets timers overtake messages, and reaches those that are longer than a whole run.
     delay_max: Duration,
+    /// The divisor of all delays. Unlike the limit, it keeps their proportions, so that each side
+    /// of a split has the time to elect a leader, and can keep it.
+    haste: u32,
     inputs_left: usize,
 }
 
@@ -253,7 +262,7 @@ impl Stage {
     /// Checks progress, unless timers were shortened. A timeout that doubles could then have grown
     /// far beyond what the length of the run permits, and beyond any promised time.
     fn check_progress(&mut self) {
-        if self.delay_max == HOUR {
+        if self.delay_max == HOUR && self.haste == 1 {
             self.run.check_progress();
         }
     }
@@ -382,7 +391,8 @@ impl Machine for Actor {
     fn delay(&self, number: &usize) -> Range<Duration> {
         let stage = self.stage.lock();
         let (timer, slowness) = &stage.timers[*number];
-        let mut delay = stage.run.delay(self.me, timer);
+        let real = stage.run.delay(self.me, timer);
+        let mut delay = real.start / stage.haste..real.end / stage.haste;
         if delay.end > stage.delay_max {
             delay = stage.delay_max / 4..stage.delay_max;
         }
@@ -400,6 +410,11 @@ struct Driver {
     calls_one_in: u64,
     /// The number of the next call that the seed draws, if the world has random calls.
     next_call: u32,
+    /// The number of such calls that one step of the schedule makes.
+    burst: u32,
+    is_split_run: bool,
+    /// The present split lasts until the call with this number.
+    split_until: u32,
     /// Only one crash in this many happens in the world, whose budget is soon used up.
     crashes_one_in: u64,
     down_max: usize,
@@ -409,7 +424,8 @@ impl Driver {
     fn new(plan: &Enlarged, seed: u64, dice: &mut Dice) -> Self {
         let world = plan.world.clone();
         let nodes = NodeSet::first(world.len());
-        let stage = SharedStage(Arc::new(Mutex::new(Stage {
+        let is_split_run = world.draws_calls() && dice.below(5) < 3;
+        let mut stage = Stage {
             run: Run::new(world),
             seed,
             dice: dice.fork(),
@@ -419,8 +435,15 @@ impl Driver {
             timer_numbers: BTreeMap::new(),
             chosen: Vec::new(),
             delay_max: dice.any_of(&[ms(40), ms(300), HOUR, HOUR]),
+            haste: 1,
             inputs_left: INPUTS_PER_NODE_MAX * nodes.len(),
-        })));
+        };
+        if is_split_run {
+            stage.slowness = &[1];
+            stage.delay_max = HOUR;
+            stage.haste = dice.any_of(&[1, 2, 4, 4, 8]);
+        }
+        let stage = SharedStage(Arc::new(Mutex::new(stage)));
         let mut simulation = Simulation::new([], FAST, seed);
         simulation.jitter = ms(dice.any_of(&[1, 5, 50, 200]));
         let nemesis = Nemesis::new(&mut simulation, nodes, NodeSet::EMPTY, None, dice.fork());
@@ -434,6 +457,9 @@ impl Driver {
             nemesis,
             calls_one_in: dice.any_of(&[1, 1, 2, 6]),
             next_call: 0,
+            burst: if is_split_run { 3 } else { 1 },
+            is_split_run,
+            split_until: 0,
             down_max: plan.down_max,
             crashes_one_in: dice.any_of(&[1, 1, 3]),
         }
@@ -445,6 +471,10 @@ impl Driver {
             return;
         }
         self.simulation.run_until(step.at, |_, _, ()| ());
+        let is_fault = !matches!(step.action, Action::Call | Action::Retry | Action::Meddle);
+        if is_fault && self.next_call < self.split_until {
+            return;
+        }
         let dice = &mut step.dice.clone();
         let victim = self.nemesis.victim(dice);
         // A world has no operator, so those steps restart nodes in the midst of calls.
@@ -455,7 +485,8 @@ impl Driver {
             step.action
         };
         if action == Action::Call && self.stage.lock().run.world().draws_calls() {
-            return self.choose(self.drawn_call(victim, dice), Some(self.next_call));
+            let numbers = self.next_call..self.next_call + self.burst;
+            return numbers.for_each(|number| self.make_drawn_call(number, dice));
         } else if matches!(action, Action::Call | Action::Retry) {
             return self.choose(self.any_call(dice), None);
         } else if action == Action::Meddle {
@@ -489,12 +520,45 @@ impl Driver {
             .filter(|_| dice.one_in(self.calls_one_in))
     }
 
-    /// The next call that the seed draws. It goes to `favourite` if it can, which is often the
-    /// leader: other nodes may only refuse.
-    fn drawn_call(&self, favourite: NodeId, dice: &mut Dice) -> Option<Move> {
-        let calls = self.stage.lock().run.drawn_calls(self.next_call);
-        let at_favourite = calls.iter().find(|it| it.node() == Some(favourite));
-        at_favourite.cloned().or_else(|| dice.pick(&calls))
+    /// Makes the call that the seed draws with this number, and may split the cluster after it. The
+    /// call goes to the nemesis's victim, which is often the leader: others may only refuse.
+    fn make_drawn_call(&mut self, number: u32, dice: &mut Dice) {
+        let calls = self.stage.lock().run.drawn_calls(number);
+        let victim = self.nemesis.victim(dice);
+        let at_victim = calls.iter().find(|it| it.node() == Some(victim)).cloned();
+        let Some(call @ Move::Call { client, node }) = at_victim.or_else(|| dice.pick(&calls))
+        else {
+            return;
+        };
+        let messages_before = self.simulation.traffic.messages;
+        self.choose(Some(call), Some(number));
+        self.simulation.run_for(Duration::from_nanos(1));
+        let has_sent = self.simulation.traffic.messages > messages_before;
+        if self.is_split_run && has_sent && number >= self.split_until && self.splits_after(client)
+        {
+            self.split(node, dice);
+            self.split_until = number + dice.any_of(&[24, 48, 128]);
+        }
+    }
+
+    /// True if the latest call of the client is of a kind after which this run splits the cluster.
+    /// The seed picks one kind in three.
+    fn splits_after(&self, client: usize) -> bool {
+        let stage = self.stage.lock();
+        let call = stage.run.world().scripts[client].last();
+        call.is_some_and(|it| fingerprint(&(stage.seed, kind_of("call", it))).is_multiple_of(3))
+    }
+
+    /// Ends all faults, and splits the cluster in two. `node` loses at least one peer.
+    fn split(&mut self, node: NodeId, dice: &mut Dice) {
+        let all = NodeSet::first(self.stage.lock().run.world().len());
+        if let Some(lost) = dice.any_node(all.difference(node.into())) {
+            self.nemesis
+                .inject(&mut self.simulation, Action::Heal, node, dice);
+            let side = dice.any_subset(all).union(node.into());
+            self.simulation
+                .cut(&Cut::Split(side.difference(lost.into())));
+        }
     }
 
     /// May let the node crash in the world too, if the world permits that.
