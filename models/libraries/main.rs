@@ -12,6 +12,7 @@ mod noraft;
 mod omnipaxos;
 mod openraft;
 mod raft;
+mod raft_io;
 mod renet;
 mod sctp_proto;
 #[cfg(test)]
@@ -23,10 +24,11 @@ use std::process::ExitCode;
 
 use quorate_foreign::checker::check::Suite;
 
-fn registry() -> [Suite; 11] {
+fn registry() -> [Suite; 12] {
     [
         raft::checks(),
         noraft::checks(),
+        raft_io::checks(),
         openraft::checks(),
         omnipaxos::checks(),
         foca::checks(),
