@@ -179,7 +179,7 @@ fn first_election<S: StateMachine>() -> [PrefixStep<Message<Whole<S>>, Timer>; 5
 /// Node 0 leads term 1 when the world begins. In the exhaustive search, any member may campaign up
 /// to term `terms`, and no heartbeats are sent. Both restrictions are lifted in the fault-free runs
 /// with which the checker tests that the cluster makes progress. The worlds that check Raft itself
-/// do not restrict heartbeats.
+/// do not restrict heartbeats. Random runs have neither restriction, and begin before an election.
 ///
 /// With two terms and a crash, checking two calls takes seconds, and each further call multiplies
 /// that time.
@@ -192,6 +192,7 @@ pub fn replicated<S: StateMachine>(name: &str, terms: u64) -> AnsweringWorld<Rep
             "Raft on three members, from the first election up to term {terms}"
         ))
         .begins_after("n0 wins the first election", &first_election())
+        .simulated_from_boot()
         .timers_fire_if(&format!("terms end at {terms}"), move |state, timer| {
             *timer != Timer::Election || state.durable.term.0 < terms
         })

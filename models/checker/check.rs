@@ -11,18 +11,23 @@
 mod assertions;
 mod audit;
 mod counts;
+mod runs;
+mod sampled;
 mod second_opinion;
 mod specification;
 mod witness;
 
 use std::error::Error;
 use std::fmt;
+use std::ops::ControlFlow;
 
 use serde::Serialize;
 
+use crate::calls::REPLIES;
 use crate::engine::{
-    Finding, Obstacle, Options, Outcome, SMALL, Stop, Subsumed, Subsumption, TransitionCount,
-    Verdict, Watch, Workers, check_dropped, collision, ignore_progress, search, search_with,
+    Finding, Obstacle, Options, Outcome, Progress, SMALL, Stop, Subsumed, Subsumption,
+    TransitionCount, Verdict, Watch, Workers, check_dropped, collision, ignore_progress, search,
+    search_with,
 };
 use crate::error::{CheckError, Rule, SoundnessError};
 use crate::oracles::brute_force;
@@ -44,6 +49,9 @@ use crate::world::transition_kind::{TransitionKind, expression_for};
 use crate::world::{AnyWorld, NO_PANIC};
 pub use assertions::Assertions;
 pub use counts::Counts;
+use runs::Companion;
+pub(crate) use runs::RUNS_MIN;
+pub use runs::{FailingRun, Runs, Sampling};
 pub use second_opinion::Confirmation;
 
 /// The least number of steps that a check [samples](Options::samples) to test them thoroughly, for
@@ -166,7 +174,7 @@ enum Compared {
     Nothing,
 }
 
-/// The result of one search.
+/// The result of one search, or of the random runs of one world.
 #[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
 #[must_use = "a property may be violated: read `mismatch`, or call `assert_holds`"]
 pub struct Report {
@@ -186,10 +194,12 @@ pub struct Report {
     /// The number of distinct cores (states without their messages), if the world was searched by
     /// subsumption.
     pub cores: Option<usize>,
-    /// Distinct states. With subsumption, only the maximal states are counted.
+    /// The random runs that gave the verdict, unless a search did.
+    pub runs: Option<Runs>,
+    /// Distinct states. With subsumption, only the maximal states are counted. Runs count none.
     pub unique: usize,
     /// The number of transitions, plus one for the initial state. With subsumption, the number
-    /// varies from run to run.
+    /// varies from run to run. For random runs, the number of their steps.
     pub generated: usize,
     /// The reason why a world of over 100,000 states was not searched by subsumption.
     pub no_subsumption: Option<String>,
@@ -213,12 +223,15 @@ pub struct Report {
     /// True if the world is expected to hold, but has only the built-in promises, such as that no
     /// node panics.
     pub is_built_in_only: bool,
-    /// A clause for each goal, filter, attacker and kind of action that never had an effect, if
-    /// the verdict is EXHAUSTED. Also says so if a declared symmetry could not be used.
+    /// A clause for each filter, attacker and kind of action that never had an effect, if the
+    /// verdict is EXHAUSTED or SAMPLED. Also says so if a declared symmetry could not be used.
     pub without_effect: Vec<String>,
-    /// EXHAUSTED (all states were visited, and all properties hold), BOUNDED (states were left out)
-    /// or REFUTED.
+    /// EXHAUSTED (all states were visited, and all properties hold), BOUNDED (states were left out),
+    /// SAMPLED (all properties hold in some random runs) or REFUTED.
     pub verdict: String,
+    /// The way in which the counterexample goes beyond the world that was to be searched, if it
+    /// does. `world` then names the copy of that world to which the counterexample belongs.
+    pub beyond_bounds: Option<String>,
     /// The property that was violated, or the `sometimes` property that was never reached.
     pub refuted: Option<&'static str>,
     /// Every property that the search found violated, beginning with the counterexample's property.
@@ -254,7 +267,22 @@ impl Report {
             panics: add your own with `.always(..)`, `.recovers(..)` or `.linearizable(..)`";
         let built_in = self.is_built_in_only.then_some(BUILT_IN_ONLY);
         let without_effect = self.without_effect.iter().map(String::as_str);
-        built_in.into_iter().chain(without_effect)
+        let beyond_bounds = self.beyond_bounds.as_deref();
+        built_in
+            .into_iter()
+            .chain(beyond_bounds)
+            .chain(without_effect)
+    }
+
+    /// Says that the counterexample lies beyond the world's bounds, in the way that `how` tells.
+    fn note_beyond_bounds(&mut self, how: &str) {
+        if let Some((mismatch, property)) = self.mismatch.as_mut().zip(self.refuted) {
+            *mismatch += &format!(
+                " beyond the world's bounds: {how}. If the property is promised only within them, \
+                 declare `.only_within_bounds({property:?})`"
+            );
+        }
+        self.beyond_bounds = Some(format!("beyond the world's bounds: {how}"));
     }
 }
 
@@ -455,6 +483,11 @@ impl Check {
     /// Searches the world, and compares the result with the expected one. `protocol` is the name
     /// that traces print.
     ///
+    /// Until its counts are pinned, a check also looks beyond its world, and says so if it finds a
+    /// violation there. A search of more than 200,000 states is joined by
+    /// [random runs](Check::simulate). And if a world holds, its first 100,000 states are searched
+    /// again with descending ids of calls, since a deployment promises no order of those.
+    ///
     /// # Errors
     ///
     /// If the world is not [valid](AnyWorld::validate), if the protocol breaks a
@@ -468,6 +501,79 @@ impl Check {
     ) -> Result<Report, CheckError> {
         let world = self.world();
         world.validate()?;
+        // One of several processes must not end a search on its own.
+        if self.counts().is_some() || settings.workers.processes.is_some() {
+            return self.run_within_bounds(protocol, &world, settings, watch);
+        }
+        let mut companion = Companion::new(&world);
+        let mut joined = |progress: &Progress| {
+            watch(progress)?;
+            let is_over = progress.violation.is_none()
+                && !settings.keeps_going
+                && companion.finds_violation(progress.unique);
+            if is_over {
+                ControlFlow::Break(())
+            } else {
+                ControlFlow::Continue(())
+            }
+        };
+        let report = self.run_within_bounds(protocol, &world, settings, &mut joined)?;
+        let is_unsafe = report.counterexample.is_some()
+            && report.refuted.is_some_and(|it| runs::is_safety(&world, it));
+        let beyond = if is_unsafe {
+            None
+        } else if let Some(of_runs) = companion.report(self, protocol)? {
+            Some(of_runs)
+        } else if report.mismatch.is_none() && !world.expects_violation {
+            self.violation_with_descending_ids(protocol, &world, settings, watch)?
+        } else {
+            None
+        };
+        Ok(beyond.unwrap_or(report))
+    }
+
+    /// Searches the first states of the world's copy in which the ids of calls descend. Returns the
+    /// report if it has a counterexample.
+    fn violation_with_descending_ids(
+        &self,
+        protocol: &str,
+        world: &AnyWorld,
+        settings: &Settings,
+        watch: &mut Watch<'_>,
+    ) -> Result<Option<Report>, CheckError> {
+        let Some(copy) = world.with_descending_ids() else {
+            return Ok(None);
+        };
+        // The first search has tested the rules. It may have found that symmetry cannot be used.
+        let copy = copy.without_symmetry();
+        let options = Options {
+            stop: Stop::AtViolation,
+            states_max: Some(SMALL),
+            ..Options::default()
+        };
+        let workers = Workers {
+            checkpoint: None,
+            ..settings.workers.clone()
+        };
+        let outcome = search_with(&copy, options, &workers, watch)?;
+        if outcome.trace.is_none() {
+            return Ok(None);
+        }
+        let mut report = self.judge(protocol, &copy, outcome, Compared::Nothing, 0, &workers)?;
+        report.note_beyond_bounds(
+            "here the ids of the calls descend, which they may in a deployment",
+        );
+        Ok(Some(report))
+    }
+
+    /// Searches `world`, which is this check's validated world.
+    fn run_within_bounds(
+        &self,
+        protocol: &str,
+        world: &AnyWorld,
+        settings: &Settings,
+        watch: &mut Watch<'_>,
+    ) -> Result<Report, CheckError> {
         let world = world.for_check()?;
         match self.search(protocol, &world, Compared::All, settings, watch) {
             // Such nodes may well be interchangeable, as when they gossip to a random entry of a
@@ -518,18 +624,6 @@ impl Check {
             folder.push(format!("{protocol}.{}", world.name()).replace(['/', '\\'], "-"));
         }
         let outcome = search_with(world, options, &workers, watch)?;
-        // A counterexample is replayed without any reduction, so the reductions need an audit only
-        // if the verdict is that the properties hold.
-        let budget = audit::Budget {
-            dropped: options.samples * 4,
-            symmetric: options.samples.div_ceil(25),
-        };
-        let may_hold = outcome.trace.is_none() && !world.expects_violation;
-        let premises = if may_hold {
-            audit::premises(world, budget, outcome.subsumed.is_some())?
-        } else {
-            Vec::new()
-        };
         let verdict = outcome.verdict.clone();
         let no_subsumption = no_subsumption(&outcome, settings.options.subsumption);
         // The settings may ask for another search than the one whose counts are pinned.
@@ -546,18 +640,59 @@ impl Check {
             Compared::All if !is_pinned_search => Compared::Steps,
             Compared::All | Compared::Steps | Compared::Nothing => compared,
         };
-        let mut report = guarded(|| self.report(protocol, world, outcome, compared))?;
-        report.premises = premises;
-        // This follows the audit of symmetry, whose walks show the oracle both ends of messages
-        // that the search has sent under some names of nodes and received under others.
-        if may_hold && world.refined_specification().is_some() {
-            specification::conclude(world, &verdict, &workers, &mut report)?;
-        }
+        let mut report = self.judge(
+            protocol,
+            world,
+            outcome,
+            compared,
+            options.samples,
+            &workers,
+        )?;
         report.no_subsumption = no_subsumption.filter(|_| !world.expects_violation);
         if options.exact {
             report.collision = 0.0;
         }
         Ok((report, verdict))
+    }
+
+    /// Gives the verdict on the outcome of a search or of random runs. The audits of the world's
+    /// reductions grow with `samples`.
+    fn judge(
+        &self,
+        protocol: &str,
+        world: &AnyWorld,
+        outcome: Outcome,
+        compared: Compared,
+        samples: usize,
+        workers: &Workers,
+    ) -> Result<Report, CheckError> {
+        // A counterexample is replayed without any reduction, so the reductions need an audit only
+        // if the verdict is that the properties hold.
+        let budget = audit::Budget {
+            dropped: samples * 4,
+            symmetric: samples.div_ceil(25),
+        };
+        let may_hold = outcome.trace.is_none() && !world.expects_violation;
+        let premises = if may_hold {
+            audit::premises(world, budget, outcome.subsumed.is_some())?
+        } else {
+            Vec::new()
+        };
+        let verdict = outcome.verdict.clone();
+        let mut report = guarded(|| self.report(protocol, world, outcome, compared))?;
+        report.premises = premises;
+        // This follows the audit of symmetry, whose walks show the oracle both ends of messages
+        // that the search has sent under some names of nodes and received under others.
+        if may_hold && world.refined_specification().is_some() {
+            specification::conclude(world, &verdict, workers, &mut report)?;
+        }
+        // Such runs can fail only for what has not happened, and that may yet come.
+        if may_hold && matches!(verdict, Verdict::Sampled { runs } if runs < RUNS_MIN) {
+            let excused = report.mismatch.take();
+            let excused = excused.map(|it| format!("in so few runs, {it}"));
+            report.without_effect.extend(excused);
+        }
+        Ok(report)
     }
 
     fn report(
@@ -573,17 +708,13 @@ impl Check {
         let steps = violation.map(|(_, path)| path.len());
         let refuted = match outcome.verdict {
             Verdict::Refuted { property } => Some(property),
-            Verdict::Exhausted | Verdict::Bounded { .. } => None,
+            Verdict::Exhausted | Verdict::Bounded { .. } | Verdict::Sampled { .. } => None,
         };
-        let findings = outcome.findings.iter();
-        let (sometimes, mut others): (Vec<&Finding>, Vec<_>) =
-            findings.partition(|finding| finding.kind == Kind::Sometimes);
-        others.retain(|finding| finding.steps.is_some());
+        let mut others: Vec<&Finding> = outcome.findings.iter().collect();
+        others.retain(|finding| finding.kind != Kind::Sometimes && finding.steps.is_some());
         others.sort_by_key(|finding| (Some(finding.property) != refuted, finding.steps));
-        let is_complete = outcome.waiting == 0 && outcome.cut_off == 0;
-        let unreached = sometimes
-            .iter()
-            .filter(|it| is_complete && it.steps.is_none());
+        // Random runs count no states.
+        let is_complete = outcome.unique > 0 && outcome.waiting == 0 && outcome.cut_off == 0;
         let trace =
             violation.map(|(property, path)| Trace::new(protocol, world, property, path, source));
         let (trace, counterexample) = trace.map(|it| (it.text, it.data)).unzip();
@@ -613,6 +744,7 @@ impl Check {
             network: world.faults.network,
             link_capacity: world.faults.link_capacity,
             cores: outcome.subsumed.map(|subsumed| subsumed.cores),
+            runs: None,
             unique: Size::of(&outcome).states(),
             generated: outcome.generated,
             no_subsumption: None,
@@ -622,11 +754,12 @@ impl Check {
             collision: collision(outcome.unique, outcome.sizes.hashed()),
             properties: world.properties().len(),
             is_built_in_only: !world.expects_violation && !world.has_own_promise(),
-            without_effect: self.without_effect(&outcome),
+            without_effect: self.without_effect(world, &outcome),
             verdict: outcome.verdict.to_string(),
+            beyond_bounds: None,
             refuted,
             violated: others.iter().map(|finding| finding.property).collect(),
-            unreached: unreached.map(|finding| finding.property).collect(),
+            unreached: unreached(&outcome).filter(|_| is_complete).collect(),
             bounds: world.bounds(),
             is_scenario: is_complete && world.is_scenario(Size::of(&outcome).states()),
             premises: Vec::new(),
@@ -648,7 +781,8 @@ impl Check {
         compared: Compared,
     ) -> Option<String> {
         match (self.expected, &outcome.verdict) {
-            (Expected::Unpinned, Verdict::Exhausted) => None,
+            (Expected::Unpinned, Verdict::Exhausted)
+            | (Expected::Unpinned | Expected::Holds(_), Verdict::Sampled { .. }) => None,
             (Expected::Holds(size), Verdict::Exhausted) => {
                 let found = Size::of(outcome);
                 (compared == Compared::All && found != size)
@@ -667,10 +801,7 @@ impl Check {
             (Expected::Unpinned | Expected::Holds { .. }, Verdict::Refuted { property }) => {
                 Some(match found_steps {
                     Some(_) => format!("{property:?} is violated"),
-                    None => format!(
-                        "{property:?} never happens: add the clients or faults that lead to it, \
-                         or mend the protocol if it should happen already"
-                    ),
+                    None => never_happens(property),
                 })
             }
             (Expected::Violates { property, steps }, Verdict::Refuted { .. }) => {
@@ -687,43 +818,65 @@ impl Check {
                 "expected a violation of {property:?}, and found none in the states that were \
                  searched"
             )),
+            (Expected::Violates { property, .. }, Verdict::Sampled { .. }) => Some(format!(
+                "expected a violation of {property:?}, and found none in these runs"
+            )),
         }
     }
 
-    /// Lists what never had an effect in a complete search.
-    fn without_effect(&self, outcome: &Outcome) -> Vec<String> {
-        if outcome.verdict != Verdict::Exhausted {
+    /// Lists what never had an effect in a complete search, or in random runs.
+    fn without_effect(&self, world: &AnyWorld, outcome: &Outcome) -> Vec<String> {
+        let is_sampled = matches!(outcome.verdict, Verdict::Sampled { .. });
+        if outcome.verdict != Verdict::Exhausted && !is_sampled {
             return Vec::new();
         }
         // With pinned counts, such a kind of action is either declared or a mismatch.
-        let is_idle = |it: &&TransitionCount| it.times == 0 && self.expected == Expected::Unpinned;
+        let is_unknown = self.expected == Expected::Unpinned || is_sampled;
+        let is_idle = |it: &&TransitionCount| {
+            it.times == 0 && is_unknown && !(is_sampled && is_declared(world, &it.kind))
+        };
         let kinds = outcome.coverage.iter().filter(is_idle);
         let kinds = kinds.map(|it| format!("\"{}\" never changed anything", it.kind));
+        let unreached = unreached(outcome).map(|name| format!("{name:?} never happened"));
         kinds
+            .chain(unreached)
             .chain(outcome.without_effect.iter().cloned())
             .collect()
     }
 
-    /// Describes why an EXHAUSTED verdict may be vacuous, such as a kind of action that never
-    /// changed a state. Returns `None` if there is no such sign.
+    /// Describes why a verdict that the properties hold may be vacuous, such as a kind of action
+    /// that never changed a state. Returns `None` if there is no such sign.
     fn vacuity(&self, world: &AnyWorld, outcome: &Outcome) -> Option<String> {
-        if outcome.verdict != Verdict::Exhausted {
-            return None;
+        let is_exhausted = match outcome.verdict {
+            Verdict::Exhausted => true,
+            Verdict::Sampled { .. } => false,
+            Verdict::Bounded { .. } | Verdict::Refuted { .. } => return None,
+        };
+        if let Some(name) = outcome.always_met.first() {
+            return Some(format!(
+                "the goal of {name:?} is always met from the start, so any protocol would reach \
+                 it: add the clients or faults that make it false, or correct the goal"
+            ));
         }
-        if self.expected != Expected::Unpinned {
+        if is_exhausted && self.expected != Expected::Unpinned {
             return uncovered(world, outcome);
         }
-        let is_declared = |kind: &str| world.never.iter().any(|never| never.name() == kind);
-        let mut kinds = outcome.coverage.iter();
-        if let Some(count) = kinds.find(|it| it.times > 0 && is_declared(&it.kind)) {
+        // An enlarged world may do what its original never does.
+        let is_surprise = |it: &&TransitionCount| it.times > 0 && is_declared(world, &it.kind);
+        if let Some(count) = outcome.coverage.iter().find(is_surprise)
+            && is_exhausted
+        {
             return Some(format!(
                 "\"{}\" happened {} times, although `.never(..)` says that it does not",
                 count.kind, count.times
             ));
         }
+        if unreached(outcome).any(|name| name == REPLIES) {
+            return Some(never_happens(REPLIES));
+        }
         let mut kinds = outcome.coverage.iter();
         let forge = TransitionKind::FORGE.name();
-        if !is_declared(forge) && kinds.any(|it| it.times == 0 && it.kind == forge) {
+        if !is_declared(world, forge) && kinds.any(|it| it.times == 0 && it.kind == forge) {
             return Some(
                 "no message of a Byzantine node ever changes a state: give the forger more to \
                  send, or declare `.never(TransitionKind::FORGE)` if all are rightly ignored"
@@ -837,6 +990,25 @@ pub enum RecountError {
     },
 }
 
+/// True if the world [declares](crate::world::World::never) that a kind of action never happens.
+fn is_declared(world: &AnyWorld, kind: &str) -> bool {
+    world.never.iter().any(|never| never.name() == kind)
+}
+
+/// The `sometimes` properties without an example.
+fn unreached(outcome: &Outcome) -> impl Iterator<Item = &'static str> {
+    let findings = outcome.findings.iter();
+    let unreached = findings.filter(|it| it.kind == Kind::Sometimes && it.steps.is_none());
+    unreached.map(|it| it.property)
+}
+
+fn never_happens(property: &str) -> String {
+    format!(
+        "{property:?} never happens: add the clients or faults that lead to it, or mend the \
+         protocol if it should happen already"
+    )
+}
+
 /// The kind of trace that a search has found.
 fn source_of(outcome: &Outcome) -> Source {
     if outcome.is_trace_shortest {
@@ -917,8 +1089,7 @@ fn uncovered(world: &AnyWorld, outcome: &Outcome) -> Option<String> {
         .coverage
         .iter()
         .filter_map(|TransitionCount { kind, times }| {
-            let is_declared = world.never.iter().any(|never| never.name() == kind);
-            let (surprise, remedy) = match (*times, is_declared) {
+            let (surprise, remedy) = match (*times, is_declared(world, kind)) {
                 (0, false) => ("never changed anything".to_owned(), "add"),
                 (0, true) | (_, false) => return None,
                 (times, true) => (format!("happened {times} times"), "remove"),

@@ -17,6 +17,7 @@ mod saved;
 mod selection;
 mod simulate;
 mod trace;
+mod verdict;
 
 use std::path::Path;
 use std::process::ExitCode;

@@ -125,7 +125,7 @@ fn search(world: &AnyWorld) -> Result<Finding, CheckError> {
         Verdict::Exhausted => Finding::Holds,
         Verdict::Refuted { property } if is_goal(property) => Finding::Unreached(property),
         Verdict::Refuted { property } => Finding::Violated(property),
-        Verdict::Bounded { .. } => Finding::TooLarge,
+        Verdict::Bounded { .. } | Verdict::Sampled { .. } => Finding::TooLarge,
     })
 }
 

@@ -192,7 +192,8 @@ impl<R: Replica> Replicas<R> {
     }
 
     /// Lets each replica, up to `count` times, apply an operation whose edit it already has, or
-    /// merge a state again. By default neither happens.
+    /// merge a state again. That includes its own operations, which a relay may echo. By default
+    /// none of this happens.
     pub fn repeats(mut self, count: u8) -> Self {
         self.repeats = count;
         self
@@ -333,7 +334,12 @@ impl<R: Replica> Replicas<R> {
         let made = Made { edit, after };
         core.edits.insert(number, made.clone());
         if self.delivery != Delivery::StatesOnly {
-            broadcast(&Message::Operation(number, made, operation), io);
+            let message = Message::Operation(number, made, operation);
+            broadcast(&message, io);
+            if self.repeats > 0 {
+                core.applied.push(number);
+                io.send(io.id(), message);
+            }
         }
         Ok(())
     }
@@ -348,11 +354,15 @@ impl<R: Replica> Replicas<R> {
             ),
             Message::State(..) => (false, core.merged.contains(&message)),
         };
-        if is_early || (is_repeated && core.repeats == self.repeats) {
+        if is_early || (is_repeated && core.repeats + core.echoes == self.repeats) {
             io.ignore_input();
             return Ok(());
         }
-        core.repeats += u8::from(is_repeated);
+        if matches!(&message, Message::Operation(number, ..) if author(*number) == io.id()) {
+            core.echoes += 1;
+        } else {
+            core.repeats += u8::from(is_repeated);
+        }
         match message.clone() {
             Message::Operation(number, made, operation) => {
                 core.edits.insert(number, made);
@@ -416,7 +426,7 @@ pub struct View<E, C> {
     pub content: C,
     /// The edits that the replica has made, applied or merged.
     pub edits: Edits<E>,
-    /// The number of times that the replica has taken an operation or a state again.
+    /// The number of times that the replica has taken another's operation or state again.
     pub repeats: u8,
 }
 
@@ -469,8 +479,12 @@ type MessageOf<R> = Message<<R as Replica>::Edit, <R as Replica>::Operation, <R 
 pub struct Core<R: Replica> {
     replica: R,
     edits: Edits<R::Edit>,
+    /// The number of times that the replica has taken a message of another one again.
     repeats: u8,
-    /// The numbers of the edits whose operations have arrived. `edits` also has those of merges.
+    /// The number of times that it has taken one of its own operations.
+    echoes: u8,
+    /// The numbers of the edits whose operations have arrived, or may be echoed. `edits` also has
+    /// those of merges.
     applied: Vec<u64>,
     merged: Vec<MessageOf<R>>,
 }
@@ -500,6 +514,7 @@ impl<R: Replica> Library for Replicas<R> {
             replica: R::new(io.id())?,
             edits: Edits::new(),
             repeats: 0,
+            echoes: 0,
             applied: Vec::new(),
             merged: Vec::new(),
         })

@@ -6,11 +6,15 @@
 //! simulated node only seems to crash if its world has no crashes, and a lost message stays in
 //! flight.
 //!
-//! If the seed draws the calls, most runs are *split runs*. A protocol is often weakest just after
+//! If the seed draws the calls, most of these are *split runs*. A protocol is often weakest just after
 //! some kind of call, such as a change of its members, and a fault at a random time seldom meets
 //! that moment. A split run picks some kinds of calls. When a node has sent the messages of such a
 //! call, the cluster is split before any answer can leave. Both sides then get many calls, and no
 //! other fault.
+//!
+//! Some seeds draw a [`walk`] instead, which has no time.
+
+mod walk;
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -21,13 +25,11 @@ use std::time::Duration;
 
 use quorate_checker_core::Network;
 use quorate_checker_core::action::{Action as Move, Cut};
-use quorate_checker_core::calls::REPLIES;
 use quorate_checker_core::error::CheckError;
-use quorate_checker_core::property::Kind;
 use quorate_checker_core::state::AnyEnvelope;
 use quorate_checker_core::value::{AnyValue, Shared, fingerprint};
-use quorate_checker_core::world::AnyWorld;
 use quorate_checker_core::world::run::{Outputs, Run};
+use quorate_checker_core::world::{AnyWorld, Enlargement};
 use quorate_machine::{Data, Machine, NodeId, NodeSet, Outbox, State};
 use serde::{Deserialize, Serialize};
 
@@ -52,40 +54,26 @@ const HOUR: Duration = Duration::from_secs(3_600);
 ///
 /// Safety and refinement are checked after each step. Progress is checked by the world's own quiet
 /// suffixes, from a few states of each run whose timers were not shortened.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Enlarged {
     world: AnyWorld,
     /// The most nodes that are down at once: the crashes of one round.
     down_max: usize,
-    unchecked: Vec<&'static str>,
 }
 
 impl Enlarged {
-    /// The test of a world with so many `nodes`, by default its own number. Each client makes its
-    /// calls up to `rounds` times, and the world's crashes may happen as often. The default is
-    /// eight rounds, or one if the world does not number its calls itself. With
-    /// `World::random_calls`, a round is up to sixteen calls that the seed draws.
+    /// The test of a world at this size. The world's specification is proved first.
+    ///
+    /// A test that finds nothing has shown nothing yet: `Check::simulate` gives the verdict.
     ///
     /// # Errors
     ///
-    /// If the world is not valid, or cannot have that size. Only a world that `World::of` has built
-    /// can get more nodes.
-    pub fn new(
-        world: &AnyWorld,
-        nodes: Option<usize>,
-        rounds: Option<usize>,
-    ) -> Result<Self, CheckError> {
-        let enlarged = world.enlarged(nodes, rounds)?;
-        let is_kept = |name| enlarged.properties().iter().any(|it| it.name == name);
-        let promises = world
-            .properties()
-            .iter()
-            .filter(|it| it.kind != Kind::Sometimes);
-        let unchecked = promises.filter(|it| it.kind == Kind::Eventually || !is_kept(it.name));
+    /// If the world is not valid, if its specification is not proved, or if it cannot have that
+    /// size. Only a world that `World::of` has built can get more nodes.
+    pub fn new(world: &AnyWorld, size: Enlargement) -> Result<Self, CheckError> {
         Ok(Self {
-            unchecked: unchecked.map(|it| it.name).collect(),
+            world: world.enlarged(size)?.for_check()?,
             down_max: world.fault_budget().crashes as usize,
-            world: enlarged,
         })
     }
 
@@ -94,10 +82,44 @@ impl Enlarged {
         &self.world
     }
 
-    /// The promises of the original world that no run checks: those about endless runs, those that
-    /// hold only within its bounds, and, if there are more nodes, those about lasting cuts.
-    pub fn unchecked(&self) -> &[&'static str] {
-        &self.unchecked
+    /// Runs one seed, and passes the finished run to `look`.
+    pub fn with_run<T>(&self, seed: u64, look: impl FnOnce(&Run) -> T) -> T {
+        self.with_part_of_run(seed, &|_| true, look)
+    }
+
+    /// Runs the steps of a seed's schedule that `is_kept`, and passes the finished run to `look`.
+    fn with_part_of_run<T>(
+        &self,
+        seed: u64,
+        is_kept: &dyn Fn(usize) -> bool,
+        look: impl FnOnce(&Run) -> T,
+    ) -> T {
+        if self.is_walk(seed) {
+            look(&walk::walk(Run::new(self.world.clone()), seed))
+        } else {
+            look(&self.drive(seed, is_kept).lock().run)
+        }
+    }
+
+    /// With random calls there are fewer walks, since the split runs need their share of the seeds.
+    fn is_walk(&self, seed: u64) -> bool {
+        let one_in = if self.world.draws_calls() { 4 } else { 2 };
+        seed % one_in == 1
+    }
+
+    fn drive(&self, seed: u64, is_kept: &dyn Fn(usize) -> bool) -> SharedStage {
+        let (steps, mut dice) = draw(seed);
+        let mut driver = Driver::new(self, seed, &mut dice);
+        for (place, step) in steps.iter().enumerate() {
+            if is_kept(place) {
+                driver.take(step);
+            }
+            // A step that is left out counts too, so that the others keep their calls.
+            driver.next_call += u32::from(step.action == Action::Call) * driver.burst;
+        }
+        driver.simulation.run_for(ms(dice.any_of(&[0, 10, 300])));
+        driver.stage.lock().check_progress();
+        driver.stage
     }
 }
 
@@ -109,7 +131,8 @@ fn draw(seed: u64) -> (Vec<Step>, Dice) {
 
 impl Plan for Enlarged {
     fn steps(&self, seed: u64) -> usize {
-        draw(seed).0.len()
+        // A walk has no schedule, so only its path is shrunk.
+        if self.is_walk(seed) { 0 } else { draw(seed).0.len() }
     }
 
     fn follow(
@@ -118,58 +141,27 @@ impl Plan for Enlarged {
         is_kept: &dyn Fn(usize) -> bool,
         is_explained: bool,
     ) -> Result<Tally, Failure> {
-        let (steps, mut dice) = draw(seed);
-        let mut driver = Driver::new(self, seed, &mut dice);
-        for (place, step) in steps.iter().enumerate() {
-            if is_kept(place) {
-                driver.take(step);
+        self.with_part_of_run(seed, is_kept, |run| {
+            if let Some(property) = run.violated {
+                return Err(Failure {
+                    seed,
+                    violation: property.to_owned(),
+                    log: Vec::new(),
+                    path: is_explained.then(|| Path::shrunk(run)),
+                });
             }
-            // A step that is left out counts too, so that the others keep their calls.
-            driver.next_call += u32::from(step.action == Action::Call) * driver.burst;
-        }
-        driver.simulation.run_for(ms(dice.any_of(&[0, 10, 300])));
-        let mut stage = driver.stage.lock();
-        stage.check_progress();
-        if let Some(property) = stage.run.violated {
-            return Err(Failure {
-                seed,
-                violation: property.to_owned(),
-                log: Vec::new(),
-                path: is_explained.then(|| Path::shrunk(&stage.run)),
-            });
-        }
-        Ok(tally(&stage.run))
+            let mut tally = Tally::default();
+            tally.count_many("steps", run.path.len() as u64);
+            Ok(tally)
+        })
     }
 }
 
-/// The kinds of steps of a run, and the `sometimes` properties that it has reached.
-fn tally(run: &Run) -> Tally {
-    let mut tally = Tally::default();
-    tally.expect("steps");
-    if run.world().properties().iter().any(|it| it.name == REPLIES) {
-        tally.expect(&format!("runs in which {REPLIES}"));
-    }
-    // One such property for each scripted call would only repeat `REPLIES`.
-    let is_of_one_call = |name: &str| name.ends_with("] gets a reply");
-    for name in run.reached.iter().filter(|it| !is_of_one_call(it)) {
-        tally.count(&format!("runs in which {name}"));
-    }
-    for action in &run.path {
-        tally.count("steps");
-        if !action.outcomes().is_empty() {
-            tally.count("steps with coins");
-        }
-        tally.count(&match action.plain() {
-            Move::Deliver(sent) => kind_of("message", &sent.message),
-            Move::Fire { timer, .. } => kind_of("timer", timer),
-            Move::Call { .. } | Move::Retry { .. } => "calls".into(),
-            Move::Crash(_) => "crashes".into(),
-            Move::Forge(_) => "forgeries".into(),
-            Move::Reset { .. } | Move::Disconnect(..) => "broken links".into(),
-            Move::Restart { .. } | Move::Cut(_) | Move::Heal | Move::Choosing { .. } => continue,
-        });
-    }
-    tally
+/// A random forgery that changes its receiver, if one is soon found.
+fn any_forgery(run: &Run, dice: &mut Dice) -> Option<Move> {
+    let forgeries = run.forgeries();
+    let mut tried = (0..FORGERIES_TRIED).filter_map(|_| dice.pick(&forgeries));
+    tried.find(|it| run.has_effect(it))
 }
 
 fn is_ordered(run: &Run) -> bool {
@@ -588,9 +580,7 @@ impl Driver {
     /// A forgery that changes its receiver, a break of a link, or the arrival of any message.
     fn meddling(&self, dice: &mut Dice) -> Option<Move> {
         let run = &self.stage.lock().run;
-        let forgeries = run.forgeries();
-        let mut tried = (0..FORGERIES_TRIED).filter_map(|_| dice.pick(&forgeries));
-        if let Some(forgery) = tried.find(|it| run.has_effect(it)) {
+        if let Some(forgery) = any_forgery(run, dice) {
             return Some(forgery);
         }
         let breaks = run.possible(|it| matches!(it, Move::Reset { .. } | Move::Disconnect(..)));

@@ -7,6 +7,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use quorate_checker_core::error::CheckError;
 use quorate_checker_core::rules::guard::quietly;
 use quorate_machine::{NodeId, NodeSet};
 
@@ -44,6 +45,14 @@ pub trait Simulated: Sync {
     /// The name and the description of each seeded bug.
     fn bug_names(&self) -> Vec<(&'static str, &'static str)>;
 
+    /// Proves the specification that the subject's steps must refine, and returns its name. Returns
+    /// `None` if the subject has none.
+    ///
+    /// # Errors
+    ///
+    /// If the specification is not proved.
+    fn prove(&self) -> Result<Option<String>, CheckError>;
+
     /// The subject's random test. If the options name no bug of this subject, none is seeded.
     fn plan(&self, options: Options<'_>) -> Box<dyn Plan + '_>;
 
@@ -75,6 +84,13 @@ impl<S: Subject> Simulated for S {
 
     fn bug_names(&self) -> Vec<(&'static str, &'static str)> {
         self.bugs().iter().map(|it| (it.name, it.about)).collect()
+    }
+
+    fn prove(&self) -> Result<Option<String>, CheckError> {
+        let Some(oracle) = self.oracle() else {
+            return Ok(None);
+        };
+        Ok(oracle.for_check()?.map(|it| it.specification().to_owned()))
     }
 
     fn plan(&self, options: Options<'_>) -> Box<dyn Plan + '_> {

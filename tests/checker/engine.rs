@@ -104,6 +104,7 @@ pub(crate) fn facts(outcome: &Outcome) -> String {
         sizes: _,
         coverage,
         without_effect,
+        always_met,
         bytes: _,
         findings,
         verdict,
@@ -115,7 +116,7 @@ pub(crate) fn facts(outcome: &Outcome) -> String {
     let counts = (unique, generated, depth, cut_off, waiting);
     let results = (coverage, unknown_receivers, findings, verdict, trace);
     // A search that stops early has seen other states with each number of workers.
-    let idle = (*verdict == Verdict::Exhausted).then_some(without_effect);
+    let idle = (*verdict == Verdict::Exhausted).then_some((without_effect, always_met));
     format!("{counts:?} {results:?} {idle:?}")
 }
 

@@ -2,14 +2,13 @@
 //! the bounds that a true verdict names.
 
 use quorate_checker::calls::TOLERATES;
-use quorate_checker::check::{Counts, Report, Settings};
+use quorate_checker::check::{Counts, Report, Sampling, Settings};
 use quorate_checker::engine::{Options, Stop, Verdict, ignore_progress, search};
 use quorate_checker::prefix::{N0, N1, N2, client_calls};
 use quorate_checker::prelude::*;
 use quorate_checker::property::Kind;
 use quorate_checker::refinement::{Oracle, REFINES, Step};
 use quorate_checker::scope::of_nodes;
-use quorate_checker::simulation::{Enlarged, Plan as _};
 use quorate_checker::world::{AnyWorld, NO_PANIC, TransitionKind, kind};
 use quorate_machine::protocol::{Answer, Numbered};
 
@@ -377,8 +376,10 @@ fn every_search_names_the_safety_property_that_a_quiet_suffix_violates() {
         }
         assert_eq!(world.report().unwrap().violated, [property]);
         world.assert_violates(property);
-        let plan = Enlarged::new(&world, None, Some(1)).unwrap();
-        assert_eq!(plan.search(0..1_000).unwrap_err().promise(), property);
+        let mut sampling = Sampling::of(0..1_000);
+        sampling.size.rounds = Some(1);
+        let sampled = Check::holds(move || world.clone()).simulate("test", &sampling);
+        assert_eq!(sampled.unwrap().refuted, Some(property));
     }
 }
 
@@ -424,7 +425,8 @@ fn a_condition_must_be_met_under_each_cut() {
             "all is well",
             1,
             vec![Cut::Deaf(N1), Cut::Deaf(N2), Cut::Deaf(N1)],
-            |_, _| true,
+            // The call has been made, which is false in the initial state.
+            |state, _| !state.ghost.operations().is_empty(),
             |suffix, cut| {
                 let is_asked = is_asked(cut);
                 suffix.when(move |_| is_asked)
@@ -459,7 +461,12 @@ fn a_fault_that_hits_no_node_is_refused() {
     }
     let none = NodeSet::EMPTY;
     world()
-        .recovers_with("all is well", 1, |_| true, |it| it.despite_if_any(0, none))
+        .recovers_with(
+            "all is well",
+            1,
+            |state| !state.ghost.operations().is_empty(),
+            |it| it.despite_if_any(0, none),
+        )
         .assert_holds();
 }
 
@@ -584,7 +591,7 @@ fn a_verdict_names_each_goal_filter_and_attacker_without_an_effect() {
         for acts in [false, true] {
             let report = check(change(remote_read(Register::Correct), acts));
             assert_eq!(report.verdict, "EXHAUSTED", "{words}");
-            let notes: Vec<&str> = report.notes().collect();
+            let notes: Vec<&str> = report.notes().chain(report.mismatch.as_deref()).collect();
             let is_named = notes.iter().any(|it| it.contains(words));
             assert_eq!(is_named, !acts, "{words}: {notes:?}");
         }

@@ -4,6 +4,7 @@
 
 mod causality;
 mod collections;
+mod empty_values;
 mod engine;
 mod false_verdicts;
 mod histories;
@@ -11,6 +12,7 @@ mod lasting_cuts;
 mod liveness;
 mod mistakes;
 mod named_faults;
+mod one_verdict;
 mod order;
 mod own_protocol;
 mod processes;

@@ -1,30 +1,41 @@
 //! The simulation of worlds finds violations, shrinks them, and repeats for one seed.
 
+use quorate_checker::check::{Report, Sampling};
+use quorate_checker::error::CheckError;
 use quorate_checker::prelude::*;
 use quorate_checker::property::Kind;
-use quorate_checker::simulation::{Enlarged, Failure, Plan as _};
 use quorate_checker::stored::{self, Ending};
-use quorate_checker::trace;
 use quorate_checker::world::AnyWorld;
 use quorate_models::register;
 use quorate_published_models::{Stage, two_phase};
 
-fn first_failure(world: &AnyWorld, nodes: Option<usize>, rounds: Option<usize>) -> Option<Failure> {
-    Enlarged::new(world, nodes, rounds)
-        .unwrap()
-        .search(0..5_000)
-        .err()
+fn sampling(nodes: Option<usize>, rounds: Option<usize>, seeds: Range<u64>) -> Sampling {
+    let mut sampling = Sampling::of(seeds);
+    sampling.size.nodes = nodes;
+    sampling.size.rounds = rounds;
+    sampling
+}
+
+fn simulate(world: &AnyWorld, sampling: &Sampling) -> Result<Report, CheckError> {
+    let world = world.clone();
+    Check::holds(move || world.clone()).simulate("test", sampling)
+}
+
+/// The number of steps of one kind in all runs.
+fn times(report: &Report, kind: &str) -> u64 {
+    let mut coverage = report.coverage.iter();
+    coverage.find(|it| it.kind == kind).map_or(0, |it| it.times)
 }
 
 #[test]
 fn every_bug_of_the_register_is_caught() {
     for check in &register::protocol().bugs {
-        let world = check.world();
+        let report = check.simulate("register", &Sampling::of(0..5_000));
         // A run is finite, and refutes no property of infinite runs.
-        if world.properties()[0].kind != Kind::Eventually {
-            let failure = first_failure(&world, None, None);
-            let failure = failure.unwrap_or_else(|| panic!("{} is not caught", world.name()));
-            assert!(trace::of_simulation("register", &failure).is_some());
+        if check.world().properties()[0].kind == Kind::Eventually {
+            assert!(report.unwrap_err().to_string().contains("use `check`"));
+        } else {
+            assert_eq!(report.unwrap().mismatch, None, "{}", check.name());
         }
     }
 }
@@ -35,9 +46,9 @@ fn a_trace_has_no_unneeded_steps() {
         let stages = state.running().map(|(_, node)| &node.volatile);
         !stages.take(4).all(|stage| *stage == Stage::Committed)
     });
-    let path = first_failure(&world, None, None).unwrap().path.unwrap();
+    let report = simulate(&world, &Sampling::of(0..5_000)).unwrap();
     // Four prepare, the manager receives four messages and decides, four receive the decision.
-    assert_eq!(path.actions.len(), 13);
+    assert_eq!(report.counterexample.unwrap().steps.len(), 13);
 }
 
 state! {
@@ -99,36 +110,35 @@ fn counter(limit: u64) -> WorldOf<Counter> {
 fn a_bug_that_needs_more_nodes_more_calls_and_a_coin_is_found_and_replayed() {
     let world = counter(5);
     world.assert_holds();
-    let failure = first_failure(&world, Some(9), None).unwrap();
-    assert_eq!(failure.promise(), LINEARIZABLE);
-    let text = trace::of_simulation("counter", &failure).unwrap().text;
+    let report = simulate(&world, &sampling(Some(9), None, 0..5_000)).unwrap();
+    assert_eq!(report.refuted, Some(LINEARIZABLE));
+    let text = report.trace.unwrap();
     assert!(
-        text.starts_with("# counter/counter+9-nodes-8-rounds"),
+        text.starts_with("# test/counter+9-nodes-8-rounds"),
         "{text}"
     );
-    let replay = |world: &AnyWorld| stored::replay("counter", world, &text).unwrap().ending;
+    let replay = |world: &AnyWorld| stored::replay("test", world, &text).unwrap().ending;
     assert_eq!(replay(&world), Ending::Fails);
     assert_ne!(replay(&counter(u64::MAX)), Ending::Fails);
-    let plan = Enlarged::new(&world.except(LINEARIZABLE), Some(9), None).unwrap();
-    assert!(plan.search(0..20).unwrap().of("steps with coins") > 0);
 }
 
 #[test]
 fn a_correct_protocol_passes_and_a_seed_determines_its_run() {
     let world = counter(u64::MAX);
     world.assert_holds_in_simulation(9, 8);
-    let plan = Enlarged::new(&world, Some(9), None).unwrap();
-    assert_eq!(plan.run(1).unwrap(), plan.run(1).unwrap());
-    assert_ne!(plan.run(1).unwrap(), plan.run(2).unwrap());
-    let tally = plan.search(0..20).unwrap();
+    let run = |seeds| simulate(&world, &sampling(Some(9), None, seeds)).unwrap();
+    assert_eq!(run(1..2).coverage, run(1..2).coverage);
+    assert_ne!(run(1..2).coverage, run(2..3).coverage);
+    let report = run(0..20);
     assert!(
-        tally.of("crashes") > 20 && tally.of("calls") > 20 * 2,
-        "{tally}"
+        times(&report, "crash") > 20 && times(&report, "call") > 20 * 2,
+        "{:?}",
+        report.coverage
     );
 }
 
 #[test]
-#[should_panic(expected = "no run has")]
+#[should_panic(expected = "no call, message or timer ever changes a state")]
 fn a_simulation_in_which_nothing_happens_fails() {
     World::of("idle", 2, Counter { limit: 0 }).assert_holds_in_simulation(3, 1);
 }
@@ -136,7 +146,8 @@ fn a_simulation_in_which_nothing_happens_fails() {
 #[test]
 fn a_size_that_a_world_cannot_have_is_refused() {
     let refusal = |world: &AnyWorld, nodes, rounds| {
-        Enlarged::new(world, nodes, rounds).unwrap_err().to_string()
+        let report = simulate(world, &sampling(nodes, rounds, 0..1));
+        report.unwrap_err().to_string()
     };
     assert!(refusal(&counter(0), Some(1), None).contains("choose 2 to 64"));
     assert!(refusal(&counter(0), None, Some(0)).contains("choose 1 to 100"));

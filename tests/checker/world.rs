@@ -233,7 +233,7 @@ fn loses_writes(disk: DiskModel) -> bool {
     match refute(&world).verdict {
         Verdict::Exhausted => false,
         Verdict::Refuted { property } => property == STORED,
-        Verdict::Bounded { .. } => panic!("the world has no boundary"),
+        Verdict::Bounded { .. } | Verdict::Sampled { .. } => panic!("the world has no boundary"),
     }
 }
 

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorate_checker::error::Rule;
 use quorate_checker::simulation::{Enlarged, Plan as _};
+use quorate_checker::world::Enlargement;
 use quorate_foreign::prelude::*;
 
 thread_local! {
@@ -160,8 +161,8 @@ impl Library for Ticking {
 fn a_simulation_has_no_budgets_and_takes_each_step_once() {
     let taken = Arc::new(AtomicUsize::new(0));
     let cluster = Cluster::new(1, Ticking(Arc::clone(&taken))).timer_budget(pattern!(()), 1);
-    let plan = Enlarged::new(&cluster.world("ticking"), None, None).unwrap();
-    let steps = plan.run(1).unwrap().of("steps");
+    let plan = Enlarged::new(&cluster.world("ticking"), Enlargement::default()).unwrap();
+    let steps = plan.run(0).unwrap().of("steps");
     assert!(steps > 1, "{steps} steps");
     // The first step that draws is taken twice, since the run learns only then that it needs coins.
     assert_eq!(taken.load(Ordering::Relaxed) as u64, steps + 1);

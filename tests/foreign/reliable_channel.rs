@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_checker::simulation::{Enlarged, Plan as _};
 use quorate_foreign::channel::{Call, ChannelWorld, Order, Payload, View};
 use quorate_foreign::prelude::*;
 
@@ -292,6 +291,6 @@ fn a_close_that_the_glue_ignores_fails_the_check() {
 
 #[test]
 fn a_simulation_sends_more_messages_than_the_script() {
-    let plan = Enlarged::new(&world(ends(Bug::None)), None, None).unwrap();
-    assert!(plan.search(0..2).unwrap().of("calls") > 2 * 2);
+    let report = crate::simulate(&world(ends(Bug::None)), 0..2);
+    assert!(crate::calls(&report) > 2 * 2);
 }

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use quorate_checker::simulation::{Enlarged, Plan as _};
 use quorate_foreign::prelude::*;
 use quorate_foreign::replicas::Delivery::{self, AnyOrder, Causal, PerAuthor, StatesOnly};
 use quorate_foreign::replicas::{
@@ -165,6 +164,47 @@ fn a_network_without_the_faults_that_the_verdict_names_fails_the_check() {
 
 #[test]
 fn a_simulation_makes_more_edits_than_a_search() {
-    let plan = Enlarged::new(&careful(Causal).world("careful"), None, Some(1)).unwrap();
-    assert!(plan.run(0).unwrap().of("calls") > 3);
+    let report = crate::simulate(&careful(Causal).world("careful"), 0..1);
+    assert!(crate::calls(&report) > 3);
+}
+
+/// A counter that notices a repetition by a list of the operations that have arrived. It forgets
+/// to put its own operations on that list.
+#[derive(Default)]
+struct Counter {
+    sum: u64,
+    arrived: BTreeSet<u64>,
+}
+
+impl Replica for Counter {
+    type Edit = ();
+    type Operation = u64;
+    type State = ();
+    type Content = u64;
+
+    fn new(_: NodeId) -> Fallible<Self> {
+        Ok(Self::default())
+    }
+
+    fn edit(&mut self, (): &(), number: u64) -> Fallible<Option<u64>> {
+        self.sum += 1;
+        Ok(Some(number))
+    }
+
+    fn apply(&mut self, number: u64) -> Fallible {
+        self.sum += u64::from(self.arrived.insert(number));
+        Ok(())
+    }
+
+    fn read(&self) -> u64 {
+        self.sum
+    }
+}
+
+#[test]
+fn a_relay_may_echo_the_operation_of_a_replica() {
+    let counters = || Replicas::<Counter>::new(2, Causal).edits(2, [()]);
+    counters().world("once").assert_holds();
+    let echoed = counters().repeats(1).world("echoed");
+    echoed.assert_violates(CONVERGENCE);
 }

@@ -1,8 +1,6 @@
 //! Each property of a replicated log holds for a primary and its backup, and catches a seeded bug.
 
-use quorate_checker::simulation::{Enlarged, Plan as _};
 use quorate_checker::stored::{self, Ending};
-use quorate_checker::trace;
 use quorate_foreign::log::{Call, Entry, LogWorld, View};
 use quorate_foreign::prelude::*;
 
@@ -160,8 +158,7 @@ fn a_read_id_that_is_taken_for_a_key_fails_the_check() {
 #[test]
 fn a_simulation_draws_calls_and_its_failure_is_shrunk_and_replayed() {
     let correct = || Cluster::new(2, Pair);
-    let plan = Enlarged::new(&world(correct()), None, None).unwrap();
-    assert!(plan.search(0..3).unwrap().of("calls") > 0);
+    assert!(crate::calls(&crate::simulate(&world(correct()), 0..3)) > 0);
 
     // The leader forgets its log when it is asked to compact it.
     let forgetful = world(correct().bug_before_step(|replica, input| {
@@ -175,11 +172,10 @@ fn a_simulation_draws_calls_and_its_failure_is_shrunk_and_replayed() {
         let stored = stored.map(|disk| disk.get::<Vec<Entry>>().len()).next();
         stored >= Some(state.ghost.history.committed().len())
     });
-    let plan = Enlarged::new(&forgetful, None, None).unwrap();
-    let failure = plan.search(0..100).unwrap_err();
-    let text = trace::of_simulation("pair", &failure).unwrap().text;
+    let report = crate::simulate(&forgetful, 0..100);
+    let text = report.trace.unwrap();
     // A write, the leader's timer, a message in each direction, and the compaction.
-    assert_eq!(failure.path.unwrap().actions.len(), 5, "{text}");
-    let replay = |world: &LogWorld<Pair>| stored::replay("pair", world, &text).unwrap().ending;
+    assert_eq!(report.counterexample.unwrap().steps.len(), 5, "{text}");
+    let replay = |world: &LogWorld<Pair>| stored::replay("test", world, &text).unwrap().ending;
     assert_eq!(replay(&forgetful), Ending::Fails);
 }

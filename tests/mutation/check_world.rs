@@ -86,7 +86,9 @@ fn verdict(check: &Check) -> String {
     match outcome.map(|outcome| outcome.verdict) {
         Ok(Verdict::Exhausted) => "holds".to_owned(),
         Ok(Verdict::Refuted { property }) => format!("violates {property}"),
-        Ok(bounded @ Verdict::Bounded { .. }) => format!("no-verdict {bounded}"),
+        Ok(partial @ (Verdict::Bounded { .. } | Verdict::Sampled { .. })) => {
+            format!("no-verdict {partial}")
+        }
         // These rules are properties in all but name: every distinct step of every world must keep
         // them.
         Err(CheckError::Broken {

@@ -1,10 +1,10 @@
 //! Small protocols that tell the networks apart, with counts and traces that were derived by hand.
 
+use quorate_checker::check::Sampling;
 use quorate_checker::check::{self, Report, Settings};
 use quorate_checker::engine::{Workers, ignore_progress, search_with};
 use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prelude::*;
-use quorate_checker::simulation::{Enlarged, Plan as _};
 use quorate_checker::world::AnyWorld;
 use quorate_checker::{replay, stored};
 use serde_json::json;
@@ -218,9 +218,10 @@ It runs on ordered links with a budget of 1 reset.
 fn simulations_respect_the_network() {
     let steps = |network| {
         let world = with_guarantees(2, network).only(&["no gap"]);
-        let plan = Enlarged::new(&world, None, Some(1)).unwrap();
-        let failure = plan.search(0..500).err();
-        failure.map(|it| it.path.unwrap().actions.len())
+        let mut sampling = Sampling::of(0..500);
+        sampling.size.rounds = Some(1);
+        let report = Check::holds(move || world.clone()).simulate("test", &sampling);
+        report.unwrap().counterexample.map(|it| it.steps.len())
     };
     assert_eq!(steps(Network::AtMostOnce), Some(3));
     assert_eq!(steps(RESETTING), Some(4));

@@ -121,6 +121,8 @@ fn finds_bug(check: &Check) -> Result<(), Failed> {
              has changed, add it to costly_bugs.txt"
         )
         .into()),
-        Verdict::Exhausted | Verdict::Bounded { .. } => Err("the bug is not found".into()),
+        Verdict::Exhausted | Verdict::Bounded { .. } | Verdict::Sampled { .. } => {
+            Err("the bug is not found".into())
+        }
     }
 }

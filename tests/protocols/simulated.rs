@@ -137,7 +137,7 @@ fn every_protocol_keeps_its_properties_in_an_enlarged_world() {
         let Some(check) = protocol.worlds.first() else {
             continue;
         };
-        let plan = Enlarged::new(&check.world(), None, None).unwrap();
+        let plan = Enlarged::new(&check.world(), Default::default()).unwrap();
         if let Err(failure) = plan.search(0..10) {
             panic!(
                 "cargo model simulate {} {}: {failure}",

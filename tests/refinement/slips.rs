@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use quorate_checker::check::Report;
+use quorate_checker::check::{Report, Sampling};
 use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prelude::*;
 use quorate_checker::refinement::{Oracle, StateRef, Step};
@@ -299,6 +299,12 @@ fn exhausted(world: &WorldOf<Poll>) -> Report {
     report
 }
 
+fn simulate(world: &WorldOf<Poll>) -> Result<Report, CheckError> {
+    let world = world.clone();
+    Check::holds(move || world.clone()).simulate("poll", &Sampling::of(0..60))
+}
+
+/// Requires that a search and random runs both find the rule broken.
 #[track_caller]
 fn assert_breaks(world: &WorldOf<Poll>, expected: Rule, words: &str) {
     match world.report() {
@@ -307,6 +313,11 @@ fn assert_breaks(world: &WorldOf<Poll>, expected: Rule, words: &str) {
         }
         other => panic!("expected that {expected:?} is broken: {other:?}"),
     }
+    let sampled = simulate(world);
+    assert!(
+        matches!(sampled, Err(CheckError::Broken { rule, .. }) if rule == expected),
+        "expected that runs find {expected:?} broken: {sampled:?}"
+    );
 }
 
 #[test]
@@ -413,7 +424,12 @@ fn an_axiom_that_is_never_tested_fails() {
 
 #[test]
 fn an_abstraction_that_leaves_out_an_action_or_a_promised_fact_fails() {
-    let mismatch = |poll| exhausted(&world(poll, &MAJORITIES)).mismatch.unwrap();
+    let mismatch = |poll| {
+        let world = world(poll, &MAJORITIES);
+        let mismatch = exhausted(&world).mismatch;
+        assert_eq!(simulate(&world).unwrap().mismatch, mismatch);
+        mismatch.unwrap()
+    };
     assert_says(
         &mismatch(Poll::MapsNothing),
         "since no step takes the action `grant`, and no step takes the action `win`",

@@ -1,9 +1,8 @@
 //! Refinement as a property of a world.
 
-use quorate_checker::check::{Engine, Report, Settings};
+use quorate_checker::check::{Engine, Report, Sampling, Settings};
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::prelude::*;
-use quorate_checker::simulation::{Enlarged, Plan as _};
 use quorate_checker::world::AnyWorld;
 use quorate_proofs::{Specification, Verdict};
 
@@ -119,10 +118,9 @@ fn stateright_and_the_simulation_give_the_same_verdicts() {
         assert_eq!(theirs.refuted, expected, "{election:?}");
         assert_eq!(theirs.mismatch, search(world(election)).mismatch);
 
-        let plan = Enlarged::new(&check.world(), None, None).unwrap();
-        let failure = plan.search(0..200).err();
-        let violated = failure.and_then(|it| it.path?.violated);
-        assert_eq!(violated, expected, "{election:?}");
+        let sampled = check.simulate("election", &Sampling::of(0..200)).unwrap();
+        assert_eq!(sampled.refuted, expected, "{election:?}");
+        assert_eq!(sampled.refines, theirs.refines, "{election:?}");
     }
 }
 

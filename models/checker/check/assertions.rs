@@ -1,15 +1,12 @@
 //! Checks a world inside a `#[test]`.
 
 use quorate_drawing::{Counterexample, text};
-use quorate_simulation::{Enlarged, Plan as _};
 
-use super::{Check, Report, Settings};
+use super::{Check, Report, Sampling, Settings};
 use crate::engine::ignore_progress;
 use crate::error::CheckError;
 use crate::report::stored::{self, Ending};
-use crate::report::trace;
-use crate::rules::guard::guarded;
-use crate::world::AnyWorld;
+use crate::world::{AnyWorld, Enlargement};
 
 const SIMULATED_SEEDS: u64 = 200;
 
@@ -42,10 +39,9 @@ pub trait Assertions {
     #[track_caller]
     fn assert_violates(&self, property: &'static str);
 
-    /// [Simulates](quorate_simulation::Enlarged) the world with so many nodes, and with up to so
-    /// many rounds of its calls and crashes. Fails the test unless 200 runs keep the properties,
-    /// except [a few](quorate_simulation::Enlarged::unchecked). This reaches what is too large to
-    /// search, and proves nothing.
+    /// [Simulates](Check::simulate) the world with so many nodes, and with up to so many rounds of
+    /// its calls and crashes. Fails the test unless 200 runs keep the properties, except those that
+    /// the printed bounds name. This reaches what is too large to search, and proves nothing.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -57,8 +53,8 @@ pub trait Assertions {
     ///
     /// # Panics
     ///
-    /// With the shrunk trace, if a property is violated. Also if nothing happens in the runs, or if
-    /// the world is invalid or cannot have that many nodes.
+    /// With the shrunk trace, if a property is violated. Also if nothing happens in the runs, if
+    /// the protocol breaks a rule, or if the world is invalid or cannot have that many nodes.
     #[track_caller]
     fn assert_holds_in_simulation(&self, nodes: usize, rounds: usize);
 
@@ -96,48 +92,32 @@ pub trait Assertions {
 impl Assertions for AnyWorld {
     fn assert_holds(&self) {
         let world = self.clone();
-        let report = passed(self, &Check::holds(move || world.clone()));
-        // The test harness shows this line with `--nocapture`.
-        println!(
-            "{}: {}, {} states",
-            self.name(),
-            report.verdict,
-            report.unique
-        );
-        println!("bounds: {}", report.bounds.join("; "));
-        for specification in &report.refines {
-            println!("refines: {specification}");
-        }
-        if !report.premises.is_empty() {
-            println!("rests on: {}", report.premises.join("; "));
-        }
-        report.notes().for_each(|note| println!("note: {note}"));
+        let report = passed(self, run(self, &Check::holds(move || world.clone())));
+        print_verdict(&report, &format!("{} states", report.unique));
     }
 
     fn assert_violates(&self, property: &'static str) {
         let world = self.clone();
-        let report = passed(self, &Check::violates(property, move || world.clone()));
+        let check = Check::violates(property, move || world.clone());
+        let report = passed(self, run(self, &check));
         let story = report.counterexample.as_ref().map(text::story);
         println!("{}", story.unwrap_or_default());
     }
 
     fn assert_holds_in_simulation(&self, nodes: usize, rounds: usize) {
-        let name = self.name();
-        let outcome = Enlarged::new(self, Some(nodes), Some(rounds))
-            .and_then(|plan| guarded(|| plan.search(0..SIMULATED_SEEDS)));
-        match outcome {
-            Ok(Ok(tally)) => assert!(
-                tally.missing().is_empty(),
-                "{name}: no run has {:?}",
-                tally.missing()
-            ),
-            Ok(Err(failure)) => {
-                let trace = trace::of_simulation(name, &failure);
-                let trace = trace.map(|it| told(&it.data)).unwrap_or_default();
-                panic!("{name}: {failure}\n\n{trace}");
-            }
-            Err(error) => panic!("{name} cannot be simulated: {error}"),
-        }
+        let size = Enlargement {
+            nodes: Some(nodes),
+            liars: None,
+            rounds: Some(rounds),
+        };
+        let sampling = Sampling {
+            size,
+            ..Sampling::of(0..SIMULATED_SEEDS)
+        };
+        let world = self.clone();
+        let check = Check::holds(move || world.clone());
+        let report = passed(self, check.simulate(self.name(), &sampling));
+        print_verdict(&report, &format!("{SIMULATED_SEEDS} runs"));
     }
 
     fn assert_replay_passes(&self, text: &str) {
@@ -174,10 +154,23 @@ fn run(world: &AnyWorld, check: &Check) -> Result<Report, CheckError> {
     check.run(world.name(), &Settings::default(), &mut ignore_progress)
 }
 
+/// Prints a verdict with its limits, which the test harness shows with `--nocapture`.
+fn print_verdict(report: &Report, size: &str) {
+    println!("{}: {}, {size}", report.world, report.verdict);
+    println!("bounds: {}", report.bounds.join("; "));
+    for specification in &report.refines {
+        println!("refines: {specification}");
+    }
+    if !report.premises.is_empty() {
+        println!("rests on: {}", report.premises.join("; "));
+    }
+    report.notes().for_each(|note| println!("note: {note}"));
+}
+
 #[track_caller]
-fn passed(world: &AnyWorld, check: &Check) -> Report {
+fn passed(world: &AnyWorld, report: Result<Report, CheckError>) -> Report {
     let name = world.name();
-    let report = match run(world, check) {
+    let report = match report {
         Ok(report) => report,
         Err(error) => panic!("{name} has no verdict: {error}"),
     };

@@ -7,7 +7,7 @@ use crate::refinement::{Conclusion, Part};
 use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
 
-/// Judges all steps of a search together, and adds the result to its report.
+/// Judges all steps of a search or of random runs together, and adds the result to its report.
 pub(super) fn conclude(
     world: &AnyWorld,
     verdict: &Verdict,
@@ -18,8 +18,15 @@ pub(super) fn conclude(
     // Other processes, or a run before the checkpoint, may have taken the missing actions.
     let has_seen_all = workers.processes.is_none() && workers.checkpoint.is_none();
     report.refines = describe(world, &conclusions, has_seen_all);
-    if *verdict == Verdict::Exhausted && has_seen_all && report.mismatch.is_none() {
-        report.mismatch = vacuity(world, &conclusions);
+    if has_seen_all && report.mismatch.is_none() {
+        report.mismatch = match verdict {
+            Verdict::Exhausted => {
+                undeclared(world, &conclusions).or_else(|| wrongly_declared(world, &conclusions))
+            }
+            // An enlarged world may reach what its original never does.
+            Verdict::Sampled { .. } => undeclared(world, &conclusions),
+            Verdict::Bounded { .. } | Verdict::Refuted { .. } => None,
+        };
     }
     Ok(())
 }
@@ -49,9 +56,9 @@ fn describe(world: &AnyWorld, conclusions: &[Conclusion], has_seen_all: bool) ->
     conclusions.iter().map(describe).collect()
 }
 
-/// Describes how the parts that a complete search has not reached differ from those that the world
-/// [declares](crate::world::World::never_reaches), if they do.
-fn vacuity(world: &AnyWorld, conclusions: &[Conclusion]) -> Option<String> {
+/// Describes the parts that no step has reached, unless the world
+/// [declares](crate::world::World::never_reaches) them all.
+fn undeclared(world: &AnyWorld, conclusions: &[Conclusion]) -> Option<String> {
     let declared = world.declared_unreached();
     let is_undeclared = |part: &&Part| declared.iter().all(|name| name != part.name());
     for conclusion in conclusions.iter().filter(|it| !it.is_among_other_worlds) {
@@ -68,6 +75,12 @@ fn vacuity(world: &AnyWorld, conclusions: &[Conclusion]) -> Option<String> {
             ));
         }
     }
+    None
+}
+
+/// Describes a part that is reached although the world declares that it is not, if there is one.
+fn wrongly_declared(world: &AnyWorld, conclusions: &[Conclusion]) -> Option<String> {
+    let declared = world.declared_unreached();
     let unreached = || conclusions.iter().flat_map(|it| &it.unreached);
     let is_wrong = |name: &&String| unreached().all(|part| part.name() != *name);
     declared.iter().find(is_wrong).map(|name| {

@@ -3,7 +3,6 @@
 pub(super) mod hosts;
 mod lanes;
 pub(super) mod order;
-mod table;
 
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -13,6 +12,7 @@ use super::arguments::{CheckArguments, Format};
 use super::interrupt::stop_on_interrupt;
 use super::printing::no_verdict;
 use super::saved::{print_next_commands, save};
+use super::verdict::{Shown, Totals, print_heading, print_row};
 use crate::check::{Check, Depth, Engine, Expected, Settings, Suite};
 use crate::engine::{Options, Subsumption, Workers};
 use crate::report::export::json;
@@ -20,7 +20,6 @@ use crate::report::record::Recorder;
 use hosts::processes;
 use lanes::run_all;
 use order::{Job, cheapest_first};
-use table::{Totals, print_heading, print_row};
 
 pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<ExitCode, String> {
     let jobs = jobs(registry, arguments)?;
@@ -66,7 +65,7 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
                 let report = report.map_err(|error| no_verdict(protocol, check, &error))?;
                 if is_text {
                     print_heading(protocol, report.expected, &mut heading);
-                    print_row(check, &report, arguments);
+                    print_row(check, &report, Shown::of(arguments));
                 }
                 if let Some(trace) = &report.trace {
                     let file = save(

@@ -1,37 +1,40 @@
 //! The command `simulate`. The doc comments of its arguments are the text of `--help`.
 
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
 use quorate_drawing::text;
-use quorate_simulation::{Enlarged, Failure, Options, Plan, Simulated, Tally};
+use quorate_simulation::{Failure, Options, Simulated, Tally};
 
-use super::explore::{listen, serve};
-use super::printing::print_wrapped;
+use super::explore::{self, listen, serve};
+use super::printing::{no_verdict, print_wrapped};
 use super::saved::{print_next_commands, save};
 use super::selection::select;
-use crate::check::Suite;
+use super::verdict::{Shown, print_row};
+use crate::check::{Check, Expected, RUNS_MIN, Sampling, Suite};
 use crate::report::explorer::Session;
-use crate::report::trace;
-
-/// The number of runs from which on a missing rare event is a failure.
-const RUNS_MIN: u64 = 50;
+use crate::world::Enlargement;
 
 #[derive(Args, Debug)]
 pub(super) struct Simulate {
     /// The name of a protocol. A program with one protocol needs none [default: the protocols that
     /// have a simulation of their own, or else all]
     protocol: Option<String>,
-    /// A world to enlarge, or a seeded bug [default: the protocol's own simulation, or else its
-    /// first world]
+    /// A world to enlarge, or a seeded bug [default: the protocol's own simulation, or else a few
+    /// worlds that together have all its promises and faults]
     world: Option<String>,
     /// The number of members; PBFT gets at least four [default: that of the world, or one that each
     /// seed draws]
     #[arg(long, value_parser = RangedU64ValueParser::<usize>::new().range(1..=63))]
     nodes: Option<usize>,
+    /// The number of Byzantine nodes in a world that has some [default: their share in the world,
+    /// so that 1 of 4 become 2 of 7]
+    #[arg(long)]
+    liars: Option<usize>,
     /// The most times that a world's clients make their calls, and that its crashes happen
     /// [default: 8, if the calls can be repeated]
     #[arg(long)]
@@ -39,13 +42,13 @@ pub(super) struct Simulate {
     /// Begin no further run of a protocol after this many seconds.
     #[arg(long, default_value_t = 10)]
     seconds: u64,
-    /// Stop after this many runs of a protocol [default: no limit]
+    /// Stop after this many runs of a protocol, or of each world [default: no limit]
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: Option<u64>,
     /// The first seed.
     #[arg(long, default_value_t = 0)]
     from: u64,
-    /// List every failing seed, and shrink none.
+    /// Go on after a violation, and list every failing seed.
     #[arg(long)]
     keep_going: bool,
     /// Open the first failing run in stateright's Explorer, which listens on this address.
@@ -55,23 +58,15 @@ pub(super) struct Simulate {
 }
 
 /// The simulation of one protocol.
-struct Chosen<'a> {
-    protocol: &'static str,
-    /// The name of the enlarged world, unless the protocol has a simulation of its own.
-    world: Option<String>,
-    /// The world's promises that are not checked.
-    unchecked: Vec<&'static str>,
-    plan: Box<dyn Plan + 'a>,
-}
-
-impl Chosen<'_> {
-    fn title(&self) -> &str {
-        self.world.as_deref().unwrap_or(self.protocol)
-    }
+enum Chosen<'a> {
+    /// The protocol has a simulation of its own, with clusters and clients that each seed draws.
+    Subject(&'a dyn Simulated),
+    /// Some worlds, or a seeded bug, of the protocol are enlarged.
+    Worlds(&'a Suite, Vec<&'a Check>),
 }
 
 impl Simulate {
-    /// Runs the command. The exit status is 1 if a check fails or a rare event is missing.
+    /// Runs the command. As for `check`, the exit status is 1 if some result is not as expected.
     pub(super) fn run(
         &self,
         registry: &[Suite],
@@ -81,8 +76,11 @@ impl Simulate {
         let chosen = names.map(|name| self.choose(name, registry, subjects));
         let chosen: Vec<Chosen<'_>> = chosen.collect::<Result<_, _>>()?;
         let mut is_all_well = true;
-        for one in &chosen {
-            is_all_well &= self.search(one)?;
+        for one in chosen {
+            is_all_well &= match one {
+                Chosen::Subject(subject) => self.run_subject(subject)?,
+                Chosen::Worlds(protocol, checks) => self.run_worlds(registry, protocol, &checks)?,
+            };
         }
         Ok(ExitCode::from(u8::from(!is_all_well)))
     }
@@ -105,26 +103,18 @@ impl Simulate {
     fn choose<'a>(
         &self,
         name: &str,
-        registry: &[Suite],
+        registry: &'a [Suite],
         subjects: &[&'a dyn Simulated],
     ) -> Result<Chosen<'a>, String> {
         let subject = subjects.iter().copied().find(|it| it.name() == name);
         if let Some(subject) = subject.filter(|it| self.suits(*it)) {
-            if self.rounds.is_some() {
+            if self.rounds.is_some() || self.liars.is_some() {
                 return Err(format!(
-                    "{name} draws its own calls: leave out --rounds, or name a world"
+                    "{name} draws its own calls and faults: leave out --rounds and --liars, or \
+                     name a world"
                 ));
             }
-            let options = Options {
-                members: self.nodes,
-                bug: self.world.as_deref(),
-            };
-            return Ok(Chosen {
-                protocol: subject.name(),
-                world: None,
-                unchecked: Vec::new(),
-                plan: subject.plan(options),
-            });
+            return Ok(Chosen::Subject(subject));
         }
         let (protocol, check) = select(registry, name, self.world.clone()).map_err(|error| {
             // `list` does not print the seeded bugs that only a simulation has.
@@ -132,80 +122,147 @@ impl Simulate {
             let lines = bugs.map(|(bug, about)| format!("\nIts simulation has {bug}: {about}"));
             format!("{error}{}", lines.collect::<String>())
         })?;
-        let plan = Enlarged::new(&check.world(), self.nodes, self.rounds)?;
-        Ok(Chosen {
-            protocol: protocol.name,
-            world: Some(plan.world().name().to_owned()),
-            unchecked: plan.unchecked().to_vec(),
-            plan: Box::new(plan),
-        })
+        // A program with one protocol may get the name of a world in place of the protocol's.
+        let names_world = registry.len() == 1 && self.protocol == Some(check.name());
+        if self.world.is_some() || names_world || protocol.worlds.is_empty() {
+            return Ok(Chosen::Worlds(protocol, vec![check]));
+        }
+        let checks = protocol.worlds_to_simulate(self.size());
+        Ok(Chosen::Worlds(protocol, checks))
     }
 
-    /// Runs the seeds of one protocol, and prints the result. Returns true if all is well.
-    fn search(&self, chosen: &Chosen<'_>) -> Result<bool, String> {
-        let title = chosen.title();
+    fn size(&self) -> Enlargement {
+        Enlargement {
+            nodes: self.nodes,
+            liars: self.liars,
+            rounds: self.rounds,
+        }
+    }
+
+    fn seeds(&self) -> Range<u64> {
+        self.from..self.from.saturating_add(self.seeds.unwrap_or(u64::MAX))
+    }
+
+    /// Simulates some worlds, which share the time, up to the first unexpected verdict. Returns
+    /// true if there is none.
+    fn run_worlds(
+        &self,
+        registry: &[Suite],
+        protocol: &Suite,
+        checks: &[&Check],
+    ) -> Result<bool, String> {
+        let count = u32::try_from(checks.len()).unwrap_or(u32::MAX);
+        let time = Duration::from_secs(self.seconds) / count;
+        println!("{}: {}\n", protocol.name, protocol.summary);
+        for check in checks {
+            if !self.run_world(registry, protocol, check, time)? {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Simulates a world, and prints its verdict. Returns true if that is the expected one.
+    fn run_world(
+        &self,
+        registry: &[Suite],
+        protocol: &Suite,
+        check: &Check,
+        time: Duration,
+    ) -> Result<bool, String> {
+        let sampling = Sampling {
+            size: self.size(),
+            time: Some(time),
+            keeps_going: self.keep_going,
+            ..Sampling::of(self.seeds())
+        };
+        let report = check.simulate(protocol.name, &sampling);
+        let report = report.map_err(|error| no_verdict(protocol, check, &error))?;
+        let shown = Shown {
+            details: report.refuted.is_none(),
+            coverage: report.refuted.is_none(),
+        };
+        print_row(check, &report, shown);
+        // `check` has many seeded bugs and tells none of their stories, but here one was asked for.
+        if let (Expected::Violates { .. }, Some(run)) = (report.expected, &report.counterexample) {
+            print!("\n{}", text::story(run));
+        }
+        let trace = report.trace.as_ref();
+        if let Some(file) = trace.and_then(|it| save(None, protocol.name, &report.world, it)) {
+            print_next_commands(&file);
+            if let Some(address) = self.explore {
+                explore::of_file(registry, &file, address)?;
+            }
+        }
+        Ok(report.mismatch.is_none())
+    }
+
+    /// Runs the seeds of a subject, and prints its verdict. Returns true if that is the expected
+    /// one.
+    fn run_subject(&self, subject: &dyn Simulated) -> Result<bool, String> {
+        let name = subject.name();
+        let proved = subject.prove();
+        let proved = proved.map_err(|error| format!("{name} has no verdict: {error}"))?;
+        let plan = subject.plan(Options {
+            members: self.nodes,
+            bug: self.world.as_deref(),
+        });
+        let is_bug = self.world.is_some();
         let started = Instant::now();
         let mut tally = Tally::default();
         let mut runs = 0;
         let mut failures = 0;
-        for seed in self.from..=u64::MAX {
+        for seed in self.seeds() {
             runs += 1;
-            match chosen.plan.run(seed) {
+            match plan.run(seed) {
                 Ok(more) => tally.add(&more),
                 Err(failure) if self.keep_going => {
                     failures += 1;
-                    println!("{title}: seed {seed} violates {}", failure.promise());
+                    println!("{name}: seed {seed} violates {}", failure.promise());
                 }
                 Err(failure) => {
                     let time = started.elapsed();
-                    println!("{title}: seed {seed} fails, after {time:.1?}. Shrinking it.");
-                    self.show(chosen, chosen.plan.shrink(&failure))?;
-                    return Ok(false);
+                    println!("{name}: seed {seed} fails, after {time:.1?}. Shrinking it.");
+                    self.show(name, plan.shrink(&failure))?;
+                    return Ok(is_bug);
                 }
             }
-            if Some(runs) == self.seeds || started.elapsed() >= Duration::from_secs(self.seconds) {
+            if started.elapsed() >= Duration::from_secs(self.seconds) {
                 break;
             }
         }
-        let time = started.elapsed();
-        println!("{title}: {runs} runs in {time:.1?}, {failures} with a violation");
-        print_wrapped("    ", &tally.to_string());
-        if !chosen.unchecked.is_empty() {
-            print_wrapped(
-                "    ",
-                &format!("not checked: {}", chosen.unchecked.join("; ")),
-            );
+        let size = format!("{runs} runs, in {:.1} s", started.elapsed().as_secs_f64());
+        match (failures, is_bug) {
+            (0, false) => println!("{name}: SAMPLED: no violation in {size}"),
+            (0, true) => println!("{name}: NOT CAUGHT in {size}"),
+            _ => println!("{name}: REFUTED: {failures} of {size}"),
         }
+        if failures > 0 || is_bug {
+            return Ok(failures > 0 && is_bug);
+        }
+        if let Some(specification) = proved {
+            let words = "which is proved for any size that its axioms allow";
+            print_wrapped("    refines: ", &format!("{specification}, {words}"));
+        }
+        print_wrapped("    ", &tally.to_string());
         let missing = tally.missing();
         if !missing.is_empty() {
-            print_wrapped("    ", &format!("never met: {}", missing.join(", ")));
+            print_wrapped("    never met: ", &missing.join(", "));
         }
         // A cluster of a given size may be unable to have some of a protocol's rare events.
-        let is_excused = runs < RUNS_MIN || self.nodes.is_some() && chosen.world.is_none();
-        Ok(failures == 0 && (missing.is_empty() || is_excused))
+        Ok(missing.is_empty() || runs < RUNS_MIN || self.nodes.is_some())
     }
 
-    /// Prints a failure that has been shrunk, and opens it in the Explorer if that is asked for.
-    fn show(&self, chosen: &Chosen<'_>, failure: Failure) -> Result<(), String> {
-        if let Some(world) = &chosen.world {
-            let trace = trace::of_simulation(chosen.protocol, &failure);
-            let (story, trace) = match trace {
-                Some(trace) => (text::story(&trace.data), trace.text),
-                None => (failure.to_string(), failure.to_string()),
-            };
-            println!("\n{}", story.trim_end());
-            save(None, chosen.protocol, world, &trace).inspect(|file| print_next_commands(file));
-        } else {
-            println!("{failure}");
-            if self.explore.is_none() {
-                println!(
-                    "\nTo step through the run, add: --from {} --explore",
-                    failure.seed
-                );
-            }
-        }
-        if let Some((address, path)) = self.explore.zip(failure.path) {
-            let session = Session::new(chosen.protocol, path.world, &path.actions, path.violated);
+    /// Prints the shrunk failure of a subject, and opens it in the Explorer if that is asked for.
+    fn show(&self, protocol: &str, failure: Failure) -> Result<(), String> {
+        println!("{failure}");
+        let Some(address) = self.explore else {
+            let seed = failure.seed;
+            println!("\nTo step through the run, add: --from {seed} --explore");
+            return Ok(());
+        };
+        if let Some(path) = failure.path {
+            let session = Session::new(protocol, path.world, &path.actions, path.violated);
             serve(listen(address)?, session, None)?;
         }
         Ok(())

@@ -1,7 +1,7 @@
 //! The search engine: breadth-first over every reachable state of a [`World`](crate::world::World),
 //! or [by subsumption](crate::reductions::subsumption) over only the states that no other state
-//! covers with more messages in flight. `stages.rs` chooses between the two, and `blame.rs` names
-//! the property if a quiet suffix has failed.
+//! covers with more messages in flight. `stages.rs` chooses between the two, and `blame.rs` finds
+//! the worst fault if progress has failed. `sample.rs` gives random runs the same kind of outcome.
 //!
 //! The engine finds the same states as a naive search that calls
 //! [`AnyWorld::apply`](crate::world::AnyWorld::apply) for every action; a test compares the two on
@@ -50,6 +50,7 @@ mod coverage;
 pub mod network;
 mod outcome;
 mod properties;
+mod sample;
 mod search;
 mod space;
 mod stages;
@@ -73,6 +74,8 @@ pub use outcome::{
 };
 use properties::cycles;
 pub use properties::dropped::check_dropped;
+#[doc(hidden)]
+pub use sample::Sample;
 use search::Search;
 pub use space::Sizes;
 use space::Space;
@@ -89,7 +92,8 @@ const READABLE: &str = "states on disk can be read back";
 ///
 /// If a [quiet suffix](crate::world::quiet_suffix) violates a safety property, the verdict names
 /// that property, and the trace ends in the state from which the quiet suffix starts. Such a
-/// violation is reported only if the search finds none in its own states.
+/// violation is reported only if the search finds none in its own states. A lack of progress is
+/// reported only if a search for safety alone finds nothing in its first million states.
 ///
 /// # Panics
 ///

@@ -90,6 +90,7 @@ pub use crate::world::builder::faults::{Byzantine, FaultBudget};
 pub(crate) use crate::world::builder::reductions::{IsObsolete, Steps};
 pub use crate::world::dice::Dice;
 pub use crate::world::drawn::Draw;
+pub use crate::world::enlarged::Enlargement;
 pub use crate::world::erased::{AnyWorld, INVARIANTS, NO_PANIC};
 pub use crate::world::forger::Domains;
 use crate::world::ghost::{AnyGhost, Ghost};

@@ -35,18 +35,6 @@ pub fn page(
     text::page(&describe(protocol, world, Some(property), path, source))
 }
 
-/// The trace of a simulation that has been shrunk, if it violates a property of its world.
-pub fn of_simulation(protocol: &str, failure: &quorate_simulation::Failure) -> Option<Trace> {
-    let run = failure.path.as_ref()?;
-    Some(Trace::new(
-        protocol,
-        &run.world,
-        run.violated?,
-        &run.actions,
-        Source::Shrunk,
-    ))
-}
-
 /// A path through a world, for people and for tools.
 #[derive(Clone, Debug)]
 pub struct Trace {

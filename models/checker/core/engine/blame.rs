@@ -1,23 +1,26 @@
-//! Names the right property when a quiet suffix violates safety.
+//! Finds the worst fault of a world in which progress fails.
 //!
 //! A *quiet suffix* is the fair run, once faults end, that checks a `recovers` property. It also
 //! fails if one of its steps violates a safety property, and a search counts either failure against
-//! the `recovers` property. That keeps the search of a correct world cheap. This module finds out
-//! afterwards what went wrong:
+//! the `recovers` property. That keeps the search of a correct world cheap. A quiet suffix also
+//! looks far ahead, so a search meets a lack of progress many levels before it would meet a worse
+//! fault. This module finds out afterwards what went wrong:
 //!
-//! 1. A quiet suffix from an early state may run into a violation that the search would have
-//!    reached a little later. So the world is searched again, with safety checked only in the
-//!    states of the search. If that finds a violation, it is the result.
+//! 1. The world is searched again for safety alone. If that finds a violation, it is the result.
 //! 2. If the trace ends in a state whose quiet suffix violates a safety property, the verdict names
 //!    that property.
 
-use super::outcome::{Finding, Options, Outcome, Verdict, Watch};
+use super::outcome::{Finding, Options, Outcome, Stop, Verdict, Watch};
 use super::stages::{self, violated};
 use super::workers::Workers;
 use crate::error::SearchError;
 use crate::reductions::images::{Images, class, swaps};
-use crate::world::AnyWorld;
 use crate::world::property::Kind;
+use crate::world::{AnyWorld, INVARIANTS, NO_PANIC};
+
+/// The number of states in which a violation of safety is sought, before a lack of progress is
+/// reported. Without a limit, a user would wait for a whole search although a fault is known.
+const SAFETY_STATES_MAX: usize = 1_000_000;
 
 /// Checks a world in the way that `options` asks for.
 pub(super) fn run(
@@ -36,34 +39,40 @@ pub(super) fn run(
         ..workers.clone()
     };
     let mut elapsed = outcome.elapsed;
-    let mut search = |world: &AnyWorld, without_trace| {
-        let options = Options {
-            without_trace,
-            ..options
-        };
+    let mut search = |world: &AnyWorld, options| {
         stages::run(world, options, &workers, watch).inspect(|it| elapsed += it.elapsed)
     };
     if world.checks_quiet_suffixes() && outcome.findings.iter().any(is_failed_quiet_suffix) {
-        explain_failed_quiet_suffix(&mut outcome, world, options.without_trace, &mut search)?;
+        explain_failed_quiet_suffix(&mut outcome, world, options, &mut search)?;
     } else if violated(&outcome).is_none() && outcome.waiting == 0 {
         for copy in world.with_each_spare_quiet_suffix() {
-            if adopt_violation(&mut outcome, &copy, &search(&copy, false)?) {
+            if adopt_violation(&mut outcome, &copy, &search(&copy, with_trace(options))?) {
                 break;
             }
         }
+    }
+    if violated(&outcome).is_some_and(|at| outcome.findings[at].kind != Kind::Always) {
+        prefer_safety(&mut outcome, world, options, &mut search)?;
     }
     outcome.trace.take_if(|_| options.without_trace);
     outcome.elapsed = elapsed;
     Ok(outcome)
 }
 
+fn with_trace(options: Options) -> Options {
+    Options {
+        without_trace: false,
+        ..options
+    }
+}
+
 /// Corrects an outcome that blames a `recovers` property, if safety is what fails. `search` runs a
-/// world again, and keeps no trace if its second argument is true. It is called twice at most.
+/// world again, and is called twice at most.
 fn explain_failed_quiet_suffix(
     outcome: &mut Outcome,
     world: &AnyWorld,
-    without_trace: bool,
-    search: &mut impl FnMut(&AnyWorld, bool) -> Result<Outcome, SearchError>,
+    options: Options,
+    search: &mut impl FnMut(&AnyWorld, Options) -> Result<Outcome, SearchError>,
 ) -> Result<(), SearchError> {
     let violations = outcome.findings.iter().filter(|it| is_violation(it));
     let is_lack_of_progress = violations.count() == 1
@@ -72,18 +81,52 @@ fn explain_failed_quiet_suffix(
     if is_lack_of_progress {
         return Ok(());
     }
-    let search_only = world.clone().without_safety_in_quiet_suffixes();
-    let direct = search(&search_only, without_trace)?;
+    let direct = search(&world.clone().without_safety_in_quiet_suffixes(), options)?;
     if violated(&direct).is_some() {
         *outcome = direct;
-        if let Some(property) = unsafe_quiet_suffix(world, outcome) {
-            refute(outcome, property);
-        }
-    } else if without_trace {
+    } else if options.without_trace {
         // Only a trace shows which property the quiet suffix violates.
-        adopt_violation(outcome, world, &search(world, false)?);
+        adopt_violation(outcome, world, &search(world, with_trace(options))?);
     } else if let Some(property) = unsafe_quiet_suffix(world, outcome) {
         refute_alone(outcome, property);
+    }
+    Ok(())
+}
+
+/// Lets the verdict of an outcome that blames progress name a safety property instead, if one is
+/// violated in a state of the search, or else in the failing quiet suffix.
+fn prefer_safety(
+    outcome: &mut Outcome,
+    world: &AnyWorld,
+    options: Options,
+    search: &mut impl FnMut(&AnyWorld, Options) -> Result<Outcome, SearchError>,
+) -> Result<(), SearchError> {
+    let mut safety = outcome.findings.iter().filter(|it| it.kind == Kind::Always);
+    // The world of a seeded bug has only the property that it must violate.
+    if safety.clone().next().is_none() {
+        return Ok(());
+    }
+    let limit = (!safety.any(is_violation)).then_some(SAFETY_STATES_MAX);
+    let options = Options {
+        stop: Stop::AtViolation,
+        states_max: options.states_max.into_iter().chain(limit).min(),
+        ..options
+    };
+    let in_quiet_suffix = unsafe_quiet_suffix(world, outcome);
+    // Nothing happens after a node has failed, so that is no lack of progress of its own.
+    if matches!(in_quiet_suffix, Some(NO_PANIC | INVARIANTS)) {
+        clear_quiet_suffixes(outcome);
+    }
+    let found = search(&world.clone().without_progress(), options)?;
+    if let Some(at) = violated(&found) {
+        let Finding {
+            property, steps, ..
+        } = found.findings[at];
+        outcome.trace = found.trace;
+        outcome.is_trace_shortest = found.is_trace_shortest;
+        refute(outcome, property, steps);
+    } else if let Some(property) = in_quiet_suffix {
+        refute(outcome, property, outcome.trace.as_ref().map(Vec::len));
     }
     Ok(())
 }
@@ -126,21 +169,23 @@ fn adopt_violation(outcome: &mut Outcome, world: &AnyWorld, found: &Outcome) -> 
 
 /// As [`refute`], for a world in which no quiet suffix is known to miss its goal.
 fn refute_alone(outcome: &mut Outcome, property: &'static str) {
-    for finding in outcome
-        .findings
-        .iter_mut()
-        .filter(|it| is_failed_quiet_suffix(it))
-    {
-        finding.steps = None;
-    }
-    refute(outcome, property);
+    clear_quiet_suffixes(outcome);
+    refute(outcome, property, outcome.trace.as_ref().map(Vec::len));
 }
 
-/// Records that the outcome's trace is a counterexample to `property`.
-fn refute(outcome: &mut Outcome, property: &'static str) {
+/// Withdraws the findings that `recovers` properties are violated.
+fn clear_quiet_suffixes(outcome: &mut Outcome) {
+    let findings = outcome.findings.iter_mut();
+    for finding in findings.filter(|it| is_failed_quiet_suffix(it)) {
+        finding.steps = None;
+    }
+}
+
+/// Records that `property` is violated, after so many `steps`.
+fn refute(outcome: &mut Outcome, property: &'static str, steps: Option<usize>) {
     outcome.verdict = Verdict::Refuted { property };
     let mut findings = outcome.findings.iter_mut();
     if let Some(finding) = findings.find(|it| it.property == property) {
-        finding.steps = outcome.trace.as_ref().map(Vec::len);
+        finding.steps = steps;
     }
 }

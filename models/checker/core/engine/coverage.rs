@@ -1,5 +1,5 @@
-//! Coverage: the number of transitions by kind of event, and the [`Influence`] of each goal, filter
-//! and attacker.
+//! Coverage: the number of transitions by kind of event, and the [`Influence`] of each filter and
+//! attacker.
 //!
 //! Only transitions that change the state count. A count of zero thus reveals a fault that is
 //! enabled but never has an effect, under which properties would hold vacuously.
@@ -30,7 +30,7 @@ impl fmt::Display for TransitionCount {
     }
 }
 
-/// Whether each goal, filter and attacker of a world has had an effect so far. Each is known by the
+/// Whether each filter and attacker of a world has had an effect so far. Each is known by the
 /// clause with which the verdict says that it had none.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Influence(BTreeMap<String, bool>);
@@ -64,7 +64,12 @@ pub(crate) fn join(one: Vec<TransitionCount>, other: Vec<TransitionCount>) -> Ve
     by_kind(times)
 }
 
-fn by_kind(times: BTreeMap<String, u64>) -> Vec<TransitionCount> {
+/// The clause about a Byzantine node without an effect.
+pub(super) fn unheard(node: NodeId) -> String {
+    format!("no message of the Byzantine node {node} changes anything")
+}
+
+pub(super) fn by_kind(times: BTreeMap<String, u64>) -> Vec<TransitionCount> {
     let fired = times
         .into_iter()
         .map(|(kind, times)| TransitionCount { kind, times });
@@ -110,8 +115,7 @@ impl Space<'_> {
         }
         if !world.never.contains(&TransitionKind::FORGE) {
             for node in world.faults.byzantine {
-                let clause = format!("no message of the Byzantine node {node} changes anything");
-                influence.note(clause, heard.contains(node));
+                influence.note(unheard(node), heard.contains(node));
             }
         }
         if world.has_notices() {

@@ -205,7 +205,7 @@ pub struct Violation {
 /// A callback that receives the progress of a search, and may stop the search.
 pub type Watch<'a> = dyn FnMut(&Progress) -> ControlFlow<()> + Send + 'a;
 
-/// The result of a search.
+/// The result of a search, or of a [sample](super::Sample) of random runs, which counts no states.
 ///
 /// After a search by subsumption, the counts in `subsumed` and the set of properties with an
 /// example or a counterexample depend only on the world. The other numbers measure the work done,
@@ -236,8 +236,10 @@ pub struct Outcome {
     /// that fuses invisible steps, each worker counts such a step when it computes it, not in every
     /// state.
     pub coverage: Vec<TransitionCount>,
-    /// A clause for each goal, filter and attacker that had no effect in the states of the search.
+    /// A clause for each filter and attacker that had no effect in the states of the search.
     pub without_effect: Vec<String>,
+    /// The progress properties whose goals were met from the start in all those states.
+    pub always_met: Vec<&'static str>,
     /// The ids to which messages were sent, although the world has no node with such an id.
     pub unknown_receivers: BTreeSet<u64>,
     /// Size of the set of visited states, in bytes.
@@ -277,6 +279,11 @@ pub enum Verdict {
         /// States that were not expanded when the search stopped.
         waiting: usize,
     },
+    /// Every property holds in some random runs, which proves nothing of the others.
+    Sampled {
+        /// The number of runs.
+        runs: u64,
+    },
     /// A property is violated, or a `sometimes` is never reached.
     Refuted {
         /// Name of the property.
@@ -308,6 +315,7 @@ impl fmt::Display for Verdict {
         match self {
             Self::Exhausted => f.pad("EXHAUSTED"),
             Self::Bounded { .. } => f.pad("BOUNDED"),
+            Self::Sampled { .. } => f.pad("SAMPLED"),
             Self::Refuted { .. } => f.pad("REFUTED"),
         }
     }
@@ -336,6 +344,9 @@ pub(crate) struct Tally {
     pub(crate) sizes: Sizes,
     pub(crate) coverage: Vec<TransitionCount>,
     pub(crate) influence: Influence,
+    /// The properties whose goals were always met, a bit for the index of each. `None` until a
+    /// worker has reported.
+    pub(crate) always_met: Option<u64>,
     pub(crate) unknown_receivers: BTreeSet<u64>,
     /// For each property, the level of its first counterexample, or of its first example in the
     /// case of a `sometimes`.
@@ -375,6 +386,8 @@ impl Tally {
         self.sizes = self.sizes.max(other.sizes);
         self.coverage = coverage::join(self.coverage, other.coverage);
         self.influence.join(other.influence);
+        let always_met = self.always_met.into_iter().chain(other.always_met);
+        self.always_met = always_met.reduce(|one, other| one & other);
         self.unknown_receivers.extend(other.unknown_receivers);
         for (one, other) in self.decided.iter_mut().zip(other.decided) {
             *one = [*one, other].into_iter().flatten().min();
@@ -442,6 +455,7 @@ impl Tally {
             .find(|finding| finding.kind == Kind::Sometimes && finding.steps.is_none());
         let [violated, vacuous] = [violated, vacuous].map(|it| it.map(|finding| finding.property));
         let verdict = Verdict::new(violated, vacuous, self.cut_off, self.waiting);
+        let always_met = bits(self.always_met.unwrap_or(0)).map(|at| properties[at].name);
         Outcome {
             subsumed: self.subsumed,
             obstacle: self.obstacle(properties),
@@ -454,6 +468,7 @@ impl Tally {
             sizes: self.sizes,
             coverage: self.coverage,
             without_effect: self.influence.without_effect(),
+            always_met: always_met.collect(),
             unknown_receivers: self.unknown_receivers,
             bytes,
             findings,

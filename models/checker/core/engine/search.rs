@@ -349,18 +349,22 @@ impl<'w> Search<'w> {
         }
     }
 
-    /// The effects that the world's goals, filters and attackers have had at this worker.
+    /// The effects that the world's filters and attackers have had at this worker.
     pub(crate) fn influence(&self) -> Influence {
         let mut influence = Influence::default();
         let world = self.space.interner.world;
         self.space.note_filters(&mut influence);
         self.space.note_attackers(&mut influence);
-        self.evaluator.note_goals(world, &mut influence);
         if let Some(words) = &world.boundary_words {
             let clause = format!("the boundary {words:?} cuts nothing off");
             influence.note(clause, self.tally.cut_off > 0);
         }
         influence
+    }
+
+    /// The properties whose goals have always been met at this worker, a bit for each.
+    pub(crate) fn always_met(&self) -> u64 {
+        self.evaluator.always_met(self.space.interner.world)
     }
 
     fn evaluate(&mut self, vectors: &[&StateVector]) {

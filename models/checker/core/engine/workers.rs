@@ -567,6 +567,8 @@ impl Worker<'_, '_> {
         if is_full {
             own.coverage = coverage::join(own.coverage, self.search.space.coverage());
             own.influence.join(self.search.influence());
+            let always_met = self.search.always_met();
+            own.always_met = Some(own.always_met.unwrap_or(u64::MAX) & always_met);
             own.unknown_receivers
                 .extend(&self.search.space.interner.unknown_receivers);
             // Resuming a finished search restores its counts but loads no antichains. The empty

@@ -127,7 +127,7 @@ impl<M: Machine> Variant<M> {
     #[must_use]
     pub fn within(self, bound: impl Bound<M>) -> Self {
         let words = bound.describe();
-        self.bounded(&words.clone(), Bounded { bound, words })
+        self.liftable(&words.clone(), Bounded { bound, words })
     }
 }
 
@@ -135,6 +135,11 @@ thread_local! {
     static LIFTED: Cell<bool> = const { Cell::new(false) };
     /// While this is `Some`, each filter of inputs reports here.
     static FILTERS: RefCell<Option<Filters>> = const { RefCell::new(None) };
+}
+
+/// True during a step of a machine whose bounds are lifted.
+pub(super) fn are_lifted() -> bool {
+    LIFTED.get()
 }
 
 /// For the description of each filter of inputs, whether it has withheld any.

@@ -137,6 +137,8 @@ pub struct CallHistory<C, R> {
     /// if it has crashed since the call.
     open: Vec<(CallId, Option<NodeId>)>,
     has_stray_answer: bool,
+    /// The client of each call, if [`CallHistory::record_clients`] has asked for that.
+    clients: Option<std::collections::BTreeMap<OperationId, usize>>,
 }
 
 impl<C, R> Default for CallHistory<C, R> {
@@ -145,6 +147,7 @@ impl<C, R> Default for CallHistory<C, R> {
             history: History::default(),
             open: Vec::new(),
             has_stray_answer: false,
+            clients: None,
         }
     }
 }
@@ -167,6 +170,20 @@ impl<C: Value, R: Value> CallHistory<C, R> {
             ))
         });
         accepted.collect()
+    }
+
+    /// Records from now on which client makes each call. Pass this to [`World::with_ghost`], for a
+    /// promise about the calls of one client. The id of a call does not tell its client, once a
+    /// simulation draws or repeats calls.
+    pub fn record_clients(&mut self) {
+        self.clients.get_or_insert_default();
+    }
+
+    /// The index of the client that has made an operation, if that [was recorded][record].
+    ///
+    /// [record]: CallHistory::record_clients
+    pub fn client_of(&self, operation: OperationId) -> Option<usize> {
+        self.clients.as_ref()?.get(&operation).copied()
     }
 
     /// True if the call with this id has had a reply.
@@ -245,7 +262,10 @@ impl<M: Answers> Ghost<Variant<M>> for CallHistory<M::Request, M::Reply> {
         call.0 = id;
     }
 
-    fn on_call(&mut self, _: usize, node: NodeId, Numbered(id, call): &Numbered<M::Request>) {
+    fn on_call(&mut self, client: usize, node: NodeId, Numbered(id, call): &Numbered<M::Request>) {
+        if let Some(clients) = &mut self.clients {
+            clients.insert(operation_id(*id), client);
+        }
         self.record_call(node, *id, call.clone());
     }
 

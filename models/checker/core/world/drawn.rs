@@ -123,6 +123,12 @@ impl AnyWorld {
         self.drawn.is_some()
     }
 
+    /// The most calls that a seed draws for one run, if it draws any.
+    pub(super) fn drawn_calls_max(&self) -> Option<usize> {
+        let most = (CALLS_PER_ROUND as usize * self.rounds).min(u128::BITS as usize);
+        self.draws_calls().then_some(most)
+    }
+
     /// The actions that would make the call with this `number` in `state`, once it is drawn. Its
     /// client must have finished its script.
     pub(super) fn drawn_calls(&self, state: &WorldState, number: u32) -> Vec<Action> {
@@ -168,7 +174,8 @@ impl AnyWorld {
         drawn.seed = seed;
         drawn.made |= 1 << number;
         self.name = drawn.full_name();
-        let id = drawn.scripted.iter().sum::<usize>() as CallId + CallId::from(number) + 1;
+        // The ids of each four calls descend, since no protocol may rely on their order.
+        let id = drawn.scripted.iter().sum::<usize>() as CallId + CallId::from(number ^ 3) + 1;
         let client = number as usize % self.scripts.len();
         // The schedule of the run has the dice of `seed` itself.
         let shape = Dice::of_run(!seed);

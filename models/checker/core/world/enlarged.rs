@@ -1,14 +1,16 @@
-//! The enlarged copy of a world, which a simulation samples: more nodes, calls and crashes, and no
-//! bounds. Like a playground, it is never searched.
+//! The copies of a world that go beyond it. An enlarged copy has more nodes, liars, calls and
+//! crashes, and no bounds. A simulation samples it: like a playground, it is never searched. Another
+//! copy has only other ids for its calls.
 //!
-//! Its name says how it was made, as in `chain+9-nodes-8-rounds`. So a saved run of it can be
-//! replayed and explored by a program that knows only the original world.
+//! The name of a copy says how it was made, as in `chain+9-nodes-8-rounds`. So a saved run of it can
+//! be replayed and explored by a program that knows only the original world.
 
 use quorate_machine::{CallId, NodeSet};
 
 use crate::error::CheckError;
+use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
-use crate::world::property::{Kind, Within};
+use crate::world::property::{Kind, Property, Within};
 use crate::world::state::Client;
 
 /// The number of rounds of a world that can repeat its calls, unless another is asked for.
@@ -16,31 +18,62 @@ const ROUNDS: usize = 8;
 /// The most rounds. The history of more calls takes too long to check after each answer.
 const ROUNDS_MAX: usize = 100;
 
+/// The end of the name of the copy whose calls have descending ids.
+const DESCENDING_IDS: &str = "+descending-ids";
+
+/// The size of an enlarged world. Whatever is left open follows from the world.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Enlargement {
+    /// The number of nodes, up to 64. The default is that of the world.
+    pub nodes: Option<usize>,
+    /// The number of Byzantine nodes. By default they keep their share: 1 of 4 become 2 of 7, and 3
+    /// of 10. If they are no minority in the world, their number stays.
+    pub liars: Option<usize>,
+    /// The most times that each client makes all its calls, and that the world's crashes happen.
+    /// The default is eight, or one if the world does not number its calls itself. With
+    /// `World::random_calls`, a round is up to sixteen calls that the seed draws.
+    pub rounds: Option<usize>,
+}
+
+impl Enlargement {
+    /// Reads a size such as `7-nodes-2-liars-8`, which is followed by `-rounds` in a name.
+    fn parse(size: &str) -> Option<Self> {
+        let (nodes, rest) = size.split_once("-nodes-")?;
+        let (liars, rounds) = rest.split_once("-liars-").unwrap_or(("0", rest));
+        Some(Self {
+            nodes: Some(nodes.parse().ok()?),
+            liars: liars.parse().ok().filter(|count| *count > 0),
+            rounds: Some(rounds.parse().ok()?),
+        })
+    }
+}
+
 impl AnyWorld {
-    /// A copy without bounds, with so many `nodes`, in which each client makes all its calls
-    /// `rounds` times, and which has the budget of crashes as often. If the world has
-    /// [random calls](super::drawn), its scripts are empty instead, until a run draws them.
+    /// A copy of this size, without bounds. If the world has [random calls](super::drawn), its
+    /// scripts are empty, until a run draws them.
     ///
     /// A client that could call every node can call the new ones too, and if every correct node
-    /// could crash, so can they. No new node is Byzantine. The properties that hold only within the
-    /// bounds are dropped.
+    /// could crash, so can they. The liars attack the new nodes, of which the last may join them.
+    /// The properties that hold only within the bounds are dropped, and so are those that no finite
+    /// run can refute.
     ///
     /// # Errors
     ///
     /// If the world is not valid, or cannot be enlarged in this way.
     #[doc(hidden)]
-    pub fn enlarged(
-        &self,
-        nodes: Option<usize>,
-        rounds: Option<usize>,
-    ) -> Result<Self, CheckError> {
+    pub fn enlarged(&self, size: Enlargement) -> Result<Self, CheckError> {
         self.validate()?;
+        if self.is_simulated_from_boot && !self.prefix.is_empty() {
+            let mut from_boot = self.clone();
+            from_boot.prefix.clear();
+            return from_boot.enlarged(size);
+        }
         let name = &self.name;
         let refuse = |why: String| Err(CheckError::InvalidWorld(format!("{name} {why}")));
-        let nodes = nodes.unwrap_or(self.len());
+        let nodes = size.nodes.unwrap_or(self.len());
         // Only a world that numbers its calls itself has reruns.
         let can_repeat = !self.reruns.is_empty() || self.random_calls.is_some();
-        let rounds = rounds.unwrap_or(if can_repeat { ROUNDS } else { 1 });
+        let rounds = size.rounds.unwrap_or(if can_repeat { ROUNDS } else { 1 });
         let is_fixed = !self.prefix.is_empty() || self.quiet_suffix_machines.is_some();
         let resize = self.resize.filter(|_| !is_fixed);
         if nodes != self.len() && resize.is_none() {
@@ -61,15 +94,32 @@ impl AnyWorld {
         } else if rounds > 1 && !can_repeat {
             return refuse("has no calls that can be repeated: choose one round".into());
         }
+        let added = NodeSet::first(nodes).difference(NodeSet::first(self.len()));
+        let liars = size.liars.unwrap_or_else(|| self.share_of_liars(nodes));
+        let new_liars = match self.new_liars(added, liars) {
+            Ok(new_liars) => new_liars,
+            Err(why) => return refuse(why),
+        };
         let mut world = self.clone();
-        world.name = format!("{name}+{nodes}-nodes-{rounds}-rounds");
+        world.name = match liars {
+            0 => format!("{name}+{nodes}-nodes-{rounds}-rounds"),
+            _ => format!("{name}+{nodes}-nodes-{liars}-liars-{rounds}-rounds"),
+        };
         if let Some(resize) = resize.filter(|_| nodes != self.len()) {
             world.machines = resize(&self.machines, nodes);
             world.summary = format!("{}, enlarged to {nodes} nodes", self.summary);
+            if let Err(why) = world.extend_attack(added, new_liars) {
+                return refuse(format!("cannot have {nodes} nodes, since {why}"));
+            }
             world.include_new_nodes(self.correct_nodes());
             world.adapt_progress(nodes.div_ceil(self.len()));
             // The new machines have no bounds, on which this reduction may rely.
             world.obsolete = None;
+        }
+        if self.sampled.is_none()
+            && let Some(whole) = guarded(|| self.with_whole_machines())?
+        {
+            world.machines = whole.machines;
         }
         world.rounds = rounds;
         let factor = u32::try_from(rounds).unwrap_or(u32::MAX);
@@ -78,7 +128,8 @@ impl AnyWorld {
         world.symmetric.clear();
         world.lift_bounds();
         let bounded = &self.only_within_bounds;
-        world.properties.retain(|it| !bounded.contains(&it.name));
+        let is_kept = |it: &Property| it.kind != Kind::Eventually && !bounded.contains(&it.name);
+        world.properties.retain(is_kept);
         world.is_enlarged = true;
         if world.random_calls.is_some() {
             world.clear_scripts()?;
@@ -88,6 +139,31 @@ impl AnyWorld {
         Ok(world)
     }
 
+    /// The number of Byzantine nodes among so many `nodes`. A protocol that tolerates f of them
+    /// among kf + 1 nodes tolerates one more for every k further nodes.
+    fn share_of_liars(&self, nodes: usize) -> usize {
+        let liars = self.faults.byzantine.len();
+        if liars == 0 || self.len() <= 2 * liars {
+            return liars;
+        }
+        liars * (nodes - 1) / (self.len() - 1)
+    }
+
+    /// The `added` nodes that must become Byzantine, so that there are so many `liars` in all.
+    fn new_liars(&self, added: NodeSet, liars: usize) -> Result<NodeSet, String> {
+        let least = self.faults.byzantine.len();
+        let most = least + added.len();
+        if least == 0 && liars > 0 {
+            Err("has no liar: give it one with `.byzantine_any_of(..)`".to_owned())
+        } else if (least..=most).contains(&liars) {
+            Ok(added.iter().skip(most - liars).collect())
+        } else {
+            Err(format!(
+                "cannot have {liars} liars at this size: choose {least} to {most}"
+            ))
+        }
+    }
+
     /// Extends each set of nodes that had all of `old` to all correct nodes.
     fn include_new_nodes(&mut self, old: NodeSet) {
         let new = self.correct_nodes();
@@ -95,6 +171,12 @@ impl AnyWorld {
         for set in self.own_contacts.iter_mut().flatten().chain(sets) {
             if old.is_subset(*set) {
                 *set = set.union(new);
+            }
+        }
+        for property in &mut self.properties {
+            property.plan.include(old, new.difference(old));
+            for case in &mut property.cases {
+                case.plan.include(old, new.difference(old));
             }
         }
     }
@@ -138,22 +220,46 @@ impl AnyWorld {
     }
 
     /// Repeats the scripts. The first round keeps the ids of its calls, to which properties refer.
+    /// The later ids descend, since no protocol may rely on their order.
     pub(super) fn repeat(&mut self, rounds: usize) {
-        let mut last_id = self.scripts.iter().flatten().count() as CallId;
+        let mut next_id = (self.scripts.iter().flatten().count() * rounds) as CallId;
         let first_round = self.scripts.clone();
         for _ in 1..rounds {
             for (script, calls) in self.scripts.iter_mut().zip(&first_round) {
                 for call in calls {
-                    last_id += 1;
-                    script.push(self.ghost.with_id(call, last_id));
+                    script.push(self.ghost.with_id(call, next_id));
+                    next_id -= 1;
                 }
             }
         }
         self.rounds = rounds;
     }
 
-    /// The copy of this world that has the given name: its playground, or an enlarged one. For any
-    /// other name, this is the world itself.
+    /// A copy in which the ids of the scripted calls descend. Ids are unique, but a deployment
+    /// promises no order, so a protocol that relies on one must fail here. The properties that hold
+    /// only within the bounds are dropped, and so are the `sometimes` properties, which name calls.
+    ///
+    /// Returns `None` if the copy would show nothing new, since no client makes two calls. Also if
+    /// the world does not number its calls itself, or has a prefix, whose steps may name ids.
+    #[doc(hidden)]
+    pub fn with_descending_ids(&self) -> Option<Self> {
+        let has_sequence = self.scripts.iter().any(|script| script.len() > 1);
+        if !has_sequence || self.reruns.is_empty() || !self.prefix.is_empty() {
+            return None;
+        }
+        let mut world = self.clone();
+        world.name += DESCENDING_IDS;
+        for (id, call) in (1..).zip(world.scripts.iter_mut().flatten().rev()) {
+            *call = self.ghost.with_id(call, id);
+        }
+        let bounded = &self.only_within_bounds;
+        let is_kept = |it: &Property| it.kind != Kind::Sometimes && !bounded.contains(&it.name);
+        world.properties.retain(is_kept);
+        Some(world)
+    }
+
+    /// The copy of this world that has the given name: its playground, an enlarged one, or that with
+    /// descending ids. For any other name, this is the world itself.
     ///
     /// # Errors
     ///
@@ -162,19 +268,18 @@ impl AnyWorld {
     pub fn copy_named(&self, name: &str) -> Result<Self, CheckError> {
         let size = || {
             let (size, calls) = name.rsplit_once('+')?.1.split_once("-rounds")?;
-            let (nodes, rounds) = size.split_once("-nodes-")?;
-            Some((nodes.parse().ok()?, rounds.parse().ok()?, calls))
+            Some((Enlargement::parse(size)?, calls))
         };
         match size() {
-            Some((nodes, rounds, calls)) => {
-                let world = self.enlarged(Some(nodes), Some(rounds))?;
-                world.with_calls_named(calls).ok_or_else(|| {
-                    CheckError::InvalidWorld(format!(
-                        "{name} names calls that {} cannot draw: restore that name, or the \
-                         world's `.random_calls(..)`",
-                        self.name
-                    ))
-                })
+            Some((size, calls)) => self.enlarged(size)?.with_calls_named(calls).ok_or_else(|| {
+                CheckError::InvalidWorld(format!(
+                    "{name} names calls that {} cannot draw: restore that name, or the world's \
+                     `.random_calls(..)`",
+                    self.name
+                ))
+            }),
+            None if name.ends_with(DESCENDING_IDS) => {
+                Ok(self.with_descending_ids().unwrap_or_else(|| self.clone()))
             }
             None if name.ends_with(Self::PLAYGROUND) => Ok(self.clone().playground()),
             None => Ok(self.clone()),

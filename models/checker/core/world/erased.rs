@@ -82,6 +82,8 @@ pub struct AnyWorld {
     pub(crate) prefix: Vec<AnyStep>,
     /// The description of the prefix.
     pub(crate) beginning: String,
+    /// True if an enlarged copy leaves the prefix out: see [`World::simulated_from_boot`].
+    pub(super) is_simulated_from_boot: bool,
     #[doc(hidden)]
     pub assumption: Option<Assumption>,
     pub(crate) memo: Memo,
@@ -170,6 +172,7 @@ impl Clone for AnyWorld {
             never: self.never.clone(),
             prefix: self.prefix.clone(),
             beginning: self.beginning.clone(),
+            is_simulated_from_boot: self.is_simulated_from_boot,
             boundary_words: self.boundary_words.clone(),
             assumption: self.assumption.clone(),
             new_calls: self.new_calls.clone(),
@@ -221,6 +224,7 @@ impl AnyWorld {
             boundary: None,
             boundary_words: None,
             beginning: String::new(),
+            is_simulated_from_boot: false,
             obsolete: None,
             steps: Steps::Single,
             late: None,

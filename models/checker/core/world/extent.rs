@@ -44,6 +44,9 @@ impl AnyWorld {
             Some(cluster) => vec![cluster.clone()],
             None => vec![self.describe_size(), self.describe_faults()],
         };
+        let drawn = self.drawn_calls_max();
+        let describe = |most| format!("in place of any scripted calls, a seed draws up to {most}");
+        bounds.extend(drawn.map(describe));
         bounds.extend(self.describe_contacts());
         bounds.extend(self.restrictions());
         if !self.reruns.is_empty() {
@@ -103,8 +106,10 @@ impl AnyWorld {
     /// True if a quiet suffix may take a step that the search does not take.
     pub(super) fn withholds_steps(&self) -> bool {
         let adds_steps = |plan: &Plan| plan.restarts || plan.new_call.is_some();
-        // A client of a quiet suffix may retry a refused call more than once.
-        !self.reruns.is_empty()
+        // A random run takes only some steps, and a client of a quiet suffix may retry a refused
+        // call more than once.
+        self.is_enlarged
+            || !self.reruns.is_empty()
             || self.plans().any(adds_steps)
             || self.late.is_some()
             || self.quiet_suffix_machines.is_some()
@@ -129,7 +134,12 @@ impl AnyWorld {
         if !self.has_quiet_suffixes() {
             return Vec::new();
         }
-        let mut progress = "progress is checked on one fair schedule from each state".to_owned();
+        let starts = if self.is_enlarged {
+            "a few states of each run"
+        } else {
+            "each state"
+        };
+        let mut progress = format!("progress is checked on one fair schedule from {starts}");
         let failures = self.plans().flat_map(|plan| &plan.failures);
         if let Some(most) = failures.map(|nodes| nodes.len()).max() {
             progress += &format!(", also with up to {} down", counted(most, "node", "nodes"));
@@ -160,6 +170,9 @@ impl AnyWorld {
             return format!("{nodes} and no client");
         }
         let clients = counted(self.scripts.len(), "client", "clients");
+        if self.draws_calls() {
+            return format!("{nodes} and {clients}");
+        }
         let calls = counted(self.scripts.iter().flatten().count(), "call", "calls");
         format!("{nodes}, and {clients} with {calls}")
     }
@@ -178,7 +191,8 @@ impl AnyWorld {
             }
             parts.push(part);
         }
-        if faults.cut_budget > 0 {
+        // A simulation cuts links by losing their messages, and never takes the world's own cuts.
+        if faults.cut_budget > 0 && !self.is_enlarged {
             let cuts = counted(faults.cut_budget as usize, "cut", "cuts");
             let shapes = counted(faults.cuts.len(), "shape", "shapes");
             parts.push(format!("at most {cuts}, out of {shapes}"));

@@ -9,7 +9,7 @@ mod shape;
 mod values;
 
 use std::collections::VecDeque;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use quorate_machine::protocol::Protocol;
 use quorate_machine::signatures::is_genuine;
@@ -17,7 +17,7 @@ use quorate_machine::{NodeId, NodeSet, Value};
 
 use crate::error::CheckError;
 use crate::reductions::permutation::{Content, content};
-use crate::world::builder::faults::Byzantine;
+use crate::world::builder::faults::{Byzantine, Derivation, erase_forger};
 use crate::world::calls::{MachineOf, WorldOf};
 use crate::world::state::Envelope;
 use crate::world::symbolic::Symbolic;
@@ -66,6 +66,12 @@ impl<P: Protocol> WorldOf<P> {
     pub fn byzantine_from(self, nodes: impl Into<NodeSet>, domains: Domains<P::Message>) -> Self {
         let nodes = nodes.into();
         let all = NodeSet::first(self.len());
+        let given = domains.clone();
+        let again = Arc::new(move |nodes, all| {
+            let forger = Derived::new(nodes, all, given.clone())?;
+            let premise = forger.premise();
+            Ok((erase_forger::<MachineOf<P>>(forger), premise))
+        });
         match Derived::new(nodes, all, domains) {
             Ok(forger) if forger.shape.is_signed_anywhere() && !P::SIGNS => self.with(|world| {
                 world.note_mistake(
@@ -74,7 +80,12 @@ impl<P: Protocol> WorldOf<P> {
                         .to_owned(),
                 );
             }),
-            Ok(forger) => self.rests_on(&forger.premise()).byzantine(nodes, forger),
+            Ok(forger) => {
+                let premise = forger.premise();
+                self.rests_on(&premise)
+                    .byzantine(nodes, forger)
+                    .with(|world| world.faults.derivation = Some(Derivation { premise, again }))
+            }
             Err(mistake) => self.with(|world| world.note_mistake(mistake)),
         }
     }
@@ -162,6 +173,7 @@ impl<P: Protocol> Byzantine<MachineOf<P>> for Derived<P::Message> {
         _: NodeId,
         seen: &mut dyn Iterator<Item = Envelope<'_, P::Message>>,
     ) -> Vec<(NodeId, P::Message)> {
+        let seen = seen.filter(|sent| self.domains.learns_from(sent.message));
         let seen: Vec<P::Message> = seen.map(|sent| sent.message.clone()).collect();
         let recent = || self.recent.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some((_, forged)) = recent().iter().find(|(known, _)| *known == seen) {

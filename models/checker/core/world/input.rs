@@ -108,6 +108,8 @@ impl AnyEnvelope {
     }
 }
 
+/// The cause of a step of a node.
+#[derive(Hash)]
 pub enum NodeInput<'a> {
     /// The node boots from its disk, which has lost its last `lost` writes.
     Boot { lost: usize },

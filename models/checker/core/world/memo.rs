@@ -3,6 +3,10 @@
 //!
 //! A step is a pure function of one node's state and one input, so it can be cached. That pays,
 //! because a world of a million states may have only a few thousand distinct steps.
+//!
+//! A key that stands for one of several kinds of thing is the derived hash of an enum, which begins
+//! with the kind. The content alone would not do: a message such as `()` adds nothing to a hash, so
+//! its envelope could have the same bytes as a timer.
 
 use std::sync::{Arc, PoisonError, RwLock};
 
@@ -17,15 +21,19 @@ use crate::world::node::{AnyNode, Detail, Effect};
 use crate::world::state::AnyEnvelope;
 use crate::world::value::{AnyValue, Shared, fingerprint};
 
-impl NodeInput<'_> {
-    fn fingerprint(&self) -> u64 {
-        match self {
-            Self::Boot { lost } => fingerprint(&(0_u8, *lost as u64)),
-            Self::Call(call) => fingerprint(&(1_u8, call)),
-            Self::Message(envelope) => envelope.fingerprint(),
-            Self::Timer(timer) => fingerprint(&(2_u8, timer)),
-        }
-    }
+/// The cause of an update of a ghost.
+#[derive(Hash)]
+enum Seen<'a> {
+    Call {
+        client: usize,
+        node: NodeId,
+        call: &'a AnyValue,
+    },
+    Event {
+        node: NodeId,
+        event: &'a AnyValue,
+    },
+    Crash(NodeId),
 }
 
 /// The known effect of an input on a node.
@@ -145,10 +153,10 @@ impl Memo {
         }
         // Nodes may be configured differently, so equal states of two nodes need different keys.
         let place = at.id.0.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-        let mut key = (at.node.fingerprint() ^ place, input.fingerprint());
-        if !at.outcomes.is_empty() {
-            key.1 = fingerprint(&(key.1, at.outcomes));
-        }
+        let key = (
+            at.node.fingerprint() ^ place,
+            fingerprint(&(input, at.outcomes)),
+        );
         recall(&self.effects, key, compute, take)
     }
 
@@ -176,30 +184,30 @@ impl Memo {
         node: NodeId,
         call: &AnyValue,
     ) -> AnyGhost {
-        let input = || fingerprint(&(0_u8, client as u64, node, call));
-        self.fold(ghost, input, || ghost.on_call(client, node, call))
+        let seen = Seen::Call { client, node, call };
+        self.fold(ghost, &seen, || ghost.on_call(client, node, call))
     }
 
     pub(crate) fn on_event(&self, ghost: &AnyGhost, node: NodeId, event: &AnyValue) -> AnyGhost {
-        let input = || fingerprint(&(1_u8, node, event));
-        self.fold(ghost, input, || ghost.on_event(node, event))
+        self.fold(ghost, &Seen::Event { node, event }, || {
+            ghost.on_event(node, event)
+        })
     }
 
     pub(crate) fn on_crash(&self, ghost: &AnyGhost, node: NodeId) -> AnyGhost {
-        let input = || fingerprint(&(2_u8, node));
-        self.fold(ghost, input, || ghost.on_crash(node))
+        self.fold(ghost, &Seen::Crash(node), || ghost.on_crash(node))
     }
 
     fn fold(
         &self,
         ghost: &AnyGhost,
-        input: impl FnOnce() -> u64,
+        seen: &Seen<'_>,
         compute: impl FnOnce() -> AnyGhost,
     ) -> AnyGhost {
         if !self.enabled {
             return compute();
         }
-        let key = (ghost.fingerprint(), input());
+        let key = (ghost.fingerprint(), fingerprint(seen));
         recall(&self.ghosts, key, compute, AnyGhost::clone)
     }
 }

@@ -76,7 +76,7 @@ impl AnyWorld {
 
     /// A copy with the machines of the quiet suffixes, which lack even the bounds that cannot be
     /// lifted. Returns `None` if there are none, or if they cannot replace the world's own.
-    fn with_whole_machines(&self) -> Option<Self> {
+    pub(super) fn with_whole_machines(&self) -> Option<Self> {
         let mut whole = self.clone();
         whole.machines = self.quiet_suffix_machines.clone()?;
         // Some bounds put something on the first disk, and the properties may rely on that.

@@ -355,6 +355,32 @@ pub struct Plan {
 }
 
 impl Plan {
+    /// True if the quiet suffix requires more than that its goal is reached.
+    pub(crate) fn goes_beyond_goal(&self) -> bool {
+        self.new_call.is_some() || self.rerun.is_some() || self.steadiness.is_some()
+    }
+
+    /// Treats the `added` nodes as the `old` ones, wherever the plan treats all of those alike: they
+    /// get the new call too, and may fail too, as many at once as before.
+    pub(super) fn include(&mut self, old: NodeSet, added: NodeSet) {
+        let may_fail = self.failures.iter().flat_map(|failed| failed.iter());
+        if old.is_subset(may_fail.collect()) {
+            // All sets of nodes would be too many, so each added node fails with its predecessors.
+            let most = self.failures.iter().map(|failed| failed.len()).max();
+            let all: Vec<NodeId> = old.union(added).iter().collect();
+            let groups = all.windows(most.unwrap_or(1));
+            let groups = groups.map(|group| group.iter().copied().collect::<NodeSet>());
+            self.failures
+                .extend(groups.filter(|group| !group.is_subset(old)));
+        }
+        // A call on record has one copy for each of the old contacts.
+        if let Some(new_call) = self.new_call.as_mut().filter(|it| !it.is_recorded())
+            && old.is_subset(new_call.contacts)
+        {
+            new_call.contacts = new_call.contacts.union(added);
+        }
+    }
+
     /// True if the quiet suffix ends with calls that the ghost does not see.
     pub(crate) fn hides_calls(&self) -> bool {
         self.new_call.as_ref().is_some_and(|it| !it.is_recorded())

@@ -59,9 +59,8 @@ use crate::world::input::NodeInput;
 use crate::world::narration::failure;
 use crate::world::node::Status;
 use crate::world::property::{Condition, Kind, NewCall, Plan, Property, Steadiness, Within};
-use crate::world::refinement::REFINES;
 use crate::world::rerun::Rerun;
-use crate::world::state::{AnyEnvelope, Client, FailureKind, Notice, WorldState};
+use crate::world::state::{AnyEnvelope, Client, Notice, WorldState};
 use crate::world::value::{AnyValue, Shared, fingerprint};
 
 /// After this many deliveries and calls without a timer in between, the exchange of messages is
@@ -103,34 +102,47 @@ pub(crate) fn failing<'a>(
     limit: Within,
     property: &'a Property,
 ) -> Option<Start<'a>> {
-    let mut cases = property.quiet_suffixes().iter();
-    cases.find_map(|case| failing_start(world, state, limit, case))
+    let mut starts = starts(world, state, property);
+    starts.find(|start| !Schedule::new(world, state, *start, None).recovers(limit))
 }
 
-fn failing_start<'a>(
+/// True if some quiet suffix from `state` has anything to do: its goal is false at its start, or it
+/// requires more than the goal.
+pub(crate) fn asks_for_something(
     world: &AnyWorld,
     state: &WorldState,
-    limit: Within,
-    case: &'a Property,
-) -> Option<Start<'a>> {
-    let plan = &case.plan;
-    let when = plan.when.as_ref();
-    if when.is_some_and(|when| !when.holds(&state.parts())) {
-        return None;
-    }
+    property: &Property,
+) -> bool {
+    starts(world, state, property).any(|start| {
+        start.case.plan.goes_beyond_goal() || !Schedule::new(world, state, start, None).is_at_goal()
+    })
+}
+
+/// The starts of all quiet suffixes of a property from `state`.
+fn starts<'a>(
+    world: &AnyWorld,
+    state: &WorldState,
+    property: &'a Property,
+) -> impl Iterator<Item = Start<'a>> {
     let is_reliable = world.faults.network.is_ordered();
-    let arrive = (plan.delivers && !is_reliable).then_some((true, NodeSet::EMPTY));
-    let failures = plan.failures.iter().map(|failed| (is_reliable, *failed));
-    let starts = [(is_reliable, NodeSet::EMPTY)]
-        .into_iter()
-        .chain(arrive)
-        .chain(failures);
-    let mut starts = starts.map(|(delivers, failed)| Start {
-        case,
-        delivers,
-        failed,
-    });
-    starts.find(|start| !Schedule::new(world, state, *start, None).recovers(limit))
+    let is_asked = |case: &&Property| {
+        let when = case.plan.when.as_ref();
+        when.is_none_or(|when| when.holds(&state.parts()))
+    };
+    let cases = property.quiet_suffixes().iter().filter(is_asked);
+    cases.flat_map(move |case| {
+        let start = move |delivers, failed| Start {
+            case,
+            delivers,
+            failed,
+        };
+        let arriving = (case.plan.delivers && !is_reliable).then(|| start(true, NodeSet::EMPTY));
+        let failures = case.plan.failures.iter();
+        [start(is_reliable, NodeSet::EMPTY)]
+            .into_iter()
+            .chain(arriving)
+            .chain(failures.map(move |failed| start(is_reliable, *failed)))
+    })
 }
 
 /// True if the message `sent`, which is in flight on an ordered link, is lost when a quiet suffix
@@ -870,8 +882,8 @@ impl AnyWorld {
     }
 
     /// Evaluates an `always` or `recovers` property in a state, and returns the name of the
-    /// property that is violated. If the first failing quiet suffix violates safety, that is the
-    /// name of the safety property.
+    /// property that is violated. If the first failing quiet suffix violates safety, or a node
+    /// panics in it, that is the name of the safety property.
     pub(crate) fn violated_by(
         &self,
         property: &Property,
@@ -886,9 +898,11 @@ impl AnyWorld {
         let start = failing(self, state, within, property)?;
         let mut schedule = Schedule::new(self, state, start, None);
         schedule.recovers(within);
-        let failed = schedule.state.environment.failure.as_deref();
-        let is_unrefined = failed.is_some_and(|it| matches!(it.kind, FailureKind::Refinement(_)));
-        let unsafe_by = schedule.violated.or(is_unrefined.then_some(REFINES));
+        // If a node has failed, one of the properties about failures says how.
+        let is_about_failure = |it: &&Property| self.about_failures.contains(&it.name);
+        let mut about_failures = self.properties.iter().filter(is_about_failure);
+        let failure = about_failures.find(|it| !it.condition.holds(&schedule.state.parts()));
+        let unsafe_by = schedule.violated.or(failure.map(|it| it.name));
         Some(unsafe_by.unwrap_or(property.name))
     }
 

@@ -142,6 +142,12 @@ impl Run {
         self.world.apply(&self.state, action).is_some()
     }
 
+    /// True if the action is a call that its node would refuse at once.
+    pub fn is_refused(&self, action: &Action) -> bool {
+        let events = self.world.events(&self.state, action);
+        events.iter().any(|(_, it)| self.world.ghost.is_refusal(it))
+    }
+
     /// The timers that are set at a node.
     pub fn timers(&self, node: NodeId) -> Vec<AnyValue> {
         let node = self.state.node(node);

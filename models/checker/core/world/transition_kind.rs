@@ -1,5 +1,7 @@
 //! The kinds of transitions, by which a search counts its coverage.
 
+use crate::world::value::{AnyValue, variant};
+
 /// Builds a [`TransitionKind`](crate::world::TransitionKind) from `call`, `deliver` or `fire` and
 /// the path of a variant. The compiler checks that the variant exists, and so follows a rename.
 ///
@@ -88,6 +90,12 @@ impl TransitionKind {
     pub const fn name(self) -> &'static str {
         self.0
     }
+}
+
+/// The name of an action in the coverage, such as `deliver Vote`. If `value` has no name, as with a
+/// tuple, the result is the verb alone.
+pub(crate) fn kind_of(verb: &str, value: &AnyValue) -> String {
+    format!("{verb} {}", variant(value)).trim_end().to_owned()
 }
 
 /// The kinds of faults, each with the name of its constant.

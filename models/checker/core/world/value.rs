@@ -2,7 +2,7 @@
 
 use std::any::Any;
 use std::cmp::Ordering;
-use std::fmt;
+use std::fmt::{self, Write as _};
 use std::hash::{BuildHasher, Hash, Hasher};
 use std::ops::Deref;
 use std::sync::Arc;
@@ -226,18 +226,24 @@ impl fmt::Debug for AnyValue {
 /// The name of an enum variant, followed by the names of the variants nested in it: `Vote Granted`
 /// for `Vote(Granted { .. })`. Empty for a value without a name, such as a number or a tuple.
 pub fn variant(value: &dyn fmt::Debug) -> String {
-    let text = format!("{value:?}");
-    let mut words = Vec::new();
-    for part in text.split('(') {
-        let end = part.find(|character: char| !character.is_alphanumeric() && character != '_');
-        let word = &part[..end.unwrap_or(part.len())];
-        if !word.starts_with(char::is_uppercase) {
-            break;
-        }
-        words.push(word);
-        if end.is_some() {
-            break;
-        }
+    let mut names = Names::default();
+    // The error only says that the rest was left out.
+    let _ = write!(names, "{value:?}");
+    let words = names.0.split('(');
+    let words = words.take_while(|word| word.starts_with(char::is_uppercase));
+    words.collect::<Vec<_>>().join(" ")
+}
+
+/// The beginning of a `Debug` text, for as long as it has only names and opening parentheses. The
+/// rest, which may be long, is never formatted.
+#[derive(Default)]
+struct Names(String);
+
+impl fmt::Write for Names {
+    fn write_str(&mut self, text: &str) -> fmt::Result {
+        let is_end = |letter: char| !letter.is_alphanumeric() && !"_(".contains(letter);
+        let end = text.find(is_end);
+        self.0.push_str(&text[..end.unwrap_or(text.len())]);
+        end.map_or(Ok(()), |_| Err(fmt::Error))
     }
-    words.join(" ")
 }

@@ -15,6 +15,7 @@ use std::time::Duration;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Input, Machine, NodeId, Outbox, Output, State, handle};
 
+use crate::world::bounded::are_lifted;
 use crate::world::extent::announce;
 
 /// A modification of a machine, given as hooks around its handlers. By default, each hook changes
@@ -92,6 +93,8 @@ enum Layer<M: Machine> {
     Bug(Arc<dyn Modification<M>>),
     /// A bound, with its description.
     Bound(Arc<dyn Modification<M>>, Arc<str>),
+    /// A bound that does nothing while bounds are lifted, with its description.
+    Liftable(Arc<dyn Modification<M>>, Arc<str>),
 }
 
 thread_local! {
@@ -146,6 +149,13 @@ impl<M: Machine> Variant<M> {
         self
     }
 
+    /// As [`Variant::bounded`], for a bound that a quiet suffix or a simulation lifts.
+    pub(super) fn liftable(mut self, words: &str, bound: impl Modification<M>) -> Self {
+        self.layers
+            .push(Layer::Liftable(Arc::new(bound), words.into()));
+        self
+    }
+
     /// Seeds the bugs of this variant into another machine, `correct`. The bounds are not copied.
     #[must_use]
     pub fn seeded_in(&self, correct: M) -> Self {
@@ -164,7 +174,7 @@ impl<M: Machine> Variant<M> {
         let is_correct = CORRECT.get();
         let layers = self.layers.iter().filter_map(|layer| match layer {
             Layer::Bug(_) if is_correct => None,
-            Layer::Bug(change) | Layer::Bound(change, _) => Some(&**change),
+            Layer::Bug(_) | Layer::Bound(..) | Layer::Liftable(..) => Some(&**layer.change()),
         });
         layers.collect()
     }
@@ -173,7 +183,9 @@ impl<M: Machine> Variant<M> {
     fn own_invariant(&self, state: &State<M>) -> Option<bool> {
         self.layers.iter().rev().find_map(|layer| match layer {
             Layer::Bug(change) => Some(change.holds(&self.correct, state).unwrap_or(true)),
-            Layer::Bound(change, _) => change.holds(&self.correct, state),
+            Layer::Bound(change, _) | Layer::Liftable(change, _) => {
+                change.holds(&self.correct, state)
+            }
         })
     }
 
@@ -269,8 +281,10 @@ impl<M: Machine> Machine for Variant<M> {
 
     fn boot(&self, durable: &mut M::Durable, out: &mut Outbox<Self>) -> M::Volatile {
         for layer in &self.layers {
-            if let Layer::Bound(_, words) = layer {
-                announce(words);
+            match layer {
+                Layer::Bug(_) => {}
+                Layer::Liftable(..) if are_lifted() => {}
+                Layer::Bound(_, words) | Layer::Liftable(_, words) => announce(words),
             }
         }
         let mut outbox = out.nested();
@@ -338,7 +352,7 @@ fn unwrapped<M: Machine>(state: &State<Variant<M>>) -> State<M> {
 
 impl<M: Machine> Layer<M> {
     fn change(&self) -> &Arc<dyn Modification<M>> {
-        let (Self::Bug(change) | Self::Bound(change, _)) = self;
+        let (Self::Bug(change) | Self::Bound(change, _) | Self::Liftable(change, _)) = self;
         change
     }
 }

@@ -84,7 +84,7 @@ fn search_all(world: &Model<History>, without: Ablation) -> (Effect, Option<Vec<
     let violated = match found.verdict {
         Verdict::Refuted { property } => Some((property, found.trace.as_ref().map_or(0, Vec::len))),
         Verdict::Exhausted => None,
-        Verdict::Bounded { .. } => panic!("the search is not bounded"),
+        Verdict::Bounded { .. } | Verdict::Sampled { .. } => panic!("the search is not bounded"),
     };
     let effect = Effect {
         without,

@@ -10,7 +10,6 @@
 //! checks a `recovers` property from one state.
 
 use super::quiet_suffix::{QuietSuffixes, Start, SuffixSpace};
-use crate::engine::coverage::Influence;
 use crate::engine::outcome::Options;
 use crate::engine::space::Space;
 use crate::engine::space::symmetry::Symmetry;
@@ -113,20 +112,17 @@ impl<'w> Evaluator<'w> {
         new
     }
 
-    /// Notes which goals have been false at some point. Any protocol meets the others.
-    pub(crate) fn note_goals(&self, world: &AnyWorld, influence: &mut Influence) {
+    /// The properties whose goals have been true at every point so far, so that any protocol would
+    /// meet them. The built-in goals are left out, since no author has asked for them.
+    pub(crate) fn always_met(&self, world: &AnyWorld) -> u64 {
+        let mut always_met = self.always_met;
         for (place, Property { name, kind, .. }) in self.properties.iter().enumerate() {
-            let is_always_met = match kind {
-                Kind::Eventually => self.always_met >> place & 1 != 0,
-                Kind::Recovers { .. } if !world.is_built_in(name) => {
-                    let mut cases = self.suffixes.iter().filter(|(of, _)| *of == place);
-                    cases.all(|(_, suffixes)| suffixes.asks_nothing)
-                }
-                Kind::Recovers { .. } | Kind::Always | Kind::Sometimes => continue,
-            };
-            let clause = format!("the goal of {name:?} is always met from the start");
-            influence.note(clause, !is_always_met);
+            if matches!(kind, Kind::Recovers { .. }) && !world.is_built_in(name) {
+                let mut cases = self.suffixes.iter().filter(|(of, _)| *of == place);
+                always_met |= u64::from(cases.all(|(_, suffixes)| suffixes.asks_nothing)) << place;
+            }
         }
+        always_met
     }
 
     /// Restarts the evaluation with the properties in the bit set `open`, and forgets which states

@@ -382,9 +382,7 @@ impl<'w> QuietSuffixes<'w> {
         Self {
             limit,
             property,
-            asks_nothing: plan.new_call.is_none()
-                && plan.rerun.is_none()
-                && plan.steadiness.is_none(),
+            asks_nothing: !plan.goes_beyond_goal(),
             good: Cache::default(),
             known: Cache::default(),
             reached: Cache::default(),

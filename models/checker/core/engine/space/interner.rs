@@ -33,7 +33,8 @@ use crate::world::quiet_suffix;
 use crate::world::state::{
     Adversary, AnyEnvelope, Client, Environment, Failure, Parts, WorldState,
 };
-use crate::world::value::{AnyValue, Shared, fingerprint, variant};
+use crate::world::transition_kind::kind_of;
+use crate::world::value::{AnyValue, Shared, fingerprint};
 use crate::world::{AnyWorld, DiskModel, TransitionKind};
 
 /// Combines a content hash with an index, so that equal content at different indices has different
@@ -776,12 +777,6 @@ impl<'w> Interner<'w> {
         let calls = self.world.scripts.iter().flatten();
         calls.map(|call| kind_of("call", call)).collect()
     }
-}
-
-/// The name of an action in the coverage report, such as `deliver Vote`. If `value` has no name, as
-/// with a tuple, the result is the verb alone.
-fn kind_of(verb: &str, value: &AnyValue) -> String {
-    format!("{verb} {}", variant(value)).trim_end().to_owned()
 }
 
 /// Aborts the search because replaying a path did not lead to the same state again.

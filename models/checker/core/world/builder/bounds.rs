@@ -164,6 +164,14 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.begins_after_wrapped(words, steps, |message| Some(message), |timer| Some(timer))
     }
 
+    /// Lets random runs begin when the nodes boot, and not after the steps of
+    /// [`World::begins_after`]. Only then are the bounds inside the machines lifted for those runs.
+    /// No promise of the world may rely on the steps.
+    #[must_use]
+    pub fn simulated_from_boot(self) -> Self {
+        self.with(|world| world.is_simulated_from_boot = true)
+    }
+
     /// As [`World::begins_after`], for a machine that wraps the messages and timers which the steps
     /// name. The two functions unwrap them. A value that they map to `None` matches no pattern.
     #[must_use]

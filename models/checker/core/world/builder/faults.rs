@@ -1,5 +1,6 @@
 //! The faults of a world: its network, crashes, lying disks, cuts and Byzantine nodes.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use quorate_machine::{Machine, NodeId, NodeSet};
@@ -144,17 +145,11 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// ```
     #[must_use]
     pub fn byzantine(self, nodes: NodeSet, forger: impl Byzantine<M> + 'static) -> Self {
-        let forge = move |me, seen: &[&AnyEnvelope]| {
-            let forged = forger.forge(me, &mut seen.iter().map(|envelope| envelope.typed()));
-            let forged = forged.into_iter();
-            forged
-                .map(|(to, message)| (to, AnyValue::new(message)))
-                .collect()
-        };
+        let forge = erase_forger(forger);
         self.with(|world| {
             world.require_kept(world.faults.byzantine.is_empty(), "byzantine");
             world.faults.byzantine = nodes;
-            world.faults.forge = Some(Arc::new(forge));
+            world.faults.forge = Some(forge);
         })
     }
 
@@ -228,7 +223,29 @@ impl<M: Machine> Byzantine<M> for AnyOf<M::Message> {
     }
 }
 
-type Forge = Arc<dyn Fn(NodeId, &[&AnyEnvelope]) -> Vec<(NodeId, AnyValue)> + Send + Sync>;
+/// A [`Byzantine`] with its types erased.
+pub(crate) type Forge =
+    Arc<dyn Fn(NodeId, &[&AnyEnvelope]) -> Vec<(NodeId, AnyValue)> + Send + Sync>;
+
+pub(crate) fn erase_forger<M: Machine>(forger: impl Byzantine<M> + 'static) -> Forge {
+    Arc::new(move |me, seen| {
+        let forged = forger.forge(me, &mut seen.iter().map(|envelope| envelope.typed()));
+        let forged = forged.into_iter();
+        forged
+            .map(|(to, message)| (to, AnyValue::new(message)))
+            .collect()
+    })
+}
+
+/// The way in which [`World::byzantine_from`] has made a world's forger.
+#[derive(Clone)]
+pub(crate) struct Derivation {
+    /// The forger's entry in the world's premises.
+    pub(crate) premise: String,
+    /// Given other Byzantine nodes and all nodes of another cluster, makes its forger and premise.
+    pub(crate) again:
+        Arc<dyn Fn(NodeSet, NodeSet) -> Result<(Forge, String), String> + Send + Sync>,
+}
 
 /// The faults of a world.
 #[derive(Clone)]
@@ -244,6 +261,7 @@ pub struct Faults {
     pub cut_budget: u32,
     pub byzantine: NodeSet,
     pub(crate) forge: Option<Forge>,
+    pub(crate) derivation: Option<Derivation>,
     /// The number of messages that [`World::byzantine_any_of`] was given.
     pub(crate) listed_forgeries: Option<usize>,
     /// True if the nodes sign with symbolic keys.
@@ -263,6 +281,7 @@ impl Faults {
         cut_budget: 0,
         byzantine: NodeSet::EMPTY,
         forge: None,
+        derivation: None,
         listed_forgeries: None,
         has_signatures: false,
     };
@@ -303,6 +322,42 @@ impl AnyWorld {
             Some(AnyEnvelope::sent(from, to, notice))
         });
         forged.chain(notices).collect()
+    }
+
+    /// Lets the Byzantine nodes of a world attack the nodes that were `added` to it, of which the
+    /// `liars` become Byzantine too.
+    ///
+    /// # Errors
+    ///
+    /// If the forger cannot be derived for so many nodes.
+    pub(crate) fn extend_attack(&mut self, added: NodeSet, liars: NodeSet) -> Result<(), String> {
+        let Some(forge) = self.faults.forge.take() else {
+            return Ok(());
+        };
+        let all = NodeSet::first(self.len());
+        let faults = &mut self.faults;
+        faults.byzantine = faults.byzantine.union(liars);
+        faults.forge = Some(if let Some(derivation) = &mut faults.derivation {
+            let (forge, premise) = (derivation.again)(faults.byzantine, all)?;
+            self.premises.retain(|it| *it != derivation.premise);
+            self.premises.push(premise.clone());
+            derivation.premise = premise;
+            forge
+        } else {
+            // Any other forger knows only the old nodes. But what a liar can say to one node, it
+            // can say to any.
+            let receivers = added.difference(liars);
+            Arc::new(move |me, seen| {
+                let mut forged = forge(me, seen);
+                let messages: BTreeSet<AnyValue> =
+                    forged.iter().map(|(_, it)| it.clone()).collect();
+                for to in receivers {
+                    forged.extend(messages.iter().map(|message| (to, message.clone())));
+                }
+                forged
+            })
+        });
+        Ok(())
     }
 
     /// Records a mistake unless `is_kept`, which says that this call of the builder method `method`

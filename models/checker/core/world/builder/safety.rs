@@ -108,7 +108,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     ///
     /// A [quiet suffix](crate::world::quiet_suffix) lifts the bounds, and must otherwise keep every
     /// safety property. Exempt a property that reads the bounds themselves, or the remaining budget
-    /// of faults, which a quiet suffix does not keep.
+    /// of faults, which a quiet suffix does not keep. Random runs, and the search in which the ids
+    /// of calls descend, leave the property out too. So also exempt one that counts the scripted
+    /// calls, or names their ids.
     #[must_use]
     pub fn only_within_bounds(self, name: &'static str) -> Self {
         self.with(|world| {

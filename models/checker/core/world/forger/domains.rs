@@ -31,6 +31,7 @@ const ALL_SETS_NODES_MAX: usize = 8;
 pub struct Domains<M> {
     pub(super) bounds: Bounds,
     routes: Vec<Arc<dyn Fn(NodeId, &M) -> bool + Send + Sync>>,
+    sources: Vec<Arc<dyn Fn(&M) -> bool + Send + Sync>>,
 }
 
 impl<M: Value> Default for Domains<M> {
@@ -38,6 +39,7 @@ impl<M: Value> Default for Domains<M> {
         Self {
             bounds: Bounds::default(),
             routes: Vec::new(),
+            sources: Vec::new(),
         }
     }
 }
@@ -111,6 +113,24 @@ impl<M: Value> Domains<M> {
         self.routes.push(Arc::new(sends));
         self.bounds.words.push(words.to_owned());
         self
+    }
+
+    /// Takes signed values only from those received messages for which `learns` is true. `words`
+    /// states the condition for the verdict. A long random run may need this, since a Byzantine
+    /// node could otherwise build more certificates than can be listed.
+    #[must_use]
+    pub fn learns_if(
+        mut self,
+        words: &str,
+        learns: impl Fn(&M) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        self.sources.push(Arc::new(learns));
+        self.bounds.words.push(words.to_owned());
+        self
+    }
+
+    pub(super) fn learns_from(&self, message: &M) -> bool {
+        self.sources.iter().all(|learns| learns(message))
     }
 
     pub(super) fn allows(&self, to: NodeId, message: &M) -> bool {

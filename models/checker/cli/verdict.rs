@@ -1,11 +1,29 @@
-//! The text that `check` prints: headings, the verdict of each check, and the totals.
+//! The text that `check` and `simulate` print: headings, the verdict of each check, and the totals.
 
 use quorate_drawing::text::wrap;
 
-use crate::check::{Check, Engine, Expected, Report, Suite};
+use crate::check::{Check, Engine, Expected, FailingRun, Report, Suite};
 use crate::cli::arguments::CheckArguments;
 use crate::cli::printing::{print_wrapped, thousands};
 use crate::report::origin::{Source, command};
+
+/// The parts of a report that are printed only on request.
+#[derive(Clone, Copy)]
+pub(super) struct Shown {
+    /// The assumptions of the verdict, and the figures of its search.
+    pub(super) details: bool,
+    /// The number of steps of each kind.
+    pub(super) coverage: bool,
+}
+
+impl Shown {
+    pub(super) fn of(arguments: &CheckArguments) -> Self {
+        Self {
+            details: arguments.details,
+            coverage: arguments.coverage,
+        }
+    }
+}
 
 /// Totals of the checks that ran.
 #[derive(Default)]
@@ -98,7 +116,7 @@ pub(super) fn print_heading(protocol: &Suite, expected: Expected, last: &mut (&s
     *last = (protocol.name, title);
 }
 
-pub(super) fn print_row(check: &Check, report: &Report, arguments: &CheckArguments) {
+pub(super) fn print_row(check: &Check, report: &Report, shown: Shown) {
     let is_bug = matches!(report.expected, Expected::Violates { .. });
     // The verdict of a refuted world says why its check fails.
     let refutation = report
@@ -106,14 +124,23 @@ pub(super) fn print_row(check: &Check, report: &Report, arguments: &CheckArgumen
         .as_deref()
         .filter(|_| !is_bug && report.verdict == "REFUTED");
     let verdict = refutation.map_or_else(|| verdict(report), |why| format!("REFUTED: {why}"));
-    print_wrapped(&format!("    {:24} ", report.world), &verdict);
+    if report.runs.is_some() || report.beyond_bounds.is_some() {
+        // The name of a copy says how it was made, and is too long to share a line.
+        println!("    {}", report.world);
+        print_wrapped("      ", &verdict);
+    } else {
+        print_wrapped(&format!("    {:24} ", report.world), &verdict);
+    }
+    for FailingRun { seed, property } in report.runs.iter().flat_map(|it| &it.failing) {
+        println!("      seed {seed} violates {property:?}");
+    }
     if report.refuted.is_none() {
         print_bounds(check, report);
     }
     for specification in &report.refines {
         print_wrapped("      refines: ", specification);
     }
-    if arguments.details {
+    if shown.details {
         print_details(report);
     }
     if let Some(mismatch) = &report.mismatch {
@@ -136,7 +163,7 @@ pub(super) fn print_row(check: &Check, report: &Report, arguments: &CheckArgumen
             println!("      note: messages to n{receiver} are lost, as the world has no such node");
         }
     }
-    if arguments.coverage {
+    if shown.coverage {
         let fired = report.coverage.iter().map(ToString::to_string);
         print_wrapped("      ", &fired.collect::<Vec<_>>().join(", "));
     }
@@ -145,6 +172,8 @@ pub(super) fn print_row(check: &Check, report: &Report, arguments: &CheckArgumen
 /// The verdict of a seeded bug, or of a world in which no property has failed.
 fn verdict(report: &Report) -> String {
     let states = thousands(report.unique);
+    let runs = report.runs.as_ref();
+    let runs = runs.map(|it| count_runs(it.count, report.generated as u64, report.seconds));
     match (report.expected, &report.counterexample) {
         (Expected::Violates { property, .. }, Some(counterexample)) => {
             let steps = counterexample.steps.len();
@@ -154,7 +183,15 @@ fn verdict(report: &Report) -> String {
         (Expected::Violates { property, .. }, None) if report.refuted.is_some() => {
             format!("violates \"{property}\"")
         }
-        (Expected::Violates { .. }, None) => format!("NOT CAUGHT in {states} states"),
+        (Expected::Violates { .. }, None) => {
+            format!(
+                "NOT CAUGHT in {}",
+                runs.unwrap_or(format!("{states} states"))
+            )
+        }
+        (Expected::Unpinned | Expected::Holds { .. }, _) if runs.is_some() => {
+            format!("SAMPLED: no violation in {}", runs.unwrap_or_default())
+        }
         (Expected::Unpinned | Expected::Holds { .. }, _) if report.verdict != "EXHAUSTED" => {
             format!(
                 "{}: no violation in {states} states, but there are more",
@@ -168,6 +205,14 @@ fn verdict(report: &Report) -> String {
             format!("EXHAUSTED: every property holds in all {states} states")
         }
     }
+}
+
+/// The size of a sample, as in "120 runs with 9,300 steps in all, in 3.0 s".
+fn count_runs(runs: u64, steps: u64, seconds: f64) -> String {
+    let plural = if runs == 1 { "" } else { "s" };
+    let [runs, steps] =
+        [runs, steps].map(|it| thousands(usize::try_from(it).unwrap_or(usize::MAX)));
+    format!("{runs} run{plural} with {steps} steps in all, in {seconds:.1} s")
 }
 
 fn print_bounds(check: &Check, report: &Report) {
@@ -186,6 +231,9 @@ fn print_bounds(check: &Check, report: &Report) {
 fn print_details(report: &Report) {
     if !report.premises.is_empty() {
         print_wrapped("      rests on: ", &report.premises.join("; "));
+    }
+    if report.runs.is_some() {
+        return;
     }
     println!(
         "      search: {} states, {} transitions, {} properties, {:.2} s",

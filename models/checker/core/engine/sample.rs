@@ -1,0 +1,217 @@
+//! The outcome of random runs, in the form that a search gives.
+//!
+//! A verdict needs more than the absence of a violation: the protocol must keep the
+//! [rules](crate::error::Rule), and something must have happened. A [`Sample`] collects that
+//! evidence from finished [runs](Run), so that one piece of code can judge searches and runs alike.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Instant;
+
+use quorate_machine::NodeSet;
+
+use super::coverage::{self, unheard};
+use super::outcome::{Finding, Outcome, Verdict};
+use super::space::Sizes;
+use crate::rules::inspector::Inspector;
+use crate::world::action::Action;
+use crate::world::input::NodeInput;
+use crate::world::property::Kind;
+use crate::world::quiet_suffix::asks_for_something;
+use crate::world::run::Run;
+use crate::world::state::WorldState;
+use crate::world::transition_kind::kind_of;
+use crate::world::{AnyWorld, TransitionKind};
+
+/// Once the first steps are inspected, one step in this many is, in whole runs.
+const STEPS_PER_INSPECTED: usize = 32;
+/// The most steps that are inspected, since the inspector keeps every state that it sees.
+const INSPECTED_MAX: usize = 100_000;
+/// Of the first inspected steps, one in this many gets the expensive tests.
+const INSPECTED_PER_THOROUGH: usize = 25;
+
+/// The evidence of the random runs of one world so far.
+pub struct Sample<'w> {
+    world: &'w AnyWorld,
+    started: Instant,
+    runs: u64,
+    steps: usize,
+    /// Absent in the world of a seeded bug, which may break the rules on purpose.
+    inspector: Option<Inspector<'w>>,
+    inspected: usize,
+    /// The number of steps at the beginning that are all inspected.
+    inspected_first: usize,
+    /// The number of steps of each kind. An input that an inspected run has offered has an entry,
+    /// even if it has never changed anything.
+    times: BTreeMap<String, u64>,
+    /// The Byzantine nodes whose messages have changed something.
+    heard: NodeSet,
+    /// The `recovers` properties whose goals have been met in every state so far.
+    always_met: Vec<&'static str>,
+    reached: BTreeSet<&'static str>,
+    unknown_receivers: BTreeSet<u64>,
+}
+
+impl<'w> Sample<'w> {
+    /// An empty sample of an [enlarged](AnyWorld::enlarged) world. The rules are tested on the runs
+    /// that have the first `inspected` steps, and on a share of the later ones.
+    ///
+    /// Call this and [`Sample::add`] within [`guarded`](crate::rules::guard::guarded), which
+    /// returns the error of a broken rule.
+    pub fn new(world: &'w AnyWorld, inspected: usize) -> Self {
+        let thorough = inspected.div_ceil(INSPECTED_PER_THOROUGH);
+        let mut faults = Vec::new();
+        if world.faults.crashes > 0 {
+            faults.extend([TransitionKind::CRASH, TransitionKind::RESTART]);
+        }
+        if !world.faults.byzantine.is_empty() {
+            faults.push(TransitionKind::FORGE);
+        }
+        let goals = world.properties().iter();
+        let goals = goals.filter(|it| matches!(it.kind, Kind::Recovers { .. }));
+        let goals = goals.map(|it| it.name);
+        Self {
+            world,
+            started: Instant::now(),
+            runs: 0,
+            steps: 0,
+            inspector: (!world.expects_violation).then(|| Inspector::new(world, thorough)),
+            inspected: 0,
+            inspected_first: inspected,
+            times: faults.iter().map(|it| (it.name().to_owned(), 0)).collect(),
+            heard: NodeSet::EMPTY,
+            always_met: goals.filter(|name| !world.is_built_in(name)).collect(),
+            reached: BTreeSet::new(),
+            unknown_receivers: BTreeSet::new(),
+        }
+    }
+
+    /// The number of steps in all runs so far.
+    pub fn steps(&self) -> usize {
+        self.steps
+    }
+
+    /// Adds a finished run of the sample's world.
+    pub fn add(&mut self, run: &Run) {
+        let share = (self.steps / STEPS_PER_INSPECTED).min(INSPECTED_MAX);
+        // A broken rule may be the cause of a violation, and then the violation would mislead.
+        let is_inspected = self.inspected <= self.inspected_first + share || run.violated.is_some();
+        if is_inspected || !self.always_met.is_empty() {
+            self.replay(run, is_inspected);
+        }
+        self.runs += 1;
+        self.steps += run.path.len();
+        self.reached.extend(&run.reached);
+        for action in &run.path {
+            *self.times.entry(kind(action)).or_default() += 1;
+            if let Action::Forge(forged) = action.plain() {
+                self.heard.insert(forged.from);
+            }
+        }
+    }
+
+    /// Takes the steps of a run again, to look at each of its states.
+    fn replay(&mut self, run: &Run, is_inspected: bool) {
+        let world = run.world();
+        let mut state = world.initial();
+        for action in &run.path {
+            if is_inspected {
+                self.inspect(world, &state, action);
+            }
+            state = world.apply(&state, action).unwrap_or(state);
+            self.always_met.retain(|name| {
+                let mut goals = world.properties().iter().filter(|it| it.name == *name);
+                !goals.any(|goal| asks_for_something(world, &state, goal))
+            });
+        }
+    }
+
+    /// Tests the rules on one step, and notes the kinds of the inputs that it offers to later ones.
+    fn inspect(&mut self, world: &AnyWorld, state: &WorldState, action: &Action) {
+        self.inspected += 1;
+        let Some(inspector) = &mut self.inspector else {
+            return;
+        };
+        inspector.inspect_ghost(&state.environment.ghost);
+        let step = |(id, input): (_, NodeInput<'_>)| {
+            inspector.step(id, state.node(id)?, &input, action.outcomes())
+        };
+        let Some(effect) = world.input(state, action).and_then(step) else {
+            return;
+        };
+        for sent in &effect.sent {
+            if state.node(sent.to).is_none() {
+                self.unknown_receivers.insert(sent.to.0);
+            } else if !world.faults.byzantine.contains(sent.to) {
+                let kind = kind_of("deliver", &sent.message);
+                self.times.entry(kind).or_default();
+            }
+        }
+        for timer in effect.timers.iter().filter(|it| world.may_fire(it)) {
+            self.times.entry(kind_of("fire", timer)).or_default();
+        }
+    }
+
+    /// The outcome of the runs. `violation` is a property that one of them violates, with its path.
+    pub fn outcome(self, violation: Option<(&'static str, Vec<Action>)>) -> Outcome {
+        let (violated, trace) = violation.unzip();
+        let steps_to = |name| {
+            let to_violation = trace.as_ref().filter(|_| violated == Some(name));
+            // Nobody asks how long the example of a `sometimes` property is.
+            let to_example = self.reached.contains(name).then_some(0);
+            to_violation.map(Vec::len).or(to_example)
+        };
+        let properties = self.world.properties().iter();
+        let findings = properties.map(|it| Finding {
+            property: it.name,
+            kind: it.kind,
+            steps: steps_to(it.name),
+        });
+        let mut without_effect = Vec::new();
+        if !self.world.never.contains(&TransitionKind::FORGE) {
+            let silent = self.world.faults.byzantine.difference(self.heard);
+            without_effect.extend(silent.iter().map(unheard));
+        }
+        Outcome {
+            subsumed: None,
+            obstacle: None,
+            unique: 0,
+            generated: self.steps,
+            depth: 0,
+            cut_off: 0,
+            waiting: 0,
+            elapsed: self.started.elapsed(),
+            sizes: Sizes::default(),
+            coverage: coverage::by_kind(self.times),
+            without_effect,
+            always_met: self.always_met,
+            unknown_receivers: self.unknown_receivers,
+            bytes: 0,
+            findings: findings.collect(),
+            verdict: match violated {
+                Some(property) => Verdict::Refuted { property },
+                None => Verdict::Sampled { runs: self.runs },
+            },
+            trace,
+            is_trace_shortest: false,
+        }
+    }
+}
+
+/// The kind of an action in the coverage. Which call a client makes depends on the state, so all
+/// calls are of one kind here.
+fn kind(action: &Action) -> String {
+    let fault = match action {
+        Action::Choosing { action, .. } => return kind(action),
+        Action::Call { .. } | Action::Retry { .. } => return "call".to_owned(),
+        Action::Deliver(sent) => return kind_of("deliver", &sent.message),
+        Action::Fire { timer, .. } => return kind_of("fire", timer),
+        Action::Forge(_) => TransitionKind::FORGE,
+        Action::Crash(_) => TransitionKind::CRASH,
+        Action::Restart { lost: 0, .. } => TransitionKind::RESTART,
+        Action::Restart { .. } => TransitionKind::RESTART_WRITES_LOST,
+        Action::Cut(_) => TransitionKind::CUT,
+        Action::Heal => TransitionKind::HEAL,
+        Action::Reset { .. } | Action::Disconnect(..) => TransitionKind::RESET,
+    };
+    fault.name().to_owned()
+}

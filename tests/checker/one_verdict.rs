@@ -1,0 +1,388 @@
+//! A search and random runs give one verdict, and it names the worst fault that is cheap to find.
+
+use quorate_checker::check::{Report, Sampling};
+use quorate_checker::error::{CheckError, Rule};
+use quorate_checker::prefix::{N0, N1, N3};
+use quorate_checker::prelude::*;
+use quorate_checker::stored::{self, Ending};
+use quorate_checker::world::{AnyWorld, Enlargement, NO_PANIC};
+
+fn simulate_at(world: &AnyWorld, size: Enlargement) -> Result<Report, CheckError> {
+    let world = world.clone();
+    let sampling = Sampling {
+        size,
+        ..Sampling::of(0..100)
+    };
+    Check::holds(move || world.clone()).simulate("test", &sampling)
+}
+
+fn with_nodes(nodes: usize) -> Enlargement {
+    Enlargement {
+        nodes: Some(nodes),
+        ..Enlargement::default()
+    }
+}
+
+/// The results of a search, and of random runs.
+fn both(world: impl Into<AnyWorld>) -> [Result<Report, CheckError>; 2] {
+    let world: AnyWorld = world.into();
+    [world.report(), simulate_at(&world, Enlargement::default())]
+}
+
+/// Requires that the report's trace fails again if it is saved, and replayed in the first world.
+#[track_caller]
+fn assert_replays(world: &AnyWorld, report: &Report) {
+    let replayed = stored::replay("test", world, report.trace.as_ref().unwrap());
+    assert_eq!(replayed.unwrap().ending, Ending::Fails);
+}
+
+state! {
+    /// A lock at n0. A node asks for it when it is called, and keeps it for ever.
+    #[derive(Copy)]
+    enum Lock {
+        /// n0 tells every node whether it has the lock.
+        Correct,
+        /// n0 grants every request, and no request is sent again.
+        GrantsAllOnce,
+        /// A node panics at a refusal, and no request is sent again.
+        PanicsOnce,
+        /// A node panics when it sends a request again.
+        PanicsAtRetry,
+        /// n0 keeps a field that its encoding leaves out.
+        Skips,
+        /// A node ignores a call whose id is below that of an earlier one.
+        OrdersCalls,
+    }
+    enum Message { Ask(CallId), Tell(CallId, bool) }
+    #[derive(Default)]
+    struct Disk {
+        owner: Option<NodeId>,
+        #[serde(skip)]
+        is_taken: bool,
+    }
+    #[derive(Default)]
+    struct Memory { is_inside: bool, waiting: Option<CallId>, last_call: CallId }
+}
+
+impl Protocol for Lock {
+    type Call = ();
+    type Reply = bool;
+    type Message = Message;
+    type Timer = ();
+    type Durable = Disk;
+    type Volatile = Memory;
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
+        if *self == Self::OrdersCalls {
+            if id < node.volatile.last_call {
+                return;
+            }
+            node.volatile.last_call = id;
+        }
+        node.volatile.waiting = Some(id);
+        node.send(N0, Message::Ask(id));
+        if !matches!(self, Self::GrantsAllOnce | Self::PanicsOnce) {
+            node.set_timer(());
+        }
+    }
+
+    fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: Message) {
+        match message {
+            Message::Ask(id) => {
+                let is_owner = *node.durable.owner.get_or_insert(from) == from;
+                node.durable.is_taken = *self == Self::Skips;
+                let is_granted = is_owner || *self == Self::GrantsAllOnce;
+                node.send(from, Message::Tell(id, is_granted));
+            }
+            Message::Tell(id, is_granted) if node.volatile.waiting == Some(id) => {
+                assert!(is_granted || *self != Self::PanicsOnce);
+                node.volatile.waiting = None;
+                node.volatile.is_inside = is_granted;
+                node.reply(id, is_granted);
+            }
+            Message::Tell(..) => {}
+        }
+    }
+
+    fn on_timer(&self, node: &mut Node<Self>, (): ()) {
+        if let Some(id) = node.volatile.waiting {
+            assert!(*self != Self::PanicsAtRetry);
+            node.send(N0, Message::Ask(id));
+            node.set_timer(());
+        }
+    }
+}
+
+const EXCLUSION: &str = "at most one node is inside";
+
+fn without_promise(lock: Lock) -> WorldOf<Lock> {
+    World::of("lock", 3, lock)
+        .client_at(N1, [(), ()])
+        .client_at(2..3, [()])
+}
+
+fn lock(lock: Lock) -> WorldOf<Lock> {
+    without_promise(lock).always(of_nodes(EXCLUSION), |nodes| {
+        let running = nodes.iter().filter_map(|node| node.up());
+        running.filter(|node| node.volatile.is_inside).count() <= 1
+    })
+}
+
+#[test]
+fn a_correct_protocol_passes_both_and_each_names_its_bounds() {
+    let [searched, sampled] = both(lock(Lock::Correct)).map(Result::unwrap);
+    assert_eq!((&searched.mismatch, &sampled.mismatch), (&None, &None));
+    assert_eq!(
+        [searched.verdict, sampled.verdict],
+        ["EXHAUSTED", "SAMPLED"]
+    );
+    assert_eq!(searched.bounds[0], "3 nodes, and 2 clients with 3 calls");
+    assert_eq!(sampled.bounds[0], "3 nodes, and 2 clients with 24 calls");
+    assert_eq!(sampled.runs.unwrap().count, 100);
+}
+
+#[test]
+fn both_test_the_rules() {
+    for result in both(lock(Lock::Skips)) {
+        let Err(CheckError::Broken { rule, .. }) = result else {
+            panic!("{result:?}");
+        };
+        assert_eq!(rule, Rule::Encodable);
+    }
+}
+
+#[test]
+fn both_say_that_the_author_has_promised_nothing() {
+    for report in both(without_promise(Lock::Correct)) {
+        let report = report.unwrap();
+        assert!(report.notes().any(|it| it.contains("only built-in")));
+    }
+}
+
+#[test]
+fn a_goal_that_is_always_met_gives_no_verdict() {
+    for report in both(lock(Lock::Correct).recovers("all is well", 9, |_| true)) {
+        let mismatch = report.unwrap().mismatch.unwrap();
+        assert!(mismatch.contains("always met from the start"), "{mismatch}");
+    }
+}
+
+#[test]
+fn safety_comes_before_progress() {
+    let held_back = lock(Lock::PanicsAtRetry).timers_fire_if("no retries", |_, ()| false);
+    for (world, worst) in [
+        (lock(Lock::GrantsAllOnce), EXCLUSION),
+        (lock(Lock::PanicsOnce), NO_PANIC),
+        (lock(Lock::PanicsAtRetry), NO_PANIC),
+        (held_back, NO_PANIC),
+    ] {
+        for report in both(world.clone()) {
+            let report = report.unwrap();
+            assert_eq!(report.refuted, Some(worst), "{world:?}", world = *world);
+            assert_replays(&world, &report);
+        }
+    }
+    let report = lock(Lock::GrantsAllOnce).report().unwrap();
+    assert_eq!(report.violated, [EXCLUSION, RETURNS]);
+}
+
+#[test]
+fn a_protocol_that_relies_on_the_order_of_call_ids_fails() {
+    let world = lock(Lock::OrdersCalls);
+    let [searched, sampled] = both(world.clone()).map(Result::unwrap);
+    assert_eq!([searched.refuted, sampled.refuted], [Some(RETURNS); 2]);
+    assert!(searched.mismatch.as_ref().unwrap().contains("descend"));
+    assert_replays(&world, &searched);
+}
+
+state! {
+    /// Each node counts its own ticks.
+    struct Ticker;
+}
+
+impl Protocol for Ticker {
+    type Call = ();
+    type Reply = ();
+    type Message = ();
+    type Timer = ();
+    type Durable = ();
+    type Volatile = u32;
+
+    fn on_start(&self, node: &mut Node<Self>) {
+        node.set_timer(());
+    }
+
+    fn on_call(&self, _: &mut Node<Self>, _: CallId, (): ()) {}
+
+    fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
+
+    fn on_timer(&self, node: &mut Node<Self>, (): ()) {
+        node.volatile += 1;
+        node.set_timer(());
+    }
+}
+
+#[test]
+fn random_runs_find_what_lies_too_deep_for_a_search() {
+    const FEW: &str = "no node counts to fifty";
+    // There are some 300 billion states within fifty steps.
+    let world = World::of("ticker", 12, Ticker).always(of_nodes(FEW), |nodes| {
+        let mut running = nodes.iter().filter_map(|node| node.up());
+        running.all(|node| node.volatile < 50)
+    });
+    let report = world.except(RETURNS).report().unwrap();
+    assert_eq!(report.refuted, Some(FEW));
+    assert_eq!(report.counterexample.unwrap().steps.len(), 50);
+    assert!(report.mismatch.unwrap().contains("a random run found this"));
+}
+
+state! {
+    /// The first two nodes propose. Each node votes for the first proposal that it gets, and a
+    /// proposer decides with a quorum of votes.
+    #[derive(Copy)]
+    enum Vote {
+        /// The quorum is more than (n + f) / 2, for the largest f below a third.
+        Correct,
+        /// The quorum is 2f + 1, which is right only among 3f + 1 nodes.
+        TwoFPlusOne,
+        /// The quorum is right for one liar, however large the cluster is.
+        ForOneLiar,
+    }
+    enum Ballot { Propose, Accept }
+    #[derive(Default)]
+    struct Votes { given: Option<NodeId>, taken: NodeSet, has_decided: bool }
+}
+
+impl Protocol for Vote {
+    type Call = ();
+    type Reply = ();
+    type Message = Ballot;
+    type Timer = ();
+    type Durable = ();
+    type Volatile = Votes;
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
+        node.members
+            .iter()
+            .for_each(|to| node.send(to, Ballot::Propose));
+        node.reply(id, ());
+    }
+
+    fn on_message(&self, node: &mut Node<Self>, from: NodeId, ballot: Ballot) {
+        let nodes = node.members.len();
+        let liars = (nodes - 1) / 3;
+        let quorum = match self {
+            Self::Correct => usize::midpoint(nodes, liars) + 1,
+            Self::TwoFPlusOne => 2 * liars + 1,
+            Self::ForOneLiar => usize::midpoint(nodes, 1) + 1,
+        };
+        let votes = &mut node.volatile;
+        match ballot {
+            Ballot::Propose if *votes.given.get_or_insert(from) == from => {
+                node.send(from, Ballot::Accept);
+            }
+            Ballot::Propose => {}
+            Ballot::Accept => {
+                votes.taken.insert(from);
+                votes.has_decided = votes.taken.len() >= quorum;
+            }
+        }
+    }
+}
+
+const AGREEMENT: &str = "at most one node decides";
+
+fn vote(vote: Vote) -> WorldOf<Vote> {
+    World::of("vote", 4, vote)
+        .client_at(0..3, [()])
+        .client_at(0..3, [()])
+        .always(of_nodes(AGREEMENT), |nodes| {
+            let running = nodes.iter().filter_map(|node| node.up());
+            running.filter(|node| node.volatile.has_decided).count() <= 1
+        })
+}
+
+#[test]
+fn liars_grow_with_the_cluster() {
+    type Attack = fn(WorldOf<Vote>) -> WorldOf<Vote>;
+    let listed: Attack = |world| world.byzantine_any_of(N3, [Ballot::Propose, Ballot::Accept]);
+    let derived: Attack = |world| world.byzantine_from(N3, Domains::new());
+    let one_liar = Enlargement {
+        liars: Some(1),
+        ..with_nodes(8)
+    };
+    for attack in [listed, derived] {
+        for (protocol, size, refuted) in [
+            (Vote::Correct, with_nodes(5), None),
+            (Vote::Correct, with_nodes(8), None),
+            (Vote::TwoFPlusOne, with_nodes(4), None),
+            (Vote::TwoFPlusOne, with_nodes(5), Some(AGREEMENT)),
+            (Vote::ForOneLiar, one_liar, None),
+            (Vote::ForOneLiar, with_nodes(8), Some(AGREEMENT)),
+        ] {
+            let world = attack(vote(protocol));
+            let report = simulate_at(&world, size).unwrap();
+            assert_eq!(report.refuted, refuted, "{protocol:?} at {size:?}");
+            if refuted.is_some() {
+                assert_replays(&world, &report);
+            }
+        }
+        // The liar reaches the new node, too.
+        let world = attack(vote(Vote::Correct)).always(of_nodes("n4 hears no lie"), |nodes| {
+            let last = nodes.get(4).and_then(|node| node.up());
+            last.is_none_or(|node| node.volatile.given != Some(N3))
+        });
+        let report = simulate_at(&world, with_nodes(5)).unwrap();
+        assert_eq!(report.refuted, Some("n4 hears no lie"));
+    }
+}
+
+state! {
+    /// A node replies once the node with the highest id has echoed its call. Among three nodes, it
+    /// replies at once.
+    struct NeedsTheLast;
+}
+
+impl Protocol for NeedsTheLast {
+    type Call = ();
+    type Reply = ();
+    type Message = Message;
+    type Timer = CallId;
+    type Durable = ();
+    type Volatile = Option<CallId>;
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
+        if node.members.len() == 3 {
+            return node.reply(id, ());
+        }
+        node.volatile = Some(id);
+        self.on_timer(node, id);
+    }
+
+    fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: Message) {
+        match message {
+            Message::Ask(id) => node.send(from, Message::Tell(id, true)),
+            Message::Tell(id, _) if node.volatile.take_if(|it| *it == id).is_some() => {
+                node.reply(id, ());
+            }
+            Message::Tell(..) => {}
+        }
+    }
+
+    fn on_timer(&self, node: &mut Node<Self>, id: CallId) {
+        if node.volatile == Some(id) {
+            let last = NodeId(node.members.len() as u64 - 1);
+            node.send(last, Message::Ask(id));
+            node.set_timer(id);
+        }
+    }
+}
+
+#[test]
+fn a_new_node_may_fail_if_each_old_one_may() {
+    let world = World::of("last", 3, NeedsTheLast).client([()]);
+    let world = world.tolerates(0..3, 1);
+    world.assert_holds();
+    let report = simulate_at(&world, with_nodes(5)).unwrap();
+    assert_eq!(report.refuted, Some(TOLERATES));
+}
