@@ -5,7 +5,8 @@ use quorate_checker::variant::Modification;
 use quorate_machine::protocol::Member;
 use quorate_machine::{Input, NodeId, Outbox, Output, Signature, Signed, State};
 use quorate_papers::pbft::{
-    Assignment, Commit, Durable, Message, Pbft, Prepare, Timer, Volatile, primary,
+    Assignment, Commit, Durable, Message, NewView, Pbft, PrePrepare, Prepare, Timer, Volatile,
+    primary,
 };
 
 type Replica = Member<Pbft>;
@@ -25,6 +26,10 @@ pub(super) enum Bug {
     NewViewIgnoresPrepared,
     /// A backup does not verify the pre-prepares of a new view.
     NewViewUnchecked,
+    /// Of the certificates for a sequence number, a new primary takes the first.
+    FirstCertificateWins,
+    /// Of the certificates for a sequence number, a new primary takes the last.
+    LastCertificateWins,
     /// The log is kept only in memory.
     LogForgotten,
     /// A replica does not compare the timestamp of a request with that of its last reply.
@@ -122,7 +127,38 @@ impl Modification<Replica> for Bug {
             state.durable.log.clear();
             outputs.retain(|output| !is_prepare(output));
         }
+        for output in &mut outputs {
+            if let Output::Send { message, .. } = output
+                && let Message::NewView(new_view) = message
+            {
+                self.choose_certificates(&mut new_view.value);
+            }
+        }
         outputs
+    }
+}
+
+impl Bug {
+    /// Gives each pre-prepare of a new view the digest of the certificate that this bug prefers.
+    /// A model cannot sign, so the trace must end with the step that sends the message.
+    fn choose_certificates(self, new_view: &mut NewView) {
+        for pre_prepare in &mut new_view.pre_prepares {
+            let PrePrepare(assignment) = &mut pre_prepare.value;
+            let view_changes = new_view.view_changes.iter();
+            let certificates = view_changes.flat_map(|it| &it.value.prepared);
+            let prepared = certificates.map(|it| &it.pre_prepare.value.0);
+            let mut candidates = prepared.filter(|it| it.sequence == assignment.sequence);
+            let chosen = if self == Self::FirstCertificateWins {
+                candidates.next()
+            } else if self == Self::LastCertificateWins {
+                candidates.next_back()
+            } else {
+                None
+            };
+            if let Some(chosen) = chosen {
+                assignment.digest = chosen.digest.clone();
+            }
+        }
     }
 }
 

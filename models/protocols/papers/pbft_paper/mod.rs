@@ -79,10 +79,12 @@ fn worlds() -> Vec<Check> {
         Check::holds(ordered_twice),
         Check::holds(example),
         Check::holds(fused_first_primary).deep(),
+        Check::holds(forged_new_view),
         Check::holds(|| second_primary(identity).crashes(2..4, 1)),
         Check::holds(|| forged_certificates(identity).crashes(N1, 1)),
         Check::holds(gap),
-        Check::holds(fused_three_views),
+        Check::holds(older_certificate_first),
+        Check::holds(older_certificate_last),
         Check::holds(silent_primary),
         Check::holds(lasting_faults),
     ]
@@ -128,6 +130,18 @@ fn bugs() -> Vec<Check> {
                 .named("new-view-unchecked")
                 .with_bug(Bug::NewViewUnchecked)
                 .describe("A backup trusts a new primary that says that nothing has prepared")
+        }),
+        Check::violates(REFINES, || {
+            older_certificate_first()
+                .named("first-certificate-wins")
+                .with_bug(Bug::FirstCertificateWins)
+                .describe("A new primary takes the first certificate, not that of the highest view")
+        }),
+        Check::violates(REFINES, || {
+            older_certificate_last()
+                .named("last-certificate-wins")
+                .with_bug(Bug::LastCertificateWins)
+                .describe("A new primary takes the last certificate, not that of the highest view")
         }),
         Check::violates(LINEARIZABLE, || {
             ordered_twice()
@@ -314,6 +328,17 @@ fn second_primary(narrow: fn(Domains<Message>) -> Domains<Message>) -> Model {
         .describe("2 views, 1 crash; a request was executed, and the next primary is Byzantine")
 }
 
+/// A part of [`second_primary`] that is small enough for stateright.
+fn forged_new_view() -> Model {
+    let narrow = |messages: Domains<Message>| {
+        let is_of_others = |it: &Signed<ViewChange>| it.by != N1;
+        messages.only("n1 signs no view-change message", is_of_others)
+    };
+    second_primary(narrow)
+        .named("forged-new-view")
+        .describe("2 views; a request was executed, and the next primary forges its new view")
+}
+
 fn forged_certificates(narrow: fn(Domains<Message>) -> Domains<Message>) -> Model {
     carrying_over(answering(replicas("forged-certificates", TWO_VIEWS)))
         .byzantine_from(N3, narrow(messages(N3, TWO_VIEWS, &[Read])))
@@ -371,40 +396,48 @@ fn gap() -> Model {
         .describe("2 views, 2 calls; number 2 has prepared and number 1 has not")
 }
 
-fn fused_three_views() -> Model {
+/// Two calls prepare at one number: the first in view 0 at `behind` alone, and the second in view 1
+/// at the other replicas. `behind` and `ahead` are n0 and n3, in either order.
+///
+/// A new-view message lists its view-change messages in the order of their senders. So the older
+/// certificate comes first if n0 is behind, and last if n3 is.
+fn two_certificates(name: &str, behind: NodeId, ahead: NodeId) -> Model {
     let bounds = Bounds {
         last_view: 2,
         ..ONE_VIEW
     };
     let view_change = |from| deliver(from, N1, pattern!(Message::ViewChange(_)));
     let new_view = |to| deliver(N1, to, pattern!(Message::NewView(_)));
+    // In view 0, the first call prepares at `behind` alone. A backup counts its own prepare.
     let mut steps = vec![
-        // In view 0, the first call prepares at n3 alone.
         client_calls(0, N0),
         pre_prepare(N0, N2),
         pre_prepare(N0, N3),
-        prepare(N2, N3),
-        // View 1 begins without n3, and n0 executes the second call at the same number.
-        time_out(N0),
+        prepare(N2, behind),
+    ];
+    steps.extend((behind == N0).then_some(prepare(N3, N0)));
+    // View 1 begins without `behind`, and `ahead` executes the second call at the same number.
+    steps.extend([
+        time_out(ahead),
         time_out(N1),
         time_out(N2),
-        view_change(N0),
+        view_change(ahead),
         view_change(N2),
-        new_view(N0),
+        new_view(ahead),
         new_view(N2),
         client_calls(1, N1),
-        pre_prepare(N1, N0),
+        pre_prepare(N1, ahead),
         pre_prepare(N1, N2),
-        prepare(N0, N1),
+        prepare(ahead, N1),
         prepare(N2, N1),
-        prepare(N0, N2),
-        prepare(N2, N0),
-        commit(N1, N0),
-        commit(N2, N0),
-    ];
-    steps.extend([N0, N1, N2, N3, N3].map(time_out));
+        prepare(ahead, N2),
+        prepare(N2, ahead),
+        commit(N1, ahead),
+        commit(N2, ahead),
+    ]);
+    steps.extend([ahead, N1, N2, behind, behind].map(time_out));
     // The second call gets its reply only if view 2 carries it over.
-    answering(replicas("fused-three-views", bounds))
+    answering(replicas(name, bounds))
         .client_at(N0, [Add(1)])
         .client_at(N1, [Add(2)])
         .except("Add(1) [call 1] gets a reply")
@@ -415,7 +448,16 @@ fn fused_three_views() -> Model {
         .only_observed()
         .fuse_invisible_steps()
         .never(CALLS)
-        .describe("3 views, 2 calls; the third primary chooses between 2 certificates; fused steps")
+}
+
+fn older_certificate_first() -> Model {
+    two_certificates("fused-older-certificate-first", N0, N3)
+        .describe("3 views, 2 calls; the third primary gets the older of 2 certificates from n0")
+}
+
+fn older_certificate_last() -> Model {
+    two_certificates("fused-older-certificate-last", N3, N0)
+        .describe("3 views, 2 calls; the third primary gets the older of 2 certificates from n3")
 }
 
 fn silent_primary() -> Model {
