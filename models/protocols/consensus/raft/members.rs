@@ -1,23 +1,26 @@
 //! Membership changes (§6; thesis chapter 4).
 
 use quorate_checker::check::{Check, SoundnessCheck};
+use quorate_checker::ghost::Ghost;
 use quorate_checker::prefix::{N0, N1, client_calls, crash, restart};
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::variant::{Make, Modification, Variant};
 use quorate_checker::world::{TransitionKind, kind};
 use quorate_consensus::raft::{
     Call, Command, Durable, Elections, Entry, Event, FirstEntry, Leadership, MemberChange,
-    MemberChanges, Membership, Message, Raft, Role, Timer, Volatile,
+    MemberChanges, Membership, Message, Raft, Reads, Reply, Role, Timer, Volatile,
 };
 use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
 
 use super::bugs::change_progress;
-use super::history::History;
-use super::properties::{self, A_LEADER_COMMITS, SECOND_MAJORITY, SURVIVES, is_leader};
-use super::script::Op::Put;
+use super::history::{ClientHistory, History, OPERATOR, call_id};
+use super::properties::{
+    self, A_LEADER_COMMITS, LINEARIZABLE, SECOND_MAJORITY, SURVIVES, is_leader,
+};
+use super::script::Op::{Get, Put};
 use super::{
-    Candidates, Cluster, FIRST_COMMIT, INDIRECTLY, Model, NO_OPS, OVERWRITTEN, ROUNDS, TWO_LEADERS,
-    calls, drop_obsolete, world,
+    Candidates, Cluster, FIRST_COMMIT, INDIRECTLY, Member, Model, NO_OPS, OVERWRITTEN, ROUNDS,
+    TWO_LEADERS, calls, drop_obsolete, serving, world,
 };
 use crate::prelude::with;
 
@@ -90,6 +93,14 @@ pub(super) fn changing(
             change: *change,
         }))
     });
+    with_properties(world, cluster)
+}
+
+/// Adds the properties of a world whose members change.
+fn with_properties<G: Ghost<Member> + AsRef<History>>(
+    world: Model<G>,
+    cluster: Cluster,
+) -> Model<G> {
     world
         .recovers_with(
             A_LEADER_COMMITS,
@@ -106,7 +117,7 @@ pub(super) fn changing(
         )
         .always(of_nodes(SECOND_MAJORITY), properties::no_second_majority)
         .sometimes(observed(CHANGED), |seen| {
-            seen.ghost.memberships().next().is_some()
+            seen.ghost.as_ref().memberships().next().is_some()
         })
 }
 
@@ -136,6 +147,23 @@ fn leader_of_four(name: &str, make: Make<'_, Raft>) -> Model {
     drop_obsolete(changing(name, cluster, &[&REMOVE_FIRST], make), cluster)
         .without_crashes()
         .crashes(NodeSet::first(1), 1)
+}
+
+/// The first of two members removes itself while it leads. The second may then elect itself, and
+/// take a write of which the first never hears.
+fn reading_at_removed_leader(name: &str, make: Make<'_, Raft>) -> Model<ClientHistory> {
+    let cluster = Cluster {
+        spares: 0,
+        candidates: Candidates::InTurn,
+        reads: Reads::ReadIndex,
+        ..SPARE
+    };
+    let removal = Call::Members {
+        call_id: call_id(OPERATOR, 1, 0),
+        change: MemberChange::Remove(N0),
+    };
+    let world = serving(name, cluster, &[&[Put("A"), Get]], make).client_at(N0, [removal]);
+    drop_obsolete(with_properties(world, cluster), cluster)
 }
 
 /// The leader of three members takes a command, and replaces the voters by itself alone. The
@@ -262,6 +290,11 @@ fn corner_cases() -> Vec<Check> {
                 .describe("four members, one term; the leader removes itself, and may crash")
         }),
         Check::holds(|| {
+            reading_at_removed_leader("reads-at-a-removed-leader", &Variant::correct)
+                .except(OVERWRITTEN)
+                .describe("two members, two terms; the first removes itself; a put and a get")
+        }),
+        Check::holds(|| {
             rejoining("replaced-disk", &Variant::correct)
                 .outside_specification("a member's disk is replaced by an empty one")
                 .except(TWO_LEADERS)
@@ -374,6 +407,12 @@ pub(super) fn bugs() -> Vec<Check> {
             changing("removed-leader-counts", one_term, &[&remove], &make)
                 .describe("a leader that is no longer a member counts its own copy")
         }),
+        Check::violates(LINEARIZABLE, || {
+            let make = with(Bug::RemovedLeaderConfirms);
+            reading_at_removed_leader("removed-leader-confirms-read", &make).describe(
+                "a leader that is removing itself counts itself for a read (raft-io 1.0.0)",
+            )
+        }),
         Check::violates(SECOND_MAJORITY, move || {
             let cluster = Cluster {
                 changes: MemberChanges::Joint,
@@ -406,6 +445,7 @@ enum Bug {
     OverlappingChanges,
     CompletesUncommittedChange,
     RemovedLeaderCounts,
+    RemovedLeaderConfirms,
     NewMajorityAlone,
     RemovedNeverCampaigns,
     AcceptsAnswerFromBefore,
@@ -500,6 +540,10 @@ impl Modification<Raft> for Bug {
                 count_own_copy(correct, state, &mut out);
                 outputs.extend(out.drain());
             }
+            Self::RemovedLeaderConfirms => {
+                let answers = count_own_confirmation(correct, state);
+                outputs.extend(answers.into_iter().map(Output::Event));
+            }
             Self::ChangesTooEarly | Self::OverlappingChanges | Self::RemovedNeverCampaigns => {}
             Self::AcceptsAnswerFromBefore => {
                 change_progress(state, |progress| progress.first_round = 0);
@@ -526,6 +570,7 @@ impl Bug {
                 Self::CountsFromCommit => has_committed && !is_pending,
                 Self::CompletesUncommittedChange
                 | Self::RemovedLeaderCounts
+                | Self::RemovedLeaderConfirms
                 | Self::NewMajorityAlone
                 | Self::RemovedNeverCampaigns
                 | Self::AcceptsAnswerFromBefore
@@ -570,4 +615,27 @@ fn count_own_copy(correct: &Raft, state: &mut State<Raft>, out: &mut Outbox<Raft
     {
         correct.commit(state, last, out);
     }
+}
+
+/// If the leader is no longer a voter, answers the reads for which its own confirmation would
+/// complete a majority.
+fn count_own_confirmation(correct: &Raft, state: &mut State<Raft>) -> Vec<Event> {
+    let volatile = &mut state.volatile;
+    let voters = volatile.members.membership.voters;
+    let mut answers = Vec::new();
+    if let Role::Leader(leader) = &mut volatile.role
+        && !voters.contains(correct.me)
+        && voters.majority() <= leader.confirmed.len()
+    {
+        leader.reads.retain(|read| {
+            let is_ready = read.round <= leader.round && read.index <= volatile.commit;
+            if is_ready {
+                let call_id = read.call_id;
+                let reply = Reply::Value(volatile.store.values.get(&read.key).cloned());
+                answers.push(Event::Replied { call_id, reply });
+            }
+            !is_ready
+        });
+    }
+    answers
 }
