@@ -26,6 +26,8 @@ pub(super) enum Bug {
     IncarnationForgotten,
     /// A cache accepts the answer to any earlier fetch.
     AcceptsStaleReply,
+    /// A get of the current value shares a fetch that was sent before the call.
+    JoinsRunningFetch,
     /// The store executes repeated puts.
     NoDeduplication,
     /// A cache waits for the store without a timeout.
@@ -128,6 +130,7 @@ impl Modification<Cache> for Bug {
                     }
                 }
             }
+            Self::JoinsRunningFetch => join_running_fetches(&mut state.volatile),
             // The cache drops its value, and keeps waiting for the answer to its fetch.
             Self::StaleSet if outputs.iter().any(is_invalidated) => {
                 state.volatile.fetches = before.fetches.clone();
@@ -171,6 +174,19 @@ impl Bug {
                 out.send(from, written);
             }
             _ => {}
+        }
+    }
+}
+
+/// Lets each waiting get accept the answer to the running fetch of its key.
+fn join_running_fetches(volatile: &mut Volatile) {
+    for (call_id, waiting) in &volatile.waiting.clone() {
+        let mut waiting = waiting.clone();
+        if let Waiting::Get { key, since, .. } = &mut waiting
+            && let Some(fetch) = volatile.fetches.get(key)
+        {
+            *since = fetch.number;
+            volatile.waiting.insert(*call_id, waiting);
         }
     }
 }

@@ -360,6 +360,10 @@ fn bugs() -> Vec<Check> {
                 )
                 .crashes(NodeSet::first(2), 1)
         }),
+        Check::violates(CURRENT, || {
+            buggy(Bug::JoinsRunningFetch, PUT_AND_CURRENT)
+                .describe("a get of the current value shares a fetch that was sent before the call")
+        }),
         Check::violates(NEVER_BACK, || {
             buggy(Bug::AcceptsStaleReply, TWO_CURRENT)
                 .describe("a cache accepts the answer to an earlier fetch")

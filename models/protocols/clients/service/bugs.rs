@@ -22,6 +22,8 @@ pub(super) enum Bug {
     IdConflictIgnored,
     /// The server keeps no record of a declined request.
     DeclinedIsFresh,
+    /// An acknowledgement also discards the record of the first request that it does not cover.
+    CollectsOneTooMany,
     /// The server answers a repeated request with its present sum, instead of the recorded result.
     LatestResult,
     /// Each attempt has a request id of its own.
@@ -137,6 +139,12 @@ impl Bug {
         match (self, recorded) {
             (Self::NoDeduplication, _) | (Self::DeclinedIsFresh, Some((_, None))) => {
                 *sessions = Sessions::default();
+            }
+            (Self::CollectsOneTooMany, Some(_))
+                if request.acknowledged == request.request_id.serial =>
+            {
+                *sessions = Sessions::default();
+                sessions.collect(request.request_id.client, request.acknowledged);
             }
             (Self::IdConflictIgnored, Some((operation, _))) => request.operation = operation,
             _ => {}

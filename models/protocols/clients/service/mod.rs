@@ -486,6 +486,10 @@ fn server_bugs() -> Vec<Check> {
                 "the server keeps no record of a declined request, and executes a late copy of it",
             )
         }),
+        Check::violates(DONE_ONCE, || {
+            buggy(Bug::CollectsOneTooMany, SESSIONS, COLLECTED)
+                .describe("the server also discards the first result that is not acknowledged")
+        }),
         Check::violates(ONE_RESULT, || {
             buggy(Bug::LatestResult, SESSIONS, TWO)
                 .describe("the server answers a repeated request with the present sum")
