@@ -491,6 +491,15 @@ fn safety_worlds() -> Vec<Check> {
         check("crash", crash())
             .describe("4 replicas, 1 view, 2 requests, Byzantine backup, 1 crash")
             .holds(),
+        check(
+            "crash-byzantine-primary",
+            Cluster {
+                crashes: 1,
+                ..four(0, 1)
+            },
+        )
+        .describe("4 replicas, 1 view, 2 requests, Byzantine primary, 1 crash")
+        .holds(),
         Check::holds(move || {
             let isolations = NodeSet::first(4).iter().map(Cut::Isolate).collect();
             reduced("partition", &four(0, 1))

@@ -66,6 +66,8 @@ const ROUNDS: u32 = 80;
 struct Bounds {
     /// The calls of each client.
     clients: &'static [Script],
+    /// The holders that the clients call.
+    contacts: Contacts,
     /// The maximum number of requests that one call to acquire may send.
     attempts: u32,
     /// The maximum number of crashes, across all nodes.
@@ -75,9 +77,18 @@ struct Bounds {
     drift: u64,
 }
 
+/// The holders that a client may call.
+#[derive(Clone, Copy)]
+enum Contacts {
+    Any,
+    /// The first client calls only n0, and the second only n1.
+    Own,
+}
+
 const fn bounds(clients: &'static [Script], attempts: u32, crashes: u32) -> Bounds {
     Bounds {
         clients,
+        contacts: Contacts::Any,
         attempts,
         crashes,
         drift: DRIFT,
@@ -172,7 +183,10 @@ fn with_successor(
         .contacts(holders)
         .crashes(nodes, bounds.crashes);
     for (client, ops) in bounds.clients.iter().enumerate() {
-        world = world.client(script(client, ops));
+        world = match bounds.contacts {
+            Contacts::Any => world.client(script(client, ops)),
+            Contacts::Own => world.client_at(NodeId(client as u64), script(client, ops)),
+        };
     }
     if let Some(call_id) = successor {
         world = world.client([Call::Acquire { call_id }]);
@@ -310,6 +324,11 @@ fn worlds() -> Vec<Check> {
                     "one client acquires, writes, renews and writes again; at any point one link \
                      or one node is cut permanently",
                 )
+        }),
+        Check::holds(|| {
+            let contacts = Contacts::Own;
+            correct("two-writers", Bounds { contacts, ..WRITE })
+                .describe("two clients acquire and write, each at a node of its own")
         }),
         Check::holds_by_subsumption(|| {
             correct("crash", WRITE_CRASH)

@@ -271,6 +271,10 @@ fn worlds() -> Vec<Check> {
         })
         .deep(),
         Check::holds(|| {
+            correct("three-quorum", bounds(3, Strategy::StaticQuorum(2), 1))
+                .describe("three nodes, of which two are a quorum; one cut of any shape")
+        }),
+        Check::holds(|| {
             correct("three", majority(3, 1))
                 .describe("three nodes, of which a majority stays active; one cut of any shape")
         }),
@@ -284,11 +288,6 @@ fn worlds() -> Vec<Check> {
         Check::holds(|| {
             correct("three-two-cuts", majority(3, 2))
                 .describe("three nodes, of which a majority stays active; two cuts of any shape")
-        })
-        .deep(),
-        Check::holds(|| {
-            correct("three-quorum", bounds(3, Strategy::StaticQuorum(2), 1))
-                .describe("three nodes, of which two are a quorum; one cut of any shape")
         })
         .deep(),
         Check::holds(|| {

@@ -123,6 +123,13 @@ fn cp_two_writers() -> Store {
         })
 }
 
+fn cp_puts_and_gets() -> Store {
+    consistent("cp-puts-and-gets", 3, &[])
+        .describe("consistent: three nodes; two clients put and then get, each at its own node")
+        .client_at(N0, [put("A"), get()])
+        .client_at(N2, [put("B"), get()])
+}
+
 fn cp_in_a_row() -> Store {
     consistent("cp-in-a-row", 3, &[&[put("A"), delete(), get()]])
         .describe("consistent: three nodes and a crash; a put, a delete and a get")
@@ -245,6 +252,7 @@ pub fn protocol() -> Suite {
             Check::holds(cp).cross_checked(),
             Check::holds(cp_two_gets),
             Check::holds_by_subsumption(cp_two_writers),
+            Check::holds(cp_puts_and_gets),
             Check::holds(cp_in_a_row),
             Check::holds(cp_crash_and_cut),
             Check::holds(cp_timeouts),

@@ -216,6 +216,15 @@ fn plain_broadcasts() -> Vec<Check> {
             .never(RESENT)
         })
         .cross_checked(),
+        Check::holds(|| {
+            let mut world = correct("dependent-puts", THREE, &[]);
+            let puts = scripts(&[&[Put("x", "A")], &[Put("y", "B")]]);
+            for (node, calls) in THREE.all().iter().zip(puts) {
+                world = world.client_at(node, calls);
+            }
+            with_answers(world)
+                .describe("three nodes; n0 and n1 each get a put, which may depend on the other")
+        }),
         Check::holds_by_subsumption(|| {
             with_answers(correct(
                 "answers",

@@ -33,6 +33,8 @@ pub(super) enum Bug {
     RepairAfterTheAnswer,
     /// A replica stores the cell that arrives last, whatever its stamp.
     StoreUnconditionally,
+    /// Of two cells with one time, a replica keeps the first, whichever nodes wrote them.
+    NoTieBreak,
     /// Lost messages are not sent again.
     NoRetries,
     /// A write at QUORUM waits for all replicas.
@@ -114,6 +116,10 @@ impl Modification<Database> for Bug {
             (Self::HintsOnlyOnTimeout, Input::Timer(Timer::Retry(number))) => {
                 keep_hint(correct, state, number, out);
                 Some(Input::Timer(Timer::Retry(number)))
+            }
+            (Self::NoTieBreak, Input::Message { from, mut message }) => {
+                keep_first_of_tie(&state.durable, &mut message);
+                Some(Input::Message { from, message })
             }
             (_, Input::Message { from, message }) => {
                 let message = self.modify_message(correct, state, from, message, out)?;
@@ -380,5 +386,19 @@ impl Modification<Database> for CoordinatorNotRepaired {
             }
         }
         None
+    }
+}
+
+/// Replaces each cell of a write by the stored one, if the two have the same time.
+fn keep_first_of_tie(durable: &Durable, message: &mut Message) {
+    let Message::Write { writes, .. } = message else {
+        return;
+    };
+    for (key, cell) in writes {
+        if let Some(stored) = durable.table.cells.get(key)
+            && stored.stamp().map(|it| it.time) == cell.stamp().map(|it| it.time)
+        {
+            *cell = stored.clone();
+        }
     }
 }

@@ -52,6 +52,7 @@ struct Cluster {
     replicas: usize,
     /// The number of nodes that replicate nothing. If there are any, clients call only these nodes.
     coordinators: usize,
+    contacts: Contacts,
     read: Level,
     write: Level,
     read_repair: ReadRepair,
@@ -66,9 +67,18 @@ struct Cluster {
     clients_max: u32,
 }
 
+/// The nodes that a client may call.
+#[derive(Clone, Copy)]
+enum Contacts {
+    Any,
+    /// The first client calls only n0, the second only n1, and so on.
+    Own,
+}
+
 const QUORUM: Cluster = Cluster {
     replicas: 3,
     coordinators: 2,
+    contacts: Contacts::Any,
     read: Level::Quorum,
     write: Level::Quorum,
     read_repair: ReadRepair::Blocking,
@@ -89,6 +99,13 @@ const NO_READ_REPAIR: Cluster = Cluster {
 
 const ONE_COORDINATOR: Cluster = Cluster {
     coordinators: 1,
+    ..QUORUM
+};
+
+/// Each client calls a replica of its own.
+const OWN_REPLICAS: Cluster = Cluster {
+    coordinators: 0,
+    contacts: Contacts::Own,
     ..QUORUM
 };
 
@@ -316,8 +333,11 @@ fn clients<G: Ghost<Variant<Database>>>(
     let world = World::new(name, cluster.variants(make), ghost)
         .picture(picture::draw)
         .refines(refinement::<Database>());
-    let scripts = scripts(ops, cluster).into_iter();
-    let world = scripts.fold(world, World::client);
+    let scripts = (0..).map(NodeId).zip(scripts(ops, cluster));
+    let world = scripts.fold(world, |world, (own, script)| match cluster.contacts {
+        Contacts::Any => world.client(script),
+        Contacts::Own => world.client_at(own, script),
+    });
     serving(world.contacts(cluster.contacts()), cluster, new_write())
 }
 
@@ -458,6 +478,11 @@ fn worlds() -> Vec<Check> {
             .symmetric(QUORUM.replicas())
         }),
         Check::holds(|| {
+            let ops: &[Script] = &[&[Write("A")], &[Write("B")], &[Read]];
+            correct("two-replicas-write", OWN_REPLICAS, ops)
+                .describe("two replicas each get a write, and the third a read, all at QUORUM")
+        }),
+        Check::holds(|| {
             let replicas = Cluster {
                 coordinators: 0,
                 ..QUORUM
@@ -544,6 +569,11 @@ fn bugs() -> Vec<Check> {
             )
             .named("stamp-per-replica-loses-write")
             .describe("each replica gives a write its own stamp, and a later write is lost")
+        }),
+        Check::violates(VISIBLE, || {
+            let ops: &[Script] = &[&[Write("A")], &[Write("B")]];
+            buggy(OWN_REPLICAS, ops, Bug::NoTieBreak)
+                .describe("of two writes with one time, a replica keeps the first to arrive")
         }),
         Check::violates(PLACEMENT, || {
             let two = Cluster {
