@@ -7,6 +7,7 @@
 //! - The reductions that the worlds use must pass their soundness checks, and an audit in each
 //!   world.
 //! - stateright must verify the small worlds and confirm the seeded bugs: see [`second_opinion`].
+//! - A seeded bug must break its property in the world that is recorded for it: see [`catchers`].
 //! - Each pair of features of served Raft must share a world: see [`served`].
 //! - A world must recover, also after one more failure, or the book must say why not.
 //! - Each specification must be proved, and worlds must refine it: see [`proofs`].
@@ -14,15 +15,18 @@
 //!
 //! A run that passes ends with a [`summary`] of what it has shown.
 //!
-//! With `BLESS=1` in the environment, the tests write their counts, traces and tables instead of
-//! comparing them. Read the difference before you commit it.
+//! With `BLESS=1` in the environment, the tests write their counts, traces, catchers and tables
+//! instead of comparing them. Read the difference before you commit it.
 //!
 //! A plain `cargo test` runs the checks that [`selection`] chooses. The others are ignored tests,
 //! as are the soundness checks and the audits, and `cargo test-long` runs those. `BLESS=1` searches
 //! the checks of both commands. `DEEP=1` runs everything, and the worlds that take minutes each.
 
+mod catchers;
+mod chapter;
 mod counts;
 mod cuts;
+mod graft;
 mod overview;
 mod proofs;
 mod second_opinion;
@@ -46,27 +50,37 @@ use quorate_checker::trace::{self, Source};
 use quorate_checker::{record, stored};
 use similar::TextDiff;
 
+use catchers::Catchers;
+use selection::Selection;
+
 fn main() -> ExitCode {
     trace::set_program("cargo model");
     let arguments = Arguments::from_args();
-    if let Err(error) = counts::read() {
-        eprintln!("error: {error}");
-        return ExitCode::FAILURE;
-    }
+    let catchers = match counts::read().and_then(|_| Catchers::read()) {
+        Ok(catchers) => catchers,
+        Err(error) => {
+            eprintln!("error: {error}");
+            return ExitCode::FAILURE;
+        }
+    };
     let registry = Arc::new(suites());
-    let searched: Vec<BTreeSet<String>> = registry.iter().map(selection::searched).collect();
+    let select = |protocol| Selection::new(protocol, &catchers);
+    let selections: Arc<Vec<Selection>> = Arc::new(registry.iter().map(select).collect());
     let mut tests = served::tests();
     tests.extend(proofs::tests(&registry));
-    for (at, searched) in searched.iter().enumerate() {
-        tests.extend(tests_of(&registry, at, searched));
+    for (at, selection) in selections.iter().enumerate() {
+        tests.extend(tests_of(&registry, at, &selection.searched));
     }
     if is_set("BLESS") {
         return bless(&arguments, tests);
     }
-    // stateright replays the stored traces, so its tests cannot run while `BLESS` writes those.
+    // The following tests read the stored traces, so they cannot run while `BLESS` writes those.
+    tests.extend(catchers::tests(&registry));
+    let searches = catchers::searches(&registry).into_iter();
+    tests.extend(searches.map(|search| long_if(true, search)));
     let first = [
         documents(&registry),
-        second_opinion::tests(&registry, &searched),
+        second_opinion::tests(&registry, &selections),
     ];
     let tests: Vec<Trial> = first.into_iter().flatten().chain(tests).collect();
     let (tests, left_out) = without_ignored(&arguments, tests);
@@ -92,20 +106,21 @@ fn long_if(is_long: bool, test: Trial) -> Trial {
     test.with_ignored_flag(is_long && !is_set("DEEP"))
 }
 
-/// Runs the checks, and then writes the documents from the counts that the checks have written.
+/// Runs the checks, and then writes the catchers and the documents from what those have written.
 fn bless(arguments: &Arguments, checks: Vec<Trial>) -> ExitCode {
     let (checks, _) = without_ignored(arguments, checks);
     let checked = libtest_mimic::run(arguments, checks);
     let table = counts::read().expect("the checks have written a valid table");
+    let repinned = Arc::new(suites().into_iter().map(|it| table.pin(it)).collect());
+    let caught = libtest_mimic::run(arguments, catchers::searches(&repinned));
     // Any count may appear in several tables, so all of them are written, whatever the filter.
     let all = Arguments {
         filter: None,
         ..arguments.clone()
     };
-    let repinned = suites().into_iter().map(|suite| table.pin(suite));
-    let written = libtest_mimic::run(&all, documents(&Arc::new(repinned.collect())));
-    if checked.has_failed() {
-        return checked.exit_code();
+    let written = libtest_mimic::run(&all, documents(&repinned));
+    if checked.has_failed() || caught.has_failed() {
+        return ExitCode::FAILURE;
     }
     written.exit_code()
 }
@@ -252,6 +267,11 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     ));
     let shared = Arc::clone(registry);
     tests.push(Trial::test(
+        "documents::every seeded bug of safety has been looked for in the worlds",
+        move || catchers::match_the_bugs(&shared),
+    ));
+    let shared = Arc::clone(registry);
+    tests.push(Trial::test(
         "documents::every trace has a seeded bug",
         move || every_trace_has_a_bug(&shared),
     ));
@@ -313,7 +333,10 @@ fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
         tests.push(Trial::test(name, move || {
             let protocol = &shared[at];
             let folder = root().join("tests/traces").join(protocol.name);
-            compare(&folder.join("README.md"), &tables::page(protocol))
+            compare(
+                &folder.join("README.md"),
+                &tables::page(protocol, &Catchers::read()?),
+            )
         }));
     }
     tests

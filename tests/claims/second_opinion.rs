@@ -6,7 +6,6 @@
 //!   search if that is quick. Otherwise stateright replays the kept trace, and evaluates the
 //!   property.
 
-use std::collections::BTreeSet;
 use std::fs;
 use std::sync::Arc;
 
@@ -16,7 +15,8 @@ use quorate_checker::property::Kind;
 use quorate_checker::stored;
 use quorate_checker::world::FaultBudget;
 
-use super::{long_if, trace_of};
+use super::selection::Selection;
+use super::{chapter, long_if, trace_of};
 
 /// The size of a world that is small enough. With the next constant, it is chosen so that these
 /// tests take about 90 CPU seconds.
@@ -31,11 +31,19 @@ pub(super) fn is_verified(check: &Check) -> bool {
     check.depth == Depth::Default && (is_small || check.is_cross_checked)
 }
 
-/// `searched` has, for each protocol, the checks that a plain `cargo test` searches.
-pub(super) fn tests(registry: &Arc<Vec<Suite>>, searched: &[BTreeSet<String>]) -> Vec<Trial> {
+/// `selections` has, for each protocol, the checks of a plain `cargo test`.
+pub(super) fn tests(registry: &Arc<Vec<Suite>>, selections: &Arc<Vec<Selection>>) -> Vec<Trial> {
     let shared = Arc::clone(registry);
+    let selected = Arc::clone(selections);
     let name = "stateright::every protocol and every kind of fault is among the verified worlds";
-    let mut tests = vec![Trial::test(name, move || covers_everything(&shared))];
+    let mut tests = vec![Trial::test(name, move || {
+        covers_everything(&shared, &selected)
+    })];
+    let shared = Arc::clone(registry);
+    let name = "stateright::the chapter's algorithms are verified where they can go wrong";
+    tests.push(Trial::test(name, move || {
+        chapter::worlds_can_go_wrong(&shared)
+    }));
     for (at, protocol) in registry.iter().enumerate() {
         for (place, check) in protocol.checks().enumerate() {
             let test = if is_verified(check) {
@@ -51,7 +59,10 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>, searched: &[BTreeSet<String>]) -
                 let protocol = &shared[at];
                 test(protocol, protocol.checks().nth(place).ok_or("a check")?)
             });
-            tests.push(long_if(!searched[at].contains(&check.name()), test));
+            tests.push(long_if(
+                !selections[at].repeated.contains(&check.name()),
+                test,
+            ));
         }
     }
     tests
@@ -88,11 +99,16 @@ fn confirm(protocol: &Suite, check: &Check) -> Result<(), Failed> {
     Ok(())
 }
 
-/// Raft does not tolerate Byzantine members, so there stateright confirms the violation instead.
-fn covers_everything(registry: &[Suite]) -> Result<(), Failed> {
+/// Only the worlds of a plain `cargo test` count. Raft does not tolerate Byzantine members, so
+/// there stateright confirms the violation instead.
+fn covers_everything(registry: &[Suite], selections: &[Selection]) -> Result<(), Failed> {
     let mut missing = Vec::new();
-    for protocol in registry.iter().filter(|it| !it.worlds.is_empty()) {
-        let verified = protocol.worlds.iter().filter(|it| is_verified(it));
+    for (protocol, selection) in registry.iter().zip(selections) {
+        if protocol.worlds.is_empty() {
+            continue;
+        }
+        let is_repeated = |it: &&Check| is_verified(it) && selection.repeated.contains(&it.name());
+        let verified = protocol.worlds.iter().filter(is_repeated);
         let faults: Vec<FaultBudget> = verified.map(|it| it.world().fault_budget()).collect();
         let mut require = |is_there: bool, what: &str| {
             missing.extend((!is_there).then(|| format!("{} lacks {what}", protocol.name)));

@@ -1,124 +1,176 @@
 //! The rule that divides the checks between `cargo test` and `cargo test-long`.
 //!
-//! - Of each protocol, the worlds are taken from the smallest to the largest. `cargo test` runs a
-//!   world if it shows something that no smaller world does: see [`Evidence`].
-//! - `cargo test` searches for a seeded bug if the book cites it. Of the other seeded bugs, it
-//!   replays the stored trace.
+//! A world *shows* a property only if a seeded bug breaks that property in it. `cargo test` runs
 //!
-//! Nobody keeps a list, so a new property or fault is in `cargo test` as soon as a world has it.
+//! - the [catcher](super::catchers) of each seeded bug, unless it is very large;
+//! - for each property that none of those shows, the smallest world that has it;
+//! - the worlds that the chapter's page cites: see [`chapter`];
+//! - every small world, since those are nearly free.
+//!
+//! It searches for a seeded bug if the book cites it. Of the other seeded bugs, it replays the
+//! stored trace.
+//!
+//! Nobody keeps a list, so a new seeded bug brings into `cargo test` a world that would notice it.
 //! The book states this rule in `internals/tests.md`.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::iter::repeat;
 
-use quorate_checker::Network;
-use quorate_checker::check::{Check, Depth, Expected, Suite};
+use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
 use quorate_checker::property::Kind;
-use quorate_checker::world::{AnyWorld, DiskModel};
 
-use super::second_opinion::is_verified;
-use super::{BEGIN, root};
+use super::catchers::Catchers;
+use super::{BEGIN, chapter, root};
 
 /// The files that cite the mistakes of the chapter, and the published bugs of real systems.
-const CITING: [&str; 2] = [
-    "models/book/protocols/chapter.md",
-    "models/atlas/real_bugs.toml",
-];
+const CITING: [&str; 2] = [chapter::PAGE, "models/atlas/real_bugs.toml"];
 
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-enum Fault {
-    /// The faults of the network, which every world has.
-    Network(Network),
-    Crash,
-    LyingDisk,
-    Partition,
-    ByzantineNode,
-    /// Progress is required while some nodes stay down.
-    LastingCrash,
-    /// Progress is required while some links stay cut.
-    LastingCut,
+/// The part of a protocol's checks that a plain `cargo test` runs.
+pub(super) struct Selection {
+    /// The names of the worlds and seeded bugs that the engine searches.
+    pub(super) searched: BTreeSet<String>,
+    /// The names of those that stateright repeats, if it can. Of the worlds, these are one for each
+    /// safety property, and those of the chapter.
+    pub(super) repeated: BTreeSet<String>,
+    /// The properties that a seeded bug breaks in one of the searched worlds.
+    pub(super) shown: BTreeSet<&'static str>,
 }
 
-/// One thing that a world shows.
-#[derive(Clone, PartialEq, Eq, Hash)]
-enum Evidence {
-    /// A property of safety or of progress holds.
-    Property(&'static str),
-    /// The code refines these specifications.
-    Refinement(String),
-    /// The protocol tolerates a kind of fault.
-    Tolerates(Fault),
-    /// stateright's own search verifies a world with a kind of fault.
-    Verified(Fault),
+/// A world that is not deep, with its counts.
+pub(super) struct Counted<'a> {
+    pub(super) check: &'a Check,
+    size: Size,
 }
 
-fn faults(world: &AnyWorld) -> Vec<Fault> {
-    let budget = world.fault_budget();
-    let properties = || world.properties().iter();
-    let has_lasting_crash = properties().any(|it| !it.failures().is_empty());
-    let has_lasting_cut = properties().any(|it| !it.lasting_cuts().is_empty());
-    let possible = [
-        (Fault::Network(world.chosen_network()), true),
-        (Fault::Crash, budget.crashes > 0),
-        (Fault::LyingDisk, world.faults.disk == DiskModel::Lying),
-        (Fault::Partition, budget.cuts > 0),
-        (Fault::ByzantineNode, budget.byzantine > 0),
-        (Fault::LastingCrash, has_lasting_crash),
-        (Fault::LastingCut, has_lasting_cut),
-    ];
-    let present = possible.into_iter().filter(|(_, is_present)| *is_present);
-    present.map(|(fault, _)| fault).collect()
+/// The most states of a world that `cargo test` runs. The numbers are chosen so that its worlds
+/// take about 190 CPU seconds.
+struct Limits {
+    /// For a world that is run only because it is small.
+    small: usize,
+    /// For the catcher of a seeded bug.
+    catcher: usize,
 }
 
-fn evidence(check: &Check, world: &AnyWorld) -> Vec<Evidence> {
-    // A `sometimes` property promises nothing. It shows that its own world is not vacuous.
-    let promises = world.properties().iter();
-    let promises = promises.filter(|it| it.kind != Kind::Sometimes);
-    let mut evidence: Vec<Evidence> = promises.map(|it| Evidence::Property(it.name)).collect();
-    if let Some(names) = world.refined_specification() {
-        evidence.push(Evidence::Refinement(names.to_owned()));
+impl Counted<'_> {
+    /// A state costs more if each step is compared with a specification. It costs the most if the
+    /// world is also searched by subsumption, where it stands for many states.
+    fn limits(&self) -> Limits {
+        let refines = self.check.world().refined_specification().is_some();
+        match self.size {
+            _ if !refines => Limits {
+                small: 40_000,
+                catcher: 150_000,
+            },
+            Size::States { .. } => Limits {
+                small: 20_000,
+                catcher: 70_000,
+            },
+            Size::Subsumed(_) => Limits {
+                small: 50,
+                catcher: 35_000,
+            },
+        }
     }
-    evidence.extend(faults(world).into_iter().map(Evidence::Tolerates));
-    if is_verified(check) {
-        evidence.extend(faults(world).into_iter().map(Evidence::Verified));
+
+    fn is_small(&self) -> bool {
+        self.size.states() <= self.limits().small
     }
-    evidence
+
+    fn is_affordable(&self) -> bool {
+        self.size.states() <= self.limits().catcher
+    }
 }
 
-/// The names of the worlds and seeded bugs of a protocol that a plain `cargo test` searches.
-pub(super) fn searched(protocol: &Suite) -> BTreeSet<String> {
-    // A check without counts is new, and its author wants to see it run.
-    let new = protocol.checks().filter(|check| check.counts().is_none());
-    let names = new.map(Check::name).chain(worlds(protocol));
-    names.chain(bugs(protocol)).collect()
-}
-
-/// The worlds that show something that no smaller world does.
-fn worlds(protocol: &Suite) -> Vec<String> {
-    let mut by_size = Vec::new();
+/// The worlds of a protocol that are not deep, from the smallest to the largest.
+pub(super) fn by_size(protocol: &Suite) -> Vec<Counted<'_>> {
+    let mut worlds = Vec::new();
     for check in &protocol.worlds {
         if let (Depth::Default, Expected::Holds(size)) = (check.depth, check.expected) {
-            by_size.push((size.states(), check));
+            worlds.push(Counted { check, size });
         }
     }
-    by_size.sort_by_key(|(states, _)| *states);
-    let mut shown = HashSet::new();
-    let mut names = Vec::new();
-    for (_, check) in by_size {
-        let world = check.world();
-        // The settings of `quorate serve` make another machine, so its worlds are counted apart.
-        let is_served = world.name().starts_with("served");
-        // A node that is alone survives a crash without any protocol, which shows little.
-        let is_alone = world.len() == 1;
-        let before = shown.len();
-        let setting = repeat((is_served, is_alone));
-        shown.extend(evidence(check, &world).into_iter().zip(setting));
-        if shown.len() > before {
-            names.push(world.name().to_owned());
+    worlds.sort_by_key(|world| world.size.states());
+    worlds
+}
+
+/// A property of one machine. The settings of `quorate serve` make another machine, so the worlds
+/// that have them are counted apart.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Promise {
+    property: &'static str,
+    is_served: bool,
+}
+
+impl Promise {
+    fn new(property: &'static str, world: &str) -> Self {
+        let is_served = world.starts_with("served");
+        Self {
+            property,
+            is_served,
         }
     }
-    names
+}
+
+impl Selection {
+    pub(super) fn new(protocol: &Suite, catchers: &Catchers) -> Self {
+        let worlds = by_size(protocol);
+        let mut repeated = chapter::worlds(protocol);
+        repeated.extend(bugs(protocol));
+        // A check without counts is new, and its author wants to see it run.
+        let new = protocol.checks().filter(|check| check.counts().is_none());
+        repeated.extend(new.map(Check::name));
+
+        let mut searched = BTreeSet::new();
+        let mut covered = BTreeSet::new();
+        let broken = broken_by_catcher(protocol, catchers);
+        for world in worlds.iter().filter(|it| it.is_affordable()) {
+            let name = world.check.name();
+            for property in broken.get(name.as_str()).into_iter().flatten() {
+                searched.insert(name.clone());
+                if covered.insert(Promise::new(property, &name)) {
+                    repeated.insert(name.clone());
+                }
+            }
+        }
+        let shown = covered.iter().map(|it| it.property).collect();
+
+        for world in &worlds {
+            let name = world.check.name();
+            for property in world.check.world().properties() {
+                // A `sometimes` property promises nothing. It shows that its world is not vacuous.
+                let is_promise = property.kind != Kind::Sometimes;
+                if is_promise && covered.insert(Promise::new(property.name, &name)) {
+                    searched.insert(name.clone());
+                    repeated.extend((property.kind == Kind::Always).then(|| name.clone()));
+                }
+            }
+            if world.is_small() {
+                searched.insert(name);
+            }
+        }
+        searched.extend(repeated.iter().cloned());
+        Self {
+            searched,
+            repeated,
+            shown,
+        }
+    }
+}
+
+/// For each catcher, the properties that its seeded bugs break.
+fn broken_by_catcher<'a>(
+    protocol: &Suite,
+    catchers: &'a Catchers,
+) -> BTreeMap<&'a str, Vec<&'static str>> {
+    let mut broken: BTreeMap<_, Vec<_>> = BTreeMap::new();
+    for bug in &protocol.bugs {
+        if let Expected::Violates { property, .. } = bug.expected
+            && let Some(catcher) = catchers.of(protocol, bug)
+        {
+            broken.entry(catcher).or_default().push(property);
+        }
+    }
+    broken
 }
 
 /// The seeded bugs that the book cites, and those that a replay cannot show.
@@ -146,7 +198,7 @@ fn bugs(protocol: &Suite) -> Vec<String> {
 }
 
 /// The words of a text, where a name such as `raft/late-vote` is one word.
-fn words(text: &str) -> BTreeSet<&str> {
+pub(super) fn words(text: &str) -> BTreeSet<&str> {
     let is_of_name = |letter: char| letter.is_alphanumeric() || "_-/".contains(letter);
     text.split(|letter| !is_of_name(letter)).collect()
 }

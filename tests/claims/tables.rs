@@ -1,15 +1,19 @@
 //! The tables of the documents, as the registry and the record of deep runs give them.
 
+use std::collections::BTreeSet;
 use std::fmt::Write as _;
 
 use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
 use quorate_checker::cli::thousands;
 use quorate_checker::engine::Subsumed;
+use quorate_checker::property::Kind;
 use quorate_checker::record::Run;
-use quorate_checker::world::AnyWorld;
+use quorate_checker::world::{AnyWorld, INVARIANTS, NO_PANIC};
 
+use super::catchers::Catchers;
 use super::root;
 use super::second_opinion::{is_verified, violates_safety};
+use super::selection::Selection;
 
 /// The figures of the checks that `cargo test` and `cargo test-long` run. No deep check is among
 /// them.
@@ -171,14 +175,16 @@ fn bounds(world: &AnyWorld) -> String {
 const DEEP: &str = "[deep](../../deep/README.md)";
 
 /// The worlds and the seeded bugs of a protocol.
-pub(super) fn page(protocol: &Suite) -> String {
+pub(super) fn page(protocol: &Suite, catchers: &Catchers) -> String {
     let mut text = format!("# {}\n\n{}.\n", protocol.name, protocol.summary);
     if !protocol.worlds.is_empty() {
         text += &worlds(protocol);
+        text += &unshown(protocol, &Selection::new(protocol, catchers));
     }
     text += "\n## Seeded bugs\n\nEach violates a property; the trace is a shortest one. \
-        stateright confirms those that violate a safety property.\n\n\
-        | bug | | violates | steps | stateright |\n|---|---|---|---:|---|\n";
+        stateright confirms those that violate a safety property. The *catcher* of such a bug is \
+        the smallest of the worlds in which it was found to break that property too.\n\n\
+        | bug | | violates | steps | stateright | catcher |\n|---|---|---|---:|---|---|\n";
     for bug in &protocol.bugs {
         if let Expected::Violates { property, steps } = bug.expected {
             let name = bug.name();
@@ -189,13 +195,38 @@ pub(super) fn page(protocol: &Suite) -> String {
             };
             let steps = steps.map(|steps| steps.to_string()).unwrap_or_default();
             let mark = if violates_safety(bug) { "confirms" } else { "" };
+            let catcher = catchers.of(protocol, bug);
+            let catcher = catcher.map(|it| format!("`{it}`")).unwrap_or_default();
             let _ = writeln!(
                 text,
-                "| [`{name}`]({name}.txt){deep} | {summary} | *{property}* | {steps} | {mark} |"
+                "| [`{name}`]({name}.txt){deep} | {summary} | *{property}* | {steps} | {mark} \
+                 | {catcher} |"
             );
         }
     }
     text
+}
+
+/// The safety properties that no seeded bug is known to break in a world of `cargo test`.
+fn unshown(protocol: &Suite, selection: &Selection) -> String {
+    let mut names = BTreeSet::new();
+    for world in protocol.worlds.iter().map(Check::world) {
+        let safety = world.properties().iter();
+        let safety = safety.filter(|it| it.kind == Kind::Always);
+        names.extend(safety.map(|it| it.name));
+    }
+    // Every world has these two, and they are about the code rather than the protocol.
+    names.retain(|name| ![NO_PANIC, INVARIANTS].contains(name));
+    let unshown = names.difference(&selection.shown);
+    let unshown: Vec<String> = unshown.map(|name| format!("- *{name}*\n")).collect();
+    if unshown.is_empty() {
+        return String::new();
+    }
+    format!(
+        "\nNo seeded bug is known to break these safety properties in a world of `cargo test`, so \
+         a green run says less about them:\n\n{}",
+        unshown.concat()
+    )
 }
 
 fn worlds(protocol: &Suite) -> String {

@@ -1,0 +1,59 @@
+//! stateright verifies each algorithm of the textbook chapter where its point is.
+//!
+//! The chapter's page names those worlds, each in one line with seeded bugs that go wrong in it.
+//! `cargo test` runs every world that the page names.
+
+use std::collections::BTreeSet;
+use std::fs;
+
+use libtest_mimic::Failed;
+use quorate_checker::check::{Check, Suite};
+use quorate_models::counts::name;
+
+use super::catchers::require_break;
+use super::root;
+use super::second_opinion::is_verified;
+use super::selection::words;
+
+pub(super) const PAGE: &str = "models/book/protocols/chapter.md";
+
+fn read() -> String {
+    fs::read_to_string(root().join(PAGE)).unwrap_or_default()
+}
+
+/// Those of a protocol's `checks` whose full names stand in the text.
+fn cited<'a>(text: &str, protocol: &Suite, checks: &'a [Check]) -> Vec<&'a Check> {
+    let words = words(text);
+    let is_cited = |check: &&Check| words.contains(name(protocol.name, check).as_str());
+    checks.iter().filter(is_cited).collect()
+}
+
+/// The names of the protocol's worlds that the page cites.
+pub(super) fn worlds(protocol: &Suite) -> BTreeSet<String> {
+    let worlds = cited(&read(), protocol, &protocol.worlds);
+    worlds.into_iter().map(Check::name).collect()
+}
+
+/// Requires that stateright verifies each cited world, and that the bugs beside it fail in it.
+pub(super) fn worlds_can_go_wrong(registry: &[Suite]) -> Result<(), Failed> {
+    let page = read();
+    for protocol in registry {
+        for world in cited(&page, protocol, &protocol.worlds) {
+            let name = name(protocol.name, world);
+            if !is_verified(world) {
+                return Err(
+                    format!("{PAGE} cites {name}, which stateright does not verify").into(),
+                );
+            }
+            let lines = page.lines().filter(|it| words(it).contains(name.as_str()));
+            let bugs = cited(&lines.collect::<String>(), protocol, &protocol.bugs);
+            if bugs.is_empty() {
+                return Err(format!("{PAGE} cites {name} without a bug that fails in it").into());
+            }
+            for bug in bugs {
+                require_break(protocol, bug, world)?;
+            }
+        }
+    }
+    Ok(())
+}
