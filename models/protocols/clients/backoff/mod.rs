@@ -101,7 +101,8 @@ fn world(name: &str, clients: usize, make: Make<'_, Backoff>) -> Model {
     let contacts = nodes.iter().filter(|node| *node != SERVER).collect();
     let mut world = World::new(name, machines.collect(), History::default())
         .picture(picture::draw)
-        .contacts(contacts);
+        .contacts(contacts)
+        .random_calls(|draw| Call { call_id: draw.id });
     for call_id in (0..).take(clients) {
         world = world.client([Call { call_id }]);
     }
@@ -184,6 +185,7 @@ fn worlds() -> Vec<Check> {
         Check::holds(|| {
             world("one-client", 1, &Variant::correct)
                 .describe("a server and one client")
+                .except(OVERLAPS_END)
                 .eventually(of_clients(SERVED_IF_FAIR), nobody_waits)
                 .sometimes(observed("everything is done"), |seen| {
                     seen.ghost.done.len() == 1
