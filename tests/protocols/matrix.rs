@@ -2,13 +2,12 @@
 
 use std::sync::LazyLock;
 
-use quorate_checker::calls::Calls;
+use quorate_checker::calls::{Calls, MachineOf};
 use quorate_checker::check::{Check, Counts};
+use quorate_checker::ghost::Ghost;
 use quorate_machine::NodeId;
-use quorate_machine::protocol::Answer;
-use quorate_models::matrix::{
-    Fault, Matrix, Place, Property, REFUTED, Sessions, is_sequential, matrix,
-};
+use quorate_machine::protocol::{Answer, Numbered};
+use quorate_models::matrix::{Fault, Matrix, Place, Property, REFUTED, is_sequential, matrix};
 use quorate_papers::cap::{Call, Cap, Level, Record};
 
 /// Computed once: it takes some seconds.
@@ -120,12 +119,13 @@ fn put_of(client: usize, value: &str) -> Turn {
 /// Checks calls that were made one after the other.
 fn is_sequential_in_a_row(turns: &[Turn]) -> bool {
     let mut calls = Calls::<Cap>::default();
+    calls.record_clients();
     for (id, turn) in (1..).zip(turns) {
-        calls.record_call(NodeId(0), id, turn.call.clone());
+        let call = Numbered(id, turn.call.clone());
+        Ghost::<MachineOf<Cap>>::on_call(&mut calls, turn.client, NodeId(0), &call);
         calls.record_answer(NodeId(0), id, turn.answer.clone());
     }
-    let clients = turns.iter().map(|turn| turn.client).collect();
-    is_sequential(&calls, &Sessions { clients })
+    is_sequential(&calls)
 }
 
 #[test]

@@ -59,7 +59,18 @@ pub(crate) fn world(name: &str, count: usize, mode: Cap, scripts: &[&[Call]]) ->
     for script in scripts {
         world = world.client(script.to_vec());
     }
-    properties::one_value(world).drop_obsolete(obsolete::for_sender, obsolete::for_receiver)
+    properties::one_value(world)
+        .with_ghost(Calls::<Cap>::record_clients)
+        .drop_obsolete(obsolete::for_sender, obsolete::for_receiver)
+        .random_calls(|draw| {
+            let keys = &[KEY, "y", "z"][..=draw.shape.any_place(3)];
+            let key = String::from(draw.dice.any_of(keys));
+            match draw.dice.below(5) {
+                0 => Call::Delete(key),
+                1 | 2 => Call::Get(key),
+                _ => Call::Put(key, draw.id.to_string()),
+            }
+        })
 }
 
 /// Keeps the search small. The runs that check progress still give operations up.

@@ -70,65 +70,41 @@ pub(crate) fn is_linearizable(calls: &Calls<Cap>) -> bool {
     report.verdict() == Verdict::Valid
 }
 
-/// Tells which client makes each call.
-#[derive(Clone, Debug)]
-pub struct Sessions {
-    /// The client of each call, in the order of their ids.
-    pub clients: Vec<usize>,
+/// True if `holds` for each call with a reply. It gets the call, the record in its reply, and the
+/// newest record of that key in the replies to its client's earlier calls that `count`.
+fn each_reply(
+    calls: &Calls<Cap>,
+    count: fn(&Call) -> bool,
+    holds: fn(&Call, &Record, &Record) -> bool,
+) -> bool {
+    let operations = calls.operations();
+    operations.iter().all(|one| {
+        let earlier = operations.iter().filter(|it| {
+            it.called_at < one.called_at
+                && it.call.key() == one.call.key()
+                && count(it.call)
+                && calls.client_of(it.id) == calls.client_of(one.id)
+        });
+        let records = earlier.filter_map(|it| it.reply);
+        let newest = records.max_by_key(|record| record.version());
+        let both = one.reply.zip(newest);
+        both.is_none_or(|(record, newest)| holds(one.call, record, newest))
+    })
 }
 
-impl Sessions {
-    /// The ids of a world's calls count through all of its scripts.
-    pub(crate) fn of(world: &Store) -> Self {
-        let scripts = world.clients().enumerate();
-        let clients = scripts.flat_map(|(client, (_, calls))| vec![client; calls.len()]);
-        Self {
-            clients: clients.collect(),
-        }
-    }
+pub(crate) fn clients_read_their_writes(calls: &Calls<Cap>) -> bool {
+    each_reply(calls, Call::is_write, is_no_stale_read)
+}
 
-    pub(crate) fn client(&self, operation: &OperationOf<'_, Cap>) -> usize {
-        // A simulation and a playground repeat the scripts, whose ids then go on counting.
-        self.clients[operation.id.0 as usize % self.clients.len()]
-    }
+fn clients_read_monotonically(calls: &Calls<Cap>) -> bool {
+    each_reply(calls, |call| !call.is_write(), is_no_stale_read)
+}
 
-    /// True if `holds` for each call with a reply. It gets the call, the record in its reply, and
-    /// the newest record of that key in the replies to its client's earlier calls that `count`.
-    fn each_reply(
-        &self,
-        calls: &Calls<Cap>,
-        count: fn(&Call) -> bool,
-        holds: fn(&Call, &Record, &Record) -> bool,
-    ) -> bool {
-        let operations = calls.operations();
-        operations.iter().all(|one| {
-            let earlier = operations.iter().filter(|it| {
-                it.id < one.id
-                    && self.client(it) == self.client(one)
-                    && it.call.key() == one.call.key()
-                    && count(it.call)
-            });
-            let records = earlier.filter_map(|it| it.reply);
-            let newest = records.max_by_key(|record| record.version());
-            let both = one.reply.zip(newest);
-            both.is_none_or(|(record, newest)| holds(one.call, record, newest))
-        })
-    }
-
-    pub(crate) fn read_their_writes(&self, calls: &Calls<Cap>) -> bool {
-        self.each_reply(calls, Call::is_write, is_no_stale_read)
-    }
-
-    fn read_monotonically(&self, calls: &Calls<Cap>) -> bool {
-        self.each_reply(calls, |call| !call.is_write(), is_no_stale_read)
-    }
-
-    fn write_newer_records(&self, calls: &Calls<Cap>) -> bool {
-        let is_newer = |call: &Call, record: &Record, seen: &Record| {
-            !call.is_write() || record.version() > seen.version()
-        };
-        self.each_reply(calls, |_| true, is_newer)
-    }
+fn clients_write_newer_records(calls: &Calls<Cap>) -> bool {
+    let is_newer = |call: &Call, record: &Record, seen: &Record| {
+        !call.is_write() || record.version() > seen.version()
+    };
+    each_reply(calls, |_| true, is_newer)
 }
 
 /// False for a get that returns an older record than `seen`, with another value.
@@ -202,15 +178,14 @@ pub(super) fn local(world: Store) -> Store {
 
 /// Adds the promises about the calls of one client.
 pub(super) fn of_sessions(mut world: Store) -> Store {
-    type Promise = fn(&Sessions, &Calls<Cap>) -> bool;
+    type Promise = fn(&Calls<Cap>) -> bool;
     let promises: [(&str, Promise); 3] = [
-        (READ_YOUR_WRITES, Sessions::read_their_writes),
-        (MONOTONIC_READS, Sessions::read_monotonically),
-        (WRITES_ARE_NEWER, Sessions::write_newer_records),
+        (READ_YOUR_WRITES, clients_read_their_writes),
+        (MONOTONIC_READS, clients_read_monotonically),
+        (WRITES_ARE_NEWER, clients_write_newer_records),
     ];
     for (name, holds) in promises {
-        let sessions = Sessions::of(&world);
-        world = world.always(observed(name), move |seen| holds(&sessions, seen.ghost));
+        world = world.always(observed(name), move |seen| holds(seen.ghost));
     }
     world
 }
@@ -232,13 +207,13 @@ pub(super) fn of_consistent(world: Store) -> Store {
 /// Adds the promises of the available mode. Each client of the world must stay at one node.
 pub(super) fn of_available(world: Store) -> Store {
     let all = NodeSet::first(world.len());
-    let sessions = Sessions::of(&world);
     let homes: Vec<NodeSet> = world.clients().map(|(contacts, _)| contacts).collect();
     of_sessions(local(world))
         .outside_specification("the available mode is not linearizable")
         .always(STAYS, move |world| {
             replies_are_held(world, |one, holders| {
-                homes[sessions.client(one)].is_subset(holders)
+                let client = world.ghost.client_of(one.id);
+                client.is_some_and(|client| homes[client].is_subset(holders))
             })
         })
         .recovers_with(CONVERGE, PATIENCE, all_are_equal, |suffix| {

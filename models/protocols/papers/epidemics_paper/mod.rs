@@ -37,12 +37,17 @@ fn read(key: &str) -> Call {
 /// A world of `count` sites, with at most one client at each.
 fn world(name: &str, count: usize, clients: &[(NodeId, &[Call])]) -> Sites {
     let mut world = World::of(name, count, Epidemics).picture(picture::draw);
-    let mut sites = Vec::new();
     for (site, calls) in clients {
         world = world.client_at(*site, calls.to_vec());
-        sites.extend(calls.iter().map(|_| *site));
     }
-    promises(world, sites)
+    let sites = clients.iter().map(|(site, _)| *site);
+    promises(world, sites.collect()).random_calls(|draw| {
+        let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
+        let key = draw.dice.any_of(keys);
+        let write = update(key, &draw.id.to_string());
+        draw.dice
+            .any_of(&[write.clone(), write, delete(key), read(key)])
+    })
 }
 
 fn one_update(name: &str, count: usize) -> Sites {

@@ -36,7 +36,7 @@ struct Answered<'a> {
     is_update: bool,
 }
 
-/// The calls so far, in order. `sites` has the site of each scripted call, in the order of the ids.
+/// The calls so far, in order. `sites` has the site of each client.
 fn answered<'a>(world: &View<'a>, sites: &[NodeId]) -> Vec<Answered<'a>> {
     let mut operations = world.ghost.operations();
     operations.sort_by_key(|operation| operation.called_at);
@@ -45,9 +45,9 @@ fn answered<'a>(world: &View<'a>, sites: &[NodeId]) -> Vec<Answered<'a>> {
             Call::Update(key, value) => (key, value),
             Call::Read(key) => (key, operation.reply?),
         };
+        let client = world.ghost.client_of(operation.id);
         Some(Answered {
-            // A simulation repeats the scripts, and the ids go on counting.
-            site: sites[operation.id.0 as usize % sites.len()],
+            site: sites[client.expect("the world records its clients")],
             key,
             value: value.as_deref(),
             is_update: matches!(operation.call, Call::Update(..)),
@@ -111,13 +111,14 @@ pub(super) fn informed(world: &View<'_>) -> usize {
     databases.filter(|(_, it)| !it.is_empty()).count()
 }
 
-/// Adds the promises to a world. `sites` has the site of each scripted call.
+/// Adds the promises to a world. `sites` has the site of each client.
 pub(super) fn promises(world: WorldOf<Epidemics>, sites: Vec<NodeId>) -> WorldOf<Epidemics> {
     let all = NodeSet::first(world.len());
     // The last of two sites has nobody to agree with, or to tell it that its rumor is old.
     let failures = all.len().saturating_sub(2);
     let same_sites = sites.clone();
     let world = world
+        .with_ghost(Calls::<Epidemics>::record_clients)
         .always(STAYS, move |world| updates_stay(world, &sites))
         .always(NEVER_RETURNS, move |world| {
             no_value_returns(world, &same_sites)

@@ -32,13 +32,14 @@ use quorate_papers::cap::{Call, Cap, Level};
 
 use crate::cap::during_faults::all_answer;
 use crate::cap::picture::name_of;
-use crate::cap::properties::{ONE_VALUE, PATIENCE, READ_YOUR_WRITES, all_are_equal, linearizable};
+use crate::cap::properties::{
+    ONE_VALUE, PATIENCE, READ_YOUR_WRITES, all_are_equal, clients_read_their_writes, linearizable,
+};
 use crate::cap::{self, Store, get, isolations, put, without_timeouts};
 
 mod refuted;
 mod sequential;
 
-pub use crate::cap::properties::Sessions;
 pub use refuted::{REFUTED, Refutation};
 pub use sequential::is_sequential;
 
@@ -196,15 +197,12 @@ fn world(place: Place, scripts: &[Vec<Call>], properties: &[Property]) -> Store 
     };
     let add = |world: Store, property: &Property| {
         let name = property.name();
-        let sessions = Sessions::of(&world);
         match property {
             Property::Linearizable => linearizable(world),
-            Property::Sequential => world.always(observed(name), move |seen| {
-                is_sequential(seen.ghost, &sessions)
-            }),
-            Property::ReadYourWrites => world.always(observed(name), move |seen| {
-                sessions.read_their_writes(seen.ghost)
-            }),
+            Property::Sequential => world.always(observed(name), |seen| is_sequential(seen.ghost)),
+            Property::ReadYourWrites => {
+                world.always(observed(name), |seen| clients_read_their_writes(seen.ghost))
+            }
             Property::Available => {
                 let same = make();
                 world.always(name, move |state| all_answer(&same, state))

@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use quorate_checker::calls::{Calls, OperationOf};
 use quorate_papers::cap::{Cap, Key};
 
-use crate::cap::properties::{Sessions, apply};
+use crate::cap::properties::apply;
 
 /// True if there is one order of the calls in which every get returns the latest put, and the calls
 /// of each client keep their order. The order must contain every call that has returned. A call
-/// without a reply may take effect at any time, or never.
-pub fn is_sequential(calls: &Calls<Cap>, sessions: &Sessions) -> bool {
-    can_follow(&BTreeMap::new(), &calls.operations(), sessions)
+/// without a reply may take effect at any time, or never. `calls` must have recorded their clients.
+pub fn is_sequential(calls: &Calls<Cap>) -> bool {
+    can_follow(&BTreeMap::new(), &calls.operations(), calls)
 }
 
 /// True if the calls in `rest` have such an order, on a store that begins with `values`. Tries all
@@ -20,7 +20,7 @@ pub fn is_sequential(calls: &Calls<Cap>, sessions: &Sessions) -> bool {
 fn can_follow(
     values: &BTreeMap<Key, String>,
     rest: &[OperationOf<'_, Cap>],
-    sessions: &Sessions,
+    calls: &Calls<Cap>,
 ) -> bool {
     let returned = || rest.iter().filter(|one| one.reply.is_some());
     if returned().next().is_none() {
@@ -30,11 +30,12 @@ fn can_follow(
         let mut values = values.clone();
         let value = apply(&mut values, next.call);
         let fits = next.reply.is_none_or(|record| {
-            let mut own = returned().filter(|it| sessions.client(it) == sessions.client(next));
-            record.value == value && own.all(|it| next.id <= it.id)
+            let mut own =
+                returned().filter(|it| calls.client_of(it.id) == calls.client_of(next.id));
+            record.value == value && own.all(|it| next.called_at <= it.called_at)
         });
         let mut others = rest.to_vec();
         others.retain(|it| it.id != next.id);
-        fits && can_follow(&values, &others, sessions)
+        fits && can_follow(&values, &others, calls)
     })
 }
