@@ -53,6 +53,8 @@ pub struct History {
     order: Map<(Transaction, Transaction), NodeSet>,
     /// True once a node has changed its decision, or has voted after deciding.
     is_unstable: bool,
+    /// True once a node has crashed.
+    pub(super) has_crashed: bool,
     /// The calls that put or lift a veto, until they are answered. All worlds have one key.
     veto_calls: Map<u64, bool>,
     /// The nodes whose application has been told that its veto holds.
@@ -163,6 +165,10 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
                 ..
             } => self.on_decision(node, *transaction, *outcome),
         }
+    }
+
+    fn on_crash(&mut self, _: NodeId) {
+        self.has_crashed = true;
     }
 }
 

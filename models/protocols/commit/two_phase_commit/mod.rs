@@ -2,6 +2,7 @@
 //! [`crate::paxos_commit`] shares.
 
 use quorate_checker::property::QuietSuffix;
+use quorate_checker::world::Draw;
 use quorate_commit::two_phase_commit::{
     Branches, Call, Commit, Event, Outcome, Timeouts, Timer, Writes,
 };
@@ -101,7 +102,8 @@ impl Cluster {
 }
 
 /// Adds a client for each script. Each transaction writes its value under the
-/// key *x* of every participant, so that any two transactions conflict everywhere.
+/// key *x* of every participant, so that any two transactions conflict everywhere. A transaction of
+/// a random run has some of the participants, and writes one of up to three keys at each.
 pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
     mut world: World<M, History>,
     participants: usize,
@@ -123,7 +125,24 @@ pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
             });
         world = world.client(calls.collect::<Vec<_>>());
     }
-    world
+    world.random_calls(move |draw| {
+        let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
+        let all = NodeSet::first(participants);
+        let mut chosen = draw.dice.any_subset(all);
+        chosen.insert(NodeId(draw.dice.below(participants as u64)));
+        transaction(draw, chosen, keys)
+    })
+}
+
+/// A transaction that writes its id under one of the `keys` at each of the `participants`.
+fn transaction(draw: &mut Draw, participants: NodeSet, keys: &[&str]) -> Call {
+    let call_id = draw.id;
+    let branch = |node| {
+        let key = draw.dice.any_of(keys).to_owned();
+        (node, Writes::from_iter([(key, call_id.to_string())]))
+    };
+    let branches = participants.iter().map(branch).collect();
+    Call::Begin { call_id, branches }
 }
 
 /// Extends a progress check: once its goal is reached, a new transaction of these participants must
@@ -200,10 +219,8 @@ fn world(
         .refines(refinement());
     let world = with_clients(world, cluster.participants, clients);
     with_properties(world, clients, |durable| &durable.branches)
-        .always(observed(AC3), move |seen| {
-            // The adversary counts the crashes that are left. A lower count means that a node has
-            // crashed, which is a cause for an abort.
-            seen.adversary.crashes < crashes || seen.ghost.aborts_have_causes()
+        .always(observed(AC3), |seen| {
+            seen.ghost.has_crashed || seen.ghost.aborts_have_causes()
         })
         .recovers(RECOVERY, ROUNDS, everything_is_settled)
         .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
@@ -247,6 +264,9 @@ fn with_lasting_cuts(world: Model) -> Model {
     let coordinator = NodeId(2);
     let mut cuts = Cut::partial(all);
     cuts.retain(|cut| cut.with_majority(all).contains(coordinator));
+    // A participant that is cut off from the coordinator needs another one that it can ask.
+    let both = NodeSet::first(TWO.participants);
+    let world = world.random_calls(move |draw| transaction(draw, both, &["x", "y"]));
     world.tolerates_cuts(
         UNDER_CUTS,
         Duration::from_secs(3),
@@ -281,6 +301,17 @@ fn with_application(world: Model) -> Model {
     ];
     world
         .client_at(NodeId(0), calls)
+        // The history judges vetoes and reads only if all transactions write one key everywhere.
+        .random_calls(move |draw| {
+            let call_id = draw.id;
+            let key = key();
+            match (draw.client, draw.dice.below(4)) {
+                (0, _) => transaction(draw, NodeSet::first(TWO.participants), &[&key]),
+                (_, 0) => Call::Veto { call_id, key },
+                (_, 1) => Call::Get { call_id, key },
+                _ => Call::Allow { call_id, key },
+            }
+        })
         .always(observed(VETO), |seen| !seen.ghost.has_ignored_veto)
         .always(observed(READS), |seen| !seen.ghost.has_wrong_read)
 }
