@@ -5,6 +5,7 @@
 //! progress. The breaker's *generation* is a counter of its changes of state, by which it
 //! recognises answers to outdated attempts.
 
+use quorate_checker::world::Draw;
 use quorate_clients::service::{
     Add, BreakerLimits, Call, Counting, Event, Message, Outcome, Request, RequestId, RetryLimits,
     Service, Stage, Tenant, Timeouts,
@@ -202,6 +203,24 @@ const TENANTS: Scripts = &[
 ];
 const CALLED_AGAIN: Scripts = &[&[call(1, 1, 1), AGAIN, AGAIN], &[call(2, 1, 1)]];
 
+/// A call of a random run. The serials of a client grow slowly, and jump back and forth, so many
+/// calls repeat a request. A few use its id for another one. In some runs, the sum overflows.
+fn any_call(draw: &mut Draw) -> Call {
+    let amounts = draw
+        .shape
+        .any_of(&[[1, 5, 7], [i64::MAX, i64::MAX, -i64::MAX]]);
+    let serial = 1 + draw.id / 6 + draw.dice.below(3);
+    let place = serial + u64::from(draw.dice.one_in(10));
+    let new = call(1 + draw.client as u64, serial, amounts[place as usize % 3]);
+    Call {
+        // The calls that check progress have the id 99.
+        call_id: 100 + draw.id,
+        tenant: draw.dice.any_of(&[Tenant(0), Tenant(0), Tenant(1)]),
+        again: draw.dice.one_in(5),
+        ..acknowledging(new, serial.saturating_sub(draw.dice.below(4)))
+    }
+}
+
 type Model = World<Variant<Service>, History>;
 
 fn world(name: &str, setup: Setup, scripts: Scripts, make: Make<'_, Service>) -> Model {
@@ -210,7 +229,8 @@ fn world(name: &str, setup: Setup, scripts: Scripts, make: Make<'_, Service>) ->
     let callers = nodes.iter().filter(|node| *node != SERVER).collect();
     let mut world = World::new(name, machines.collect(), History::new(setup))
         .picture(picture::draw)
-        .contacts(callers);
+        .contacts(callers)
+        .random_calls(any_call);
     let mut call_ids = 0..;
     for script in scripts {
         let calls = script.iter().zip(&mut call_ids);

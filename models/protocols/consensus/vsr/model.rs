@@ -103,6 +103,16 @@ impl Bounds {
             .describe(&self.summary(can_crash))
             .begins_after(self.beginning, self.prefix)
             .crashes(can_crash, self.crashes)
+            .random_calls(|draw| {
+                let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
+                let key = String::from(draw.dice.any_of(keys));
+                let value = draw.id.to_string();
+                match draw.dice.below(4) {
+                    0 => Operation::Get { key },
+                    1 => Operation::Put { key, value },
+                    _ => Operation::Increment { key, by: 1 },
+                }
+            })
             .timers_fire_if(&timers, move |state, timer| match timer {
                 Timer::Resend => self.heartbeats,
                 Timer::Timeout => state.volatile.view < self.last_view,

@@ -117,7 +117,14 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
         .contacts(workers)
         .crashes(nodes, bounds.crashes)
         .client([sees(&[0])])
-        .client([sees(&[1])]);
+        .client([sees(&[1])])
+        .random_calls(|draw| {
+            let call_id = draw.id;
+            let value = call_id.to_string();
+            let write = Call::Write { call_id, value };
+            let calls = [sees(&[0]), sees(&[1]), sees(&[0, 1]), write.clone(), write];
+            draw.dice.any_of(&calls)
+        });
     for (client, count) in (0..).zip(bounds.writes) {
         let write = |place: u64| {
             let call_id = 10 * client + place;

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use quorate_checker::world::Domains;
 use quorate_machine::{NodeId, Signed};
 use quorate_papers::pbft::{
-    Certificate, Digest, Message, NewView, Operation, PrePrepare, Prepare, Reply, Request,
-    ViewChange, primary,
+    Assignment, Certificate, Digest, Message, NewView, Operation, PrePrepare, Prepare, Reply,
+    Request, ViewChange, primary,
 };
 
 use super::bounds::{Bounds, members};
@@ -46,6 +46,10 @@ pub(super) fn messages(me: NodeId, bounds: Bounds, operations: &[Operation]) -> 
         .only("no certificate has a part of the last view", is_older)
         .only("nobody asks for view 0", |it: &ViewChange| it.view > 0)
         .only("nobody begins view 0", |it: &NewView| it.view > 0)
+        .learns_if(
+            "only the first request of a client, and these views and numbers, are of use",
+            move |message| is_within(bounds, message),
+        )
         .sends_if(
             "the messages of other replicas are not passed on unchanged, as the network does that",
             move |_, message| signer(message) == me,
@@ -61,6 +65,26 @@ pub(super) fn with_complete_certificates(messages: Domains<Message>) -> Domains<
             prepares.all(|prepare| prepare.value.0 == it.pre_prepare.value.0)
         },
     )
+}
+
+/// False for a message that only a random run has. From all of those, a replica could build more
+/// certificates than can be listed.
+fn is_within(bounds: Bounds, message: &Message) -> bool {
+    let is_early =
+        |it: &Assignment| it.view <= bounds.last_view && it.sequence <= bounds.last_sequence;
+    let is_short = |it: &ViewChange| {
+        let mut certificates = it.prepared.iter();
+        it.view <= bounds.last_view && certificates.all(|it| is_early(&it.pre_prepare.value.0))
+    };
+    match message {
+        Message::Request(it) => it.value.timestamp == 1,
+        Message::Reply(it) => it.value.timestamp == 1,
+        Message::PrePrepare(it) => is_early(&it.value.0),
+        Message::Prepare(it) => is_early(&it.value.0),
+        Message::Commit(it) => is_early(&it.value.0),
+        Message::ViewChange(it) => is_short(&it.value),
+        Message::NewView(it) => it.value.view_changes.iter().all(|it| is_short(&it.value)),
+    }
 }
 
 fn signer(message: &Message) -> NodeId {

@@ -33,6 +33,11 @@ pub(super) fn replicas(name: &str, bounds: Bounds) -> Model {
     World::new(name, bounded, CallHistory::default())
         .picture(super::picture::draw)
         .quiet_suffix_machines(whole)
+        .simulated_from_boot()
+        .random_calls(|draw| {
+            draw.dice
+                .any_of(&[Operation::Add(draw.id), Operation::Read])
+        })
         .fires_only_in_quiet_suffix(late, move |timer| match timer {
             Timer::Retransmit => bounds.timeouts == Timeouts::AtWill,
             Timer::RepeatViewChange => true,

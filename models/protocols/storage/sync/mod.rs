@@ -111,6 +111,18 @@ fn world(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<Symboli
     }
     let Sync { hasher, shape, .. } = line.machine(NodeId(0));
     world
+        .random_calls(|draw| {
+            // The symbolic hash function has four positions, and the protocol assumes a spread.
+            let keys = &["a", "b", "c", "d"][..=draw.shape.any_place(4)];
+            Call::Put {
+                call_id: draw.id,
+                key: draw.dice.any_of(keys).to_owned(),
+                value: draw
+                    .dice
+                    .any_of(&[Some("x"), Some("y"), None])
+                    .map(str::to_owned),
+            }
+        })
         .always(STAYS, stored_entries_stay)
         .always(of_nodes(ONE_MAP), move |nodes| {
             let states = || nodes.iter().filter_map(|node| node.up());
