@@ -35,6 +35,7 @@ mod request_ids;
 mod ring;
 mod service;
 mod simulated;
+mod simulated_worlds;
 mod singleton;
 mod split_brain;
 mod store;

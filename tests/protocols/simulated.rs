@@ -8,7 +8,7 @@ use quorate_models::raft::SimulatedRaft;
 use quorate_models::rebalance::{SimulatedDatabase, SimulatedLastWriteWins};
 use quorate_models::register::SimulatedRegister;
 use quorate_models::store::SimulatedStore;
-use quorate_simulation::{Cluster, Dice, Enlarged, Failure, Options, Plan, Simulated, Subject};
+use quorate_simulation::{Cluster, Dice, Failure, Options, Plan, Simulated, Subject};
 
 /// The number of seeds, from the first on, among which one must catch a seeded bug.
 const SEEDS_PER_BUG: u64 = 1_000;
@@ -127,23 +127,4 @@ fn the_real_quorums_satisfy_the_axioms_at_every_size() {
     boot_each_size(&SimulatedStore, 64);
     boot_each_size(&SimulatedRaft, 63);
     boot_each_size(&SimulatedDatabase, 63);
-}
-
-/// The first world of each protocol, beyond its bounds.
-#[test]
-#[ignore = "long: `cargo test-long` runs it"]
-fn every_protocol_keeps_its_properties_in_an_enlarged_world() {
-    for protocol in quorate_models::unpinned_registry() {
-        let Some(check) = protocol.worlds.first() else {
-            continue;
-        };
-        let plan = Enlarged::new(&check.world(), Default::default()).unwrap();
-        if let Err(failure) = plan.search(0..10) {
-            panic!(
-                "cargo model simulate {} {}: {failure}",
-                protocol.name,
-                check.name()
-            );
-        }
-    }
 }

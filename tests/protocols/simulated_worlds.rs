@@ -1,0 +1,158 @@
+//! Every protocol that is no subject of the simulation keeps its promises in random runs of its
+//! enlarged worlds. `cargo model simulate PROTOCOL` runs further seeds in the same worlds.
+
+use std::ops::Range;
+
+use quorate_checker::action::Action;
+use quorate_checker::calls::LINEARIZABLE;
+use quorate_checker::check::{Check, Sampling, Suite};
+use quorate_checker::world::run::Run;
+use quorate_checker::world::{AnyWorld, Enlargement, TransitionKind};
+use quorate_machine::state;
+use quorate_papers::pbft::Message;
+use quorate_protocols::consensus::raft::StateMachine;
+use quorate_simulation::{Enlarged, Plan};
+
+// The crate `quorate` would bring the whole server into the build of `cargo test`.
+#[path = "../../src/state_machine.rs"]
+#[allow(
+    unreachable_pub,
+    reason = "the file is a public module of another crate"
+)]
+mod state_machine;
+
+/// The seeds of each world. So few runs cannot fail for what has never happened in them, which is
+/// why other tests require that they catch seeded bugs and meet liars.
+const SEEDS: Range<u64> = 0..10;
+
+state! {
+    /// A user's state. `Clear` is a seeded bug: it writes, and yet is answered as a read.
+    #[derive(Default)] struct Sum(u64);
+    enum Command { Add(u64), Get, Clear }
+}
+
+impl StateMachine for Sum {
+    type Command = Command;
+    type Reply = u64;
+
+    fn apply(&mut self, command: Command) -> u64 {
+        match command {
+            Command::Add(more) => self.0 += more,
+            Command::Get => {}
+            Command::Clear => self.0 = 0,
+        }
+        self.0
+    }
+
+    fn read(&self, command: &Command) -> Option<u64> {
+        match command {
+            Command::Add(_) => None,
+            Command::Get => Some(self.0),
+            Command::Clear => Some(0),
+        }
+    }
+}
+
+/// A user's state on Raft, as a protocol with one world and one seeded bug.
+fn replicated_state() -> Suite {
+    let world = |name, read: Command| {
+        state_machine::replicated::<Sum>(name, 1)
+            .client([Command::Add(1)])
+            .client([read.clone()])
+            .crashes(0..3, 1)
+            .random_calls(move |draw| draw.dice.any_of(&[Command::Add(draw.id), read.clone()]))
+    };
+    let bug = Check::violates(LINEARIZABLE, move || world("read-writes", Command::Clear));
+    Suite::new(world("replicated", Command::Get).into(), [bug])
+}
+
+fn has_subject(protocol: &Suite) -> bool {
+    let mut subjects = quorate_models::simulations().into_iter();
+    // The subject `database` runs the machine of `rebalance`.
+    protocol.name == "rebalance" || subjects.any(|it| it.name() == protocol.name)
+}
+
+fn protocols_without_subject() -> Vec<Suite> {
+    let mut protocols = quorate_models::unpinned_registry();
+    protocols.retain(|it| !has_subject(it));
+    protocols.push(replicated_state());
+    protocols
+}
+
+/// Describes what is wrong with the runs of a world, if anything is.
+fn mistake(protocol: &Suite, check: &Check) -> Option<String> {
+    // The searches of these worlds test the rules for machines.
+    let sampling = Sampling {
+        inspected: 0,
+        ..Sampling::of(SEEDS)
+    };
+    let mistake = match check.simulate(protocol.name, &sampling) {
+        Ok(report) => format!("{}\n{}", report.mismatch?, report.trace.unwrap_or_default()),
+        Err(error) => error.to_string(),
+    };
+    let command = format!("cargo model simulate {} {}", protocol.name, check.name());
+    Some(format!("{command}: {mistake}"))
+}
+
+#[test]
+fn every_protocol_keeps_its_promises_in_random_runs() {
+    let mut mistakes = Vec::new();
+    for protocol in protocols_without_subject() {
+        for check in protocol.worlds_to_simulate(Enlargement::default()) {
+            mistakes.extend(mistake(&protocol, check));
+        }
+    }
+    assert!(mistakes.is_empty(), "{}", mistakes.join("\n\n"));
+}
+
+/// A subject has its own simulation, but that lacks the properties of its worlds.
+#[test]
+#[ignore = "long: `cargo test-long` runs it"]
+fn the_first_world_of_each_subject_keeps_its_promises_in_random_runs() {
+    let registry = quorate_models::unpinned_registry();
+    for protocol in registry.iter().filter(|it| has_subject(it)) {
+        if let Some(mistake) = mistake(protocol, &protocol.worlds[0]) {
+            panic!("{mistake}");
+        }
+    }
+}
+
+fn enlarged(check: &Check) -> Enlarged {
+    Enlarged::new(&check.world(), Enlargement::default()).unwrap()
+}
+
+#[test]
+#[ignore = "long: `cargo test-long` runs it"]
+fn as_many_runs_catch_a_seeded_bug_of_every_protocol() {
+    for protocol in protocols_without_subject() {
+        let is_caught = |bug: &Check| {
+            let plan = enlarged(bug);
+            SEEDS.into_iter().any(|seed| plan.run(seed).is_err())
+        };
+        assert!(protocol.bugs.iter().any(is_caught), "{}", protocol.name);
+    }
+}
+
+fn has_liar_that_sends(world: &AnyWorld) -> bool {
+    world.fault_budget().byzantine > 0 && !world.never.contains(&TransitionKind::FORGE)
+}
+
+#[test]
+fn each_liar_of_pbft_acts_in_a_run_that_reaches_a_third_view() {
+    let begins_third_view = |action: &Action| {
+        matches!(action.plain(), Action::Deliver(sent)
+            if matches!(sent.message.typed(), Message::NewView(it) if it.value.view >= 2))
+    };
+    let is_forgery = |action: &Action| matches!(action.plain(), Action::Forge(_));
+    let has_both =
+        |run: &Run| run.path.iter().any(is_forgery) && run.path.iter().any(begins_third_view);
+    let protocol = quorate_models::pbft_paper::protocol();
+    let mut worlds = protocol.worlds_to_simulate(Enlargement::default());
+    worlds.retain(|it| has_liar_that_sends(&it.world()));
+    assert!(!worlds.is_empty());
+    for check in worlds {
+        let plan = enlarged(check);
+        let is_met = SEEDS.into_iter().any(|seed| plan.with_run(seed, has_both));
+        assert!(is_met, "{}", check.name());
+    }
+}
