@@ -223,11 +223,11 @@ pub struct Report {
     /// True if the world is expected to hold, but has only the built-in promises, such as that no
     /// node panics.
     pub is_built_in_only: bool,
-    /// A clause for each filter, attacker and kind of action that never had an effect, if the
+    /// A clause for each goal, filter, attacker and kind of action that never had an effect, if the
     /// verdict is EXHAUSTED or SAMPLED. Also says so if a declared symmetry could not be used.
     pub without_effect: Vec<String>,
-    /// EXHAUSTED (all states were visited, and all properties hold), BOUNDED (states were left out),
-    /// SAMPLED (all properties hold in some random runs) or REFUTED.
+    /// EXHAUSTED (all states were visited, and all properties hold), BOUNDED (states were left
+    /// out), SAMPLED (all properties hold in some random runs) or REFUTED.
     pub verdict: String,
     /// The way in which the counterexample goes beyond the world that was to be searched, if it
     /// does. `world` then names the copy of that world to which the counterexample belongs.
@@ -275,11 +275,12 @@ impl Report {
     }
 
     /// Says that the counterexample lies beyond the world's bounds, in the way that `how` tells.
-    fn note_beyond_bounds(&mut self, how: &str) {
+    /// `excuse` is the condition under which the property is to blame, and not the protocol.
+    fn note_beyond_bounds(&mut self, how: &str, excuse: &str) {
         if let Some((mismatch, property)) = self.mismatch.as_mut().zip(self.refuted) {
             *mismatch += &format!(
-                " beyond the world's bounds: {how}. If the property is promised only within them, \
-                 declare `.only_within_bounds({property:?})`"
+                " beyond the world's bounds: {how}. Only if {excuse}, declare \
+                 `.only_within_bounds({property:?})`"
             );
         }
         self.beyond_bounds = Some(format!("beyond the world's bounds: {how}"));
@@ -517,7 +518,8 @@ impl Check {
                 ControlFlow::Continue(())
             }
         };
-        let report = self.run_within_bounds(protocol, &world, settings, &mut joined)?;
+        let mut report = self.run_within_bounds(protocol, &world, settings, &mut joined)?;
+        report.without_effect.extend(companion.note());
         let is_unsafe = report.counterexample.is_some()
             && report.refuted.is_some_and(|it| runs::is_safety(&world, it));
         let beyond = if is_unsafe {
@@ -525,7 +527,7 @@ impl Check {
         } else if let Some(of_runs) = companion.report(self, protocol)? {
             Some(of_runs)
         } else if report.mismatch.is_none() && !world.expects_violation {
-            self.violation_with_descending_ids(protocol, &world, settings, watch)?
+            self.with_descending_ids(protocol, &world, &mut report, settings, watch)?
         } else {
             None
         };
@@ -533,11 +535,12 @@ impl Check {
     }
 
     /// Searches the first states of the world's copy in which the ids of calls descend. Returns the
-    /// report if it has a counterexample.
-    fn violation_with_descending_ids(
+    /// report if it has a counterexample. If the search is stopped, the `first` report fails.
+    fn with_descending_ids(
         &self,
         protocol: &str,
         world: &AnyWorld,
+        first: &mut Report,
         settings: &Settings,
         watch: &mut Watch<'_>,
     ) -> Result<Option<Report>, CheckError> {
@@ -549,19 +552,27 @@ impl Check {
         let options = Options {
             stop: Stop::AtViolation,
             states_max: Some(SMALL),
+            memory: settings.options.memory,
             ..Options::default()
         };
         let workers = Workers {
             checkpoint: None,
             ..settings.workers.clone()
         };
-        let outcome = search_with(&copy, options, &workers, watch)?;
+        let mut outcome = search_with(&copy, options, &workers, watch)?;
         if outcome.trace.is_none() {
+            if outcome.waiting > 0 && outcome.unique < SMALL {
+                first.mismatch = Some("the search with descending ids was stopped".to_owned());
+            }
             return Ok(None);
         }
+        // No command repeats this search, so the trace must not name one.
+        outcome.is_trace_shortest = false;
         let mut report = self.judge(protocol, &copy, outcome, Compared::Nothing, 0, &workers)?;
         report.note_beyond_bounds(
-            "here the ids of the calls descend, which they may in a deployment",
+            "here the ids of the calls descend. They may in a deployment, so a protocol must not \
+             order calls by their ids",
+            "the property itself names the ids of calls",
         );
         Ok(Some(report))
     }
@@ -687,7 +698,8 @@ impl Check {
             specification::conclude(world, &verdict, workers, &mut report)?;
         }
         // Such runs can fail only for what has not happened, and that may yet come.
-        if may_hold && matches!(verdict, Verdict::Sampled { runs } if runs < RUNS_MIN) {
+        let is_short = matches!(verdict, Verdict::Sampled { runs } if runs < RUNS_MIN);
+        if may_hold && is_short && report.generated > 0 {
             let excused = report.mismatch.take();
             let excused = excused.map(|it| format!("in so few runs, {it}"));
             report.without_effect.extend(excused);
@@ -838,8 +850,11 @@ impl Check {
         let kinds = outcome.coverage.iter().filter(is_idle);
         let kinds = kinds.map(|it| format!("\"{}\" never changed anything", it.kind));
         let unreached = unreached(outcome).map(|name| format!("{name:?} never happened"));
+        // Without pinned counts, such a goal is a mismatch.
+        let goals = outcome.always_met.iter().map(|name| always_met(name));
         kinds
             .chain(unreached)
+            .chain(goals.filter(|_| self.expected != Expected::Unpinned))
             .chain(outcome.without_effect.iter().cloned())
             .collect()
     }
@@ -852,10 +867,14 @@ impl Check {
             Verdict::Sampled { .. } => false,
             Verdict::Bounded { .. } | Verdict::Refuted { .. } => return None,
         };
-        if let Some(name) = outcome.always_met.first() {
+        // An author who has pinned the counts has seen this, and gets only a note.
+        if let Some(name) = outcome.always_met.first()
+            && self.expected == Expected::Unpinned
+        {
             return Some(format!(
-                "the goal of {name:?} is always met from the start, so any protocol would reach \
-                 it: add the clients or faults that make it false, or correct the goal"
+                "{}, so nothing shows that it is ever reached: add the clients or faults that make \
+                 it false, or if it is never to be false, promise that with `.always(..)`",
+                always_met(name)
             ));
         }
         if is_exhausted && self.expected != Expected::Unpinned {
@@ -1002,6 +1021,10 @@ fn unreached(outcome: &Outcome) -> impl Iterator<Item = &'static str> {
     unreached.map(|it| it.property)
 }
 
+fn always_met(property: &str) -> String {
+    format!("the goal of {property:?} is always met from the start")
+}
+
 fn never_happens(property: &str) -> String {
     format!(
         "{property:?} never happens: add the clients or faults that lead to it, or mend the \
@@ -1069,6 +1092,9 @@ fn describe_failure(
         let mut properties = world.properties().iter();
         if properties.any(|it| Some(it.name) == refuted && it.kind == Kind::Always) {
             words += " in a quiet suffix";
+            if refuted == Some(NO_PANIC) {
+                words += &format!(", where {failure}");
+            }
         } else {
             // A progress property also fails if a node panics after faults have ended. Name the
             // panic, or it would look like a mere lack of progress.

@@ -11,6 +11,7 @@
 
 use std::cell::RefCell;
 use std::rc::Rc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use quorate_machine::NodeId;
@@ -23,6 +24,8 @@ use crate::{Fallible, Io, Library, Opaque};
 
 /// The number of distinct timers that a node remembers, so that it need not print them again.
 const TIMERS_MAX: usize = 16;
+/// The number of a node's messages that are kept, to test that different ones print differently.
+const MESSAGES_COMPARED: usize = 2_000;
 
 /// The core of one node.
 pub(crate) struct Live<L: Library> {
@@ -30,6 +33,8 @@ pub(crate) struct Live<L: Library> {
     id: NodeId,
     alive: Alive,
     timers: Mutex<Vec<Opaque>>,
+    /// The number of messages that the node has sent, in all runs.
+    messages: AtomicUsize,
 }
 
 impl<L: Library> Live<L> {
@@ -39,6 +44,7 @@ impl<L: Library> Live<L> {
             id,
             alive: Alive::new(),
             timers: Mutex::default(),
+            messages: AtomicUsize::new(0),
         }
     }
 
@@ -99,6 +105,10 @@ impl<L: Library> Live<L> {
         let same = old.filter(|old| *old.get::<L::View>() == view).cloned();
         let message = |message| {
             let description = self.seeded.description(&message);
+            // This fails if another message prints alike, as it would in a search.
+            if self.messages.fetch_add(1, Ordering::Relaxed) < MESSAGES_COMPARED {
+                Opaque::described(L::Message::clone(&message), description.clone());
+            }
             Opaque::printed(message, description)
         };
         Effect {

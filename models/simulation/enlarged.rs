@@ -6,11 +6,11 @@
 //! simulated node only seems to crash if its world has no crashes, and a lost message stays in
 //! flight.
 //!
-//! If the seed draws the calls, most of these are *split runs*. A protocol is often weakest just after
-//! some kind of call, such as a change of its members, and a fault at a random time seldom meets
-//! that moment. A split run picks some kinds of calls. When a node has sent the messages of such a
-//! call, the cluster is split before any answer can leave. Both sides then get many calls, and no
-//! other fault.
+//! If the seed draws the calls, most of these are *split runs*. A protocol is often weakest just
+//! after some kind of call, such as a change of its members, and a fault at a random time seldom
+//! meets that moment. A split run picks some kinds of calls. When a node has sent the messages of
+//! such a call, the cluster is split before any answer can leave. Both sides then get many calls,
+//! and no other fault.
 //!
 //! Some seeds draw a [`walk`] instead, which has no time.
 
@@ -132,7 +132,11 @@ fn draw(seed: u64) -> (Vec<Step>, Dice) {
 impl Plan for Enlarged {
     fn steps(&self, seed: u64) -> usize {
         // A walk has no schedule, so only its path is shrunk.
-        if self.is_walk(seed) { 0 } else { draw(seed).0.len() }
+        if self.is_walk(seed) {
+            0
+        } else {
+            draw(seed).0.len()
+        }
     }
 
     fn follow(

@@ -425,15 +425,14 @@ fn a_condition_must_be_met_under_each_cut() {
             "all is well",
             1,
             vec![Cut::Deaf(N1), Cut::Deaf(N2), Cut::Deaf(N1)],
-            // The call has been made, which is false in the initial state.
-            |state, _| !state.ghost.operations().is_empty(),
+            |_, _| true,
             |suffix, cut| {
                 let is_asked = is_asked(cut);
                 suffix.when(move |_| is_asked)
             },
         )
     };
-    assert_eq!(check(world(|_| true)).mismatch, None);
+    assert!(check(world(|_| true)).unreached.is_empty());
     let partly = || world(|cut| *cut == Cut::Deaf(N1));
     for world in [partly(), partly().only(&["all is well"])] {
         let unasked = "some state asks that all is well, while n2 receives nothing";

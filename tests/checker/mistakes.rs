@@ -433,21 +433,20 @@ fn a_goal_of_a_quiet_suffix_that_names_a_symmetric_node_is_refused() {
 }
 
 #[test]
-fn a_quiet_suffix_names_a_panic_and_takes_any_delay() {
+fn a_panic_is_no_lack_of_progress_and_a_quiet_suffix_takes_any_delay() {
     let mismatch = |mistake| {
         run(&check_of(broadcast(mistake)), 1)
             .unwrap()
             .mismatch
             .unwrap()
     };
-    assert!(mismatch(Mistake::PanickingTimer).contains("panics: no timer was expected"));
+    assert!(mismatch(Mistake::PanickingTimer).starts_with("\"no machine panics\" is violated"));
     assert!(mismatch(Mistake::HugeDelay).contains(RETURNS));
 }
 
 #[test]
 fn a_mismatch_says_where_the_panic_is() {
-    // The receiver panics in the search. The timer is beyond the world's bounds, and so panics in a
-    // quiet suffix.
+    // The receiver panics in the search. The timer panics first in a quiet suffix.
     for mistake in [Mistake::PanickingReceiver, Mistake::PanickingTimer] {
         let report = run(&check_of(broadcast(mistake)), 1).unwrap();
         let mismatch = report.mismatch.unwrap();

@@ -7,11 +7,11 @@ use quorate_checker::prelude::*;
 use quorate_checker::stored::{self, Ending};
 use quorate_checker::world::{AnyWorld, Enlargement, NO_PANIC};
 
-fn simulate_at(world: &AnyWorld, size: Enlargement) -> Result<Report, CheckError> {
+fn simulate_at(world: &AnyWorld, size: Enlargement, seeds: u64) -> Result<Report, CheckError> {
     let world = world.clone();
     let sampling = Sampling {
         size,
-        ..Sampling::of(0..100)
+        ..Sampling::of(0..seeds)
     };
     Check::holds(move || world.clone()).simulate("test", &sampling)
 }
@@ -26,7 +26,10 @@ fn with_nodes(nodes: usize) -> Enlargement {
 /// The results of a search, and of random runs.
 fn both(world: impl Into<AnyWorld>) -> [Result<Report, CheckError>; 2] {
     let world: AnyWorld = world.into();
-    [world.report(), simulate_at(&world, Enlargement::default())]
+    [
+        world.report(),
+        simulate_at(&world, Enlargement::default(), 100),
+    ]
 }
 
 /// Requires that the report's trace fails again if it is saved, and replayed in the first world.
@@ -196,6 +199,45 @@ fn a_protocol_that_relies_on_the_order_of_call_ids_fails() {
 }
 
 state! {
+    /// A flag that a read sees only if the write has a lower id.
+    struct Flag;
+}
+
+impl Protocol for Flag {
+    /// True for a write.
+    type Call = bool;
+    type Reply = bool;
+    type Message = ();
+    type Timer = ();
+    type Durable = ();
+    /// The id of the write.
+    type Volatile = Option<CallId>;
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, is_write: bool) {
+        if is_write {
+            node.volatile = Some(id);
+        }
+        node.reply(id, node.volatile.is_some_and(|write| write <= id));
+    }
+
+    fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
+}
+
+#[test]
+fn the_verdict_does_not_depend_on_the_order_in_which_clients_are_declared() {
+    for is_write_first in [false, true] {
+        let world = World::of("flag", 1, Flag)
+            .client([is_write_first])
+            .client([!is_write_first])
+            .linearizable(|is_set: &mut bool, is_write| {
+                *is_set |= is_write;
+                *is_set
+            });
+        assert_eq!(world.report().unwrap().refuted, Some(LINEARIZABLE));
+    }
+}
+
+state! {
     /// Each node counts its own ticks.
     struct Ticker;
 }
@@ -245,8 +287,8 @@ state! {
         Correct,
         /// The quorum is 2f + 1, which is right only among 3f + 1 nodes.
         TwoFPlusOne,
-        /// The quorum is right for one liar, however large the cluster is.
-        ForOneLiar,
+        /// The quorum is right for one Byzantine node, however large the cluster is.
+        ForOneFault,
     }
     enum Ballot { Propose, Accept }
     #[derive(Default)]
@@ -270,11 +312,11 @@ impl Protocol for Vote {
 
     fn on_message(&self, node: &mut Node<Self>, from: NodeId, ballot: Ballot) {
         let nodes = node.members.len();
-        let liars = (nodes - 1) / 3;
+        let byzantine = (nodes - 1) / 3;
         let quorum = match self {
-            Self::Correct => usize::midpoint(nodes, liars) + 1,
-            Self::TwoFPlusOne => 2 * liars + 1,
-            Self::ForOneLiar => usize::midpoint(nodes, 1) + 1,
+            Self::Correct => usize::midpoint(nodes, byzantine) + 1,
+            Self::TwoFPlusOne => 2 * byzantine + 1,
+            Self::ForOneFault => usize::midpoint(nodes, 1) + 1,
         };
         let votes = &mut node.volatile;
         match ballot {
@@ -303,12 +345,12 @@ fn vote(vote: Vote) -> WorldOf<Vote> {
 }
 
 #[test]
-fn liars_grow_with_the_cluster() {
+fn byzantine_nodes_grow_with_the_cluster() {
     type Attack = fn(WorldOf<Vote>) -> WorldOf<Vote>;
     let listed: Attack = |world| world.byzantine_any_of(N3, [Ballot::Propose, Ballot::Accept]);
     let derived: Attack = |world| world.byzantine_from(N3, Domains::new());
-    let one_liar = Enlargement {
-        liars: Some(1),
+    let one_byzantine = Enlargement {
+        byzantine: Some(1),
         ..with_nodes(8)
     };
     for attack in [listed, derived] {
@@ -317,22 +359,24 @@ fn liars_grow_with_the_cluster() {
             (Vote::Correct, with_nodes(8), None),
             (Vote::TwoFPlusOne, with_nodes(4), None),
             (Vote::TwoFPlusOne, with_nodes(5), Some(AGREEMENT)),
-            (Vote::ForOneLiar, one_liar, None),
-            (Vote::ForOneLiar, with_nodes(8), Some(AGREEMENT)),
+            (Vote::ForOneFault, one_byzantine, None),
+            (Vote::ForOneFault, with_nodes(8), Some(AGREEMENT)),
         ] {
             let world = attack(vote(protocol));
-            let report = simulate_at(&world, size).unwrap();
+            // The first violation ends the runs.
+            let seeds = if refuted.is_some() { 3_000 } else { 50 };
+            let report = simulate_at(&world, size, seeds).unwrap();
             assert_eq!(report.refuted, refuted, "{protocol:?} at {size:?}");
             if refuted.is_some() {
                 assert_replays(&world, &report);
             }
         }
-        // The liar reaches the new node, too.
+        // The Byzantine node reaches the new node, too.
         let world = attack(vote(Vote::Correct)).always(of_nodes("n4 hears no lie"), |nodes| {
             let last = nodes.get(4).and_then(|node| node.up());
             last.is_none_or(|node| node.volatile.given != Some(N3))
         });
-        let report = simulate_at(&world, with_nodes(5)).unwrap();
+        let report = simulate_at(&world, with_nodes(5), 100).unwrap();
         assert_eq!(report.refuted, Some("n4 hears no lie"));
     }
 }
@@ -383,6 +427,6 @@ fn a_new_node_may_fail_if_each_old_one_may() {
     let world = World::of("last", 3, NeedsTheLast).client([()]);
     let world = world.tolerates(0..3, 1);
     world.assert_holds();
-    let report = simulate_at(&world, with_nodes(5)).unwrap();
+    let report = simulate_at(&world, with_nodes(5), 100).unwrap();
     assert_eq!(report.refuted, Some(TOLERATES));
 }

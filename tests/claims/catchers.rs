@@ -17,7 +17,7 @@ use quorate_models::counts::name;
 
 use super::graft::Bug;
 use super::second_opinion::violates_safety;
-use super::selection::by_size;
+use super::sizes::by_size;
 use super::{SEARCHED_AGAIN, compare, long_if, root};
 
 const FILE: &str = "tests/claims/catchers.json";

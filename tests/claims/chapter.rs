@@ -5,15 +5,15 @@
 
 use std::collections::BTreeSet;
 use std::fs;
+use std::sync::Arc;
 
-use libtest_mimic::Failed;
+use libtest_mimic::{Failed, Trial};
 use quorate_checker::check::{Check, Suite};
 use quorate_models::counts::name;
 
 use super::catchers::require_break;
 use super::root;
 use super::second_opinion::is_verified;
-use super::selection::words;
 
 pub(super) const PAGE: &str = "models/book/protocols/chapter.md";
 
@@ -34,8 +34,14 @@ pub(super) fn worlds(protocol: &Suite) -> BTreeSet<String> {
     worlds.into_iter().map(Check::name).collect()
 }
 
+pub(super) fn test(registry: &Arc<Vec<Suite>>) -> Trial {
+    let shared = Arc::clone(registry);
+    let name = "stateright::the chapter's algorithms are verified where they can go wrong";
+    Trial::test(name, move || worlds_can_go_wrong(&shared))
+}
+
 /// Requires that stateright verifies each cited world, and that the bugs beside it fail in it.
-pub(super) fn worlds_can_go_wrong(registry: &[Suite]) -> Result<(), Failed> {
+fn worlds_can_go_wrong(registry: &[Suite]) -> Result<(), Failed> {
     let page = read();
     for protocol in registry {
         for world in cited(&page, protocol, &protocol.worlds) {
@@ -56,4 +62,10 @@ pub(super) fn worlds_can_go_wrong(registry: &[Suite]) -> Result<(), Failed> {
         }
     }
     Ok(())
+}
+
+/// The words of a text, where a name such as `raft/late-vote` is one word.
+pub(super) fn words(text: &str) -> BTreeSet<&str> {
+    let is_of_name = |letter: char| letter.is_alphanumeric() || "_-/".contains(letter);
+    text.split(|letter| !is_of_name(letter)).collect()
 }

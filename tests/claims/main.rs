@@ -32,6 +32,7 @@ mod proofs;
 mod second_opinion;
 mod selection;
 mod served;
+mod sizes;
 mod summary;
 mod tables;
 
@@ -65,7 +66,7 @@ fn main() -> ExitCode {
     };
     let registry = Arc::new(suites());
     let select = |protocol| Selection::new(protocol, &catchers);
-    let selections: Arc<Vec<Selection>> = Arc::new(registry.iter().map(select).collect());
+    let selections: Vec<Selection> = registry.iter().map(select).collect();
     let mut tests = served::tests();
     tests.extend(proofs::tests(&registry));
     for (at, selection) in selections.iter().enumerate() {
@@ -78,9 +79,11 @@ fn main() -> ExitCode {
     tests.extend(catchers::tests(&registry));
     let searches = catchers::searches(&registry).into_iter();
     tests.extend(searches.map(|search| long_if(true, search)));
+    let repeated: Vec<_> = selections.into_iter().map(|it| it.repeated).collect();
     let first = [
         documents(&registry),
-        second_opinion::tests(&registry, &selections),
+        vec![chapter::test(&registry)],
+        second_opinion::tests(&registry, &repeated),
     ];
     let tests: Vec<Trial> = first.into_iter().flatten().chain(tests).collect();
     let (tests, left_out) = without_ignored(&arguments, tests);

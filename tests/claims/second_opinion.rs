@@ -6,6 +6,7 @@
 //!   search if that is quick. Otherwise stateright replays the kept trace, and evaluates the
 //!   property.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::sync::Arc;
 
@@ -15,8 +16,7 @@ use quorate_checker::property::Kind;
 use quorate_checker::stored;
 use quorate_checker::world::FaultBudget;
 
-use super::selection::Selection;
-use super::{chapter, long_if, trace_of};
+use super::{long_if, trace_of};
 
 /// The size of a world that is small enough. With the next constant, it is chosen so that these
 /// tests take about 90 CPU seconds.
@@ -31,19 +31,14 @@ pub(super) fn is_verified(check: &Check) -> bool {
     check.depth == Depth::Default && (is_small || check.is_cross_checked)
 }
 
-/// `selections` has, for each protocol, the checks of a plain `cargo test`.
-pub(super) fn tests(registry: &Arc<Vec<Suite>>, selections: &Arc<Vec<Selection>>) -> Vec<Trial> {
+/// `repeated` has, for each protocol, the checks that stateright repeats in a plain `cargo test`.
+pub(super) fn tests(registry: &Arc<Vec<Suite>>, repeated: &[BTreeSet<String>]) -> Vec<Trial> {
     let shared = Arc::clone(registry);
-    let selected = Arc::clone(selections);
+    let plain = repeated.to_vec();
     let name = "stateright::every protocol and every kind of fault is among the verified worlds";
     let mut tests = vec![Trial::test(name, move || {
-        covers_everything(&shared, &selected)
+        covers_everything(&shared, &plain)
     })];
-    let shared = Arc::clone(registry);
-    let name = "stateright::the chapter's algorithms are verified where they can go wrong";
-    tests.push(Trial::test(name, move || {
-        chapter::worlds_can_go_wrong(&shared)
-    }));
     for (at, protocol) in registry.iter().enumerate() {
         for (place, check) in protocol.checks().enumerate() {
             let test = if is_verified(check) {
@@ -59,10 +54,7 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>, selections: &Arc<Vec<Selection>>
                 let protocol = &shared[at];
                 test(protocol, protocol.checks().nth(place).ok_or("a check")?)
             });
-            tests.push(long_if(
-                !selections[at].repeated.contains(&check.name()),
-                test,
-            ));
+            tests.push(long_if(!repeated[at].contains(&check.name()), test));
         }
     }
     tests
@@ -101,13 +93,13 @@ fn confirm(protocol: &Suite, check: &Check) -> Result<(), Failed> {
 
 /// Only the worlds of a plain `cargo test` count. Raft does not tolerate Byzantine members, so
 /// there stateright confirms the violation instead.
-fn covers_everything(registry: &[Suite], selections: &[Selection]) -> Result<(), Failed> {
+fn covers_everything(registry: &[Suite], repeated: &[BTreeSet<String>]) -> Result<(), Failed> {
     let mut missing = Vec::new();
-    for (protocol, selection) in registry.iter().zip(selections) {
+    for (protocol, repeated) in registry.iter().zip(repeated) {
         if protocol.worlds.is_empty() {
             continue;
         }
-        let is_repeated = |it: &&Check| is_verified(it) && selection.repeated.contains(&it.name());
+        let is_repeated = |it: &&Check| is_verified(it) && repeated.contains(&it.name());
         let verified = protocol.worlds.iter().filter(is_repeated);
         let faults: Vec<FaultBudget> = verified.map(|it| it.world().fault_budget()).collect();
         let mut require = |is_there: bool, what: &str| {

@@ -5,7 +5,7 @@
 //! - the [catcher](super::catchers) of each seeded bug, unless it is very large;
 //! - for each property that none of those shows, the smallest world that has it;
 //! - the worlds that the chapter's page cites: see [`chapter`];
-//! - every small world, since those are nearly free.
+//! - every [small](super::sizes) world, since those are nearly free.
 //!
 //! It searches for a seeded bug if the book cites it. Of the other seeded bugs, it replays the
 //! stored trace.
@@ -16,11 +16,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
-use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
+use quorate_checker::check::{Check, Expected, Suite};
 use quorate_checker::property::Kind;
 
 use super::catchers::Catchers;
-use super::{BEGIN, chapter, root};
+use super::chapter::{self, words};
+use super::sizes::by_size;
+use super::{BEGIN, root};
 
 /// The files that cite the mistakes of the chapter, and the published bugs of real systems.
 const CITING: [&str; 2] = [chapter::PAGE, "models/atlas/real_bugs.toml"];
@@ -34,63 +36,6 @@ pub(super) struct Selection {
     pub(super) repeated: BTreeSet<String>,
     /// The properties that a seeded bug breaks in one of the searched worlds.
     pub(super) shown: BTreeSet<&'static str>,
-}
-
-/// A world that is not deep, with its counts.
-pub(super) struct Counted<'a> {
-    pub(super) check: &'a Check,
-    size: Size,
-}
-
-/// The most states of a world that `cargo test` runs. The numbers are chosen so that its worlds
-/// take about 190 CPU seconds.
-struct Limits {
-    /// For a world that is run only because it is small.
-    small: usize,
-    /// For the catcher of a seeded bug.
-    catcher: usize,
-}
-
-impl Counted<'_> {
-    /// A state costs more if each step is compared with a specification. It costs the most if the
-    /// world is also searched by subsumption, where it stands for many states.
-    fn limits(&self) -> Limits {
-        let refines = self.check.world().refined_specification().is_some();
-        match self.size {
-            _ if !refines => Limits {
-                small: 40_000,
-                catcher: 150_000,
-            },
-            Size::States { .. } => Limits {
-                small: 20_000,
-                catcher: 70_000,
-            },
-            Size::Subsumed(_) => Limits {
-                small: 50,
-                catcher: 35_000,
-            },
-        }
-    }
-
-    fn is_small(&self) -> bool {
-        self.size.states() <= self.limits().small
-    }
-
-    fn is_affordable(&self) -> bool {
-        self.size.states() <= self.limits().catcher
-    }
-}
-
-/// The worlds of a protocol that are not deep, from the smallest to the largest.
-pub(super) fn by_size(protocol: &Suite) -> Vec<Counted<'_>> {
-    let mut worlds = Vec::new();
-    for check in &protocol.worlds {
-        if let (Depth::Default, Expected::Holds(size)) = (check.depth, check.expected) {
-            worlds.push(Counted { check, size });
-        }
-    }
-    worlds.sort_by_key(|world| world.size.states());
-    worlds
 }
 
 /// A property of one machine. The settings of `quorate serve` make another machine, so the worlds
@@ -195,10 +140,4 @@ fn bugs(protocol: &Suite) -> Vec<String> {
         }
     }
     names
-}
-
-/// The words of a text, where a name such as `raft/late-vote` is one word.
-pub(super) fn words(text: &str) -> BTreeSet<&str> {
-    let is_of_name = |letter: char| letter.is_alphanumeric() || "_-/".contains(letter);
-    text.split(|letter| !is_of_name(letter)).collect()
 }

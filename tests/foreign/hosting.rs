@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::fmt;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use quorate_checker::check::Sampling;
 use quorate_checker::error::Rule;
 use quorate_checker::prefix::crash;
 use quorate_checker::world::NO_PANIC;
@@ -170,11 +171,12 @@ fn different_messages_that_print_alike_are_refused() {
         }
         Ok(())
     });
-    let error = cluster.client([0, 1]).world("test").report().unwrap_err();
-    assert!(
-        error.to_string().contains("both print as Packet"),
-        "{error}"
-    );
+    let world = cluster.client([0, 1]).world("test");
+    let searched = world.report();
+    let sampled = Check::holds(move || world.clone()).simulate("test", &Sampling::of(0..5));
+    for error in [searched, sampled].map(|it| it.unwrap_err().to_string()) {
+        assert!(error.contains("both print as Packet"), "{error}");
+    }
 }
 
 #[test]

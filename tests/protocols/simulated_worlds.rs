@@ -22,7 +22,7 @@ use quorate_simulation::{Enlarged, Plan};
 mod state_machine;
 
 /// The seeds of each world. So few runs cannot fail for what has never happened in them, which is
-/// why other tests require that they catch seeded bugs and meet liars.
+/// why other tests require that they catch seeded bugs and meet Byzantine nodes.
 const SEEDS: Range<u64> = 0..10;
 
 state! {
@@ -133,12 +133,12 @@ fn as_many_runs_catch_a_seeded_bug_of_every_protocol() {
     }
 }
 
-fn has_liar_that_sends(world: &AnyWorld) -> bool {
+fn has_byzantine_sender(world: &AnyWorld) -> bool {
     world.fault_budget().byzantine > 0 && !world.never.contains(&TransitionKind::FORGE)
 }
 
 #[test]
-fn each_liar_of_pbft_acts_in_a_run_that_reaches_a_third_view() {
+fn each_byzantine_node_of_pbft_acts_in_a_run_that_reaches_a_third_view() {
     let begins_third_view = |action: &Action| {
         matches!(action.plain(), Action::Deliver(sent)
             if matches!(sent.message.typed(), Message::NewView(it) if it.value.view >= 2))
@@ -148,7 +148,7 @@ fn each_liar_of_pbft_acts_in_a_run_that_reaches_a_third_view() {
         |run: &Run| run.path.iter().any(is_forgery) && run.path.iter().any(begins_third_view);
     let protocol = quorate_models::pbft_paper::protocol();
     let mut worlds = protocol.worlds_to_simulate(Enlargement::default());
-    worlds.retain(|it| has_liar_that_sends(&it.world()));
+    worlds.retain(|it| has_byzantine_sender(&it.world()));
     assert!(!worlds.is_empty());
     for check in worlds {
         let plan = enlarged(check);

@@ -6,6 +6,7 @@ use quorate_checker::check::{Report, Sampling};
 use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prelude::*;
 use quorate_checker::refinement::{Oracle, StateRef, Step};
+use quorate_checker::world::AnyWorld;
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_proofs::{
     Abstraction, Quorum, Refinement, Specification, Suggestions, Trusted, Value, View,
@@ -299,7 +300,7 @@ fn exhausted(world: &WorldOf<Poll>) -> Report {
     report
 }
 
-fn simulate(world: &WorldOf<Poll>) -> Result<Report, CheckError> {
+fn simulate(world: &AnyWorld) -> Result<Report, CheckError> {
     let world = world.clone();
     Check::holds(move || world.clone()).simulate("poll", &Sampling::of(0..60))
 }

@@ -102,12 +102,13 @@ impl Assertions for AnyWorld {
         let report = passed(self, run(self, &check));
         let story = report.counterexample.as_ref().map(text::story);
         println!("{}", story.unwrap_or_default());
+        report.notes().for_each(|note| println!("note: {note}"));
     }
 
     fn assert_holds_in_simulation(&self, nodes: usize, rounds: usize) {
         let size = Enlargement {
             nodes: Some(nodes),
-            liars: None,
+            byzantine: None,
             rounds: Some(rounds),
         };
         let sampling = Sampling {

@@ -26,9 +26,15 @@ const SAFETY_RUNS: u64 = 500;
 
 /// The number of states beyond which a search is joined by random runs.
 const STATES_ALONE: usize = 200_000;
-/// The runs beside a search take this many steps, times the square root of its number of states. So
-/// they get a good share of the first minute, and next to none of a search that takes hours.
+/// The runs beside a search take this many steps whenever the square root of its number of states
+/// grows by one. So they cost little if the search soon ends, get about half of its first minute,
+/// and next to none of a search that takes hours.
 const STEPS_PER_ROOT: usize = 200;
+
+/// The steps that even the shortest of those runs counts for.
+const STEPS_PER_RUN_MIN: usize = 50;
+/// The most runs between two reports of a search's progress, so that the search can be stopped.
+const RUNS_AT_ONCE: u64 = 100;
 
 /// The settings of [`Check::simulate`].
 #[derive(Clone, Debug)]
@@ -44,6 +50,8 @@ pub struct Sampling {
     /// The number of steps at the beginning that are all tested against the
     /// [rules](crate::error::Rule). Of the later ones, about one in 32 is.
     pub inspected: usize,
+    /// A function that hears of each failing run at once, since shrinking may take a while.
+    pub announce: fn(FailingRun),
 }
 
 impl Sampling {
@@ -55,6 +63,7 @@ impl Sampling {
             time: None,
             keeps_going: false,
             inspected: SAMPLES,
+            announce: drop,
         }
     }
 }
@@ -100,7 +109,7 @@ impl Check {
                 world.name()
             )));
         }
-        let (sample, mut runs) = guarded(|| take_runs(&plan, sampling))?;
+        let (mut sample, mut runs) = guarded(|| take_runs(&plan, sampling))?;
         let Some(&first) = runs.failing.first() else {
             let mut report = self.judge_runs(protocol, plan.world(), sample.outcome(None))?;
             report.runs = Some(runs);
@@ -115,6 +124,7 @@ impl Check {
             let safety = Enlarged::new(&world.without_progress(), sampling.size)?;
             let mut seeds = first.seed..first.seed.saturating_add(SAFETY_RUNS);
             if let Some(unsafe_run) = guarded(|| seeds.find_map(|seed| failing(&safety, seed)))? {
+                guarded(|| safety.with_run(unsafe_run.seed, |run| sample.add(run)))?;
                 runs.failing.insert(0, unsafe_run);
                 worst = safety;
             }
@@ -138,6 +148,8 @@ impl Check {
                 "seed {seed} violates {property:?}, but not when it is run again."
             ))
         })?;
+        // Shrinking may trade the property for one whose name begins alike.
+        let property = path.violated.unwrap_or(property);
         let outcome = sample.outcome(Some((property, path.actions)));
         let mut report = self.judge_runs(protocol, &path.world, outcome)?;
         report.runs = Some(runs);
@@ -183,8 +195,11 @@ fn take_runs<'a>(plan: &'a Enlarged, sampling: &Sampling) -> (Sample<'a>, Runs) 
             run.violated
         });
         runs.count += 1;
-        runs.failing
-            .extend(violated.map(|property| FailingRun { seed, property }));
+        if let Some(property) = violated {
+            let failing = FailingRun { seed, property };
+            (sampling.announce)(failing);
+            runs.failing.push(failing);
+        }
         let is_late = sampling.time.is_some_and(|time| started.elapsed() >= time);
         if is_late || violated.is_some() && !sampling.keeps_going {
             break;
@@ -200,10 +215,13 @@ fn take_runs<'a>(plan: &'a Enlarged, sampling: &Sampling) -> (Sample<'a>, Runs) 
 /// so a busy machine gives the same verdict.
 pub(super) struct Companion<'a> {
     world: &'a AnyWorld,
-    /// Made when the first run is due. Stays `None` if the world cannot be enlarged.
+    /// The test that draws the runs, from when the first is due.
     plan: Option<Enlarged>,
     steps: usize,
     runs: Runs,
+    /// The error that has ended the runs. It may have its cause beyond the world's bounds, so it
+    /// does not end the search.
+    error: Option<CheckError>,
 }
 
 impl<'a> Companion<'a> {
@@ -213,36 +231,54 @@ impl<'a> Companion<'a> {
             plan: None,
             steps: 0,
             runs: Runs::default(),
+            error: None,
         }
     }
 
     /// Takes the runs that are due once the search has so many states. Returns true if one fails.
     pub(super) fn finds_violation(&mut self, states: usize) -> bool {
-        if states <= STATES_ALONE {
-            return false;
+        let due = STEPS_PER_ROOT * states.isqrt().saturating_sub(STATES_ALONE.isqrt());
+        let is_over = self.error.is_some() || !self.runs.failing.is_empty();
+        if self.steps < due && !is_over {
+            self.error = guarded(|| self.take_runs(due)).flatten().err();
         }
-        if self.plan.is_none() {
+        !self.runs.failing.is_empty()
+    }
+
+    /// Takes some runs, until one fails or all runs so far have so many `steps`.
+    fn take_runs(&mut self, steps: usize) -> Result<(), CheckError> {
+        let plan = if let Some(plan) = &self.plan {
+            plan
+        } else {
             // The search itself finds a lack of progress early, unless that is all it looks for.
             let mut world = self.world.clone();
             if !world.expects_violation {
                 world = world.without_progress();
             }
-            self.plan = Enlarged::new(&world, Enlargement::default()).ok();
-        }
-        while let Some(plan) = &self.plan
-            && self.runs.failing.is_empty()
-            && self.steps < STEPS_PER_ROOT * states.isqrt()
-        {
-            let seed = self.runs.count;
+            let plan = Enlarged::new(&world, Enlargement::default())?;
+            self.plan.insert(plan)
+        };
+        let first = self.runs.count;
+        for seed in first..first + RUNS_AT_ONCE {
+            let (length, violated) = plan.with_run(seed, |run| (run.path.len(), run.violated));
             self.runs.count += 1;
-            plan.with_run(seed, |run| {
-                // A run in which nothing happens takes time too.
-                self.steps += run.path.len().max(SAMPLES_MIN);
-                let failing = run.violated.map(|property| FailingRun { seed, property });
-                self.runs.failing.extend(failing);
-            });
+            // A run in which nothing happens takes time too.
+            self.steps += length.max(STEPS_PER_RUN_MIN);
+            let failing = violated.map(|property| FailingRun { seed, property });
+            self.runs.failing.extend(failing);
+            if failing.is_some() || self.steps >= steps {
+                break;
+            }
         }
-        !self.runs.failing.is_empty()
+        Ok(())
+    }
+
+    /// A remark on the verdict of the search, if the runs have ended with an error.
+    pub(super) fn note(&self) -> Option<String> {
+        let error = self.error.as_ref()?;
+        Some(format!(
+            "random runs beyond the bounds were given up: {error}"
+        ))
     }
 
     /// The report of the run that has failed, if one has.
@@ -251,14 +287,19 @@ impl<'a> Companion<'a> {
         check: &Check,
         protocol: &str,
     ) -> Result<Option<Report>, CheckError> {
-        let Some(plan) = self.plan.filter(|_| !self.runs.failing.is_empty()) else {
+        let Some((plan, failing)) = self.plan.as_ref().zip(self.runs.failing.first()) else {
             return Ok(None);
         };
-        let sample = guarded(|| Sample::new(plan.world(), 0))?;
-        let mut report = check.refute(protocol, &plan, sample, self.runs)?;
+        let sample = guarded(|| {
+            let mut sample = Sample::new(plan.world(), SAMPLES);
+            plan.with_run(failing.seed, |run| sample.add(run));
+            sample
+        })?;
+        let mut report = check.refute(protocol, plan, sample, self.runs.clone())?;
         report.note_beyond_bounds(
             "a random run found this, which may have more calls, crashes and timeouts than the \
              world",
+            "the property is promised within those bounds alone",
         );
         Ok(Some(report))
     }

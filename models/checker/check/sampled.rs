@@ -1,38 +1,49 @@
 //! The rule by which a simulation chooses among the worlds of a protocol.
 
 use std::cmp::Reverse;
-use std::collections::BTreeSet;
+use std::collections::HashSet;
 
 use quorate_machine::NodeSet;
 
 use super::{Check, Suite};
+use crate::world::network::Network;
 use crate::world::property::Kind;
-use crate::world::{AnyWorld, Enlargement};
+use crate::world::{AnyWorld, DiskModel, Enlargement, TransitionKind};
 
 /// Something that the random runs of one world meet, and those of another may not.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
+#[derive(PartialEq, Eq, Hash)]
 enum Feature {
     Promise(&'static str),
-    Liars(NodeSet),
+    Byzantine(NodeSet),
+    Network(Network),
     Crashes,
+    LyingDisks,
     SeveralClients,
+    /// The summary of a world without clients, which differs from others only by its settings.
+    Settings(String),
 }
 
-fn features(world: &AnyWorld) -> BTreeSet<Feature> {
+fn features(world: &AnyWorld) -> HashSet<Feature> {
     let properties = world.properties().iter();
     let promises = properties.filter(|it| it.kind != Kind::Sometimes);
-    let mut all: BTreeSet<Feature> = promises.map(|it| Feature::Promise(it.name)).collect();
-    let liars = NodeSet::first(world.len()).difference(world.correct_nodes());
-    all.extend((!liars.is_empty()).then_some(Feature::Liars(liars)));
+    let mut all: HashSet<Feature> = promises.map(|it| Feature::Promise(it.name)).collect();
+    let byzantine = NodeSet::first(world.len()).difference(world.correct_nodes());
+    let mut never = world.never.iter();
+    let is_silent = never.any(|it| it.name() == TransitionKind::FORGE.name());
+    all.extend((!byzantine.is_empty() && !is_silent).then_some(Feature::Byzantine(byzantine)));
     all.extend((world.fault_budget().crashes > 0).then_some(Feature::Crashes));
+    all.extend((world.faults.disk == DiskModel::Lying).then_some(Feature::LyingDisks));
+    all.insert(Feature::Network(world.chosen_network()));
     all.extend((world.scripts.len() > 1).then_some(Feature::SeveralClients));
+    let settings = || Feature::Settings(world.summary().to_owned());
+    all.extend(world.scripts.is_empty().then(settings));
     all
 }
 
 /// A world that may be chosen.
 struct Candidate<'a> {
     check: &'a Check,
-    features: BTreeSet<Feature>,
+    features: HashSet<Feature>,
     /// False if the world keeps its prefix, and so the bounds inside its machines.
     begins_at_boot: bool,
     rank: Rank,
@@ -47,11 +58,13 @@ struct Rank {
 }
 
 impl Suite {
-    /// A few worlds whose random runs together meet all that those of any world would: each
-    /// promise, each set of Byzantine nodes, crashes, and several clients at once. After the first
-    /// world, the one that adds most of these is taken, again and again. Among equals, that is the
-    /// harshest, the largest, and then the first. A world with a prefix is taken only for what no
-    /// other has.
+    /// A few worlds that together have each promise, each set of Byzantine nodes, each network,
+    /// crashes, lying disks, and several clients at once. Worlds that differ in anything else, such
+    /// as the settings of their machines, are not told apart.
+    ///
+    /// After the first world, the one that adds most of these is taken, again and again. Among
+    /// equals, that is the harshest, the largest, and then the first. A world with a prefix is
+    /// taken only for what no other has.
     ///
     /// Worlds with fused steps are left out, and so are those that cannot have this `size`. If none
     /// remains, the result is the first world, whose simulation then says what is wrong.
@@ -75,7 +88,7 @@ impl Suite {
                 rank,
             });
         }
-        let mut met = BTreeSet::new();
+        let mut met = HashSet::new();
         let mut chosen = Vec::new();
         loop {
             let gain = |candidate: &Candidate<'_>| candidate.features.difference(&met).count();

@@ -65,7 +65,7 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
                 let report = report.map_err(|error| no_verdict(protocol, check, &error))?;
                 if is_text {
                     print_heading(protocol, report.expected, &mut heading);
-                    print_row(check, &report, Shown::of(arguments));
+                    print_row(check, &report, shown(arguments));
                 }
                 if let Some(trace) = &report.trace {
                     let file = save(
@@ -97,6 +97,13 @@ pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<Ex
     Ok(ExitCode::from(u8::from(
         !totals.failed.is_empty() || reports.len() < jobs.len(),
     )))
+}
+
+fn shown(arguments: &CheckArguments) -> Shown {
+    Shown {
+        details: arguments.details,
+        coverage: arguments.coverage,
+    }
 }
 
 /// The checks that the arguments ask for, in the order in which they run.

@@ -25,7 +25,7 @@ pub(super) struct Simulate {
     /// have a simulation of their own, or else all]
     protocol: Option<String>,
     /// A world to enlarge, or a seeded bug [default: the protocol's own simulation, or else a few
-    /// worlds that together have all its promises and faults]
+    /// worlds with different promises and faults]
     world: Option<String>,
     /// The number of members; PBFT gets at least four [default: that of the world, or one that each
     /// seed draws]
@@ -34,7 +34,7 @@ pub(super) struct Simulate {
     /// The number of Byzantine nodes in a world that has some [default: their share in the world,
     /// so that 1 of 4 become 2 of 7]
     #[arg(long)]
-    liars: Option<usize>,
+    byzantine: Option<usize>,
     /// The most times that a world's clients make their calls, and that its crashes happen
     /// [default: 8, if the calls can be repeated]
     #[arg(long)]
@@ -46,7 +46,7 @@ pub(super) struct Simulate {
     #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
     seeds: Option<u64>,
     /// The first seed.
-    #[arg(long, default_value_t = 0)]
+    #[arg(long, default_value_t = 0, value_parser = clap::value_parser!(u64).range(..u64::MAX))]
     from: u64,
     /// Go on after a violation, and list every failing seed.
     #[arg(long)]
@@ -61,8 +61,10 @@ pub(super) struct Simulate {
 enum Chosen<'a> {
     /// The protocol has a simulation of its own, with clusters and clients that each seed draws.
     Subject(&'a dyn Simulated),
-    /// Some worlds, or a seeded bug, of the protocol are enlarged.
-    Worlds(&'a Suite, Vec<&'a Check>),
+    /// The world or the seeded bug that the user has named is enlarged.
+    Named(&'a Suite, &'a Check),
+    /// Some of the protocol's worlds are enlarged.
+    Protocol(&'a Suite),
 }
 
 impl Simulate {
@@ -79,7 +81,8 @@ impl Simulate {
         for one in chosen {
             is_all_well &= match one {
                 Chosen::Subject(subject) => self.run_subject(subject)?,
-                Chosen::Worlds(protocol, checks) => self.run_worlds(registry, protocol, &checks)?,
+                Chosen::Named(protocol, check) => self.run_worlds(registry, protocol, &[check])?,
+                Chosen::Protocol(protocol) => self.run_protocol(registry, protocol)?,
             };
         }
         Ok(ExitCode::from(u8::from(!is_all_well)))
@@ -108,9 +111,9 @@ impl Simulate {
     ) -> Result<Chosen<'a>, String> {
         let subject = subjects.iter().copied().find(|it| it.name() == name);
         if let Some(subject) = subject.filter(|it| self.suits(*it)) {
-            if self.rounds.is_some() || self.liars.is_some() {
+            if self.rounds.is_some() || self.byzantine.is_some() {
                 return Err(format!(
-                    "{name} draws its own calls and faults: leave out --rounds and --liars, or \
+                    "{name} draws its own calls and faults: leave out --rounds and --byzantine, or \
                      name a world"
                 ));
             }
@@ -125,22 +128,34 @@ impl Simulate {
         // A program with one protocol may get the name of a world in place of the protocol's.
         let names_world = registry.len() == 1 && self.protocol == Some(check.name());
         if self.world.is_some() || names_world || protocol.worlds.is_empty() {
-            return Ok(Chosen::Worlds(protocol, vec![check]));
+            return Ok(Chosen::Named(protocol, check));
         }
-        let checks = protocol.worlds_to_simulate(self.size());
-        Ok(Chosen::Worlds(protocol, checks))
+        Ok(Chosen::Protocol(protocol))
     }
 
     fn size(&self) -> Enlargement {
         Enlargement {
             nodes: self.nodes,
-            liars: self.liars,
+            byzantine: self.byzantine,
             rounds: self.rounds,
         }
     }
 
     fn seeds(&self) -> Range<u64> {
         self.from..self.from.saturating_add(self.seeds.unwrap_or(u64::MAX))
+    }
+
+    /// Simulates the worlds that [stand for a protocol](Suite::worlds_to_simulate), and names the
+    /// others. Returns true if each verdict is the expected one.
+    fn run_protocol(&self, registry: &[Suite], protocol: &Suite) -> Result<bool, String> {
+        let checks = protocol.worlds_to_simulate(self.size());
+        let is_all_well = self.run_worlds(registry, protocol, &checks)?;
+        let mut others: Vec<String> = protocol.worlds.iter().map(Check::name).collect();
+        others.retain(|name| checks.iter().all(|check| check.name() != *name));
+        if is_all_well && !others.is_empty() {
+            print_wrapped("    not simulated, unless named: ", &others.join(", "));
+        }
+        Ok(is_all_well)
     }
 
     /// Simulates some worlds, which share the time, up to the first unexpected verdict. Returns
@@ -174,6 +189,7 @@ impl Simulate {
             size: self.size(),
             time: Some(time),
             keeps_going: self.keep_going,
+            announce: |run| eprintln!("    seed {} fails.", run.seed),
             ..Sampling::of(self.seeds())
         };
         let report = check.simulate(protocol.name, &sampling);
@@ -246,11 +262,18 @@ impl Simulate {
         }
         print_wrapped("    ", &tally.to_string());
         let missing = tally.missing();
-        if !missing.is_empty() {
-            print_wrapped("    never met: ", &missing.join(", "));
-        }
         // A cluster of a given size may be unable to have some of a protocol's rare events.
-        Ok(missing.is_empty() || runs < RUNS_MIN || self.nodes.is_some())
+        let is_excused = runs < RUNS_MIN || self.nodes.is_some();
+        if !missing.is_empty() {
+            let label = if is_excused {
+                "note"
+            } else {
+                "the check fails"
+            };
+            let words = format!("no run has met {}", missing.join(", "));
+            print_wrapped(&format!("    {label}: "), &words);
+        }
+        Ok(missing.is_empty() || is_excused)
     }
 
     /// Prints the shrunk failure of a subject, and opens it in the Explorer if that is asked for.

@@ -3,7 +3,6 @@
 use quorate_drawing::text::wrap;
 
 use crate::check::{Check, Engine, Expected, FailingRun, Report, Suite};
-use crate::cli::arguments::CheckArguments;
 use crate::cli::printing::{print_wrapped, thousands};
 use crate::report::origin::{Source, command};
 
@@ -14,15 +13,6 @@ pub(super) struct Shown {
     pub(super) details: bool,
     /// The number of steps of each kind.
     pub(super) coverage: bool,
-}
-
-impl Shown {
-    pub(super) fn of(arguments: &CheckArguments) -> Self {
-        Self {
-            details: arguments.details,
-            coverage: arguments.coverage,
-        }
-    }
 }
 
 /// Totals of the checks that ran.
@@ -272,6 +262,8 @@ fn print_further_failures(report: &Report) {
     for property in report.violated.iter().filter(is_further) {
         println!("      also violated: {property:?}");
         let command = command(&report.protocol, &report.world, property, Source::Property);
+        // `trace` does not know the copies of a world.
+        let command = command.filter(|_| report.beyond_bounds.is_none());
         command.inspect(|command| println!("        {command}"));
     }
     for property in report.unreached.iter().filter(is_further) {

@@ -93,7 +93,7 @@ const READABLE: &str = "states on disk can be read back";
 /// If a [quiet suffix](crate::world::quiet_suffix) violates a safety property, the verdict names
 /// that property, and the trace ends in the state from which the quiet suffix starts. Such a
 /// violation is reported only if the search finds none in its own states. A lack of progress is
-/// reported only if a search for safety alone finds nothing in its first million states.
+/// reported only if a search for safety alone finds nothing in its first 500,000 states.
 ///
 /// # Panics
 ///

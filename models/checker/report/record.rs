@@ -126,7 +126,7 @@ impl Recorder {
         result: &Result<Report, CheckError>,
     ) -> Result<(), RecordError> {
         let run = match result {
-            Ok(report) if report.mismatch.is_none() => Some(self.run(report)),
+            Ok(report) if report.mismatch.is_none() => Some(self.run(world, report)),
             Ok(Report { refuted: None, .. }) | Err(CheckError::Search(_)) => return Ok(()),
             Ok(_) | Err(_) => None,
         };
@@ -137,11 +137,11 @@ impl Recorder {
         })
     }
 
-    fn run(&self, report: &Report) -> Run {
+    fn run(&self, world: &str, report: &Report) -> Run {
         let now = humantime::format_rfc3339_seconds(SystemTime::now()).to_string();
         Run {
             protocol: report.protocol.clone(),
-            world: report.world.clone(),
+            world: world.to_owned(),
             verdict: report.verdict.clone(),
             commit: self.commit.clone(),
             date: now.chars().take_while(|letter| *letter != 'T').collect(),

@@ -150,7 +150,7 @@ fn the_list_of_commands_that_need_the_feature_deploy_is_exact() {
 #[test]
 fn the_chain_is_exhausted() {
     let chain = Shell::new(CHAIN);
-    chain.expect("simulate --nodes 9 --seeds 50", 0, "0 with a violation");
+    chain.expect("simulate --nodes 9 --seeds 50", 0, "SAMPLED: no violation");
     chain.expect("trace", 0, "\"all calls return\" is reached");
     chain.expect("trace --property linearizable", 2, "there is no trace");
     chain.expect("check --engine stateright", 0, "39,816 states");

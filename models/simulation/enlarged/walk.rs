@@ -19,7 +19,7 @@ use crate::Dice;
 /// The number of turns of a walk, for each node.
 const TURNS_PER_NODE: usize = 100;
 
-/// What a step looks like from outside. Steps of one shape mostly take one branch of a handler.
+/// The outward form of a step. Steps of one shape mostly take one branch of a handler.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Shape {
     /// The variant of the message or the timer.
@@ -30,17 +30,18 @@ struct Shape {
 
 /// The chances that a seed draws for its walk, in percent.
 struct Chances {
-    /// That a message is lost.
+    /// The chance that a message is lost.
     loss: u64,
-    /// That a message which arrives will arrive again.
-    repetition: u64,
-    /// That a turn splits the nodes anew into two sides, which do not hear each other.
+    /// The chance that a message which arrives is any of those that were ever sent, even a lost
+    /// one.
+    straggler: u64,
+    /// The chance that a turn splits the nodes anew into two sides, which do not hear each other.
     split: u64,
-    /// That a turn goes to a client.
+    /// The chance that a turn goes to a client.
     call: u64,
-    /// That a turn goes to a timer, although messages are under way.
+    /// The chance that a turn goes to a timer, although messages are under way.
     timer: u64,
-    /// That a turn goes to a Byzantine node, or breaks a link.
+    /// The chance that a turn goes to a Byzantine node, or breaks a link.
     attack: u64,
 }
 
@@ -66,7 +67,7 @@ pub(super) fn walk(run: Run, seed: u64) -> Run {
     let mut walk = Walk {
         chances: Chances {
             loss: dice.any_of(&[0, 20, 40, 50]),
-            repetition: dice.any_of(&[0, 5]),
+            straggler: dice.any_of(&[0, 5, 30]),
             split: dice.any_of(&[0, 0, 3]),
             call: dice.any_of(&[10, 30]),
             timer: dice.any_of(&[3, 10, 25]),
@@ -166,15 +167,12 @@ impl Walk {
     fn message(&mut self) -> Option<Action> {
         let side = self.side;
         let is_heard = |sent: &AnyEnvelope| side.contains(sent.from) == side.contains(sent.to);
-        if is_ordered(&self.run) {
+        if is_ordered(&self.run) || self.happens(self.chances.straggler) {
             return self.any(|it| matches!(it, Action::Deliver(sent) if is_heard(sent)));
         }
         while !self.under_way.is_empty() {
             let place = self.dice.any_place(self.under_way.len());
             let sent = self.under_way.swap_remove(place);
-            if self.happens(self.chances.repetition) {
-                self.under_way.push(sent.clone());
-            }
             let delivery = is_heard(&sent).then_some(Action::Deliver(sent));
             if let Some(delivery) = delivery.filter(|it| self.run.is_possible(it)) {
                 return Some(delivery);

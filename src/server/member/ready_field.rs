@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-/// What a member says about its ability to serve a command.
+/// A member's statement about its ability to serve a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum ReadyField<'a> {
     /// The member would serve a command.

@@ -20,7 +20,10 @@ use crate::world::{AnyWorld, INVARIANTS, NO_PANIC};
 
 /// The number of states in which a violation of safety is sought, before a lack of progress is
 /// reported. Without a limit, a user would wait for a whole search although a fault is known.
-const SAFETY_STATES_MAX: usize = 1_000_000;
+const SAFETY_STATES_MAX: usize = 500_000;
+/// The number of levels in which it is sought. A protocol that makes no progress often counts its
+/// retries, and then has an endless chain of ever larger states.
+const SAFETY_DEPTH_MAX: usize = 200;
 
 /// Checks a world in the way that `options` asks for.
 pub(super) fn run(
@@ -106,10 +109,12 @@ fn prefer_safety(
     if safety.clone().next().is_none() {
         return Ok(());
     }
-    let limit = (!safety.any(is_violation)).then_some(SAFETY_STATES_MAX);
+    let is_limited = !safety.any(is_violation);
+    let limit = is_limited.then_some(SAFETY_STATES_MAX);
     let options = Options {
         stop: Stop::AtViolation,
         states_max: options.states_max.into_iter().chain(limit).min(),
+        depth_max: is_limited.then_some(SAFETY_DEPTH_MAX),
         ..options
     };
     let in_quiet_suffix = unsafe_quiet_suffix(world, outcome);

@@ -153,6 +153,8 @@ pub struct Options {
     /// Stop after finding about this number of states, including those that subsumption skips. If
     /// states are left unexpanded and no violation was found, the verdict is BOUNDED.
     pub states_max: Option<usize>,
+    /// Stop in the same way after about this number of levels, or of rounds with subsumption.
+    pub depth_max: Option<usize>,
     /// Bytes of memory for states that wait to be expanded; 256 MB by default. Further states spill
     /// to temporary files. The set of visited states stays in memory.
     pub memory: Option<usize>,

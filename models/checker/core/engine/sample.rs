@@ -85,11 +85,6 @@ impl<'w> Sample<'w> {
         }
     }
 
-    /// The number of steps in all runs so far.
-    pub fn steps(&self) -> usize {
-        self.steps
-    }
-
     /// Adds a finished run of the sample's world.
     pub fn add(&mut self, run: &Run) {
         let share = (self.steps / STEPS_PER_INSPECTED).min(INSPECTED_MAX);
@@ -113,16 +108,25 @@ impl<'w> Sample<'w> {
     fn replay(&mut self, run: &Run, is_inspected: bool) {
         let world = run.world();
         let mut state = world.initial();
+        self.test_goals(world, &state);
         for action in &run.path {
             if is_inspected {
                 self.inspect(world, &state, action);
             }
             state = world.apply(&state, action).unwrap_or(state);
-            self.always_met.retain(|name| {
-                let mut goals = world.properties().iter().filter(|it| it.name == *name);
-                !goals.any(|goal| asks_for_something(world, &state, goal))
-            });
+            self.test_goals(world, &state);
         }
+    }
+
+    /// Notes the goals that are false in this state.
+    fn test_goals(&mut self, world: &AnyWorld, state: &WorldState) {
+        if !state.environment.is_running() {
+            return;
+        }
+        self.always_met.retain(|name| {
+            let mut goals = world.properties().iter().filter(|it| it.name == *name);
+            !goals.any(|goal| asks_for_something(world, state, goal))
+        });
     }
 
     /// Tests the rules on one step, and notes the kinds of the inputs that it offers to later ones.

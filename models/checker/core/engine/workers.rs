@@ -358,7 +358,9 @@ impl Worker<'_, '_> {
                     elapsed: started.elapsed(),
                     violation: None,
                 };
-                watch(&progress).is_break() || options.states_max.is_some_and(|most| most <= unique)
+                watch(&progress).is_break()
+                    || options.states_max.is_some_and(|most| most <= unique)
+                    || options.depth_max.is_some_and(|most| most < progress.depth)
             })?;
             self.search.tally.wants_checkpoint = self.checkpoint_due <= Instant::now();
             all = self.end_level()?;

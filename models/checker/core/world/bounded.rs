@@ -7,7 +7,7 @@
 //! [quiet suffixes](crate::world::quiet_suffix), the runs that check progress once faults end.
 
 use std::any::Any;
-use std::cell::{Cell, RefCell};
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::ops::Range;
@@ -19,7 +19,7 @@ use quorate_machine::{Input, Machine, NodeId, Outbox, State};
 use crate::world::input::{NodeInput, Outcomes};
 use crate::world::node::{AnyMachine, AnyNode, Detail, DiskModel, Effect};
 use crate::world::value::AnyValue;
-use crate::world::variant::{Modification, Variant};
+use crate::world::variant::{LIFTED, Modification, Variant};
 
 /// Limits that make a machine finite. Within the limits, the bounded machine has the same states
 /// and transitions as the original.
@@ -132,14 +132,8 @@ impl<M: Machine> Variant<M> {
 }
 
 thread_local! {
-    static LIFTED: Cell<bool> = const { Cell::new(false) };
     /// While this is `Some`, each filter of inputs reports here.
     static FILTERS: RefCell<Option<Filters>> = const { RefCell::new(None) };
-}
-
-/// True during a step of a machine whose bounds are lifted.
-pub(super) fn are_lifted() -> bool {
-    LIFTED.get()
 }
 
 /// For the description of each filter of inputs, whether it has withheld any.

@@ -5,7 +5,7 @@
 //! the latter, which are compiled only once. The modules are in the order of the documentation.
 
 // The calls and the faults that may happen.
-mod clients;
+pub(super) mod clients;
 pub(super) mod faults;
 
 // The properties that must hold.

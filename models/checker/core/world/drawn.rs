@@ -13,6 +13,7 @@ use quorate_machine::{CallId, Machine, NodeSet};
 use crate::error::CheckError;
 use crate::rules::guard::guarded;
 use crate::world::action::Action;
+use crate::world::builder::clients::gets_reply;
 use crate::world::dice::Dice;
 use crate::world::ghost::Ghost;
 use crate::world::state::WorldState;
@@ -99,11 +100,16 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 }
 
 impl AnyWorld {
-    /// Removes the scripted calls, except those that the world's prefix makes.
+    /// Removes the scripted calls, except those that the world's prefix makes, and the properties
+    /// that they are answered.
     pub(super) fn clear_scripts(&mut self) -> Result<(), CheckError> {
         if self.scripts.is_empty() {
             self.add_client(None, Vec::new());
         }
+        let scripted = self.scripts.iter().flatten();
+        let names: Vec<String> = scripted.map(|call| gets_reply(call)).collect();
+        self.properties
+            .retain(|it| names.iter().all(|name| name != it.name));
         self.drawn = Some(Drawn {
             name: self.name.clone(),
             seed: 0,

@@ -1,9 +1,9 @@
-//! The copies of a world that go beyond it. An enlarged copy has more nodes, liars, calls and
-//! crashes, and no bounds. A simulation samples it: like a playground, it is never searched. Another
-//! copy has only other ids for its calls.
+//! The copies of a world that go beyond it. An enlarged copy has more nodes, Byzantine nodes, calls
+//! and crashes, and no bounds. A simulation samples it: like a playground, it is never searched.
+//! Another copy has only other ids for its calls.
 //!
-//! The name of a copy says how it was made, as in `chain+9-nodes-8-rounds`. So a saved run of it can
-//! be replayed and explored by a program that knows only the original world.
+//! The name of a copy says how it was made, as in `chain+9-nodes-8-rounds`. So a saved run of it
+//! can be replayed and explored by a program that knows only the original world.
 
 use quorate_machine::{CallId, NodeSet};
 
@@ -28,7 +28,7 @@ pub struct Enlargement {
     pub nodes: Option<usize>,
     /// The number of Byzantine nodes. By default they keep their share: 1 of 4 become 2 of 7, and 3
     /// of 10. If they are no minority in the world, their number stays.
-    pub liars: Option<usize>,
+    pub byzantine: Option<usize>,
     /// The most times that each client makes all its calls, and that the world's crashes happen.
     /// The default is eight, or one if the world does not number its calls itself. With
     /// `World::random_calls`, a round is up to sixteen calls that the seed draws.
@@ -36,13 +36,13 @@ pub struct Enlargement {
 }
 
 impl Enlargement {
-    /// Reads a size such as `7-nodes-2-liars-8`, which is followed by `-rounds` in a name.
+    /// Reads a size such as `7-nodes-2-byzantine-8`, which is followed by `-rounds` in a name.
     fn parse(size: &str) -> Option<Self> {
         let (nodes, rest) = size.split_once("-nodes-")?;
-        let (liars, rounds) = rest.split_once("-liars-").unwrap_or(("0", rest));
+        let (byzantine, rounds) = rest.split_once("-byzantine-").unwrap_or(("0", rest));
         Some(Self {
             nodes: Some(nodes.parse().ok()?),
-            liars: liars.parse().ok().filter(|count| *count > 0),
+            byzantine: byzantine.parse().ok().filter(|count| *count > 0),
             rounds: Some(rounds.parse().ok()?),
         })
     }
@@ -53,9 +53,9 @@ impl AnyWorld {
     /// scripts are empty, until a run draws them.
     ///
     /// A client that could call every node can call the new ones too, and if every correct node
-    /// could crash, so can they. The liars attack the new nodes, of which the last may join them.
-    /// The properties that hold only within the bounds are dropped, and so are those that no finite
-    /// run can refute.
+    /// could crash, so can they. The Byzantine nodes attack the new nodes, of which the last may
+    /// join them. The properties that hold only within the bounds are dropped, and so are those
+    /// that no finite run can refute.
     ///
     /// # Errors
     ///
@@ -68,54 +68,14 @@ impl AnyWorld {
             from_boot.prefix.clear();
             return from_boot.enlarged(size);
         }
-        let name = &self.name;
-        let refuse = |why: String| Err(CheckError::InvalidWorld(format!("{name} {why}")));
         let nodes = size.nodes.unwrap_or(self.len());
-        // Only a world that numbers its calls itself has reruns.
-        let can_repeat = !self.reruns.is_empty() || self.random_calls.is_some();
-        let rounds = size.rounds.unwrap_or(if can_repeat { ROUNDS } else { 1 });
-        let is_fixed = !self.prefix.is_empty() || self.quiet_suffix_machines.is_some();
-        let resize = self.resize.filter(|_| !is_fixed);
-        if nodes != self.len() && resize.is_none() {
-            return refuse(format!(
-                "can only have its {} nodes: for another number, build it by `World::of`, without \
-                 `.begins_after(..)` and `.quiet_suffix_machines(..)`",
-                self.len()
-            ));
-        } else if !(self.len()..=64).contains(&nodes) {
-            return refuse(format!(
-                "cannot have {nodes} nodes: choose {} to 64",
-                self.len()
-            ));
-        } else if !(1..=ROUNDS_MAX).contains(&rounds) {
-            return refuse(format!(
-                "cannot have {rounds} rounds: choose 1 to {ROUNDS_MAX}"
-            ));
-        } else if rounds > 1 && !can_repeat {
-            return refuse("has no calls that can be repeated: choose one round".into());
-        }
-        let added = NodeSet::first(nodes).difference(NodeSet::first(self.len()));
-        let liars = size.liars.unwrap_or_else(|| self.share_of_liars(nodes));
-        let new_liars = match self.new_liars(added, liars) {
-            Ok(new_liars) => new_liars,
-            Err(why) => return refuse(why),
+        let refuse = |why: String| CheckError::InvalidWorld(format!("{} {why}", self.name));
+        let rounds = self.checked_rounds(size.rounds).map_err(refuse)?;
+        let mut world = self.resized(nodes, size.byzantine).map_err(refuse)?;
+        world.name += &match world.faults.byzantine.len() {
+            0 => format!("+{nodes}-nodes-{rounds}-rounds"),
+            byzantine => format!("+{nodes}-nodes-{byzantine}-byzantine-{rounds}-rounds"),
         };
-        let mut world = self.clone();
-        world.name = match liars {
-            0 => format!("{name}+{nodes}-nodes-{rounds}-rounds"),
-            _ => format!("{name}+{nodes}-nodes-{liars}-liars-{rounds}-rounds"),
-        };
-        if let Some(resize) = resize.filter(|_| nodes != self.len()) {
-            world.machines = resize(&self.machines, nodes);
-            world.summary = format!("{}, enlarged to {nodes} nodes", self.summary);
-            if let Err(why) = world.extend_attack(added, new_liars) {
-                return refuse(format!("cannot have {nodes} nodes, since {why}"));
-            }
-            world.include_new_nodes(self.correct_nodes());
-            world.adapt_progress(nodes.div_ceil(self.len()));
-            // The new machines have no bounds, on which this reduction may rely.
-            world.obsolete = None;
-        }
         if self.sampled.is_none()
             && let Some(whole) = guarded(|| self.with_whole_machines())?
         {
@@ -139,27 +99,78 @@ impl AnyWorld {
         Ok(world)
     }
 
-    /// The number of Byzantine nodes among so many `nodes`. A protocol that tolerates f of them
-    /// among kf + 1 nodes tolerates one more for every k further nodes.
-    fn share_of_liars(&self, nodes: usize) -> usize {
-        let liars = self.faults.byzantine.len();
-        if liars == 0 || self.len() <= 2 * liars {
-            return liars;
+    /// The number of rounds that is `wanted`, or the default. The error ends a sentence about the
+    /// world.
+    fn checked_rounds(&self, wanted: Option<usize>) -> Result<usize, String> {
+        // Only a world that numbers its calls itself has reruns.
+        let can_repeat = !self.reruns.is_empty() || self.random_calls.is_some();
+        let rounds = wanted.unwrap_or(if can_repeat { ROUNDS } else { 1 });
+        if !(1..=ROUNDS_MAX).contains(&rounds) {
+            Err(format!(
+                "cannot have {rounds} rounds: choose 1 to {ROUNDS_MAX}"
+            ))
+        } else if rounds > 1 && !can_repeat {
+            Err("has no calls that can be repeated: choose one round".into())
+        } else {
+            Ok(rounds)
         }
-        liars * (nodes - 1) / (self.len() - 1)
     }
 
-    /// The `added` nodes that must become Byzantine, so that there are so many `liars` in all.
-    fn new_liars(&self, added: NodeSet, liars: usize) -> Result<NodeSet, String> {
+    /// A copy with so many `nodes`, of which so many are `byzantine`. The error ends a sentence
+    /// about the world.
+    fn resized(&self, nodes: usize, byzantine: Option<usize>) -> Result<Self, String> {
+        let is_fixed = !self.prefix.is_empty() || self.quiet_suffix_machines.is_some();
+        let resize = self.resize.filter(|_| !is_fixed);
+        if nodes != self.len() && resize.is_none() {
+            return Err(format!(
+                "can only have its {} nodes: for another number, build it by `World::of`, without \
+                 `.begins_after(..)` and `.quiet_suffix_machines(..)`",
+                self.len()
+            ));
+        } else if !(self.len()..=64).contains(&nodes) {
+            return Err(format!(
+                "cannot have {nodes} nodes: choose {} to 64",
+                self.len()
+            ));
+        }
+        let added = NodeSet::first(nodes).difference(NodeSet::first(self.len()));
+        let byzantine = byzantine.unwrap_or_else(|| self.share_of_byzantine(nodes));
+        let new_byzantine = self.new_byzantine(added, byzantine)?;
+        let mut world = self.clone();
+        if let Some(resize) = resize.filter(|_| nodes != self.len()) {
+            world.machines = resize(&self.machines, nodes);
+            world.summary = format!("{}, enlarged to {nodes} nodes", self.summary);
+            let attack = world.extend_attack(added, new_byzantine);
+            attack.map_err(|why| format!("cannot have {nodes} nodes, since {why}"))?;
+            world.include_new_nodes(self.correct_nodes());
+            world.adapt_progress(nodes.div_ceil(self.len()));
+            // The new machines have no bounds, on which this reduction may rely.
+            world.obsolete = None;
+        }
+        Ok(world)
+    }
+
+    /// The number of Byzantine nodes among so many `nodes`. A protocol that tolerates f of them
+    /// among kf + 1 nodes tolerates one more for every k further nodes.
+    fn share_of_byzantine(&self, nodes: usize) -> usize {
+        let byzantine = self.faults.byzantine.len();
+        if byzantine == 0 || self.len() <= 2 * byzantine {
+            return byzantine;
+        }
+        byzantine * (nodes - 1) / (self.len() - 1)
+    }
+
+    /// The `added` nodes that must become Byzantine, so that so many are `byzantine` in all.
+    fn new_byzantine(&self, added: NodeSet, byzantine: usize) -> Result<NodeSet, String> {
         let least = self.faults.byzantine.len();
         let most = least + added.len();
-        if least == 0 && liars > 0 {
-            Err("has no liar: give it one with `.byzantine_any_of(..)`".to_owned())
-        } else if (least..=most).contains(&liars) {
-            Ok(added.iter().skip(most - liars).collect())
+        if least == 0 && byzantine > 0 {
+            Err("has no Byzantine node: give it one with `.byzantine_any_of(..)`".to_owned())
+        } else if (least..=most).contains(&byzantine) {
+            Ok(added.iter().skip(most - byzantine).collect())
         } else {
             Err(format!(
-                "cannot have {liars} liars at this size: choose {least} to {most}"
+                "cannot have {byzantine} Byzantine nodes at this size: choose {least} to {most}"
             ))
         }
     }
@@ -239,12 +250,12 @@ impl AnyWorld {
     /// promises no order, so a protocol that relies on one must fail here. The properties that hold
     /// only within the bounds are dropped, and so are the `sometimes` properties, which name calls.
     ///
-    /// Returns `None` if the copy would show nothing new, since no client makes two calls. Also if
-    /// the world does not number its calls itself, or has a prefix, whose steps may name ids.
+    /// Returns `None` if the world has fewer than two calls, if it does not number them itself, or
+    /// if it has a prefix, whose steps may name ids.
     #[doc(hidden)]
     pub fn with_descending_ids(&self) -> Option<Self> {
-        let has_sequence = self.scripts.iter().any(|script| script.len() > 1);
-        if !has_sequence || self.reruns.is_empty() || !self.prefix.is_empty() {
+        // Only a world that numbers its calls itself has reruns, one for each call.
+        if self.reruns.len() < 2 || !self.prefix.is_empty() {
             return None;
         }
         let mut world = self.clone();
@@ -258,8 +269,8 @@ impl AnyWorld {
         Some(world)
     }
 
-    /// The copy of this world that has the given name: its playground, an enlarged one, or that with
-    /// descending ids. For any other name, this is the world itself.
+    /// The copy of this world that has the given name: its playground, an enlarged one, or that
+    /// with descending ids. For any other name, this is the world itself.
     ///
     /// # Errors
     ///

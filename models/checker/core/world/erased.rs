@@ -42,6 +42,7 @@ pub const INVARIANTS: &str = "local invariants hold";
 pub(super) type Resize = fn(&[Arc<dyn AnyMachine>], usize) -> Vec<Arc<dyn AnyMachine>>;
 
 /// A [`World`] with the types of its machine and its ghost erased.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct AnyWorld {
     pub(crate) name: String,
     pub(crate) summary: String,

@@ -47,6 +47,9 @@ impl AnyWorld {
         let drawn = self.drawn_calls_max();
         let describe = |most| format!("in place of any scripted calls, a seed draws up to {most}");
         bounds.extend(drawn.map(describe));
+        if self.is_enlarged && !self.scripts.is_empty() {
+            bounds.push("a run seldom makes more than fifty calls".to_owned());
+        }
         bounds.extend(self.describe_contacts());
         bounds.extend(self.restrictions());
         if !self.reruns.is_empty() {
@@ -135,7 +138,7 @@ impl AnyWorld {
             return Vec::new();
         }
         let starts = if self.is_enlarged {
-            "a few states of each run"
+            "a few states of some runs"
         } else {
             "each state"
         };

@@ -111,6 +111,7 @@ impl AnyWorld {
     /// Lifts the world's boundary, and [if it can](Self::can_lift_bounds), its other bounds.
     pub(super) fn lift_bounds(&mut self) {
         self.boundary = None;
+        self.boundary_words = None;
         if self.can_lift_bounds() {
             // A message that is obsolete within the bounds may matter beyond them.
             self.obsolete = None;

@@ -360,8 +360,8 @@ impl Plan {
         self.new_call.is_some() || self.rerun.is_some() || self.steadiness.is_some()
     }
 
-    /// Treats the `added` nodes as the `old` ones, wherever the plan treats all of those alike: they
-    /// get the new call too, and may fail too, as many at once as before.
+    /// Treats the `added` nodes as the `old` ones, wherever the plan treats all of those alike:
+    /// they get the new call too, and may fail too, as many at once as before.
     pub(super) fn include(&mut self, old: NodeSet, added: NodeSet) {
         let may_fail = self.failures.iter().flat_map(|failed| failed.iter());
         if old.is_subset(may_fail.collect()) {

@@ -15,7 +15,6 @@ use std::time::Duration;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Input, Machine, NodeId, Outbox, Output, State, handle};
 
-use crate::world::bounded::are_lifted;
 use crate::world::extent::announce;
 
 /// A modification of a machine, given as hooks around its handlers. By default, each hook changes
@@ -99,6 +98,8 @@ enum Layer<M: Machine> {
 
 thread_local! {
     static CORRECT: Cell<bool> = const { Cell::new(false) };
+    /// True during a step of a machine whose bounds are lifted.
+    pub(super) static LIFTED: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Runs `act` with all seeded bugs switched off on this thread. Traces use this to find the step at
@@ -283,7 +284,7 @@ impl<M: Machine> Machine for Variant<M> {
         for layer in &self.layers {
             match layer {
                 Layer::Bug(_) => {}
-                Layer::Liftable(..) if are_lifted() => {}
+                Layer::Liftable(..) if LIFTED.get() => {}
                 Layer::Bound(_, words) | Layer::Liftable(_, words) => announce(words),
             }
         }

@@ -211,7 +211,11 @@ fn any_call(draw: &mut Draw) -> Call {
         .any_of(&[[1, 5, 7], [i64::MAX, i64::MAX, -i64::MAX]]);
     let serial = 1 + draw.id / 6 + draw.dice.below(3);
     let place = serial + u64::from(draw.dice.one_in(10));
-    let new = call(1 + draw.client as u64, serial, amounts[place as usize % 3]);
+    let new = call(
+        1 + draw.client as u64,
+        serial,
+        amounts[(place % 3) as usize],
+    );
     Call {
         // The calls that check progress have the id 99.
         call_id: 100 + draw.id,

@@ -44,6 +44,7 @@ impl Record {
 
 /// The history of a run of any atomic commit protocol.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
 pub struct History {
     /// The calls that have not become a transaction yet.
     calls: Map<u64, Map<NodeId, Writes>>,

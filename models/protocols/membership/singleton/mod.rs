@@ -8,6 +8,7 @@
 //! could have.
 
 use quorate_checker::prefix::{N0, N1, client_calls, fire, pattern};
+use quorate_checker::world::Draw;
 use quorate_membership::Membership;
 use quorate_membership::lease::{self, Lease, Outcome};
 use quorate_membership::singleton::{Call, Event, REQUESTS_UNBOUNDED, Role, Singleton, Timer};
@@ -88,6 +89,15 @@ fn sees(nodes: &[u64]) -> Call {
     Call::ViewChanged { roster, reports }
 }
 
+/// A call of a random run: a write, or a new view of the members.
+fn any_call(draw: &mut Draw) -> Call {
+    let call_id = draw.id;
+    let value = call_id.to_string();
+    let write = Call::Write { call_id, value };
+    let calls = [sees(&[0]), sees(&[1]), sees(&[0, 1]), write.clone(), write];
+    draw.dice.any_of(&calls)
+}
+
 fn world(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
     let workers = NodeSet::first(WORKERS);
     let node = |me, requests_max| {
@@ -118,13 +128,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
         .crashes(nodes, bounds.crashes)
         .client([sees(&[0])])
         .client([sees(&[1])])
-        .random_calls(|draw| {
-            let call_id = draw.id;
-            let value = call_id.to_string();
-            let write = Call::Write { call_id, value };
-            let calls = [sees(&[0]), sees(&[1]), sees(&[0, 1]), write.clone(), write];
-            draw.dice.any_of(&calls)
-        });
+        .random_calls(any_call);
     for (client, count) in (0..).zip(bounds.writes) {
         let write = |place: u64| {
             let call_id = 10 * client + place;

@@ -62,7 +62,7 @@ pub fn protocol() -> Suite {
         name: "pbft_paper",
         summary: "PBFT as in the paper of 1999: the normal case and the view change, in one file",
         worlds: worlds(),
-        bugs: bugs(),
+        bugs: bugs().into_iter().chain(certificate_bugs()).collect(),
         soundness_checks: Vec::new(),
     }
     .explained(
@@ -131,18 +131,6 @@ fn bugs() -> Vec<Check> {
                 .with_bug(Bug::NewViewUnchecked)
                 .describe("A backup trusts a new primary that says that nothing has prepared")
         }),
-        Check::violates(REFINES, || {
-            older_certificate_first()
-                .named("first-certificate-wins")
-                .with_bug(Bug::FirstCertificateWins)
-                .describe("A new primary takes the first certificate, not that of the highest view")
-        }),
-        Check::violates(REFINES, || {
-            older_certificate_last()
-                .named("last-certificate-wins")
-                .with_bug(Bug::LastCertificateWins)
-                .describe("A new primary takes the last certificate, not that of the highest view")
-        }),
         Check::violates(LINEARIZABLE, || {
             ordered_twice()
                 .named("timestamps-ignored")
@@ -160,6 +148,24 @@ fn bugs() -> Vec<Check> {
                 .named("never-joins")
                 .with_bug(Bug::NeverJoins)
                 .describe("A replica does not join f + 1 others that ask for a later view")
+        }),
+    ]
+}
+
+/// Seeded bugs in the choice between two certificates for one sequence number.
+fn certificate_bugs() -> Vec<Check> {
+    vec![
+        Check::violates(REFINES, || {
+            older_certificate_first()
+                .named("first-certificate-wins")
+                .with_bug(Bug::FirstCertificateWins)
+                .describe("A new primary takes the first certificate, not that of the highest view")
+        }),
+        Check::violates(REFINES, || {
+            older_certificate_last()
+                .named("last-certificate-wins")
+                .with_bug(Bug::LastCertificateWins)
+                .describe("A new primary takes the last certificate, not that of the highest view")
         }),
     ]
 }

@@ -1,5 +1,7 @@
 //! The clients of a world: their scripts, and the nodes that they may call.
 
+use std::fmt;
+
 use quorate_machine::{CallId, Machine, NodeSet};
 
 use crate::world::ghost::Ghost;
@@ -55,7 +57,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
             // A world has at most 64 properties, so only the first 32 calls get the property that
             // they are sometimes answered.
             if let Some(has_reply) = G::HAS_REPLY.filter(|_| id <= 32) {
-                let name: &str = format!("{call:?} gets a reply").leak();
+                let name: &str = gets_reply(call).leak();
                 self = self.sometimes(observed(name), move |world| has_reply(world.ghost, id));
             }
         }
@@ -81,6 +83,11 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     pub fn contacts(self, contacts: NodeSet) -> Self {
         self.with(|world| world.contacts = contacts)
     }
+}
+
+/// The name of the `sometimes` property that a scripted call is answered.
+pub(crate) fn gets_reply(call: &dyn fmt::Debug) -> String {
+    format!("{call:?} gets a reply")
 }
 
 impl AnyWorld {

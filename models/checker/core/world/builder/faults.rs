@@ -325,18 +325,22 @@ impl AnyWorld {
     }
 
     /// Lets the Byzantine nodes of a world attack the nodes that were `added` to it, of which the
-    /// `liars` become Byzantine too.
+    /// `byzantine` become Byzantine too.
     ///
     /// # Errors
     ///
     /// If the forger cannot be derived for so many nodes.
-    pub(crate) fn extend_attack(&mut self, added: NodeSet, liars: NodeSet) -> Result<(), String> {
+    pub(crate) fn extend_attack(
+        &mut self,
+        added: NodeSet,
+        byzantine: NodeSet,
+    ) -> Result<(), String> {
         let Some(forge) = self.faults.forge.take() else {
             return Ok(());
         };
         let all = NodeSet::first(self.len());
         let faults = &mut self.faults;
-        faults.byzantine = faults.byzantine.union(liars);
+        faults.byzantine = faults.byzantine.union(byzantine);
         faults.forge = Some(if let Some(derivation) = &mut faults.derivation {
             let (forge, premise) = (derivation.again)(faults.byzantine, all)?;
             self.premises.retain(|it| *it != derivation.premise);
@@ -344,9 +348,9 @@ impl AnyWorld {
             derivation.premise = premise;
             forge
         } else {
-            // Any other forger knows only the old nodes. But what a liar can say to one node, it
-            // can say to any.
-            let receivers = added.difference(liars);
+            // Any other forger knows only the old nodes. But what a Byzantine node can say to one
+            // node, it can say to any.
+            let receivers = added.difference(byzantine);
             Arc::new(move |me, seen| {
                 let mut forged = forge(me, seen);
                 let messages: BTreeSet<AnyValue> =
