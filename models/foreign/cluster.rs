@@ -423,7 +423,7 @@ fn in_quiet_suffixes<L: Library>(machines: &[Hosted<L>]) -> Vec<Hosted<L>> {
     quiet
 }
 
-/// Names the premises of the verdict. Adds to `lifted` the words of that about the digest.
+/// Names the premises of the verdict. Adds the text of the premise about the digest to `lifted`.
 fn with_premises<L: Library, G: Ghost<Hosted<L>>>(
     mut world: World<Hosted<L>, G>,
     has_digest: bool,

@@ -37,8 +37,8 @@ pub(crate) struct ClockGuard {
     doubted_since: Option<Duration>,
     /// The clock minus the uptime, in milliseconds, when the other clocks last agreed.
     agreed_start: Option<u64>,
-    /// True from a verdict that the clock is far off until one that it agrees. Unlike `verdict`,
-    /// this outlasts the readings that have objected.
+    /// Set when the clock is judged to be far off, and cleared only when it is judged to agree.
+    /// Unlike `verdict`, it stays set after the readings that objected have expired.
     is_discredited: bool,
 }
 
