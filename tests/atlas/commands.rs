@@ -214,3 +214,23 @@ fn check_runs_the_smallest_worlds_first() {
     let sizes: Vec<u64> = reports.iter().filter_map(transitions).collect();
     assert!(sizes.len() > 3 && sizes.is_sorted(), "{sizes:?}");
 }
+
+#[test]
+fn a_copy_of_a_world_and_too_many_nodes_get_advice() {
+    for (arguments, advice) in [
+        (
+            "trace cap cp-in-a-row+5-nodes-8-rounds",
+            "the file in which",
+        ),
+        (
+            "check cap cp-in-a-row+descending-ids",
+            "a copy of the world",
+        ),
+        ("simulate raft --nodes 64", "at most 63 nodes"),
+    ] {
+        let output = model(arguments);
+        let errors = String::from_utf8(output.stderr).unwrap();
+        assert!(errors.contains(advice), "{arguments}: {errors}");
+        assert_eq!(output.status.code(), Some(2));
+    }
+}

@@ -31,6 +31,17 @@ pub enum UnknownName {
         /// Up to three similar names, the most similar first.
         nearest: Vec<String>,
     },
+    /// The name is that of a copy of a world, such as an enlarged one, which is never searched.
+    #[error(
+        "{name:?} is a copy of the world {original:?}: name that world, or to see a run of the \
+         copy, give `trace`, `explore` or `replay` the file in which the run was saved"
+    )]
+    Copy {
+        /// The name that was asked for.
+        name: String,
+        /// The world from which the copy was made.
+        original: String,
+    },
 }
 
 /// The reason why [`select`] returns no check.
@@ -99,11 +110,19 @@ pub(super) fn chosen<'a>(
 ///
 /// If there is none. The error lists the most similar names.
 pub fn find_check<'a>(protocol: &'a Suite, name: &str) -> Result<&'a Check, UnknownName> {
-    protocol.check(name).ok_or_else(|| UnknownName::Check {
-        protocol: protocol.name,
-        name: name.to_owned(),
-        nearest: nearest(name, protocol.checks().map(Check::name)),
-    })
+    protocol
+        .check(name)
+        .ok_or_else(|| match name.split_once('+') {
+            Some((original, _)) if protocol.check(original).is_some() => UnknownName::Copy {
+                name: name.to_owned(),
+                original: original.to_owned(),
+            },
+            Some(_) | None => UnknownName::Check {
+                protocol: protocol.name,
+                name: name.to_owned(),
+                nearest: nearest(name, protocol.checks().map(Check::name)),
+            },
+        })
 }
 
 /// All protocols, one protocol, or one of its worlds and seeded bugs.

@@ -14,10 +14,13 @@ use super::explore::{self, listen, serve};
 use super::printing::{no_verdict, print_wrapped};
 use super::saved::{print_next_commands, save};
 use super::selection::select;
-use super::verdict::{Shown, print_row};
+use super::verdict::{Shown, count_runs, failed, not_caught, print_row, sampled};
 use crate::check::{Check, Expected, RUNS_MIN, Sampling, Suite};
 use crate::report::explorer::Session;
 use crate::world::Enlargement;
+
+/// The most members of a subject. Some subjects need one more node, which is no member.
+const SUBJECT_MEMBERS_MAX: usize = 63;
 
 #[derive(Args, Debug)]
 pub(super) struct Simulate {
@@ -29,7 +32,7 @@ pub(super) struct Simulate {
     world: Option<String>,
     /// The number of members; PBFT gets at least four [default: that of the world, or one that each
     /// seed draws]
-    #[arg(long, value_parser = RangedU64ValueParser::<usize>::new().range(1..=63))]
+    #[arg(long, value_parser = RangedU64ValueParser::<usize>::new().range(1..=64))]
     nodes: Option<usize>,
     /// The number of Byzantine nodes in a world that has some [default: their share in the world,
     /// so that 1 of 4 become 2 of 7]
@@ -115,6 +118,11 @@ impl Simulate {
                 return Err(format!(
                     "{name} draws its own calls and faults: leave out --rounds and --byzantine, or \
                      name a world"
+                ));
+            }
+            if self.nodes.is_some_and(|nodes| nodes > SUBJECT_MEMBERS_MAX) {
+                return Err(format!(
+                    "{name} is simulated with at most {SUBJECT_MEMBERS_MAX} nodes: choose fewer"
                 ));
             }
             return Ok(Chosen::Subject(subject));
@@ -247,33 +255,41 @@ impl Simulate {
                 break;
             }
         }
-        let size = format!("{runs} runs, in {:.1} s", started.elapsed().as_secs_f64());
-        match (failures, is_bug) {
-            (0, false) => println!("{name}: SAMPLED: no violation in {size}"),
-            (0, true) => println!("{name}: NOT CAUGHT in {size}"),
-            _ => println!("{name}: REFUTED: {failures} of {size}"),
+        let seconds = started.elapsed().as_secs_f64();
+        let size = format!("{}, in {seconds:.1} s", count_runs(runs));
+        let print_verdict = |verdict: &str| print_wrapped(&format!("{name}: "), verdict);
+        if failures > 0 {
+            print_verdict(&format!("REFUTED: {failures} of {size}"));
+            return Ok(is_bug);
+        } else if is_bug {
+            print_verdict(&not_caught(&size));
+            return Ok(false);
         }
-        if failures > 0 || is_bug {
-            return Ok(failures > 0 && is_bug);
+        let missing = tally.missing();
+        let gap = (!missing.is_empty()).then(|| format!("no run has met {}", missing.join(", ")));
+        // A cluster of a given size may be unable to have some of a protocol's rare events.
+        let is_excused = runs < RUNS_MIN || self.nodes.is_some();
+        let failure = gap.as_deref().filter(|_| !is_excused);
+        match failure {
+            Some(why) => {
+                print_verdict(&failed(why));
+                println!("    no violation in {size}");
+            }
+            None => print_verdict(&sampled(&size)),
         }
+        print_wrapped(
+            "    within the bounds: ",
+            "each seed draws a cluster with tiny limits, and about a hundred faults and calls",
+        );
         if let Some(specification) = proved {
             let words = "which is proved for any size that its axioms allow";
             print_wrapped("    refines: ", &format!("{specification}, {words}"));
         }
-        print_wrapped("    ", &tally.to_string());
-        let missing = tally.missing();
-        // A cluster of a given size may be unable to have some of a protocol's rare events.
-        let is_excused = runs < RUNS_MIN || self.nodes.is_some();
-        if !missing.is_empty() {
-            let label = if is_excused {
-                "note"
-            } else {
-                "the check fails"
-            };
-            let words = format!("no run has met {}", missing.join(", "));
-            print_wrapped(&format!("    {label}: "), &words);
+        print_wrapped("    happened: ", &tally.to_string());
+        if let Some(note) = gap.as_deref().filter(|_| is_excused) {
+            print_wrapped("    note: ", note);
         }
-        Ok(missing.is_empty() || is_excused)
+        Ok(failure.is_none())
     }
 
     /// Prints the shrunk failure of a subject, and opens it in the Explorer if that is asked for.

@@ -108,12 +108,15 @@ pub(super) fn print_heading(protocol: &Suite, expected: Expected, last: &mut (&s
 
 pub(super) fn print_row(check: &Check, report: &Report, shown: Shown) {
     let is_bug = matches!(report.expected, Expected::Violates { .. });
-    // The verdict of a refuted world says why its check fails.
-    let refutation = report
-        .mismatch
-        .as_deref()
-        .filter(|_| !is_bug && report.verdict == "REFUTED");
-    let verdict = refutation.map_or_else(|| verdict(report), |why| format!("REFUTED: {why}"));
+    let is_refuted = report.verdict == "REFUTED";
+    // The first line of a world that fails says why, so that nobody takes it for a success.
+    let failure = report.mismatch.as_deref().filter(|_| !is_bug);
+    let verdict = match failure {
+        Some(why) if is_refuted => format!("REFUTED: {why}"),
+        Some(why) if report.verdict == "BOUNDED" => format!("BOUNDED: {why}"),
+        Some(why) => failed(why),
+        None => verdict(report),
+    };
     if report.runs.is_some() || report.beyond_bounds.is_some() {
         // The name of a copy says how it was made, and is too long to share a line.
         println!("    {}", report.world);
@@ -123,6 +126,9 @@ pub(super) fn print_row(check: &Check, report: &Report, shown: Shown) {
     }
     for FailingRun { seed, property } in report.runs.iter().flat_map(|it| &it.failing) {
         println!("      seed {seed} violates {property:?}");
+    }
+    if failure.is_some() && !is_refuted {
+        println!("      no violation in {}", size(report));
     }
     if report.refuted.is_none() {
         print_bounds(check, report);
@@ -134,7 +140,7 @@ pub(super) fn print_row(check: &Check, report: &Report, shown: Shown) {
         print_details(report);
     }
     if let Some(mismatch) = &report.mismatch {
-        if refutation.is_none() {
+        if is_bug {
             print_wrapped("      the check fails: ", mismatch);
         }
         print_further_failures(report);
@@ -159,11 +165,9 @@ pub(super) fn print_row(check: &Check, report: &Report, shown: Shown) {
     }
 }
 
-/// The verdict of a seeded bug, or of a world in which no property has failed.
+/// The verdict of a seeded bug, or of a world whose check passes.
 fn verdict(report: &Report) -> String {
-    let states = thousands(report.unique);
-    let runs = report.runs.as_ref();
-    let runs = runs.map(|it| count_runs(it.count, report.generated as u64, report.seconds));
+    let size = size(report);
     match (report.expected, &report.counterexample) {
         (Expected::Violates { property, .. }, Some(counterexample)) => {
             let steps = counterexample.steps.len();
@@ -173,36 +177,50 @@ fn verdict(report: &Report) -> String {
         (Expected::Violates { property, .. }, None) if report.refuted.is_some() => {
             format!("violates \"{property}\"")
         }
-        (Expected::Violates { .. }, None) => {
-            format!(
-                "NOT CAUGHT in {}",
-                runs.unwrap_or(format!("{states} states"))
-            )
-        }
-        (Expected::Unpinned | Expected::Holds { .. }, _) if runs.is_some() => {
-            format!("SAMPLED: no violation in {}", runs.unwrap_or_default())
-        }
-        (Expected::Unpinned | Expected::Holds { .. }, _) if report.verdict != "EXHAUSTED" => {
-            format!(
-                "{}: no violation in {states} states, but there are more",
-                report.verdict
-            )
-        }
+        (Expected::Violates { .. }, None) => not_caught(&size),
+        (Expected::Unpinned | Expected::Holds { .. }, _) if report.runs.is_some() => sampled(&size),
         (Expected::Unpinned | Expected::Holds { .. }, _) if report.cores.is_some() => {
-            format!("EXHAUSTED: every property holds in {states} states, which cover all others")
+            format!("EXHAUSTED: every property holds in {size}, which cover all others")
         }
         (Expected::Unpinned | Expected::Holds { .. }, _) => {
-            format!("EXHAUSTED: every property holds in all {states} states")
+            format!("EXHAUSTED: every property holds in all {size}")
         }
     }
 }
 
-/// The size of a sample, as in "120 runs with 9,300 steps in all, in 3.0 s".
-fn count_runs(runs: u64, steps: u64, seconds: f64) -> String {
+/// The verdict of a check that has found no violation, and fails for another reason.
+pub(super) fn failed(why: &str) -> String {
+    format!("FAILED: {why}")
+}
+
+/// The verdict of random runs of this `size` that have found no violation.
+pub(super) fn sampled(size: &str) -> String {
+    format!("SAMPLED: no violation in {size}")
+}
+
+/// The verdict of a seeded bug that states or runs of this `size` have not shown.
+pub(super) fn not_caught(size: &str) -> String {
+    format!("NOT CAUGHT in {size}")
+}
+
+/// The work behind a verdict, as in "1,233 states" or "120 runs with 9,300 steps in all, in 3.0 s".
+fn size(report: &Report) -> String {
+    match &report.runs {
+        Some(runs) => format!(
+            "{} with {} steps in all, in {:.1} s",
+            count_runs(runs.count),
+            thousands(report.generated),
+            report.seconds
+        ),
+        None => format!("{} states", thousands(report.unique)),
+    }
+}
+
+/// A number of runs, as in "1 run" and "1,200 runs".
+pub(super) fn count_runs(runs: u64) -> String {
     let plural = if runs == 1 { "" } else { "s" };
-    let [runs, steps] =
-        [runs, steps].map(|it| thousands(usize::try_from(it).unwrap_or(usize::MAX)));
-    format!("{runs} run{plural} with {steps} steps in all, in {seconds:.1} s")
+    let runs = thousands(usize::try_from(runs).unwrap_or(usize::MAX));
+    format!("{runs} run{plural}")
 }
 
 fn print_bounds(check: &Check, report: &Report) {
