@@ -257,7 +257,13 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
     /// The default network loses, repeats and reorders packets, and needs a digest. [`ARRIVAL`] and
     /// [`RELEASE`] follow one fair schedule from every state, and must come true within `patience`.
     /// The properties concern a single connection, so add no crashes.
-    pub fn channel_world(self, name: &str, order: Order, patience: Duration) -> ChannelWorld<L> {
+    pub fn channel_world(
+        mut self,
+        name: &str,
+        order: Order,
+        patience: Duration,
+    ) -> ChannelWorld<L> {
+        self.can_grow = false;
         let scripts = self.scripts();
         let calls = scripts.concat();
         let scripted = calls.clone();

@@ -14,7 +14,7 @@ use quorate_checker::prefix::{Pattern, PrefixStep};
 use quorate_checker::scope::observed;
 use quorate_checker::state::{Envelope, Snapshot};
 use quorate_checker::symmetry::Permutation;
-use quorate_checker::world::{Draw, World};
+use quorate_checker::world::{Draw, SampledMachines, World};
 use quorate_machine::{CallId, NodeId, NodeSet};
 
 use crate::bounds::{Bounds, Budget, Condition};
@@ -126,6 +126,8 @@ pub struct Cluster<L: Library> {
     beginning: String,
     forgers: Vec<(NodeSet, Forge<L::Message>)>,
     notices_broken_connections: bool,
+    /// False if the properties make sense only for this number of nodes.
+    pub(crate) can_grow: bool,
 }
 
 impl<L: Library> Cluster<L> {
@@ -133,7 +135,7 @@ impl<L: Library> Cluster<L> {
     pub fn new(count: usize, library: L) -> Self {
         Self {
             seeded: Seeded {
-                library,
+                library: Arc::new(library),
                 nodes: NodeSet::first(count),
                 at_restart: |_| {},
                 before_step: |_, _| {},
@@ -148,6 +150,7 @@ impl<L: Library> Cluster<L> {
             beginning: String::new(),
             forgers: Vec::new(),
             notices_broken_connections: false,
+            can_grow: true,
         }
     }
 
@@ -360,14 +363,8 @@ impl<L: Library> Cluster<L> {
                 timing: Timing::Bounded(Arc::clone(&bounds)),
             }
         };
-        let live = |id| Hosted {
-            id,
-            cores: Cores::Live(Arc::new(Live::new(Arc::clone(&seeded), id))),
-            timing: Timing::Simulated,
-        };
         let machines: Vec<_> = nodes.iter().map(searched).collect();
         let unbounded = in_quiet_suffixes(&machines);
-        let live: Vec<_> = nodes.iter().map(live).collect();
         let budgets = bounds.budgets.iter().map(|it| it.times).collect();
         let observer = Observer {
             history,
@@ -411,8 +408,26 @@ impl<L: Library> Cluster<L> {
         }
         world = with_budgets(world, &bounds, &mut lifted);
         world = with_premises(world, has_digest, &mut lifted);
-        let quiet = in_quiet_suffixes(&live);
-        world.simulated_by(live, quiet, lifted)
+        world.simulated_by(move |count| live(&seeded, count), self.can_grow, lifted)
+    }
+}
+
+/// The machines of a simulation with `count` nodes, which step living cores.
+fn live<L: Library>(seeded: &Seeded<L>, count: usize) -> SampledMachines<Hosted<L>> {
+    let seeded = Arc::new(Seeded {
+        library: Arc::clone(&seeded.library),
+        nodes: NodeSet::first(count),
+        ..*seeded
+    });
+    let machine = |id| Hosted {
+        id,
+        cores: Cores::Live(Arc::new(Live::new(Arc::clone(&seeded), id))),
+        timing: Timing::Simulated,
+    };
+    let in_runs: Vec<_> = seeded.nodes.iter().map(machine).collect();
+    SampledMachines {
+        in_quiet_suffixes: in_quiet_suffixes(&in_runs),
+        in_runs,
     }
 }
 
@@ -450,8 +465,8 @@ fn with_premises<L: Library, G: Ghost<Hosted<L>>>(
     world
 }
 
-/// Enforces the budgets of timers, and names them in the verdict. Adds to `lifted` the words of all
-/// that it adds to the world, except a promise that holds without budgets too.
+/// Enforces the budgets of timers, and names them in the verdict. A simulation has no budgets, so
+/// their assumption, bounds and `sometimes` properties are also entered in `lifted`.
 fn with_budgets<L: Library, H: History<L>, C: Ghost<Hosted<L>>>(
     mut world: World<Hosted<L>, Observer<H, C>>,
     bounds: &Bounds<L>,

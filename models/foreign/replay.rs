@@ -4,6 +4,7 @@
 use std::any::Any;
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Arc;
 
 use quorate_checker::error::{CheckError, panic_message};
 use quorate_machine::{NodeId, NodeSet, state};
@@ -105,7 +106,7 @@ pub(crate) trait Replay: Send + Sync {
 
 /// A library with the bugs that a world seeds into it.
 pub(crate) struct Seeded<L: Library> {
-    pub(crate) library: L,
+    pub(crate) library: Arc<L>,
     pub(crate) nodes: NodeSet,
     pub(crate) at_restart: fn(&mut L::Durable),
     pub(crate) before_step: fn(&mut L::Core, &mut Input<L>),

@@ -210,6 +210,8 @@ impl<R: Replica> Replicas<R> {
         let (alphabet, repeats) = (self.alphabet.clone(), self.repeats);
         let (bounds, mistake) = (self.bounds(), self.mistake());
         let mut cluster = Cluster::new(count, self).client_at(authors, vec![Call::Edit; edits]);
+        // The words of `bounds` name the number of replicas.
+        cluster.can_grow = false;
         if merges > 0 {
             cluster = cluster.client(vec![Call::SendState; merges]);
         }

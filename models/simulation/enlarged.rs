@@ -69,7 +69,7 @@ impl Enlarged {
     /// # Errors
     ///
     /// If the world is not valid, if its specification is not proved, or if it cannot have that
-    /// size. Only a world that `World::of` has built can get more nodes.
+    /// size.
     pub fn new(world: &AnyWorld, size: Enlargement) -> Result<Self, CheckError> {
         Ok(Self {
             world: world.enlarged(size)?.for_check()?,

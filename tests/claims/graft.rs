@@ -69,7 +69,8 @@ struct Graft {
     target: AnyWorld,
     /// The bug's machines, with the target's clients and faults.
     buggy: AnyWorld,
-    /// A copy of `buggy` that runs only with the bug switched off, since a world remembers steps.
+    /// A copy of `buggy` that is stepped only while the bug is switched off. One world cannot serve
+    /// for both, since it caches the result of each step.
     mended: AnyWorld,
 }
 

@@ -167,3 +167,39 @@ fn a_simulation_has_no_budgets_and_takes_each_step_once() {
     // The first step that draws is taken twice, since the run learns only then that it needs coins.
     assert_eq!(taken.load(Ordering::Relaxed) as u64, steps + 1);
 }
+
+/// Shows the number of nodes that its cluster has.
+struct Census;
+
+impl Library for Census {
+    type Core = usize;
+    type Call = ();
+    type Message = ();
+    type Timer = ();
+    type Durable = ();
+    type View = usize;
+
+    fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<usize> {
+        Ok(0)
+    }
+
+    fn step(&self, count: &mut usize, _: Input<Self>, io: &mut Io<Self>) -> Fallible {
+        *count = io.nodes().len();
+        Ok(())
+    }
+
+    fn view(&self, count: &usize) -> usize {
+        *count
+    }
+}
+
+#[test]
+#[should_panic(expected = "\"no fifth node counts five\" is violated")]
+fn a_simulation_adds_nodes_that_know_the_larger_cluster_and_are_called() {
+    let world = Cluster::new(2, Census).client([()]).world("census");
+    let world = world.always("no fifth node counts five", |state| {
+        views(state).all(|(id, count)| id != NodeId(4) || *count != 5)
+    });
+    world.assert_holds_in_simulation(4, 1);
+    world.assert_holds_in_simulation(5, 1);
+}

@@ -96,8 +96,10 @@ pub use crate::world::forger::Domains;
 use crate::world::ghost::{AnyGhost, Ghost};
 pub use crate::world::node::DiskModel;
 use crate::world::node::{downcast_machines, erase_machines};
-use crate::world::state::{Snapshot, WorldState};
 #[doc(inline)]
+#[doc(hidden)]
+pub use crate::world::sampled::SampledMachines;
+use crate::world::state::{Snapshot, WorldState};
 pub use crate::world::transition_kind::TransitionKind;
 
 /// A finite model: nodes, scripted clients, a budget of faults, a ghost (history variable), and the

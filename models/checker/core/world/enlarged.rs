@@ -76,15 +76,12 @@ impl AnyWorld {
             0 => format!("+{nodes}-nodes-{rounds}-rounds"),
             byzantine => format!("+{nodes}-nodes-{byzantine}-byzantine-{rounds}-rounds"),
         };
-        if self.sampled.is_none()
-            && let Some(whole) = guarded(|| self.with_whole_machines())?
-        {
-            world.machines = whole.machines;
+        if self.sampled.is_none() {
+            guarded(|| world.use_whole_machines())?;
         }
         world.rounds = rounds;
         let factor = u32::try_from(rounds).unwrap_or(u32::MAX);
         world.faults.crashes = self.faults.crashes.saturating_mul(factor);
-        world.use_sampled_machines();
         world.symmetric.clear();
         world.lift_bounds();
         let bounded = &self.only_within_bounds;
@@ -119,12 +116,11 @@ impl AnyWorld {
     /// A copy with so many `nodes`, of which so many are `byzantine`. The error ends a sentence
     /// about the world.
     fn resized(&self, nodes: usize, byzantine: Option<usize>) -> Result<Self, String> {
-        let is_fixed = !self.prefix.is_empty() || self.quiet_suffix_machines.is_some();
-        let resize = self.resize.filter(|_| !is_fixed);
-        if nodes != self.len() && resize.is_none() {
+        if nodes != self.len() && !self.can_grow() {
             return Err(format!(
-                "can only have its {} nodes: for another number, build it by `World::of`, without \
-                 `.begins_after(..)` and `.quiet_suffix_machines(..)`",
+                "can only have its {} nodes: build another world for another number. Nodes are \
+                 added only to a world of `World::of` or `Cluster::new` that is no channel, and \
+                 has neither `.begins_after(..)` nor `.quiet_suffix_machines(..)`",
                 self.len()
             ));
         } else if !(self.len()..=64).contains(&nodes) {
@@ -137,8 +133,11 @@ impl AnyWorld {
         let byzantine = byzantine.unwrap_or_else(|| self.share_of_byzantine(nodes));
         let new_byzantine = self.new_byzantine(added, byzantine)?;
         let mut world = self.clone();
-        if let Some(resize) = resize.filter(|_| nodes != self.len()) {
-            world.machines = resize(&self.machines, nodes);
+        world.use_sampled_machines(nodes);
+        if nodes != self.len() {
+            if let Some(resize) = self.resize {
+                world.machines = resize(&self.machines, nodes);
+            }
             world.summary = format!("{}, enlarged to {nodes} nodes", self.summary);
             let attack = world.extend_attack(added, new_byzantine);
             attack.map_err(|why| format!("cannot have {nodes} nodes, since {why}"))?;
@@ -148,6 +147,15 @@ impl AnyWorld {
             world.obsolete = None;
         }
         Ok(world)
+    }
+
+    /// True if the world can make the machines of a larger cluster, and has no prefix to repeat there.
+    fn can_grow(&self) -> bool {
+        let makes_machines = match &self.sampled {
+            Some(sampled) => sampled.can_grow,
+            None => self.resize.is_some() && self.quiet_suffix_machines.is_none(),
+        };
+        makes_machines && self.prefix.is_empty()
     }
 
     /// The number of Byzantine nodes among so many `nodes`. A protocol that tolerates f of them

@@ -136,6 +136,8 @@ pub struct AnyWorld {
     pub(super) simulated: Option<String>,
     /// The bounds that [`World::bounded_by`] has added.
     pub(super) declared_bounds: Vec<String>,
+    /// Those of them that [`World::bounded_by_setting`] has added.
+    pub(super) bounds_of_settings: Vec<String>,
     /// Set by the first step that makes a random choice. All copies of a world share the flag.
     pub(super) has_chosen: Arc<AtomicBool>,
     /// The premises that [`World::rests_on`] has added.
@@ -194,6 +196,7 @@ impl Clone for AnyWorld {
             expects_violation: self.expects_violation,
             simulated: self.simulated.clone(),
             declared_bounds: self.declared_bounds.clone(),
+            bounds_of_settings: self.bounds_of_settings.clone(),
             has_chosen: Arc::clone(&self.has_chosen),
             premises: self.premises.clone(),
             mistakes: self.mistakes.clone(),
@@ -252,6 +255,7 @@ impl AnyWorld {
             expects_violation: false,
             simulated: None,
             declared_bounds: Vec::new(),
+            bounds_of_settings: Vec::new(),
             has_chosen: Arc::default(),
             premises: Vec::new(),
             mistakes: Vec::new(),

@@ -10,7 +10,7 @@ use quorate_machine::NodeSet;
 use crate::world::action::Cut;
 use crate::world::bounded::Unbounded;
 use crate::world::network::Network;
-use crate::world::node::AnyNode;
+use crate::world::node::{AnyMachine, AnyNode};
 use crate::world::property::{Kind, Property};
 use crate::world::value::AnyValue;
 use crate::world::{AnyWorld, DiskModel};
@@ -41,12 +41,9 @@ impl AnyWorld {
         if self.is_safe_at_boot() && !has_choices {
             self.prefix.clear();
         }
-        let whole = self.with_whole_machines();
+        self.use_whole_machines();
         let world = self.changing();
         world.name += Self::PLAYGROUND;
-        if let Some(whole) = whole {
-            world.machines = whole.machines;
-        }
         // Only a world that numbers its calls itself has reruns. Drawn calls have taken the ids
         // that a repetition would use.
         if !world.reruns.is_empty() && !world.draws_calls() {
@@ -74,9 +71,9 @@ impl AnyWorld {
         safety.all(|it| self.satisfies(it, &booted))
     }
 
-    /// A copy with the machines of the quiet suffixes, which lack even the bounds that cannot be
-    /// lifted. Returns `None` if there are none, or if they cannot replace the world's own.
-    pub(super) fn with_whole_machines(&self) -> Option<Self> {
+    /// The machines of the quiet suffixes, which lack even the bounds that cannot be lifted.
+    /// Returns `None` if there are none, or if they cannot replace the world's own.
+    fn whole_machines(&self) -> Option<Vec<Arc<dyn AnyMachine>>> {
         let mut whole = self.clone();
         whole.machines = self.quiet_suffix_machines.clone()?;
         // Some bounds put something on the first disk, and the properties may rely on that.
@@ -84,7 +81,17 @@ impl AnyWorld {
             let nodes = world.booted().nodes;
             nodes.iter().map(AnyNode::durable_fingerprint).collect()
         };
-        (self.can_lift_bounds() && disks(&whole) == disks(self)).then_some(whole)
+        (self.can_lift_bounds() && disks(&whole) == disks(self)).then_some(whole.machines)
+    }
+
+    /// Puts the machines of the quiet suffixes in place of the world's own, if that is possible.
+    pub(super) fn use_whole_machines(&mut self) {
+        if let Some(machines) = self.whole_machines() {
+            let world = self.changing();
+            world.machines = machines;
+            let lifted = &world.bounds_of_settings;
+            world.declared_bounds.retain(|it| !lifted.contains(it));
+        }
     }
 
     fn allow_faults_at_will(&mut self) {

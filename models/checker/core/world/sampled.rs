@@ -11,29 +11,45 @@ use crate::world::ghost::Ghost;
 use crate::world::node::{AnyMachine, erase_machines};
 use crate::world::{AnyWorld, World};
 
+/// The machines of a simulation, one for each node.
+#[doc(hidden)]
+pub struct SampledMachines<M> {
+    /// The machines that take the steps of the runs.
+    pub in_runs: Vec<M>,
+    /// The machines that continue from their states in a quiet suffix.
+    pub in_quiet_suffixes: Vec<M>,
+}
+
 /// The arguments of [`World::simulated_by`].
 #[derive(Clone)]
 pub(super) struct Sampled {
-    machines: Vec<Arc<dyn AnyMachine>>,
-    in_quiet_suffixes: Vec<Arc<dyn AnyMachine>>,
+    make: Arc<dyn Fn(usize) -> SampledMachines<Arc<dyn AnyMachine>> + Send + Sync>,
+    pub(super) can_grow: bool,
     lifted: Vec<String>,
 }
 
 impl<M: Machine, G: Ghost<M>> World<M, G> {
-    /// Gives the enlarged world other machines, one for each node, and others again for its quiet
-    /// suffixes. `lifted` has the words of the bounds, premises, assumptions and properties that
-    /// concern only the world's own machines.
+    /// Gives the enlarged world other machines, which `make` returns for a number of nodes. That is
+    /// the world's own number, unless it `can_grow`. `lifted` has the words of the bounds,
+    /// premises, assumptions and properties that concern only the world's own machines.
     #[doc(hidden)]
     #[must_use]
     pub fn simulated_by(
         self,
-        machines: Vec<M>,
-        in_quiet_suffixes: Vec<M>,
+        make: impl Fn(usize) -> SampledMachines<M> + Send + Sync + 'static,
+        can_grow: bool,
         lifted: Vec<String>,
     ) -> Self {
+        let erased = move |nodes| {
+            let machines = make(nodes);
+            SampledMachines {
+                in_runs: erase_machines(machines.in_runs),
+                in_quiet_suffixes: erase_machines(machines.in_quiet_suffixes),
+            }
+        };
         let sampled = Sampled {
-            machines: erase_machines(machines),
-            in_quiet_suffixes: erase_machines(in_quiet_suffixes),
+            make: Arc::new(erased),
+            can_grow,
             lifted,
         };
         self.with(|world| world.sampled = Some(sampled))
@@ -41,13 +57,14 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 }
 
 impl AnyWorld {
-    /// Puts the machines of [`World::simulated_by`] in place, if there are any.
-    pub(super) fn use_sampled_machines(&mut self) {
+    /// Puts the machines of [`World::simulated_by`] in place for so many nodes, if there are any.
+    pub(super) fn use_sampled_machines(&mut self, nodes: usize) {
         let Some(sampled) = self.sampled.take() else {
             return;
         };
-        self.machines = sampled.machines;
-        self.quiet_suffix_machines = Some(sampled.in_quiet_suffixes);
+        let machines = (sampled.make)(nodes);
+        self.machines = machines.in_runs;
+        self.quiet_suffix_machines = Some(machines.in_quiet_suffixes);
         let is_lifted = |words: &str| sampled.lifted.iter().any(|it| it == words);
         self.declared_bounds.retain(|it| !is_lifted(it));
         self.premises.retain(|it| !is_lifted(it));

@@ -135,7 +135,7 @@ impl AnyWorld {
             machines.is_none() || self.is_enlarged || !self.restrictions().is_empty(),
             || {
                 "`.quiet_suffix_machines(..)` lifts a bound that nothing names: add \
-                 `.bounded_by(..)`"
+                 `.bounded_by_setting(..)`"
                     .into()
             },
         )

@@ -123,7 +123,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {
     let mut world = World::new(name, machines(1), History::default())
         .picture(picture::draw)
         .quiet_suffix_machines(machines(REQUESTS_UNBOUNDED))
-        .bounded_by("a node acquires or renews the lease only once after each decision")
+        .bounded_by_setting("a node acquires or renews the lease only once after each decision")
         .contacts(workers)
         .crashes(nodes, bounds.crashes)
         .client([sees(&[0])])

@@ -98,6 +98,15 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.declared_bounds.push(words.to_owned()))
     }
 
+    /// As [`World::bounded_by`], for a setting that the machines of
+    /// [`World::quiet_suffix_machines`] do not have. A simulation that runs those machines then
+    /// does not name the bound.
+    #[must_use]
+    pub fn bounded_by_setting(self, words: &str) -> Self {
+        self.bounded_by(words)
+            .with(|world| world.bounds_of_settings.push(words.to_owned()))
+    }
+
     /// Makes the world invalid, for code that builds worlds from a user's settings and finds them
     /// wrong. A check then prints `advice`, and gives no verdict.
     #[must_use]

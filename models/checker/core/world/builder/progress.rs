@@ -142,7 +142,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Runs quiet suffixes with these machines, one for each node, instead of the world's own.
     /// Progress must be checked without the bounds that make a world finite, such as a highest
     /// term. Use this method if such a bound is a setting of the machines, which the checker cannot
-    /// lift by itself, and name the bound with [`World::bounded_by`]. Call it before
+    /// lift by itself, and name the bound with [`World::bounded_by_setting`]. Call it before
     /// [`World::with_bug`], or else these machines will not have the bug.
     ///
     /// ```
@@ -153,7 +153,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// let members = NodeSet::first(3);
     /// let machines = |term_max| members.iter().map(|id| machine(id, term_max)).collect();
     /// World::new("two-terms", machines(2), ghost)
-    ///     .bounded_by("terms end at 2")
+    ///     .bounded_by_setting("terms end at 2")
     ///     .quiet_suffix_machines(machines(u64::MAX))
     /// # }
     /// ```
