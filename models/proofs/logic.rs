@@ -271,7 +271,8 @@ pub struct Guard {
     pub excuse: Option<String>,
 }
 
-/// Sets `symbol(arguments)` to `value` for all values of `patterns`, if `condition` holds.
+/// Sets `symbol(arguments)` to `value` for all values of `patterns`, if `condition` holds. An
+/// `emit` only adds the rows for which `value` is true, and leaves the others as they are.
 #[derive(Debug)]
 pub struct Update {
     pub span: Span,
@@ -288,7 +289,7 @@ pub struct Update {
 pub enum Assigned {
     /// The new result of a function.
     Term(Term),
-    /// The new truth of a relation. For a fact, this is always [`Formula::TRUE`].
+    /// The new truth of a relation or, for a fact, whether the row is emitted.
     Formula(Formula),
 }
 

@@ -282,9 +282,19 @@ impl<'a> Space<'a> {
                 });
                 true
             }
-            Statement::Emit(fact) => {
-                let (symbol, row, _) = &self.cells[self.cell(fact, state, values)];
-                self.emit(*symbol, row, state);
+            Statement::Emit {
+                fact,
+                variables,
+                filter,
+            } => {
+                let old = state.clone();
+                self.for_some(variables, values, &mut |values| {
+                    if filter.iter().all(|it| self.holds(it, &old, values)) {
+                        let (symbol, row, _) = &self.cells[self.cell(fact, &old, values)];
+                        self.emit(*symbol, row, state);
+                    }
+                    false
+                });
                 true
             }
             Statement::If(condition, then, otherwise) => {

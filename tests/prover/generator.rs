@@ -290,14 +290,16 @@ impl Generator {
     fn update(&mut self, reader: Reader, kinds: &[Kind]) -> Option<Statement> {
         let index = self.symbol(|it| kinds.contains(&it.kind))?;
         let (symbol, place) = (self.tree.symbols[index].clone(), reader.place());
+        if symbol.kind == Kind::Fact {
+            return Some(self.emission(index, place));
+        }
         let outer = self.scope.len();
         let mut arguments = Vec::new();
         // No argument may contain a pattern, so the patterns come into scope afterwards.
         for (column, (sort, _)) in symbol.columns.iter().enumerate() {
             let term = self.argument(place, symbol.kind, column, *sort);
             let is_actor = symbol.kind == Kind::Local && column == 0 && reader == Reader::Effect;
-            let is_fixed = is_actor || symbol.kind == Kind::Fact;
-            arguments.push(if is_fixed {
+            arguments.push(if is_actor {
                 Some(term?)
             } else {
                 term.filter(|_| self.rng.bool())
@@ -310,7 +312,6 @@ impl Generator {
         let arguments = arguments.collect();
         let target = Application { index, arguments };
         let value = match symbol.shape {
-            _ if symbol.kind == Kind::Fact => None,
             Shape::Function(sort) => self.term(place, sort).map(Assigned::Term),
             Shape::Relation | Shape::Quorum => Some(Assigned::Formula(if self.one_in(3) {
                 Formula::Constant(self.rng.bool())
@@ -320,14 +321,35 @@ impl Generator {
         };
         let patterns = self.scope.split_off(outer);
         self.written.push(index);
-        Some(match value {
-            Some(value) => Statement::Assign {
-                target,
-                patterns,
-                value,
-            },
-            None => Statement::Emit(target),
+        Some(Statement::Assign {
+            target,
+            patterns,
+            value: value?,
         })
+    }
+
+    /// An `emit` of one row or, with variables, of a set or a vector.
+    fn emission(&mut self, index: usize, place: Place) -> Statement {
+        let outer = self.scope.len();
+        let has_variables = self.rng.bool();
+        let mut arguments = Vec::new();
+        for (sort, _) in self.tree.symbols[index].columns.clone() {
+            // A later argument may repeat this variable, or apply a function to it.
+            let term = self.term(place, sort);
+            arguments.push(match term {
+                Some(term) if !has_variables || self.rng.bool() => term,
+                Some(_) | None => Term::Variable(self.bind(sort, false)),
+            });
+        }
+        let needs_filter = self.scope.len() > outer || self.one_in(8);
+        let depth = self.rng.usize(0..=1);
+        let filter = needs_filter.then(|| self.formula(place, depth));
+        self.written.push(index);
+        Statement::Emit {
+            fact: Application { index, arguments },
+            variables: self.scope.split_off(outer),
+            filter,
+        }
     }
 
     /// Chooses a symbol. Now and then it is one that the block has changed: the prover must then

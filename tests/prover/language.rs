@@ -1,4 +1,5 @@
-//! Enumerations have exactly their values, and three quorums meet only if an axiom says so.
+//! Enumerations have exactly their values, three quorums meet only if an axiom says so, and the
+//! book's examples of vectors and of shared state are proved.
 
 use quorate_proofs::{Cause, Failure, Specification};
 
@@ -83,4 +84,29 @@ fn three_quorums_meet_only_if_an_axiom_says_so() {
     let pairs = "any slow meets any fast & any fast meets any fast";
     let weaker = edited(FAST, "any slow meets any fast meets any fast", pairs);
     assert!(matches!(failures(&weaker)[0].cause, Cause::Unsafe(_)));
+}
+
+/// The block of text that follows a heading in the book's page on the language.
+fn example(heading: &str) -> &'static str {
+    let page = include_str!("../../models/book/proofs/language.md");
+    let (_, section) = page.split_once(heading).unwrap();
+    let (_, block) = section.split_once("```text\n").unwrap();
+    block.split_once("```").unwrap().0
+}
+
+#[test]
+fn one_emit_sends_a_whole_vector() {
+    let text = example("## Sets and vectors");
+    assert!(failures(text).is_empty(), "{:?}", failures(text));
+    // The vector claims that the update depends on nothing.
+    let empty = edited(text, "Q, seen(n, Q)) where", "Q, 0) where");
+    assert!(matches!(failures(&empty)[0].cause, Cause::Unsafe(_)));
+}
+
+#[test]
+fn a_copy_of_the_whole_system_can_consume_a_message() {
+    let text = example("## Shared state");
+    assert!(failures(text).is_empty(), "{:?}", failures(text));
+    let kept = edited(text, "in_flight(w, p) := false;", "");
+    assert!(matches!(failures(&kept)[0].cause, Cause::Unsafe(_)));
 }

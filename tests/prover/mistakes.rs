@@ -271,6 +271,60 @@ fn an_action_reads_and_changes_only_what_its_node_can() {
     );
 }
 
+/// Each way in which a user may try to send a set leads to `where`, and that is accepted.
+#[test]
+fn each_attempt_to_send_a_set_is_shown_the_way() {
+    assert_refused(
+        "
+        action a(n: node) { emit vote(n, T) }
+            as in `emit vote(n, T) where FORMULA`
+        action a(n: node) { forall T. emit vote(n, T) }
+            as in `emit sent(n, M) where seen(n, M)`
+        action a(n: node) { emit forall T. vote(n, T) }
+            as in `emit sent(n, M) where seen(n, M)`
+        action a(n: node) { vote(n, T) := T < now(n) }
+            `emit FACT where FORMULA` to send a set
+        action a(n: node) { if T < now(n) { emit vote(n, T) } }
+            `emit FACT where CONDITION`
+        action a(n: node) { emit vote(n, T) if T < now(n) }
+            write `where` in place of `if`
+        action a(n: node) { emit vote(n, {T | T < now(n)}) }
+            `emit sent(n, M) where voted(n, M)` sends the members
+        action a(n: node) { emit vote(n, T) where vote(n, T) }
+            an effect cannot depend on the fact `vote`
+        action a(n: node) { emit vote(M, 0) where voted(M) }
+            reads `voted` of another node than `n`
+        action a(n: node) { emit vote(n, 0) where T < now(n) }
+            `T` is not bound
+        ",
+    );
+    let text = format!("{OPENING}action a(n: node) {{ emit vote(n, T) where T < now(n) }}");
+    Specification::from_text("right", &text, "")
+        .actions()
+        .unwrap();
+}
+
+#[test]
+fn each_attempt_to_share_state_or_to_consume_a_message_is_shown_the_way() {
+    for line in [
+        "relation held(term)",
+        "mutable relation held(term)",
+        "shared relation held(term)",
+        "local relation held(term)",
+        "action a(t: term) { }",
+        "action a(n, m: node) { require voted(m) }",
+        "action a(n, m: node) { voted(m) := true }",
+        "action a(n: node) { require seen(0) }",
+        "action a(n: node) { require !vote(n, 0) }",
+        "action a(n: node) { vote(n, 0) := false }",
+        "action a(n: node) { consume vote(n, 0) }",
+    ] {
+        let error = mistake(&format!("{OPENING}{line}"), "");
+        let advice = "let each `node` be a copy of the whole system";
+        assert!(error.message.contains(advice), "{error}");
+    }
+}
+
 #[test]
 fn a_statement_has_only_one_meaning() {
     assert_refused(

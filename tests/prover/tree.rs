@@ -119,7 +119,11 @@ pub(crate) enum Statement {
         patterns: Vec<Variable>,
         value: Assigned,
     },
-    Emit(Application),
+    Emit {
+        fact: Application,
+        variables: Vec<Variable>,
+        filter: Option<Formula>,
+    },
     If(Formula, Vec<Statement>, Vec<Statement>),
 }
 
@@ -316,7 +320,10 @@ impl Display for Statement {
                 Assigned::Term(term) => write!(f, "{target} := {term}"),
                 Assigned::Formula(formula) => write!(f, "{target} := {formula}"),
             },
-            Self::Emit(fact) => write!(f, "emit {fact}"),
+            Self::Emit { fact, filter, .. } => match filter {
+                Some(filter) => write!(f, "emit {fact} where {filter}"),
+                None => write!(f, "emit {fact}"),
+            },
             Self::If(condition, then, otherwise) => {
                 write!(f, "if {condition} {{ {} }}", joined(then, "; "))?;
                 if otherwise.is_empty() {

@@ -100,6 +100,38 @@ fn a_suggestion_that_leads_astray_is_dropped() {
     assert_eq!(check_against(TEXT, step, "pay 7, tick 5"), Ok(()));
 }
 
+const SETS: &str = "\
+sort node
+sort coin
+ordered sort count
+local relation holds(node, coin)
+local function seen(node, node): count
+local function saved(node, node): count
+local function price(node, coin): count
+fact offers(coin)
+fact has_seen(node, ..count)
+fact costs(coin, count)
+safety [nothing] true
+action offer(n: node) { emit offers(C) where holds(n, C) }
+action tell(n: node) { emit has_seen(Q, seen(n, Q));  emit costs(C, price(n, C)) }
+action save(n: node) { saved(n, Q) := seen(n, Q) }
+";
+
+#[test]
+fn one_action_sends_a_set_or_a_vector_but_no_further_row() {
+    let state = "holds 7, holds 8, seen 0 2, seen 1 5, price 7 3";
+    let check = |added: &str| check_against(SETS, [state, &format!("{state}, {added}")], "");
+    assert_eq!(check("fact offers 7, fact offers 8"), Ok(()));
+    assert_fails(check("fact offers 7, fact offers 9"), "claim offers(");
+    assert_eq!(check("fact has_seen 0 2, fact has_seen 1 4"), Ok(()));
+    assert_fails(check("fact has_seen 0 5"), "claim has_seen(n0, 5)");
+    // There are infinitely many coins, and all but one cost nothing.
+    assert_eq!(check("fact costs 7 3, fact costs 99 0"), Ok(()));
+    assert_fails(check("fact costs 99 3"), "claim costs(");
+    assert_eq!(check("saved 0 2, saved 1 5"), Ok(()));
+    assert_fails(check("saved 0 2"), "saved(n0, ");
+}
+
 #[test]
 fn a_wrong_name_or_number_of_arguments_is_explained() {
     for (after, expected) in [

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::mem::take;
 
 use super::context::{Context, Meaning, unknown};
+use super::foreign::SHARED_STATE;
 use super::rules::{Reader, check_meets, check_reads};
 use super::statements::{Block, Place};
 use super::syntax::{self, At, Declaration, Name, Parameter, Statement};
@@ -167,7 +168,7 @@ impl Context<'_> {
         }
         if kind == Kind::Local && columns.first().is_none_or(|first| first.sort != NODE) {
             let message = "local state belongs to one node: make `node` its first argument";
-            return Err(name.span.mistake(message));
+            return Err(name.span.mistake(format!("{message}. {SHARED_STATE}")));
         }
         if let Some(result) = result {
             let sort = self.sort(result)?;
@@ -283,7 +284,7 @@ impl Context<'_> {
         let actor = parameters.first().copied();
         let Some(actor) = actor.filter(|it| self.system.vocabulary.sort_of(*it) == NODE) else {
             let message = "some node takes this action: make `n: node` its first parameter";
-            return Err(name.span.mistake(message));
+            return Err(name.span.mistake(format!("{message}. {SHARED_STATE}")));
         };
         let mut block = Block::new(self, Place::Action(actor), Vec::new(), Vec::new());
         self.statements(body, &mut block)?;

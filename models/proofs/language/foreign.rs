@@ -5,6 +5,12 @@
 
 use std::ops::Range;
 
+/// The advice for a text that wants one state for all nodes. It ends every error that such a text
+/// meets, since to mend only the line would lead to the next of them.
+pub(super) const SHARED_STATE: &str = "For state that is shared, or messages that are consumed, \
+    let each `node` be a copy of the whole system, as in `local relation in_flight(node, process, \
+    value)`: see \"Shared state\" in the book's page on the language";
+
 /// The tokens that show a habit, separated by blanks, and the remedy.
 const HABITS: &[(&str, &str)] = &[
     // Other spellings of what the language has.
@@ -27,7 +33,7 @@ const HABITS: &[(&str, &str)] = &[
         "enum",
         "write an enumeration as `sort phase = {idle, busy}`",
     ),
-    ("mutable VARIABLE VARIABLES", "write `local` or `ghost`"),
+    (STATE_WORDS, "write `local` or `ghost`"),
     (
         "individual const CONSTANT CONSTANTS",
         "write `immutable constant`",
@@ -81,7 +87,7 @@ const HABITS: &[(&str, &str)] = &[
         r"{ set Set SUBSET UNION union intersection subset contains member in \in \notin \cup \cap
           \union \intersect \subseteq \ ∈ ∉ ∪ ∩ ⊆",
         "the language has no sets, so use a relation that is true of the members, such as \
-         `voted(n, M)`, or a `quorum`",
+         `voted(n, M)`, or a `quorum`. `emit sent(n, M) where voted(n, M)` sends the members",
     ),
     (
         r"<< <<>> \o seq Seq sequence list queue len Len length append Append Head Tail SubSeq",
@@ -121,7 +127,8 @@ const HABITS: &[(&str, &str)] = &[
     (
         "while for foreach loop forall",
         "the language has no loops, so assign for all values at once, as in `seen(n, M) := false`, \
-         or let an action do one round",
+         or emit for all at once, as in `emit sent(n, M) where seen(n, M)`, or let an action do \
+         one round",
     ),
     (
         "var let LET local",
@@ -139,7 +146,7 @@ const HABITS: &[(&str, &str)] = &[
          another action requires",
     ),
     (
-        "send broadcast receive recv",
+        CHANNEL_WORDS,
         "the language has no channels, so `emit` a fact to send, and `require` it to receive",
     ),
     (
@@ -165,6 +172,10 @@ const HABITS: &[(&str, &str)] = &[
     ),
 ];
 
+// The remedies for these tokens are followed by [`SHARED_STATE`].
+const STATE_WORDS: &str = "mutable shared global VARIABLE VARIABLES";
+const CHANNEL_WORDS: &str = "send broadcast receive recv consume";
+
 /// The token of the table that stands for each number but 0.
 pub(super) const NUMERAL: &str = "numeral";
 
@@ -182,9 +193,13 @@ const DECLARERS: [&str; 9] = [
 ];
 
 /// The advice for a token, if the table has it.
-pub(super) fn remedy(token: &str) -> Option<&'static str> {
+pub(super) fn remedy(token: &str) -> Option<String> {
     let has_token = |tokens: &str| tokens.split_whitespace().any(|it| it == token);
-    HABITS.iter().find(|it| has_token(it.0)).map(|it| it.1)
+    let (tokens, remedy) = HABITS.iter().find(|(tokens, _)| has_token(tokens))?;
+    if [STATE_WORDS, CHANNEL_WORDS].contains(tokens) {
+        return Some(format!("{remedy}. {SHARED_STATE}"));
+    }
+    Some((*remedy).to_owned())
 }
 
 /// The place of the longest token of the table that begins with `found`. The parser knows only its

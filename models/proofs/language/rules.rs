@@ -7,6 +7,7 @@
 
 use std::collections::BTreeSet;
 
+use super::foreign::SHARED_STATE;
 use crate::logic::{Binder, Formula, Kind, Mention, SymbolId, Term, VariableId, Vocabulary};
 use crate::source::{Mistake, Span};
 
@@ -63,7 +64,10 @@ fn objection(
         // A proof may add ghosts. If an action could read them, the proof would be about other runs
         // than those of the specification. Refinement also keeps no ghosts.
         (Reader::Guard(_) | Reader::Effect(_), Kind::Ghost) => {
-            format!("no node can read the ghost `{name}`: use a local relation or a fact")
+            format!(
+                "no node can read the ghost `{name}`: use a local relation or a fact. \
+                 {SHARED_STATE}"
+            )
         }
         // The argument must be the very parameter, and not merely equal to it: refinement drops
         // this argument, and reads the table of the node that acts.
@@ -71,7 +75,8 @@ fn objection(
             if mention.arguments[0] != Term::Variable(actor) =>
         {
             format!(
-                "this reads `{name}` of another node than `{}`: let that node emit a fact instead",
+                "this reads `{name}` of another node than `{}`: let that node emit a fact \
+                 instead. {SHARED_STATE}",
                 vocabulary.variables[actor].name
             )
         }
@@ -79,13 +84,14 @@ fn objection(
         // these also holds for all of them.
         (Reader::Guard(_), Kind::Fact) if !mention.is_positive => format!(
             "no node can know that the fact `{name}` is false, since a message may be on its way: \
-             use a local relation"
+             use a local relation. {SHARED_STATE}"
         ),
         // Here not even a fact without a negation is safe: an `if` would take one branch with the
         // facts that the node knows, and the other with all that are true.
         (Reader::Effect(_), Kind::Fact) => format!(
             "an effect cannot depend on the fact `{name}`, which a node may not have learned: \
-             `require` it, in an action of its own"
+             `require` it, in an action of its own. To receive a set or a vector, let that action \
+             take one row of it"
         ),
         (Reader::Observer | Reader::Guard(_) | Reader::Effect(_), _) => return None,
     })

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::context::{Context, Meaning};
+use super::foreign::SHARED_STATE;
 use super::rules::{Reader, check_meets, check_reads};
 use super::syntax::{self, Application, At, Bound, Connective, Name, Statement};
 use crate::logic::{
@@ -76,9 +77,13 @@ impl Context<'_> {
             let is_outermost = block.conditions.is_empty();
             match (it, block.place) {
                 (Statement::Assign(target, value), _) => {
-                    self.update(target, Some(value), *span, block)?;
+                    let update = self.assignment(target, value, *span, block)?;
+                    self.add_update(update, block)?;
                 }
-                (Statement::Emit(fact), _) => self.update(fact, None, *span, block)?,
+                (Statement::Emit(fact, filter), _) => {
+                    let update = self.emission(fact, filter.as_ref(), *span, block)?;
+                    self.add_update(update, block)?;
+                }
                 (
                     Statement::If {
                         condition,
@@ -161,7 +166,15 @@ impl Context<'_> {
         block: &mut Block,
     ) -> Result<(), Mistake> {
         let span = condition.span;
-        let condition = self.closed_formula(condition)?;
+        let (unbound, condition) = self.open_formula(condition)?;
+        if let Some(variable) = unbound.first() {
+            return Err(span.mistake(format!(
+                "`{0}` is not bound, and an `if` decides only once: add `forall` or `exists`. To \
+                 decide for each `{0}`, drop the `if`, and write its condition after `:=`, or as \
+                 in `emit FACT where CONDITION`",
+                self.system.vocabulary.variables[*variable].name
+            )));
+        }
         self.check(&condition, block.reader_of_effects(), &block.written, span)?;
         let before = block.written.clone();
         let mut after = BTreeSet::new();
@@ -177,18 +190,26 @@ impl Context<'_> {
         Ok(())
     }
 
-    /// Reads an assignment or, without a value, an `emit`.
-    fn update(
+    /// Reads the arguments of a statement's target. Returns them with their variables.
+    fn row(
+        &mut self,
+        symbol: SymbolId,
+        target: &Application<'_>,
+    ) -> Result<(Vec<Term>, Vec<VariableId>), Mistake> {
+        self.implicit = Some(Vec::new());
+        let arguments = self.arguments_of(symbol, target)?;
+        Ok((arguments, self.implicit.take().unwrap_or_default()))
+    }
+
+    fn assignment(
         &mut self,
         target: &Application<'_>,
-        value: Option<&syntax::Formula<'_>>,
+        value: &syntax::Formula<'_>,
         span: Span,
-        block: &mut Block,
-    ) -> Result<(), Mistake> {
-        let symbol = self.target(&target.name, value.is_none(), block)?;
-        self.implicit = value.map(|_| Vec::new());
-        let arguments = self.arguments_of(symbol, target)?;
-        let patterns = self.implicit.take().unwrap_or_default();
+        block: &Block,
+    ) -> Result<Update, Mistake> {
+        let symbol = self.target(&target.name, false, block)?;
+        let (arguments, patterns) = self.row(symbol, target)?;
         for pattern in &patterns {
             let mut places = arguments
                 .iter()
@@ -202,31 +223,97 @@ impl Context<'_> {
         }
         let outer = self.scope.len();
         self.scope.extend(&patterns);
-        let value = match value {
-            Some(value) => self.assigned(symbol, value)?,
-            None => Assigned::Formula(Formula::TRUE),
-        };
+        let value = self.assigned(symbol, value)?;
         self.scope.truncate(outer);
         self.settle_sorts()?;
-
-        let vocabulary = &self.system.vocabulary;
-        if let (Place::Action(actor), Kind::Local) = (block.place, vocabulary.symbols[symbol].kind)
-            && arguments[0] != Term::Variable(actor)
-        {
-            return Err(span.mistake(format!(
-                "an action can change only its own node: make `{}` the first argument",
-                vocabulary.variables[actor].name
-            )));
-        }
-        let mut update = Update {
+        Ok(Update {
             span,
             symbol,
             arguments,
             patterns,
             value,
-            // The conditions were checked where they stand, and are added below.
             condition: Formula::TRUE,
+        })
+    }
+
+    /// Reads an `emit`, and gives it the form of an assignment, in which each argument is a pattern
+    /// or contains none. `emit needs(n, Q, seen(n, Q))` becomes
+    /// `emit needs(n, Q, X) where X = seen(n, Q)`.
+    fn emission(
+        &mut self,
+        fact: &Application<'_>,
+        filter: Option<&syntax::Formula<'_>>,
+        span: Span,
+        block: &Block,
+    ) -> Result<Update, Mistake> {
+        let symbol = self.target(&fact.name, true, block)?;
+        let (mut arguments, variables) = self.row(symbol, fact)?;
+        let mut conditions = Vec::new();
+        if let Some(filter) = filter {
+            let outer = self.scope.len();
+            self.scope.extend(&variables);
+            conditions.push(self.closed_formula(filter)?);
+            self.scope.truncate(outer);
+            check_meets(&conditions[0], false, filter.span)?;
+        }
+        self.settle_sorts()?;
+        let vocabulary = &mut self.system.vocabulary;
+
+        // Otherwise `D` in the place of the parameter `d` would silently send every value.
+        let indexes_vector = |variable: &VariableId| {
+            let mut results = arguments.iter().filter(|it| matches!(it, Term::Apply(..)));
+            results.any(|it| it.variables().contains(variable))
         };
+        if let (None, Some(bare)) = (filter, variables.iter().find(|it| !indexes_vector(it))) {
+            return Err(span.mistake(format!(
+                "`{}` stands for many values: say which are sent, as in `{} where FORMULA`, or add \
+                 `where true` to send all. To send one, make it a parameter of the action",
+                vocabulary.variables[*bare].name,
+                self.source.quote(span)
+            )));
+        }
+
+        let mut patterns = Vec::new();
+        let columns = vocabulary.symbols[symbol].columns.clone();
+        for (argument, column) in arguments.iter_mut().zip(columns) {
+            match argument {
+                _ if !variables.iter().any(|it| argument.variables().contains(it)) => {}
+                Term::Variable(it) if !patterns.contains(it) => patterns.push(*it),
+                Term::Variable(_) | Term::Zero | Term::Value(..) | Term::Apply(..) => {
+                    let pattern = vocabulary.new_variable("X", column.sort);
+                    let term = std::mem::replace(argument, Term::Variable(pattern));
+                    conditions.push(Formula::Compare(Comparison::Equal, argument.clone(), term));
+                    patterns.push(pattern);
+                }
+            }
+        }
+        let inner = variables.into_iter().filter(|it| !patterns.contains(it));
+        let value = Formula::And(conditions).quantified(Binder::Exists, inner.collect());
+        Ok(Update {
+            span,
+            symbol,
+            arguments,
+            patterns,
+            value: Assigned::Formula(value),
+            condition: Formula::TRUE,
+        })
+    }
+
+    /// Checks what an update reads and writes, and adds it under the conditions of the enclosing
+    /// `if`s. Those were checked where they stand.
+    fn add_update(&self, mut update: Update, block: &mut Block) -> Result<(), Mistake> {
+        let vocabulary = &self.system.vocabulary;
+        let span = update.span;
+        if let Place::Action(actor) = block.place
+            && vocabulary.symbols[update.symbol].kind == Kind::Local
+            && update.arguments[0] != Term::Variable(actor)
+        {
+            return Err(span.mistake(format!(
+                "an action can change only its own node: make `{}` the first argument. \
+                 {SHARED_STATE}",
+                vocabulary.variables[actor].name
+            )));
+        }
         let reader = block.reader_of_effects();
         check_reads(vocabulary, reader, &block.written, span, |it| {
             update.mentions(it);
@@ -235,8 +322,8 @@ impl Context<'_> {
             return Err(span.mistake("this block has too many statements: split the action"));
         }
         update.condition = Formula::And(block.conditions.clone());
+        block.written.insert(update.symbol);
         block.updates.push(update);
-        block.written.insert(symbol);
         Ok(())
     }
 
@@ -257,7 +344,10 @@ impl Context<'_> {
                 refuse("belongs to the specification: change it there, and not in the proof")
             }
             (Kind::Fact, _) if is_emit => Ok(symbol),
-            (Kind::Fact, _) => refuse("is a fact, which never becomes false: use `emit`"),
+            (Kind::Fact, _) => refuse(&format!(
+                "is a fact, which never becomes false: write `emit FACT`, or \
+                 `emit FACT where FORMULA` to send a set. {SHARED_STATE}"
+            )),
             _ if is_emit => refuse("is no fact: assign it with `:=`"),
             _ if block.written.contains(&symbol) => {
                 refuse("has been assigned already: join both assignments into one")

@@ -6,7 +6,7 @@
 use std::cell::Cell;
 use std::ops::Range;
 
-use super::foreign::{self, is_letter};
+use super::foreign::{self, SHARED_STATE, is_letter};
 use crate::logic::{Extent, Kind};
 use crate::source::{File, Mistake, Source, Span};
 
@@ -14,6 +14,10 @@ use crate::source::{File, Mistake, Source, Span};
 /// stack.
 const DEPTH_MAX: usize = 60;
 const TOO_DEEP: &str = "less nesting: move a part into a `definition`";
+const EMIT_IF: &str = "a block after this `if`. For a condition on the `emit` before it, write \
+                       `where` in place of `if`";
+/// The expectations of the grammar that are a whole message.
+const ADVICE: [&str; 2] = [TOO_DEEP, EMIT_IF];
 
 /// A part of the text, with its place.
 #[derive(Clone, Debug)]
@@ -96,7 +100,8 @@ pub(super) enum Statement<'a> {
     /// The value is a term if the target is a function. The grammar cannot tell, so a term is a
     /// [`Connective::Atom`] here.
     Assign(Application<'a>, Formula<'a>),
-    Emit(Application<'a>),
+    /// A fact, and the formula after `where`.
+    Emit(Application<'a>, Option<Formula<'a>>),
     If {
         condition: Formula<'a>,
         then: Vec<At<Statement<'a>>>,
@@ -203,7 +208,7 @@ impl Cursor {
     }
 }
 
-const KEYWORDS: [&str; 35] = [
+const KEYWORDS: [&str; 36] = [
     "action",
     "any",
     "axiom",
@@ -239,6 +244,7 @@ const KEYWORDS: [&str; 35] = [
     "sort",
     "true",
     "using",
+    "where",
 ];
 
 peg::parser! {
@@ -311,7 +317,7 @@ peg::parser! {
 
         rule statement() -> Statement<'input>
             = word("require") formula:formula() { Statement::Require(formula) }
-            / word("emit") fact:application() { Statement::Emit(fact) }
+            / word("emit") fact:application() filter:filter() { Statement::Emit(fact, filter) }
             / word("if") condition:formula() then:block() otherwise:otherwise()
                 { Statement::If { condition, then, otherwise } }
             / word("lemma") formula:named_formula() least:least()? uses:uses()
@@ -319,6 +325,13 @@ peg::parser! {
             / word("unneeded") guard:string() word("because") reason:string()
                 { Statement::Unneeded { guard, reason } }
             / target:application() mark(":=") value:formula() { Statement::Assign(target, value) }
+
+        // An `if` after an `emit` begins the next statement. If it lacks a block, it was meant as
+        // a `where`.
+        rule filter() -> Option<Formula<'input>>
+            = word("where") formula:formula() { Some(formula) }
+            / word("if") formula() !mark("{") _ fail(EMIT_IF) { None }
+            / { None }
 
         rule otherwise() -> Vec<At<Statement<'input>>>
             = word("else") &word("if") it:nested(<at(<statement()>)>) { vec![it] }
@@ -477,7 +490,7 @@ fn habit(
     file: File,
     found: &Range<usize>,
     tried: &[&str],
-) -> Option<(Range<usize>, &'static str)> {
+) -> Option<(Range<usize>, String)> {
     if tried.contains(&TOO_DEEP) {
         return None;
     }
@@ -520,11 +533,13 @@ fn token_at(text: &str, offset: usize) -> Range<usize> {
 
 /// Words the error for the token `found`, in whose place the parser has tried the tokens `tried`.
 fn unexpected(found: &str, mut tried: Vec<&str>) -> String {
-    if tried.contains(&TOO_DEEP) {
-        return format!("expected {TOO_DEEP}");
+    if let Some(advice) = ADVICE.iter().find(|it| tried.contains(it)) {
+        return format!("expected {advice}");
     }
     if ["relation", "function", "constant"].contains(&found) && tried.contains(&"local") {
-        return format!("found `{found}`: write `local`, `ghost` or `immutable` before it");
+        return format!(
+            "found `{found}`: write `local`, `ghost` or `immutable` before it. {SHARED_STATE}"
+        );
     }
     if ["<", "<=", ">", ">=", "=", "!=", "<->"].contains(&found) && tried.contains(&"&") {
         return format!("`{found}` cannot continue a chain: use `&` or parentheses");

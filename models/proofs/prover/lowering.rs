@@ -360,11 +360,41 @@ impl<'a> Lowering<'a> {
         }
     }
 
+    /// Replaces each pattern in a column with `..` by a new one, which stands for any value in the
+    /// range of the old one. Returns the formulas that say so. With `fact has(..index)`,
+    /// `emit has(I) where F` thus makes `has(J)` true if some `I` satisfies `F` and `J <= I`.
+    fn widen(
+        &mut self,
+        symbol: SymbolId,
+        arguments: &mut [VariableId],
+        patterns: &mut [VariableId],
+    ) -> Vec<Flat> {
+        let columns = self.theory.vocabulary.symbols[symbol].columns.clone();
+        let mut ranges = Vec::new();
+        for (argument, column) in arguments.iter_mut().zip(columns) {
+            let pattern = patterns.iter_mut().find(|it| *it == argument);
+            if let Some(pattern) = pattern.filter(|_| column.extent != Extent::Exact) {
+                let asked = self.theory.vocabulary.new_variable("asked", column.sort);
+                ranges.push(covers(column.extent, *argument, asked));
+                *argument = asked;
+                *pattern = asked;
+            }
+        }
+        ranges
+    }
+
     pub(super) fn update(&mut self, update: &Update) -> FlatUpdate {
         let mut arguments = self.terms(update.symbol, 0, &update.arguments);
         let mut patterns = update.patterns.clone();
         let (mut inner, results, value) = match &update.value {
-            Assigned::Formula(formula) => self.scoped(&patterns, |this| this.formula(formula)),
+            Assigned::Formula(formula) => {
+                let ranges = self.widen(update.symbol, &mut arguments, &mut patterns);
+                let variables = [update.patterns.as_slice(), &patterns].concat();
+                self.scoped(&variables, |this| {
+                    let value = this.formula(formula);
+                    ranges.into_iter().fold(value, Flat::and)
+                })
+            }
             // `f(a) := t` becomes `f(a, R) := (R = t)` for all `R`, which clears the old result and
             // sets the new one in a single update.
             Assigned::Term(term) => {
@@ -377,7 +407,8 @@ impl<'a> Lowering<'a> {
             }
         };
         // The variables that remain are results that depend on a pattern, as in `r(X) := f(X) = 0`.
-        // They differ from row to row, so the value has to bind them itself.
+        // They differ from row to row, so the value has to bind them itself, like the patterns
+        // that `widen` has replaced.
         inner.retain(|variable| !patterns.contains(variable));
         FlatUpdate {
             symbol: update.symbol,

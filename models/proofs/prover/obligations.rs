@@ -93,11 +93,14 @@ fn updated(theory: &Theory, update: &FlatUpdate, row: &[VariableId], before: Fla
     }
     let applies = Flat::And(conditions);
     // The atom is true afterwards if the update hits this row and writes true, or if it misses this
-    // row and the atom was true. For an update that always writes true, "misses" can be left out.
+    // row and the atom was true. For an update that never writes false, "misses" can be left out.
     if update.value == Flat::TRUE {
         return applies.or(before);
     }
     let changed = applies.clone().and(update.value.renamed(&matched));
+    if theory.vocabulary.symbols[update.symbol].kind == Kind::Fact {
+        return changed.or(before);
+    }
     changed.or(applies.negated().and(before))
 }
 

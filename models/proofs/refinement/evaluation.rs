@@ -325,23 +325,23 @@ impl<'a> Evaluator<'a> {
         }
         let table = &tables[update.symbol];
         match &update.effect {
-            Effect::Emit => {
-                let row = self.row(&update.arguments, tables);
-                let columns = columns(&self.system.vocabulary.symbols[update.symbol]);
+            Effect::Emit(rows) => self.solve(rows, tables, &mut |this| {
+                let row = this.row(&update.arguments, tables);
+                let columns = columns(&this.system.vocabulary.symbols[update.symbol]);
                 !table.implies(columns, row.cells()) && visit(Change::Add(row.cells()))
-            }
-            Effect::Set(term) if update.patterns.is_empty() => {
-                let row = self.row(&update.arguments, tables);
+            }),
+            Effect::Set(rows, term) => self.solve(rows, tables, &mut |this| {
+                let row = this.row(&update.arguments, tables);
                 let arguments = row.cells();
-                let (old, new) = (table.result(arguments), self.term(term, tables));
+                let (old, new) = (table.result(arguments), this.term(term, tables));
                 old != new
                     && visit(Change::Set {
                         arguments,
                         old,
                         new,
                     })
-            }
-            Effect::Set(_) => table.rows().any(|row| {
+            }),
+            Effect::Reset => table.rows().any(|row| {
                 let (arguments, old) = (&row[..row.len() - 1], row[row.len() - 1]);
                 self.matches(update, row, tables)
                     && visit(Change::Set {

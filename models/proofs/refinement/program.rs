@@ -64,14 +64,14 @@ pub(super) struct PlannedUpdate {
 
 #[derive(Debug)]
 pub(super) enum Effect {
-    Emit,
-    /// Sets the result of a function. With patterns, the term is 0.
-    Set(Term),
+    /// Adds the rows of a fact that the query finds.
+    Emit(Query),
+    /// Sets the result of a function, for the values of the patterns that the query finds.
+    Set(Query, Term),
+    /// Sets a function to 0 for all values of the patterns, which may be infinitely many.
+    Reset,
     /// Assigns a relation: `keeps` tests an old row, and `finds` lists all new rows.
-    Assign {
-        keeps: Test,
-        finds: Query,
-    },
+    Assign { keeps: Test, finds: Query },
 }
 
 impl Marks {
@@ -165,7 +165,9 @@ fn plan_action(system: &System, action: &Action) -> Result<PlannedAction, Mistak
         calls: plan_calls(system, action, &[]),
         guards,
         reads,
-        only_emits: updates.iter().all(|it| matches!(it.effect, Effect::Emit)),
+        only_emits: updates
+            .iter()
+            .all(|it| matches!(it.effect, Effect::Emit(_))),
         updates,
     })
 }
@@ -216,15 +218,18 @@ fn plan_update(
     let exactly = |planner: &Planner<'_>, formula: &Formula| planner.test(formula, Accuracy::Exact);
     let fail = |it: Unbounded| unbounded(system, update.span, &it);
     let effect = match &update.value {
-        _ if kind == Kind::Fact => Effect::Emit,
-        // A table leaves out the rows whose result is 0. Any other result for all values of a
-        // pattern could need infinitely many rows.
-        Assigned::Term(term) => match patterns.first() {
-            Some(pattern) if !matches!(term, Term::Zero | Term::Value(_, 0)) => {
-                return Err(fail(Unbounded(*pattern)));
-            }
-            Some(_) | None => Effect::Set(term.clone()),
-        },
+        // An `emit` is the exception: with a row too few, the node only knows less than is true. So
+        // it suffices to try the values that the step mentions.
+        Assigned::Formula(value) if kind == Kind::Fact => {
+            let rows = planner.query(&[(true, value)], &patterns, Accuracy::MayMiss);
+            Effect::Emit(rows.map_err(fail)?)
+        }
+        // A table leaves out the rows whose result is 0, so these need not be listed.
+        Assigned::Term(Term::Zero | Term::Value(_, 0)) if !patterns.is_empty() => Effect::Reset,
+        Assigned::Term(term) => {
+            let rows = planner.query(&[], &patterns, Accuracy::Exact);
+            Effect::Set(rows.map_err(fail)?, term.clone())
+        }
         Assigned::Formula(value) => Effect::Assign {
             keeps: exactly(&of_row, value).map_err(fail)?,
             finds: if *value == Formula::FALSE {

@@ -139,6 +139,7 @@ fn written(
     let mut written = BTreeMap::new();
     for update in updates {
         let condition = instance.truth(&update.condition)?;
+        let is_emit = instance.system.vocabulary.symbols[update.symbol].kind == Kind::Fact;
         for patterns in instance.rows(&update.patterns) {
             instance.bind(&update.patterns, &patterns);
             let values = new_values(instance, update)?;
@@ -148,7 +149,12 @@ fn written(
                     instance.spend(values.len())?;
                     for (atom, value) in (first..).zip(&values) {
                         let truth = written.entry(atom).or_insert_with(|| old(atom));
-                        *truth = instance.circuit.choose(applies, *value, *truth);
+                        *truth = if is_emit {
+                            let is_sent = instance.circuit.and(applies, *value);
+                            instance.circuit.or(is_sent, *truth)
+                        } else {
+                            instance.circuit.choose(applies, *value, *truth)
+                        };
                     }
                 }
             }
