@@ -2,12 +2,13 @@
 //!
 //! `syntax.rs` has the grammar. `declarations.rs`, `statements.rs` and `formulas.rs` resolve names
 //! and infer sorts in `context.rs`. `rules.rs` says what each kind of formula may read.
-//! `foreign.rs` names the features that the language lacks.
+//! `reach.rs` demands brackets. `foreign.rs` names the features that the language lacks.
 
 mod context;
 mod declarations;
 mod foreign;
 mod formulas;
+mod reach;
 mod rules;
 mod statements;
 mod syntax;
@@ -21,6 +22,9 @@ pub(crate) fn read(source: &Source) -> Result<System, Mistake> {
     let mut context = Context::new(source);
     for file in [File::Specification, File::Proof] {
         for declaration in syntax::parse(source, file)? {
+            for formula in declaration.it.formulas() {
+                reach::check(source, formula)?;
+            }
             context.declare(&declaration)?;
         }
     }

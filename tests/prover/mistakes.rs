@@ -357,6 +357,55 @@ fn a_statement_has_only_one_meaning() {
     );
 }
 
+#[test]
+fn a_quantifier_whose_reach_can_be_misread_needs_brackets() {
+    assert_refused(
+        "
+        invariant [a] exists T. vote(N, T) & seen(T) -> voted(N)
+            `(exists T. vote(N, T) & seen(T)) -> voted(N)` to end it early, or `exists T. (vote
+        invariant [a] exists T. vote(N, T) -> seen(T)
+            write `(exists T. vote(N, T)) -> seen(T)`
+        invariant [a] exists T. vote(N, T) <-> voted(N)
+            write `(exists T. vote(N, T)) <-> voted(N)`
+        invariant [a] majority M. vote(M, T) -> seen(T)
+            write `(majority M. vote(M, T)) -> seen(T)`
+        invariant [a] voted(N) & forall M. vote(M, T) -> seen(T)
+            write `(forall M. vote(M, T)) -> seen(T)`
+        invariant [a] exists T. majority M. vote(M, T) -> voted(N)
+            write `(exists T. majority M. vote(M, T)) -> voted(N)`
+        invariant [a] !exists T. vote(N, T) & voted(N)
+            write `(exists T. vote(N, T)) & voted(N)`
+        invariant [a] seen(0) & (voted(N) & exists T. vote(N, T) | honest(N))
+            write `(exists T. vote(N, T)) | honest(N)`
+        action a(n: node) { require forall M. honest(M) -> vote(M, 0) & voted(n) }
+            write `(forall M. honest(M) -> vote(M, 0)) & voted(n)`
+        action a(n: node) { require voted(n) & majority M. vote(M, 0) | honest(n) }
+            write `(majority M. vote(M, 0)) | honest(n)`
+        before idle { if seen(0) { seen(T) := exists M. vote(M, T) -> seen(T) } }
+            write `(exists M. vote(M, T)) -> seen(T)`
+        ",
+    );
+}
+
+#[test]
+fn a_quantifier_that_has_one_reading_needs_no_brackets() {
+    for line in [
+        "invariant [a] (exists T. vote(N, T) & seen(T)) -> voted(N)",
+        "invariant [a] exists T. (vote(N, T) -> voted(N))",
+        "invariant [a] voted(N) -> exists T. vote(N, T) & seen(T)",
+        "invariant [a] voted(N) -> majority M. vote(M, 0) & honest(N)",
+        "invariant [a] majority M. honest(M) -> vote(M, 0)",
+        "invariant [a] exists T. seen(T) & forall M. honest(M) -> vote(M, T)",
+        "invariant [a] seen(0) | exists T. vote(N, T) & seen(T) | voted(N)",
+        "axiom [a] any majority meets any majority & honest(N) | honest(M)",
+    ] {
+        let text = format!("{OPENING}{line}");
+        if let Err(error) = Specification::from_text("right", &text, "").actions() {
+            panic!("{error}");
+        }
+    }
+}
+
 /// A reader trusts the specification alone.
 #[test]
 fn a_proof_cannot_assume_anything_or_change_the_protocol() {

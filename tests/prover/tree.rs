@@ -296,7 +296,14 @@ impl Formula {
                     Quantifier::Members(quorum) => quorum.to_string(),
                     Quantifier::Meets(all) => format!("any {} in", joined(all, " meets any ")),
                 };
-                format!("{opening} {}. {body}", variable.declaration())
+                // The language demands brackets where the quantifier could seem to end early.
+                let text = body.to_string();
+                let ending = text.rsplit(['&', '|', '>']).next().unwrap();
+                let is_clear = ending.contains(&variable.to_string())
+                    && (matches!(quantifier, Quantifier::Forall | Quantifier::Members(_))
+                        || !text.contains("->"));
+                let text = if is_clear { text } else { format!("({text})") };
+                format!("{opening} {}. {text}", variable.declaration())
             }
         }
     }
@@ -307,7 +314,7 @@ impl Display for Open {
         let bound = self.variables.iter().filter(|it| it.is_annotated);
         match joined(bound.map(Variable::declaration), ", ").as_str() {
             "" => self.body.fmt(f),
-            bound => write!(f, "forall {bound}. {}", self.body),
+            bound => write!(f, "forall {bound}. ({})", self.body),
         }
     }
 }

@@ -36,6 +36,7 @@ impl Context<'_> {
 
     pub(super) fn formula(&mut self, formula: &syntax::Formula<'_>) -> Result<Formula, Mistake> {
         let meaning = match &*formula.it {
+            Connective::Bracketed(inner) => self.formula(inner)?,
             Connective::Constant(true) => Formula::TRUE,
             Connective::Constant(false) => Formula::FALSE,
             Connective::Atom(application) => self.atom(application)?,

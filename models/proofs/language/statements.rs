@@ -142,7 +142,7 @@ impl Context<'_> {
         actor: VariableId,
         block: &mut Block,
     ) -> Result<(), Mistake> {
-        if let Connective::And(parts) = &*formula.it {
+        if let Connective::And(parts) = formula.connective() {
             return parts
                 .iter()
                 .try_for_each(|it| self.require(it, actor, block));
@@ -368,7 +368,7 @@ impl Context<'_> {
             check_meets(&formula, false, value.span)?;
             return Ok(Assigned::Formula(formula));
         };
-        let Connective::Atom(application) = &*value.it else {
+        let Connective::Atom(application) = value.connective() else {
             return Err(value
                 .span
                 .mistake("a function needs a value here, not a formula"));

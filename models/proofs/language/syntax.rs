@@ -76,6 +76,26 @@ pub(super) enum Declaration<'a> {
     },
 }
 
+impl<'a> Declaration<'a> {
+    /// The formulas that stand in the declaration, and not within another formula.
+    pub(super) fn formulas(&self) -> Vec<&Formula<'a>> {
+        match self {
+            Self::Sort { .. }
+            | Self::Symbol { .. }
+            | Self::Quorum { .. }
+            | Self::FurtherUses(..)
+            | Self::Run { .. } => Vec::new(),
+            Self::Definition { body, .. } => vec![body],
+            Self::Axiom(formula) | Self::Safety(formula, _) | Self::Invariant { formula, .. } => {
+                vec![&formula.body]
+            }
+            Self::Init(body) | Self::Action { body, .. } | Self::Before { body, .. } => {
+                body.iter().flat_map(|it| it.it.formulas()).collect()
+            }
+        }
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Parameter<'a> {
     pub(super) name: Name<'a>,
@@ -118,11 +138,39 @@ pub(super) enum Statement<'a> {
     },
 }
 
+impl<'a> Statement<'a> {
+    fn formulas(&self) -> Vec<&Formula<'a>> {
+        match self {
+            Self::Require(formula) | Self::Assign(_, formula) => vec![formula],
+            Self::Emit(_, filter) => filter.iter().collect(),
+            Self::If {
+                condition,
+                then,
+                otherwise,
+            } => {
+                let inner = then.iter().chain(otherwise).flat_map(|it| it.it.formulas());
+                inner.chain([condition]).collect()
+            }
+            Self::Lemma { formula, least, .. } => {
+                let least = least.iter().map(|(_, formula)| formula);
+                least.chain([&formula.body]).collect()
+            }
+            Self::Unneeded { .. } => Vec::new(),
+        }
+    }
+}
+
 /// A name with any arguments: a variable, `0`, a parameter, an atom or a function's result.
 #[derive(Debug)]
 pub(super) struct Application<'a> {
     pub(super) name: Name<'a>,
     pub(super) arguments: Vec<Application<'a>>,
+}
+
+impl Application<'_> {
+    pub(super) fn uses(&self, name: &str) -> bool {
+        self.name.it == name || self.arguments.iter().any(|it| it.uses(name))
+    }
 }
 
 /// A variable that a quantifier binds.
@@ -151,13 +199,34 @@ pub(super) enum Quantifier<'a> {
     Shared(Vec<Application<'a>>),
 }
 
+impl<'a> Quantifier<'a> {
+    pub(super) fn quorums(&self) -> &[Application<'a>] {
+        match self {
+            Self::Forall | Self::Exists => &[],
+            Self::Members(quorum) => std::slice::from_ref(quorum),
+            Self::Shared(quorums) => quorums,
+        }
+    }
+}
+
 pub(super) type Formula<'a> = At<Box<Connective<'a>>>;
+
+impl<'a> Formula<'a> {
+    /// The outermost connective, within any brackets.
+    pub(super) fn connective(&self) -> &Connective<'a> {
+        if let Connective::Bracketed(inner) = &*self.it {
+            return inner.connective();
+        }
+        &self.it
+    }
+}
 
 #[derive(Debug)]
 pub(super) enum Connective<'a> {
     Constant(bool),
     Atom(Application<'a>),
     Compare(Operator, Application<'a>, Application<'a>),
+    Bracketed(Formula<'a>),
     Not(Formula<'a>),
     And(Vec<Formula<'a>>),
     Or(Vec<Formula<'a>>),
@@ -359,9 +428,9 @@ peg::parser! {
         rule unary() -> Formula<'input>
             = at(<it:nested(<connective()>) { Box::new(it) }>)
 
-        // The body of a quantifier reaches as far to the right as it can.
+        // The body of a quantifier reaches as far to the right as it can: see `reach.rs`.
         rule connective() -> Connective<'input>
-            = mark("(") inner:formula() mark(")") { *inner.it }
+            = mark("(") inner:formula() mark(")") { Connective::Bracketed(inner) }
             / (mark("!") / quiet!{mark("~")}) body:unary() { Connective::Not(body) }
             / word("true") { Connective::Constant(true) }
             / word("false") { Connective::Constant(false) }

@@ -86,11 +86,12 @@ impl Writer<'_> {
             Formula::Quantified(binder, variables, body) => {
                 let names = variables.iter().map(|it| (self.name)(*it));
                 let names = names.collect::<Vec<_>>().join(", ");
-                let text = format!(
-                    "{} {names}. {}",
-                    self.binder(binder),
+                let body = if needs_brackets(binder, variables, body) {
+                    self.operand(body, Level::Comparison)
+                } else {
                     self.text_and_level(body).0
-                );
+                };
+                let text = format!("{} {names}. {body}", self.binder(binder));
                 (text, Level::Quantifier)
             }
         }
@@ -128,4 +129,21 @@ impl Writer<'_> {
         let terms: Vec<String> = terms.iter().map(|it| self.term(it)).collect();
         format!("{name}({})", terms.join(", "))
     }
+}
+
+/// True if the language could refuse the body of a quantifier unless it stands in brackets: see
+/// `language/reach.rs`.
+fn needs_brackets(binder: &Binder, variables: &[VariableId], body: &Formula) -> bool {
+    let is_exists = matches!(binder, Binder::Exists | Binder::Shared(_));
+    let mut last = body;
+    while let Formula::And(parts) | Formula::Or(parts) = last
+        && let Some(part) = parts.last()
+    {
+        if is_exists && last.as_implication().is_some() {
+            return true;
+        }
+        last = part;
+    }
+    let used = last.free_variables();
+    !variables.iter().any(|it| used.contains(it))
 }
