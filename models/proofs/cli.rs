@@ -27,7 +27,7 @@ pub struct Prove {
     /// guard as `unneeded`.
     #[arg(long)]
     guards: bool,
-    /// After the proof, print its runs: one for each action, and one for each premise of a promise.
+    /// After the proof, print its runs: one for each action, and one for a premise of each promise.
     #[arg(long)]
     runs: bool,
     /// Print the proof obligations in SMT-LIB instead. Another solver, such as `z3 -in`, must

@@ -64,6 +64,7 @@ pub mod logic;
 mod prover;
 #[cfg(feature = "refinement")]
 mod refinement;
+mod remarks;
 mod report;
 #[doc(hidden)]
 pub mod runs;
@@ -78,6 +79,7 @@ pub use refinement::{
     Abstraction, Argument, Arguments, Quorum, Refinement, Suggestions, Trusted, Value, View,
     hashed, pair,
 };
+pub use remarks::{Assumption, Quote, Remark};
 pub use report::{Cause, Counterexample, Failure, GuardReport, Report, Run, Verdict};
 pub use source::SpecificationError;
 pub use specification::{ReadError, Specification};

@@ -4,13 +4,13 @@
 //! variables of its own, so a substitution never captures a variable. Copies of a formula, as for
 //! `<->` or `else`, share their bound variables, but no copy ever stands inside another.
 
+mod parts;
 mod text;
-mod violations;
 
 use std::collections::BTreeSet;
 
 use crate::source::Span;
-pub use violations::Violation;
+pub use parts::Side;
 
 /// An index into [`Vocabulary::sorts`].
 pub type SortId = usize;
@@ -25,9 +25,11 @@ pub const NODE: SortId = 0;
 pub const COLUMNS_MAX: usize = 7;
 
 /// A specification together with its proof.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct System {
     pub vocabulary: Vocabulary,
+    /// The specification declares this many symbols, which come first. The proof adds the others.
+    pub symbols_of_specification: usize,
     pub quorums: Vec<QuorumKind>,
     pub axioms: Vec<NamedFormula>,
     /// The abbreviations. No other formula refers to them, since they have been expanded.
@@ -41,7 +43,7 @@ pub struct System {
     pub runs: Vec<WrittenRun>,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Definition {
     pub name: String,
     pub parameters: Vec<VariableId>,
@@ -49,7 +51,7 @@ pub struct Definition {
 }
 
 /// A run of which a proof names the actions, because a random search would not find it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct WrittenRun {
     pub name: String,
     /// Indices into [`System::actions`], each with its place in the text.
@@ -158,7 +160,7 @@ pub enum Extent {
 }
 
 /// A family of sets of nodes, such as the majorities of some members.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct QuorumKind {
     pub name: String,
     pub parameters: Vec<SortId>,
@@ -215,7 +217,7 @@ pub enum Formula {
 }
 
 /// A formula with a name: an axiom, an invariant or a lemma.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct NamedFormula {
     pub name: String,
     pub span: Span,
@@ -224,10 +226,12 @@ pub struct NamedFormula {
     pub body: Formula,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Invariant {
     pub formula: NamedFormula,
     pub is_safety: bool,
+    /// True if the author says that the promise holds even without the guards of the actions.
+    pub is_by_construction: bool,
     /// True if other proofs may use the invariant only by naming it. This keeps an invariant that
     /// asks for many new elements out of the proofs that do not need it.
     pub is_hidden: bool,
@@ -235,7 +239,7 @@ pub struct Invariant {
 }
 
 /// The invariants that the proof of an invariant or of a lemma may assume.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct Uses {
     /// True if the proof assumes no other invariants than the named ones.
     pub is_exclusive: bool,
@@ -243,7 +247,7 @@ pub struct Uses {
 }
 
 /// A formula that is true whenever its action is possible. The proofs after it may assume it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Lemma {
     pub formula: NamedFormula,
     /// An instance of the axiom that every nonempty subset of an ordered sort has a least element.
@@ -251,7 +255,7 @@ pub struct Lemma {
     pub uses: Uses,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Action {
     pub name: String,
     /// The first parameter is the node that acts.
@@ -263,7 +267,7 @@ pub struct Action {
 }
 
 /// One conjunct of a `require`.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Guard {
     pub span: Span,
     pub formula: Formula,
@@ -273,7 +277,7 @@ pub struct Guard {
 
 /// Sets `symbol(arguments)` to `value` for all values of `patterns`, if `condition` holds. An
 /// `emit` only adds the rows for which `value` is true, and leaves the others as they are.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Update {
     pub span: Span,
     pub symbol: SymbolId,
@@ -281,11 +285,11 @@ pub struct Update {
     pub arguments: Vec<Term>,
     pub patterns: Vec<VariableId>,
     pub value: Assigned,
-    /// Contains no pattern.
+    /// The conjunction of the [`Update::path`]. Contains no pattern.
     pub condition: Formula,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub enum Assigned {
     /// The new result of a function.
     Term(Term),
@@ -436,7 +440,29 @@ impl Formula {
     }
 }
 
+impl System {
+    /// The updates of an action, without those of ghosts.
+    pub fn effects<'a>(&'a self, action: &'a Action) -> impl Iterator<Item = &'a Update> {
+        let updates = action.updates.iter();
+        updates.filter(|it| self.vocabulary.symbols[it.symbol].kind != Kind::Ghost)
+    }
+}
+
 impl Update {
+    /// The conditions of the enclosing `if`s, from the outermost.
+    pub fn path(&self) -> &[Formula] {
+        if let Formula::And(conditions) = &self.condition {
+            return conditions;
+        }
+        std::slice::from_ref(&self.condition)
+    }
+
+    /// True if the update makes some row true, whatever the state.
+    pub fn is_always_true(&self) -> bool {
+        self.path().is_empty()
+            && matches!(&self.value, Assigned::Formula(it) if *it == Formula::TRUE)
+    }
+
     /// Calls `visit` for each symbol that the update reads.
     pub fn mentions(&self, visit: &mut dyn FnMut(Mention<'_>)) {
         self.arguments.iter().for_each(|term| term.mentions(visit));

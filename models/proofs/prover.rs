@@ -14,7 +14,8 @@
 //! contradiction that rests on a limit of the sizes.
 //!
 //! An induction that succeeds is not yet PROVED: `vacuity.rs` and the [runs](crate::runs) must show
-//! that it is about something. If it fails, the runs try to tell why.
+//! that it is about something, and `needs.rs` says what it rests on. If it fails, the runs try to
+//! tell why.
 
 mod conjuncts;
 mod counterexample;
@@ -22,6 +23,7 @@ mod flat;
 mod grounding;
 mod instances;
 mod lowering;
+mod needs;
 mod normal_form;
 mod obligations;
 mod smtlib;
@@ -31,10 +33,13 @@ mod vacuity;
 mod work;
 
 use crate::logic::System;
-use crate::report::{Cause, Counterexample, Failure, GuardReport, Report};
+use crate::remarks::Remark;
+use crate::report::{Cause, Counterexample, Failure, GuardReport, Report, Run};
 use crate::runs::{self, Evidence};
 use crate::source::Source;
+use grounding::Clauses;
 use lowering::Theory;
+use needs::Needs;
 use obligations::Obligation;
 use solver::Answer;
 pub use solver::Effort;
@@ -47,6 +52,8 @@ pub(crate) struct Prover<'a> {
     system: &'a System,
     theory: Theory,
     effort: Effort,
+    /// The premises that the obligations so far have needed, if remarks are wanted.
+    needs: Option<Needs>,
 }
 
 impl<'a> Prover<'a> {
@@ -57,19 +64,28 @@ impl<'a> Prover<'a> {
             system,
             theory,
             effort,
+            needs: None,
         }
     }
 
     /// Tries the induction, and then either shows that it says something, or looks for a run that
     /// explains why it fails.
-    pub(crate) fn prove(self) -> Report {
+    pub(crate) fn prove(mut self) -> Report {
+        self.needs = Some(Needs::default());
+        let (source, system) = (self.source, self.system);
+        self.prove_or(|_| runs::refute(source, system))
+    }
+
+    /// As [`Prover::prove`], with the same verdict, but spends no work on remarks.
+    pub(crate) fn prove_without_remarks(self) -> Report {
         let (source, system) = (self.source, self.system);
         self.prove_or(|_| runs::refute(source, system))
     }
 
     /// As [`Prover::prove`], but reports only the first obligation that fails, and looks for no
     /// run that breaks a promise.
-    pub(crate) fn prove_up_to_failure(self) -> Report {
+    pub(crate) fn prove_up_to_failure(mut self) -> Report {
+        self.needs = Some(Needs::default());
         self.prove_or(|first| vec![first.clone()])
     }
 
@@ -94,19 +110,48 @@ impl<'a> Prover<'a> {
             .iter()
             .map(|it| (sorts[it.0].name.clone(), it.1))
             .collect();
-        if report.failures.is_empty() {
-            let mut evidence = Evidence::seek(source, system);
+        if !report.failures.is_empty() {
+            return report;
+        }
+        let alarms = vacuity.alarms();
+        let mut evidence = Evidence::seek(source, system, &alarms);
+        report.runs = evidence.count();
+        report.failures = evidence.failures();
+        // If an action never happens, remarks would only list the consequences of that.
+        if !report.failures.is_empty() {
+            return report;
+        }
+        report.failures = runs::unguarded::failures(source, system);
+        if let Some(needs) = &self.needs {
+            evidence.seek_details();
             report.runs = evidence.count();
-            report.failures = evidence.failures();
+            report.remarks = evidence.remarks();
+            // A vacuous promise needs nothing, and to list all that would bury the cause.
+            if report.failures.is_empty() {
+                report.remarks.extend(needs.remarks(source, system));
+            }
+            let marked = system.invariants.iter().filter(|it| it.is_by_construction);
+            let names = marked.map(|promise| promise.formula.name.clone());
+            report.remarks.extend(names.map(Remark::ByConstruction));
+            report.remarks.sort();
+            report.remarks.dedup();
         }
         report
+    }
+
+    /// The runs which show that the specification does something.
+    pub(crate) fn runs(mut self) -> Vec<Run> {
+        let alarms = Vacuity::new(&mut self).alarms();
+        let mut evidence = Evidence::seek(self.source, self.system, &alarms);
+        evidence.seek_details();
+        evidence.runs()
     }
 
     /// The first obligation of one invariant that fails.
     pub(crate) fn try_invariant(mut self, name: &str) -> Option<Failure> {
         let obligations = obligations::all(self.system, &mut self.theory);
         let mut own = obligations.iter().filter(|it| it.formula.name == name);
-        own.find_map(|it| self.attempt_and_shrink(it))
+        own.find_map(|it| self.attempt_and_shrink(it).err().map(|failure| *failure))
     }
 
     pub(crate) fn induction_alone(&mut self) -> Report {
@@ -125,8 +170,14 @@ impl<'a> Prover<'a> {
         // The invariants are proved by one joint induction, in which each may assume the others
         // before the step. So none is reported as proved unless all are.
         for obligation in &obligations {
-            let Some(failure) = self.attempt_and_shrink(obligation) else {
-                continue;
+            let failure = match self.attempt_and_shrink(obligation) {
+                Ok(clauses) => {
+                    if let Some(needs) = self.needs.as_mut().filter(|_| failures.is_empty()) {
+                        needs.add(obligation, &clauses);
+                    }
+                    continue;
+                }
+                Err(failure) => *failure,
             };
             if failures.is_empty() {
                 failures = explain(&failure);
@@ -145,23 +196,23 @@ impl<'a> Prover<'a> {
             runs: 0,
             limited_sorts: Vec::new(),
             failures,
+            remarks: Vec::new(),
         }
     }
 
     /// Removes each guard in turn, and tries the obligations of its action.
     pub(crate) fn guards(mut self) -> Vec<GuardReport> {
         let mut reports = Vec::new();
-        for action in &self.system.actions {
+        for (index, action) in self.system.actions.iter().enumerate() {
             for (place, guard) in action.guards.iter().enumerate() {
                 // No other action's obligations contain this guard, so they need not be tried
                 // again.
-                let weakened = obligations::without(self.system, &mut self.theory, action, place);
+                let weakened = obligations::without(self.system, &mut self.theory, index, place);
+                let attempt = |obligation| self.attempt(obligation, |model| model).err();
                 reports.push(GuardReport {
                     action: action.name.clone(),
                     guard: self.source.quote(guard.span),
-                    failure: weakened
-                        .iter()
-                        .find_map(|it| self.attempt(it, |model| model)),
+                    failure: weakened.iter().find_map(attempt).map(|failure| *failure),
                     excuse: guard.excuse.clone(),
                 });
             }
@@ -190,7 +241,7 @@ impl<'a> Prover<'a> {
         let cause = match solver::decide(&self.theory, &formulas, self.effort) {
             // Unlike an obligation, these formulas must have a model.
             Answer::Model(_) => return None,
-            Answer::Contradiction => Cause::Contradiction,
+            Answer::Contradiction(_) => Cause::Contradiction,
             Answer::GaveUp(_) => Cause::GaveUp(
                 "The prover found no small finite cluster that satisfies the axioms, so it cannot \
                  rule out\nthat they contradict each other. Remove those that need an infinite \
@@ -201,17 +252,18 @@ impl<'a> Prover<'a> {
         Some(Failure::new("axioms", "satisfiable", cause))
     }
 
-    fn attempt_and_shrink(&self, obligation: &Obligation<'_>) -> Option<Failure> {
+    fn attempt_and_shrink(&self, obligation: &Obligation<'_>) -> Result<Clauses, Box<Failure>> {
         let shrink = |model| solver::shrink(&self.theory, &obligation.formulas, model, self.effort);
         self.attempt(obligation, shrink)
     }
 
-    /// Tries one obligation. `prepare` may replace a counterexample by one that is easier to read.
+    /// Tries one obligation, and returns the clauses that prove it. `prepare` may replace a
+    /// counterexample by one that is easier to read.
     fn attempt(
         &self,
         obligation: &Obligation<'_>,
         prepare: impl FnOnce(Structure) -> Structure,
-    ) -> Option<Failure> {
+    ) -> Result<Clauses, Box<Failure>> {
         let on_slow = || {
             (self.effort.on_slow)(&format!(
                 "slow: `{}` ({}) for `{}`",
@@ -224,7 +276,7 @@ impl<'a> Prover<'a> {
         let answer =
             solver::decide_counting(&self.theory, &obligation.formulas, self.effort, &work);
         let cause = match answer {
-            Answer::Contradiction => return None,
+            Answer::Contradiction(clauses) => return Ok(clauses),
             Answer::Model(model) => {
                 let model = prepare(model);
                 let shown = Counterexample::new(self.source, &self.theory, obligation, &model);
@@ -236,7 +288,7 @@ impl<'a> Prover<'a> {
             }
         };
         let name = &obligation.formula.name;
-        Some(Failure::new(obligation.step_name(), name, cause))
+        Err(Box::new(Failure::new(obligation.step_name(), name, cause)))
     }
 }
 

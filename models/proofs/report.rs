@@ -2,11 +2,13 @@
 
 use std::fmt;
 
+use crate::remarks::{self, Remark};
+
 /// The result of a proof.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Verdict {
     /// Every safety property holds in every reachable state, for sorts of any size that the axioms
-    /// allow. And runs show that each action happens, and that each promise says something.
+    /// allow. And runs show that each action happens, and that each promise needs the guards.
     Proved,
     /// A run breaks a safety property.
     Unsafe,
@@ -16,7 +18,7 @@ pub enum Verdict {
     /// that is not reachable, so the specification may be safe all the same.
     NotProved,
     /// The promises hold, but perhaps only because the axioms allow too little, an action never
-    /// happens, or a promise says nothing.
+    /// happens, or a promise holds even without the guards.
     Vacuous,
     /// The prover found neither a proof nor a counterexample within its limits.
     GaveUp,
@@ -36,7 +38,7 @@ impl fmt::Display for Verdict {
 }
 
 /// The result of trying all proof obligations of a specification. Prints as the verdict, a list of
-/// the failures, and the first of them in full.
+/// the failures, the remarks, and the first failure in full.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// The names of the safety properties.
@@ -52,6 +54,9 @@ pub struct Report {
     /// The reasons why the verdict is not PROVED. If a run breaks a promise or an invariant, the
     /// obligations that fail are left out.
     pub failures: Vec<Failure>,
+    /// Remarks on what never happened in the runs, and on what the proof did not need. There are
+    /// none unless all obligations are proved, and all actions happen.
+    pub remarks: Vec<Remark>,
 }
 
 /// One reason why a specification is not proved.
@@ -96,6 +101,11 @@ impl Report {
     fn gravest(&self) -> Option<&Failure> {
         let decided = self.failures.iter().find(|it| !it.is_undecided());
         decided.or(self.failures.first())
+    }
+
+    fn write_remarks(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let lines = remarks::lines(&self.remarks);
+        lines.iter().try_for_each(|line| write!(f, "\n{line}"))
     }
 }
 
@@ -201,17 +211,18 @@ impl fmt::Display for Report {
                 "" => "any size".to_owned(),
                 limits => format!("{limits}, as the axioms allow no more"),
             };
-            return write!(f, "PROVED for {sizes}: {}", self.safety.join(", "));
+            write!(f, "PROVED for {sizes}: {}", self.safety.join(", "))?;
+            return self.write_remarks(f);
         };
         write!(f, "{}", self.verdict())?;
         if self.verdict() == Verdict::NotProved {
             write!(f, ": not inductive, and no run was found")?;
         }
-        writeln!(f)?;
         for failure in &self.failures {
-            writeln!(f, "  - {}", failure.headline())?;
+            write!(f, "\n  - {}", failure.headline())?;
         }
-        write!(f, "\n{first}")
+        self.write_remarks(f)?;
+        write!(f, "\n\n{first}")
     }
 }
 

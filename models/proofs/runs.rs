@@ -1,7 +1,8 @@
 //! Runs of a specification in small clusters. They tell what an induction cannot.
 //!
 //! - An induction also succeeds if nothing can ever happen. So a proof needs runs as *evidence*:
-//!   one for each action, and one for each premise of a promise.
+//!   one that takes each action, and in `unguarded.rs` one that breaks each promise once the
+//!   guards are gone. What else the runs never reach becomes a [`Remark`].
 //! - An induction fails in the same way for a wrong protocol and for a weak invariant. A run that
 //!   breaks a promise or an invariant tells them apart.
 //!
@@ -24,13 +25,17 @@ pub mod sat;
 pub mod search;
 pub mod simulation;
 pub mod transitions;
+pub(crate) mod unguarded;
 pub mod wording;
 pub mod written;
 
-use crate::logic::{System, WrittenRun};
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::logic::{Kind, System, WrittenRun};
+use crate::remarks::{Quote, Remark};
 use crate::report::{Cause, Failure, Run};
 use crate::source::Source;
-use goals::Goal;
+use goals::{Alarm, Alternative, Goal};
 use search::{Purpose, Search, Shape};
 
 const fn shape(nodes: usize, values: usize, numbers: usize, is_realistic: bool) -> Shape {
@@ -51,6 +56,10 @@ const FOR_EVIDENCE: [Shape; 4] = [
     shape(2, 2, 2, true),
 ];
 
+/// The instances for the goals that no verdict depends on. Five nodes would take seconds. With two,
+/// runs get deep quickly.
+const FOR_DETAILS: [Shape; 2] = [shape(3, 2, 3, true), shape(2, 2, 4, true)];
+
 /// The instances in which a broken promise is sought. A run of the first is the easiest to believe.
 const FOR_BUGS: [Shape; 6] = [
     shape(3, 2, 3, true),
@@ -69,6 +78,12 @@ const FOR_WRITTEN_RUNS: [Shape; 3] = [
     shape(2, 7, 7, true),
 ];
 
+/// The work in each instance for the goals that no verdict depends on: see [`Search::work_max`].
+const FURTHER_WORK: usize = 15_000_000;
+
+const TOO_LARGE: &str = "Even a small cluster has too many moves or atoms. Split the actions and \
+    the\npromises that have the most variables.";
+
 fn shapes(system: &System, first: &[Shape]) -> Vec<Shape> {
     let last = FOR_WRITTEN_RUNS.iter().filter(|_| !system.runs.is_empty());
     first.iter().chain(last).copied().collect()
@@ -84,8 +99,9 @@ pub fn refute(source: &Source, system: &System) -> Vec<Failure> {
     let mut search = Search::new(system, Purpose::Refutation);
     // The other goals draw the runs to where something happens. So does a false invariant, which is
     // often the first half of a broken promise.
-    search.add_goals(Goal::evidence(system));
+    search.add_goals(Goal::required(system, &[]));
     search.add_goals(broken_promises(system));
+    search.add_goals(Goal::premises(system, &[]));
     let others = (0..system.invariants.len()).filter(|it| !system.invariants[*it].is_safety);
     search.add_goals(others.map(Goal::Broken));
     search.explore(&shapes(system, &FOR_BUGS), &|it| {
@@ -123,14 +139,18 @@ fn run_to(source: &Source, search: &mut Search<'_>, goal: &Goal) -> Option<Run> 
 pub(crate) struct Evidence<'a> {
     source: &'a Source,
     system: &'a System,
+    alarms: &'a [Alarm],
+    /// The goals without which the proof is vacuous.
     needed: Vec<Goal>,
+    /// The goals that are only remarked on if no run reaches them.
+    wanted: Vec<Goal>,
     search: Search<'a>,
 }
 
 impl<'a> Evidence<'a> {
-    /// Seeks the runs.
-    pub(crate) fn seek(source: &'a Source, system: &'a System) -> Self {
-        let needed = Goal::evidence(system);
+    /// Seeks the runs that the verdict needs.
+    pub(crate) fn seek(source: &'a Source, system: &'a System, alarms: &'a [Alarm]) -> Self {
+        let needed = Goal::required(system, alarms);
         let is_complete = |search: &Search<'_>| {
             let mut written = system.runs.iter().zip(&search.possible_steps);
             needed.iter().all(|goal| search.has_reached(goal))
@@ -141,45 +161,148 @@ impl<'a> Evidence<'a> {
         // The induction has succeeded, so a broken promise here would show a bug of the prover.
         search.add_goals(broken_promises(system));
         search.explore(&shapes(system, &FOR_EVIDENCE), &is_complete);
-        // A second try follows each guard of the missing actions. That leads the runs towards them,
-        // and shows which guard is in the way.
-        for (action, it) in system.actions.iter().enumerate() {
-            if !search.has_reached(&Goal::Action(action)) {
-                let counts = 1..=it.guards.len();
-                search.add_goals(counts.map(|count| Goal::Guards { action, count }));
+        if !is_complete(&search) {
+            // A second try follows each guard of the missing actions. That leads the runs towards
+            // them, and shows which guard is in the way.
+            for goal in &needed {
+                if let Some(action) = goal.action().filter(|_| !search.has_reached(goal)) {
+                    let counts = 1..=system.actions[action].guards.len();
+                    search.add_goals(counts.map(|count| Goal::Guards { action, count }));
+                }
             }
+            search.explore(&shapes(system, &FOR_EVIDENCE), &is_complete);
         }
-        search.explore(&shapes(system, &FOR_EVIDENCE), &is_complete);
         Self {
             source,
             system,
+            alarms,
             needed,
+            wanted: Vec::new(),
             search,
         }
     }
 
-    /// The number of runs that were found.
+    /// Goes on for a while, to meet the premises of the promises and to use all parts of the
+    /// actions. What is still missing then becomes the [`Evidence::remarks`].
+    pub(crate) fn seek_details(&mut self) {
+        self.wanted = Goal::premises(self.system, self.alarms);
+        self.wanted.extend(Goal::details(self.system, self.alarms));
+        self.search.add_goals(self.wanted.iter().cloned());
+        self.search.work_max = FURTHER_WORK;
+        // An action that happens only in some other instance has its effects only there.
+        let mut shapes = Vec::new();
+        for shape in self.search.fruitful_shapes().chain(FOR_DETAILS) {
+            if !shapes.contains(&shape) {
+                shapes.push(shape);
+            }
+        }
+        let has_all = |search: &Search<'_>| self.wanted.iter().all(|goal| search.has_reached(goal));
+        self.search.explore(&shapes, &has_all);
+    }
+
+    /// The goals whose runs are shown: those of the actions, and the last premise of each promise
+    /// that was reached. Of `A & B -> C`, the very last is `A & B`.
+    fn shown(&self) -> Vec<Goal> {
+        let is_reached = |goal: &&Goal| self.search.has_reached(goal);
+        let mut premises = BTreeMap::new();
+        for goal in self.wanted.iter().filter(is_reached) {
+            if let Goal::Premise(premise) = goal {
+                premises.insert(premise.promise, goal);
+            }
+        }
+        let actions = self.needed.iter().filter(is_reached);
+        actions.chain(premises.into_values()).cloned().collect()
+    }
+
+    /// The number of the [`Evidence::runs`].
     pub(crate) fn count(&self) -> usize {
-        let found = self.needed.iter().filter(|it| self.search.has_reached(it));
-        found.count()
+        self.shown().len()
     }
 
     /// The runs that were found: first those for the actions, then those for the premises.
     pub(crate) fn runs(&mut self) -> Vec<Run> {
-        let goals = self.needed.iter();
+        let goals = self.shown().into_iter();
         goals
-            .filter_map(|it| run_to(self.source, &mut self.search, it))
+            .filter_map(|it| run_to(self.source, &mut self.search, &it))
             .collect()
+    }
+
+    /// The remarks on what has happened in no run.
+    pub(crate) fn remarks(&self) -> Vec<Remark> {
+        let mut remarks = self.missing_changes();
+        remarks.extend(self.unmet_premises());
+        remarks.extend(self.idle_sides());
+        remarks
+    }
+
+    /// The symbols that never change, and the statements that never change one of the others.
+    fn missing_changes(&self) -> Vec<Remark> {
+        let mut changed = BTreeSet::new();
+        let mut idle = Vec::new();
+        for goal in &self.wanted {
+            if let Goal::Change { action, update } = goal {
+                let update = &self.system.actions[*action].updates[*update];
+                if self.search.has_reached(goal) {
+                    changed.insert(update.symbol);
+                } else {
+                    idle.push(update);
+                }
+            }
+        }
+        let mut remarks = Vec::new();
+        // A ghost of the proof cannot change what a promise means.
+        let symbols = &self.system.vocabulary.symbols[..self.system.symbols_of_specification];
+        for (id, symbol) in symbols.iter().enumerate() {
+            let is_alarm = self.alarms.iter().any(|alarm| alarm.symbol == id);
+            if symbol.kind != Kind::Immutable && !is_alarm && !changed.contains(&id) {
+                remarks.push(Remark::Unchanged(symbol.name.clone()));
+            }
+        }
+        for update in idle.iter().filter(|it| changed.contains(&it.symbol)) {
+            remarks.push(Remark::IdleStatement(Quote::new(self.source, update.span)));
+        }
+        remarks
+    }
+
+    /// The premises that hold in no run.
+    fn unmet_premises(&self) -> Vec<Remark> {
+        let mut remarks = Vec::new();
+        for goal in &self.wanted {
+            if let Goal::Premise(premise) = goal
+                && !self.search.has_reached(goal)
+            {
+                remarks.push(Remark::UnmetPremise {
+                    promise: self.system.invariants[premise.promise].formula.name.clone(),
+                    formula: self.system.text(&premise.formula),
+                });
+            }
+        }
+        remarks
+    }
+
+    /// The sides that no action has needed, without those that stand within another such side.
+    fn idle_sides(&self) -> Vec<Remark> {
+        let mut remarks = Vec::new();
+        let mut goals = self.wanted.iter();
+        while let Some(goal) = goals.next() {
+            if let Goal::Alternative(Alternative { span, side, .. }) = goal
+                && !self.search.has_reached(goal)
+            {
+                remarks.push(Remark::IdleSide(Quote {
+                    text: self.system.text(&side.formula),
+                    line: self.source.line(*span),
+                }));
+                goals.by_ref().take(side.inner).for_each(drop);
+            }
+        }
+        remarks
     }
 
     /// A failure for each run that is missing.
     pub(crate) fn failures(&mut self) -> Vec<Failure> {
         if self.search.models.is_empty() {
             let advice = match self.search.least {
-                Some(_) => {
-                    "Even a small cluster has too many moves or atoms. Split the actions and the\n\
-                            promises that have the most variables."
-                }
+                Some(_) => TOO_LARGE,
                 None => {
                     "No cluster of two to seven nodes was found that satisfies the axioms and has\n\
                          nodes of each kind, such as honest and faulty ones. Weaken the axioms\n\
@@ -197,7 +320,11 @@ impl<'a> Evidence<'a> {
             failures.extend(self.impossible_step(run, *possible));
         }
         let missing = self.needed.iter().filter(|it| !self.search.has_reached(it));
-        failures.extend(missing.filter_map(|goal| self.missing_run(goal)));
+        failures.extend(
+            missing
+                .filter_map(Goal::action)
+                .map(|it| self.missing_run(it)),
+        );
         failures
     }
 
@@ -217,40 +344,17 @@ impl<'a> Evidence<'a> {
         Some(Failure::new(action, name, cause))
     }
 
-    fn missing_run(&self, goal: &Goal) -> Option<Failure> {
-        let remedy = "If the specification is right, the run is too deep or too large for a \
-                      random search.\nName its steps in the proof: \
-                      `run [NAME] ACTION, ACTION, ..`.";
-        let (step, formula, headline, finding) = match goal {
-            Goal::Action(action) => {
-                let name = &self.system.actions[*action].name;
-                let headline = format!("no run was found that takes `{name}`");
-                (
-                    name.as_str(),
-                    "possible",
-                    headline,
-                    self.blocking_guard(*action),
-                )
-            }
-            Goal::Premise(premise) => {
-                let promise = &self.system.invariants[premise.promise].formula;
-                let finding = format!(
-                    "`{}` ({}) says nothing unless this holds, and in no run did it:\n    {}",
-                    promise.name,
-                    self.source.place(promise.span),
-                    self.system.text(&premise.formula)
-                );
-                let headline = format!("no run was found with a premise of `{}`", promise.name);
-                ("promises", promise.name.as_str(), headline, finding)
-            }
-            Goal::Guards { .. } | Goal::Broken(_) => return None,
+    fn missing_run(&self, action: usize) -> Failure {
+        let name = &self.system.actions[action].name;
+        let cause = Cause::Vacuous {
+            headline: format!("no run was found that takes `{name}`"),
+            advice: format!(
+                "{}\nIf the specification is right, the run is too deep or too large for a random \
+                 search.\nName its steps in the proof: `run [NAME] ACTION, ACTION, ..`.",
+                self.blocking_guard(action)
+            ),
         };
-        let advice = format!("{finding}\n{remedy}");
-        Some(Failure::new(
-            step,
-            formula,
-            Cause::Vacuous { headline, advice },
-        ))
+        Failure::new(name, "possible", cause)
     }
 
     /// Words for the first guard of an action that no run has passed.

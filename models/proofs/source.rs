@@ -75,8 +75,12 @@ impl Source {
 
     /// The file and the line of a span, such as `raft.spec:12`.
     pub fn place(&self, span: Span) -> String {
-        let line = self.text(span.file)[..span.start].matches('\n').count() + 1;
-        format!("{}:{line}", self.file_name(span.file))
+        format!("{}:{}", self.file_name(span.file), self.line(span))
+    }
+
+    /// The line in which a span begins, counted from 1.
+    pub fn line(&self, span: Span) -> usize {
+        self.text(span.file)[..span.start].matches('\n').count() + 1
     }
 
     pub fn error(&self, Mistake { span, message }: Mistake) -> SpecificationError {

@@ -11,7 +11,6 @@ use crate::prover::{Effort, Prover};
 #[cfg(feature = "refinement")]
 use crate::refinement::program::Program;
 use crate::report::{Failure, GuardReport, Report, Run};
-use crate::runs::Evidence;
 use crate::source::{Source, SpecificationError};
 
 /// Embeds the files `NAME.spec` and `NAME.proof` as a [`Specification`]. The files must stand in
@@ -171,25 +170,27 @@ impl Specification {
         self.prove_with(Effort::FULL)
     }
 
-    /// As [`Specification::prove`], but only the first call does the work. Each check of a world
-    /// that refines the specification begins with this.
+    /// As [`Specification::prove`], with the same verdict, but only the first call does the work,
+    /// and none is spent on [`Report::remarks`] or on runs for premises. Each check of a world that
+    /// refines the specification begins with this.
     ///
     /// # Errors
     ///
     /// If the text has a mistake.
     pub fn prove_once(&self) -> Result<&Report, SpecificationError> {
-        let report = self.report.get_or_init(|| self.prove());
+        let prove = || Ok(self.prover(Effort::FULL)?.prove_without_remarks());
+        let report = self.report.get_or_init(prove);
         report.as_ref().map_err(Clone::clone)
     }
 
-    /// The runs of small clusters that a proof needs, as far as they are found: one that takes each
-    /// action, and one for each premise of a promise. No step can be dropped from any of them.
+    /// Runs of small clusters, as far as they are found: one that takes each action, and one that
+    /// meets a premise of each promise. No step can be dropped from any of them.
     ///
     /// # Errors
     ///
     /// If the text has a mistake.
     pub fn runs(&self) -> Result<Vec<Run>, SpecificationError> {
-        Ok(Evidence::seek(&self.source, self.system()?).runs())
+        Ok(self.prover(Effort::FULL)?.runs())
     }
 
     /// As [`Specification::prove`], but seeks no runs, and gives up much sooner. Public for this

@@ -63,7 +63,7 @@ const CHAIN: &str = "
     fact vote(node, value)
     fact used(ballot)
     safety [one_vote] vote(N, V) & vote(N, W) -> V = W
-    safety [all_good] used(B) -> good(B)
+    safety [all_good] used(B) -> good(B) by construction
     action cast(n: node, v: value) { require !voted(n);  voted(n) := true;  emit vote(n, v) }
     action pick(n: node, b: ballot) { emit used(b) }";
 

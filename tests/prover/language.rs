@@ -57,7 +57,8 @@ fn an_enumeration_has_exactly_its_values_and_begins_with_the_first() {
 fn a_counterexample_names_the_values_of_an_enumeration() {
     let text = edited(PHASES, "require phase(n) = trying;", "");
     let run = failures(&text)[0].to_string();
-    assert!(run.contains("hold(n = n0): phase(n0) := holding"), "{run}");
+    let step = |node| format!("hold(n = n{node}): phase(n{node}) := holding");
+    assert!((0..3).any(|node| run.contains(&step(node))), "{run}");
     let induction = Specification::from_text("small", &text, "").prove_briefly();
     let shown = induction.unwrap().to_string();
     let words = shown.split_whitespace().collect::<Vec<_>>().join(" ");

@@ -5,6 +5,7 @@
 //! - `mistakes.rs` shows that a wrong text is refused, with its line and a remedy.
 //! - `reports.rs` pins what a user reads. The command is tested in `tests/inference`.
 //! - `runs.rs` shows that a vacuous proof is refused, and that a failure says which kind it is.
+//! - `slips.rs` shows that a slip which makes a protocol safe is refused or named.
 //! - `work.rs` bounds the work for natural texts, and tests the limit.
 //! - `mutants.sh` seeds bugs in the prover, and requires these tests to find each. It compiles the
 //!   prover again, so `cargo test` only checks that its list is current.
@@ -17,6 +18,7 @@ mod mistakes;
 mod mutants;
 mod reports;
 mod runs;
+mod slips;
 mod texts;
 mod tree;
 mod work;

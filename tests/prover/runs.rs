@@ -169,7 +169,7 @@ fn an_action_must_be_possible_beside_a_faulty_node() {
 fn an_axiom_may_not_leave_a_single_node() {
     assert_eq!(
         prove(RING.0, RING.1).to_string(),
-        "PROVED for any size: one_leader"
+        "PROVED for any size: one_leader\n  not needed: axiom `total`"
     );
     let text = edited(RING.0, "A = C | ", "");
     is_vacuous(&text, RING.1, "the axioms allow only one `node`");
@@ -203,23 +203,18 @@ fn sorts_grow_together_where_the_axioms_tie_them() {
 }
 
 #[test]
-fn a_promise_must_be_able_to_fail() {
-    let text = edited(ELECTION.0, "leader(M, T) -> N = M", "leader(N, T) -> N = N");
-    is_vacuous(&text, ELECTION.1, "`one_leader` cannot be false");
-}
-
-#[test]
 fn a_promise_must_speak_of_something_that_happens() {
     let text = edited(ELECTION.0, "emit leader(n, t)", "");
-    is_vacuous(
-        &text,
-        ELECTION.1,
-        "`one_leader` speaks of `leader`, which no action changes",
+    let headline = "no run breaks `one_leader`, even without the guards";
+    let words = is_vacuous(&text, ELECTION.1, headline);
+    assert!(
+        words.contains("never changes in the runs: `leader`\n"),
+        "{words}"
     );
 }
 
 #[test]
-fn each_premise_of_a_promise_must_occur() {
+fn a_premise_that_never_occurs_is_named() {
     let proof = format!("{}invariant [late] vote(N, T, C) -> 0 < T", ELECTION.1);
     for (promise, premise) in [
         ("vote(N, 0, C) -> N = C", "vote(N, 0, C)"),
@@ -240,9 +235,9 @@ fn each_premise_of_a_promise_must_occur() {
         ),
     ] {
         let text = format!("{}safety [extra] {promise}", ELECTION.0);
-        let words = is_vacuous(&text, &proof, "no run was found with a premise of `extra`");
+        let words = prove(&text, &proof).to_string();
         assert!(
-            words.contains(&format!("did it:\n    {premise}\n")),
+            words.contains(&format!("`{premise}` (in extra)")),
             "{words}"
         );
     }
@@ -251,10 +246,9 @@ fn each_premise_of_a_promise_must_occur() {
 /// Its promises forbid that `committed` and `aborted` occur together, but each of them occurs.
 #[test]
 fn what_a_promise_forbids_need_not_occur() {
-    assert_eq!(
-        prove(TWO_PHASE_COMMIT.0, TWO_PHASE_COMMIT.1).verdict(),
-        Verdict::Proved
-    );
+    let report = prove(TWO_PHASE_COMMIT.0, TWO_PHASE_COMMIT.1);
+    assert_eq!(report.verdict(), Verdict::Proved);
+    assert_eq!(report.remarks, []);
 }
 
 #[test]
@@ -328,7 +322,7 @@ fn vault(promise: &str) -> (String, String) {
 
 #[test]
 fn a_written_run_is_evidence() {
-    let (text, run) = vault("opened -> tried");
+    let (text, run) = vault("opened -> tried by construction");
     let words = is_vacuous(&text, "", "no run was found that takes `open`");
     assert!(
         words.ends_with("`run [NAME] ACTION, ACTION, ..`."),
@@ -427,13 +421,7 @@ fn an_action_must_do_something() {
 }
 
 #[test]
-fn each_part_of_a_promise_must_be_able_to_fail() {
-    let text = edited(ELECTION.0, "-> N = M", "-> N = M & T = T");
-    is_vacuous(&text, ELECTION.1, "a part of `one_leader` cannot be false");
-}
-
-#[test]
-fn an_action_that_raises_an_alarm_need_not_happen_but_each_of_its_guards_must() {
+fn an_action_that_raises_an_alarm_need_not_happen_but_its_guards_are_premises() {
     let with_alarm = |second: &str| {
         format!(
             "{}fact conflict  safety [agreed] !conflict
@@ -444,15 +432,16 @@ fn an_action_that_raises_an_alarm_need_not_happen_but_each_of_its_guards_must() 
             ELECTION.0
         )
     };
+    let report = prove(&with_alarm("leader(m, t)"), ELECTION.1);
     assert_eq!(
-        prove(&with_alarm("leader(m, t)"), ELECTION.1).verdict(),
-        Verdict::Proved
+        report.to_string(),
+        "PROVED for any size: one_leader, agreed"
     );
     let proof = format!("{}invariant [late] vote(N, T, C) -> 0 < T", ELECTION.1);
-    is_vacuous(
-        &with_alarm("vote(m, 0, n)"),
-        &proof,
-        "no run was found with a premise of `agreed`",
+    let words = prove(&with_alarm("vote(m, 0, n)"), &proof).to_string();
+    assert!(
+        words.contains("`leader(n, t) & vote(m, 0, n)` (in agreed)"),
+        "{words}"
     );
 }
 

@@ -457,7 +457,7 @@ fn a_fact_that_a_promise_only_concludes_need_not_be_claimed() {
         ("emit vote(n, c)", "emit vote(n, c)  emit known(c)"),
         (
             "safety [one_leader]",
-            "safety [is_known] vote(N, C) -> known(C)  safety [one_leader]",
+            "safety [is_known] vote(N, C) -> known(C) by construction  safety [one_leader]",
         ),
     ]);
     let report = exhausted(&world(Poll::Correct, specification));

@@ -49,14 +49,11 @@ impl Context<'_> {
                 self.define(name, Meaning::Definition(self.system.definitions.len() - 1))
             }
             Declaration::Axiom(formula) => self.declare_axiom(formula),
-            Declaration::Safety(formula, uses) => {
-                let invariant = Invariant {
-                    is_safety: true,
-                    ..self.invariant(formula, uses)?
-                };
-                self.system.invariants.push(invariant);
-                Ok(())
-            }
+            Declaration::Safety {
+                formula,
+                is_by_construction,
+                uses,
+            } => self.declare_promise(formula, *is_by_construction, uses),
             Declaration::FurtherUses(name, uses) => self.declare_further_uses(name, uses),
             Declaration::Invariant {
                 formula,
@@ -98,7 +95,7 @@ impl Context<'_> {
             Declaration::Sort { .. }
             | Declaration::Quorum { .. }
             | Declaration::Axiom(_)
-            | Declaration::Safety(..)
+            | Declaration::Safety { .. }
             | Declaration::Action { .. } => true,
             Declaration::Definition { .. }
             | Declaration::FurtherUses(..)
@@ -189,6 +186,9 @@ impl Context<'_> {
             columns,
             is_function: result.is_some(),
         });
+        if name.span.file == File::Specification {
+            self.system.symbols_of_specification += 1;
+        }
         Ok(())
     }
 
@@ -222,6 +222,21 @@ impl Context<'_> {
         Ok(())
     }
 
+    fn declare_promise(
+        &mut self,
+        formula: &syntax::NamedFormula<'_>,
+        is_by_construction: bool,
+        uses: &syntax::Uses<'_>,
+    ) -> Result<(), Mistake> {
+        let promise = Invariant {
+            is_safety: true,
+            is_by_construction,
+            ..self.invariant(formula, uses)?
+        };
+        self.system.invariants.push(promise);
+        Ok(())
+    }
+
     fn invariant(
         &mut self,
         formula: &syntax::NamedFormula<'_>,
@@ -234,6 +249,7 @@ impl Context<'_> {
         Ok(Invariant {
             formula,
             is_safety: false,
+            is_by_construction: false,
             is_hidden: false,
             uses: self.uses(uses),
         })

@@ -5,8 +5,8 @@
 //! the quantifier there. That is refused if it changes the meaning. It does not in
 //! `majority M. vote(M, V) & asked(V)`, which is accepted.
 //!
-//! `exists T. A -> B` is refused even if `B` uses `T`. Any `T` for which `A` is false makes it true,
-//! so it is almost never what its author means.
+//! `exists T. A -> B` is refused even if `B` uses `T`. Any `T` for which `A` is false makes it
+//! true, so it is almost never what its author means.
 
 use super::syntax::{Application, Bound, Connective, Formula, Quantifier};
 use crate::source::{Mistake, Source, Span};

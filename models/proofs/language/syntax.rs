@@ -52,7 +52,11 @@ pub(super) enum Declaration<'a> {
         body: Formula<'a>,
     },
     Axiom(NamedFormula<'a>),
-    Safety(NamedFormula<'a>, Uses<'a>),
+    Safety {
+        formula: NamedFormula<'a>,
+        is_by_construction: bool,
+        uses: Uses<'a>,
+    },
     /// Further invariants that the proof of an earlier promise or invariant may assume.
     FurtherUses(Name<'a>, Uses<'a>),
     Invariant {
@@ -86,7 +90,9 @@ impl<'a> Declaration<'a> {
             | Self::FurtherUses(..)
             | Self::Run { .. } => Vec::new(),
             Self::Definition { body, .. } => vec![body],
-            Self::Axiom(formula) | Self::Safety(formula, _) | Self::Invariant { formula, .. } => {
+            Self::Axiom(formula)
+            | Self::Safety { formula, .. }
+            | Self::Invariant { formula, .. } => {
                 vec![&formula.body]
             }
             Self::Init(body) | Self::Action { body, .. } | Self::Before { body, .. } => {
@@ -338,8 +344,9 @@ peg::parser! {
             / word("definition") name:name() parameters:parameters() mark("=") body:formula()
                 { Declaration::Definition { name, parameters, body } }
             / word("axiom") formula:named_formula() { Declaration::Axiom(formula) }
-            / word("safety") formula:named_formula() uses:uses()
-                { Declaration::Safety(formula, uses) }
+            / word("safety") formula:named_formula() is_by_construction:by_construction()
+                uses:uses()
+                { Declaration::Safety { formula, is_by_construction, uses } }
             / is_hidden:word("hidden")? word("invariant") formula:named_formula() uses:uses()
                 { Declaration::Invariant { formula, is_hidden: is_hidden.is_some(), uses } }
             / (word("safety") / word("invariant")) mark("[") name:name() mark("]")
@@ -375,6 +382,10 @@ peg::parser! {
 
         rule named_formula() -> NamedFormula<'input>
             = mark("[") name:name() mark("]") body:formula() { NamedFormula { name, body } }
+
+        rule by_construction() -> bool
+            = quiet!{word("by")} word("construction") { true }
+            / { false }
 
         rule uses() -> Uses<'input>
             = word("using") only:word("only")? names:name() ++ mark(",")

@@ -57,6 +57,34 @@ pub(super) struct Universal {
     pub(super) literal: Lit,
 }
 
+/// A record of the clauses that the solver was given, from which `needs.rs` learns afterwards which
+/// formulas a contradiction rests on.
+#[derive(Default)]
+pub(super) struct Clauses {
+    /// The number of the solver's variables. The first is always true.
+    pub(super) variables: u32,
+    literals: Vec<Lit>,
+    /// The end of each clause in `literals`.
+    ends: Vec<usize>,
+    /// For each clause that asserts a formula of the problem, the index of that formula. All other
+    /// clauses only say what literals mean, and hold without any formula.
+    formulas: Table<usize, usize>,
+}
+
+impl Clauses {
+    /// Each clause, with the index of the formula that it asserts.
+    pub(super) fn iter(&self) -> impl Iterator<Item = (&[Lit], Option<usize>)> {
+        let starts = [0].into_iter().chain(self.ends.iter().copied());
+        let ranges = starts.zip(&self.ends).enumerate();
+        ranges.map(|(index, (start, end))| {
+            (
+                &self.literals[start..*end],
+                self.formulas.get(&index).copied(),
+            )
+        })
+    }
+}
+
 /// Counts the conflicts of the SAT solver as work, and stops it at the limit.
 struct Conflicts<'a>(&'a Work<'a>);
 
@@ -76,6 +104,7 @@ pub(super) struct Grounding<'a> {
     pub(super) problem: &'a Problem<'a>,
     pub(super) work: &'a Work<'a>,
     solver: Solver<Conflicts<'a>>,
+    clauses: Clauses,
     truth: Lit,
     /// The current value of each variable.
     pub(super) values: Vec<Element>,
@@ -109,6 +138,7 @@ impl<'a> Grounding<'a> {
             work,
             truth: Lit::new(solver.new_var_default(), true),
             solver,
+            clauses: Clauses::default(),
             values: vec![UNBOUND; vocabulary.variables.len()],
             sorts: Vec::new(),
             depths: Vec::new(),
@@ -126,8 +156,8 @@ impl<'a> Grounding<'a> {
         for constant in constants {
             grounding.values[*constant] = grounding.new_element(vocabulary.sort_of(*constant), 0);
         }
-        for formula in &problem.formulas {
-            grounding.imply(grounding.truth, formula);
+        for (index, formula) in problem.formulas.iter().enumerate() {
+            grounding.assert(index, formula);
         }
         for sort in 0..vocabulary.sorts.len() {
             // No sort is empty. Without an element, a "for all" over it would have no instance, and
@@ -145,6 +175,13 @@ impl<'a> Grounding<'a> {
         let answer = self.solver.solve_limited(&[]);
         self.work.add(self.solver.num_propagations() - before);
         (answer != lbool::UNDEF).then(|| answer == lbool::TRUE)
+    }
+
+    pub(super) fn into_clauses(self) -> Clauses {
+        Clauses {
+            variables: self.solver.num_vars(),
+            ..self.clauses
+        }
     }
 
     pub(super) fn clause_count(&self) -> u64 {
@@ -209,6 +246,8 @@ impl<'a> Grounding<'a> {
 
     fn add_clause(&mut self, literals: &[Lit]) {
         self.work.add(STEPS_PER_CLAUSE);
+        self.clauses.literals.extend(literals);
+        self.clauses.ends.push(self.clauses.literals.len());
         self.solver.add_clause_reuse(&mut literals.to_vec());
     }
 
@@ -283,6 +322,17 @@ impl<'a> Grounding<'a> {
                 self.add_clause(&backward);
             }
         }
+    }
+
+    /// Adds the formula of the problem that has this index, or a conjunct of it.
+    fn assert(&mut self, index: usize, formula: &Normal) {
+        if let Normal::And(parts) = formula {
+            return parts.iter().for_each(|it| self.assert(index, it));
+        }
+        self.imply(self.truth, formula);
+        // The clauses before the last are those of the formula's parts.
+        let last = self.clauses.ends.len() - 1;
+        self.clauses.formulas.insert(last, index);
     }
 
     /// Adds that a literal implies a formula.

@@ -22,6 +22,38 @@ pub(super) struct Obligation<'a> {
     /// The step after which the formula must hold. A lemma has none.
     pub(super) step: Option<Rc<Step>>,
     pub(super) formulas: Vec<Rc<Flat>>,
+    /// For each formula, the part of the text that it assumes, if there is one.
+    pub(super) bases: Vec<Option<Basis>>,
+    /// The lemma or the invariant, as other obligations assume it.
+    pub(super) proves: Basis,
+}
+
+/// A part of the text that a proof may assume. `needs.rs` tries to do without them in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Basis {
+    Axiom(usize),
+    Guard {
+        action: usize,
+        index: usize,
+    },
+    Lemma {
+        action: usize,
+        index: usize,
+    },
+    /// One of the parts that an invariant joins by `&`.
+    Invariant {
+        index: usize,
+        part: usize,
+    },
+}
+
+/// A formula of an obligation, with its basis.
+type Premise = (Rc<Flat>, Option<Basis>);
+
+/// A premise that needs nothing of the text: it is true by the meaning of the language, or is the
+/// negation of what is to be shown.
+fn given(formula: impl Into<Rc<Flat>>) -> Premise {
+    (formula.into(), None)
 }
 
 impl Obligation<'_> {
@@ -162,25 +194,25 @@ impl Universal {
 struct Builder<'a, 't> {
     system: &'a System,
     theory: &'t mut Theory,
-    axioms: Vec<Rc<Flat>>,
+    axioms: Vec<Premise>,
     /// An invariant that joins several by `&` has an entry for each of them.
-    invariants: Vec<(&'a Invariant, Universal)>,
+    invariants: Vec<(&'a Invariant, Basis, Universal)>,
 }
 
 pub(super) fn all<'a>(system: &'a System, theory: &mut Theory) -> Vec<Obligation<'a>> {
     let mut builder = Builder::new(system, theory);
     let mut obligations = builder.of_init();
-    for action in &system.actions {
+    for action in 0..system.actions.len() {
         obligations.extend(builder.of_action(action, None));
     }
     obligations
 }
 
-/// The obligations of an action that lacks the guard at this index.
+/// The obligations of the action at one index, if it lacks the guard at the other.
 pub(super) fn without<'a>(
     system: &'a System,
     theory: &mut Theory,
-    action: &'a Action,
+    action: usize,
     guard: usize,
 ) -> Vec<Obligation<'a>> {
     Builder::new(system, theory).of_action(action, Some(guard))
@@ -188,7 +220,8 @@ pub(super) fn without<'a>(
 
 /// The axioms, and that there is a quorum of each kind. These formulas must have a model.
 pub(super) fn assumptions(system: &System, theory: &mut Theory) -> Vec<Rc<Flat>> {
-    let mut formulas = Builder::new(system, theory).axioms;
+    let axioms = Builder::new(system, theory).axioms.into_iter();
+    let mut formulas: Vec<Rc<Flat>> = axioms.map(|(formula, _)| formula).collect();
     for quorum in theory.quorums.clone() {
         // An axiom such as "any two quorums meet" is true if there are no quorums, but then no
         // action that needs one could be taken. The row consists of new constants, so this asks for
@@ -215,20 +248,19 @@ fn add_results(lowering: &mut Lowering<'_>, system: &System, actor: Option<Varia
 
 impl<'a, 't> Builder<'a, 't> {
     fn new(system: &'a System, theory: &'t mut Theory) -> Self {
-        let mut axioms = theory.axioms.clone();
-        axioms.extend(
-            system
-                .axioms
-                .iter()
-                .map(|it| Universal::of_formula(theory, &it.variables, &it.body).whole),
-        );
+        let mut axioms: Vec<Premise> = theory.axioms.iter().cloned().map(given).collect();
+        for (index, axiom) in system.axioms.iter().enumerate() {
+            let formula = Universal::of_formula(theory, &axiom.variables, &axiom.body);
+            axioms.push((formula.whole, Some(Basis::Axiom(index))));
+        }
         let mut invariants = Vec::new();
-        for invariant in &system.invariants {
+        for (index, invariant) in system.invariants.iter().enumerate() {
             let NamedFormula {
                 variables, body, ..
             } = &invariant.formula;
-            for part in conjuncts::joined(body) {
-                invariants.push((invariant, Universal::of_formula(theory, variables, &part)));
+            for (part, formula) in conjuncts::joined(body).iter().enumerate() {
+                let universal = Universal::of_formula(theory, variables, formula);
+                invariants.push((invariant, Basis::Invariant { index, part }, universal));
             }
         }
         Self {
@@ -247,17 +279,19 @@ impl<'a, 't> Builder<'a, 't> {
             updates: updates.collect(),
             is_first: true,
         };
-        let premises = [vec![Rc::new(lowering.finish().1)], self.axioms.clone()].concat();
+        let premises = [vec![given(lowering.finish().1)], self.axioms.clone()].concat();
         self.of_step(None, step, &premises)
     }
 
-    fn of_action(&mut self, action: &'a Action, removed: Option<usize>) -> Vec<Obligation<'a>> {
+    fn of_action(&mut self, id: usize, removed: Option<usize>) -> Vec<Obligation<'a>> {
+        let action = &self.system.actions[id];
         let mut lowering = Lowering::new(self.theory);
         add_results(&mut lowering, self.system, Some(action.parameters[0]));
         let mut premises = Vec::new();
-        for (place, guard) in action.guards.iter().enumerate() {
-            if Some(place) != removed {
-                premises.push(Rc::new(lowering.formula(&guard.formula)));
+        for (index, guard) in action.guards.iter().enumerate() {
+            if Some(index) != removed {
+                let basis = Basis::Guard { action: id, index };
+                premises.push((Rc::new(lowering.formula(&guard.formula)), Some(basis)));
             }
         }
         let step = Step {
@@ -278,26 +312,30 @@ impl<'a, 't> Builder<'a, 't> {
             let formula = Universal::new(body, |part| lowering.universal(variables, part));
             lemmas.push((lemma, formula, lowering.formula(&lemma.induction)));
         }
-        premises.push(Rc::new(lowering.finish().1));
+        premises.push(given(lowering.finish().1));
         premises.extend(self.axioms.iter().cloned());
 
         let mut obligations = Vec::new();
-        for (lemma, formula, induction) in lemmas {
+        for (index, (lemma, formula, induction)) in lemmas.into_iter().enumerate() {
+            let proves = Basis::Lemma { action: id, index };
             let (witnesses, goal) = formula.instance(self.theory);
             let mut formulas = [premises.clone(), self.assumed(&lemma.uses, None)].concat();
             // `induction` needs no proof: every ordered sort is well-ordered by definition. The
             // solver knows only that the order is total and begins at 0, so it has to be told.
-            formulas.extend([induction, goal.negated()].map(Rc::new));
+            formulas.extend([induction, goal.negated()].map(given));
+            let (formulas, bases) = formulas.into_iter().unzip();
             obligations.push(Obligation {
                 action: Some(action),
                 formula: &lemma.formula,
                 witnesses,
                 step: None,
                 formulas,
+                bases,
+                proves,
             });
             // Only now does the lemma become a premise, so neither its own proof nor that of an
             // earlier lemma can use it. It may rest on the guards, so it serves only this action.
-            premises.push(formula.whole);
+            premises.push((formula.whole, Some(proves)));
         }
         obligations.extend(self.of_step(Some(action), step, &premises));
         obligations
@@ -308,11 +346,11 @@ impl<'a, 't> Builder<'a, 't> {
         &mut self,
         action: Option<&'a Action>,
         step: Step,
-        premises: &[Rc<Flat>],
+        premises: &[Premise],
     ) -> Vec<Obligation<'a>> {
         let step = Rc::new(step);
         let mut obligations = Vec::new();
-        for (invariant, universal) in &self.invariants {
+        for &(invariant, proves, ref universal) in &self.invariants {
             let (witnesses, before) = universal.instance(self.theory);
             let after = step.precondition(self.theory, &before);
             let mut formulas = premises.to_vec();
@@ -326,28 +364,33 @@ impl<'a, 't> Builder<'a, 't> {
                 }
                 formulas.extend(self.assumed(&invariant.uses, Some(&invariant.formula.name)));
             }
-            formulas.push(Rc::new(after.negated()));
+            formulas.push(given(after.negated()));
+            let (formulas, bases) = formulas.into_iter().unzip();
             obligations.push(Obligation {
                 action,
                 formula: &invariant.formula,
                 witnesses,
                 step: Some(Rc::clone(&step)),
                 formulas,
+                bases,
+                proves,
             });
         }
         obligations
     }
 
     /// The invariants that a proof may assume. An invariant's proof always assumes its `own`.
-    fn assumed(&self, uses: &Uses, own: Option<&String>) -> Vec<Rc<Flat>> {
+    fn assumed(&self, uses: &Uses, own: Option<&String>) -> Vec<Premise> {
         // Any choice is sound, even a circular one: these formulas speak of the state before the
         // step, where the induction gives all invariants. Assuming fewer keeps the search finite or
         // small, at the risk of a counterexample that the others would rule out.
-        let assumed = self.invariants.iter().filter(|(invariant, _)| {
+        let assumed = self.invariants.iter().filter(|(invariant, ..)| {
             let name = &invariant.formula.name;
             let is_named = uses.names.contains(name) || own == Some(name);
             is_named || !(uses.is_exclusive || invariant.is_hidden)
         });
-        assumed.map(|(_, it)| Rc::clone(&it.whole)).collect()
+        assumed
+            .map(|(_, basis, it)| (Rc::clone(&it.whole), Some(*basis)))
+            .collect()
     }
 }

@@ -12,7 +12,7 @@ use std::time::Instant;
 use foldhash::fast::FixedState;
 
 use super::flat::{Flat, constants};
-use super::grounding::{Element, Grounding};
+use super::grounding::{Clauses, Element, Grounding};
 use super::instances::Candidate;
 use super::lowering::Theory;
 use super::normal_form::Problem;
@@ -113,8 +113,8 @@ impl Default for Effort {
 }
 
 pub(super) enum Answer {
-    /// The formulas have no model of any size.
-    Contradiction,
+    /// The formulas have no model of any size, since these clauses contradict each other.
+    Contradiction(Clauses),
     Model(Structure),
     /// The search reached a limit. The text, if there is one, says why it might never have ended.
     GaveUp(Option<String>),
@@ -136,7 +136,7 @@ pub(super) fn decide_counting(
     // total functions too. But a model may owe its existence to a missing result, so it is not
     // reported as a counterexample.
     let partial = search(theory, formulas, effort.elements_max, work);
-    if matches!(partial, Answer::Contradiction) {
+    if matches!(partial, Answer::Contradiction(_)) {
         return partial;
     }
     // The model may lack results. Functions are total in every real state, so a contradiction with
@@ -152,8 +152,11 @@ pub(super) fn decide_counting(
             return Answer::Model(model);
         }
         let elements_max = ELEMENTS_PER_TURN * (size - 1);
-        if is_model && size < effort.small && is_contradictory(theory, &total, elements_max, work) {
-            return Answer::Contradiction;
+        if is_model
+            && size < effort.small
+            && let proof @ Answer::Contradiction(_) = search(theory, &total, elements_max, work)
+        {
+            return proof;
         }
     }
     if is_model {
@@ -170,7 +173,7 @@ fn is_contradictory(
     work: &Work<'_>,
 ) -> bool {
     let answer = search(theory, formulas, elements_max, work);
-    matches!(answer, Answer::Contradiction)
+    matches!(answer, Answer::Contradiction(_))
 }
 
 /// True if a short search finds a contradiction, in which every function may be taken as total.
@@ -229,7 +232,7 @@ fn within(
     match search(&theory, &formulas, effort.elements_max, work) {
         Answer::Model(model) => Some(model),
         // This contradiction is no proof: it rests on the sizes, and a larger model may exist.
-        Answer::Contradiction | Answer::GaveUp(_) => None,
+        Answer::Contradiction(_) | Answer::GaveUp(_) => None,
     }
 }
 
@@ -265,7 +268,7 @@ fn search(theory: &Theory, formulas: &[Rc<Flat>], elements_max: usize, work: &Wo
         match search.grounding.solve() {
             // Every proof ends here. The clauses are only some of the consequences of the formulas,
             // but if these contradict each other, more would not help.
-            Some(false) => return Answer::Contradiction,
+            Some(false) => return Answer::Contradiction(search.grounding.into_clauses()),
             Some(true) if !search.is_too_large() => {}
             Some(true) | None => break,
         }

@@ -1,18 +1,19 @@
-//! Finds the parts of a specification that provably say nothing.
+//! Finds axioms that provably allow too little, and actions that are never possible.
 //!
 //! Each finding here rests on a contradiction, so it holds for any size. What is possible in some
 //! state, but perhaps in no reachable one, is left to the [runs](crate::runs).
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use super::flat::Flat;
 use super::lowering::Lowering;
 use super::{Prover, obligations, solver};
 use crate::logic::{
-    Action, Binder, Comparison, Formula, Invariant, Kind, NODE, Quorum, SortId, SymbolId, Term,
-    Update, Violation,
+    Action, Binder, Comparison, Formula, Kind, NODE, NamedFormula, Quorum, SortId, SymbolId, Term,
 };
 use crate::report::{Cause, Failure};
+use crate::runs::goals::Alarm;
 
 /// A limit that the axioms set on the size of a sort is noticed if it is less than this.
 const MEMBERS_TRIED: usize = 7;
@@ -59,9 +60,6 @@ impl<'a, 'p> Vacuity<'a, 'p> {
         }
         for action in &system.actions {
             failures.extend(self.impossible_action(action));
-        }
-        for promise in system.invariants.iter().filter(|it| it.is_safety) {
-            failures.extend(self.empty_promise(promise));
         }
         failures
     }
@@ -209,54 +207,27 @@ impl<'a, 'p> Vacuity<'a, 'p> {
         Some(Failure::new(&action.name, "possible", cause))
     }
 
-    fn empty_promise(&mut self, promise: &Invariant) -> Option<Failure> {
-        let (system, formula) = (self.prover.system, &promise.formula);
-        // A symbol that only `init` sets may be a setting of each node, but not all symbols may be.
-        let mut symbols = Vec::new();
-        formula
-            .body
-            .mentions(&mut |mention| symbols.push(mention.symbol));
-        symbols.retain(|it| system.vocabulary.symbols[*it].kind != Kind::Immutable);
-        let sets =
-            |updates: &[Update], symbol: &SymbolId| updates.iter().any(|it| it.symbol == *symbol);
-        let changes = |symbol: &SymbolId| system.actions.iter().any(|it| sets(&it.updates, symbol));
-        let is_setting =
-            |symbol: &SymbolId| sets(&system.init, symbol) && symbols.iter().any(changes);
-        let unchanged = symbols.iter().find(|it| !changes(it) && !is_setting(it));
-        let unchanged = unchanged.map(|it| &system.vocabulary.symbols[*it].name);
-        let violations = Violation::all_of(&formula.body);
-        let mut cases = violations.iter().map(|it| Formula::And(it.parts()));
-        let (name, source) = (&formula.name, self.prover.source);
-        let (headline, remedy) = if let Some(symbol) = unchanged {
-            (
-                format!("`{name}` speaks of `{symbol}`, which no action changes"),
-                format!(
-                    "Assign or emit `{symbol}` in the action in which it happens.\n\
-                     If it is never to change, declare it `immutable`."
-                ),
-            )
-        } else if let Some(case) = cases.find(|it| self.is_impossible(it)) {
-            let what = if violations.len() > 1 {
-                "a part of "
-            } else {
-                ""
-            };
-            let remedy = format!(
-                "It forbids this, but no state that the axioms allow is like that anyway:\n    {}\n\
-                 Look for a variable that stands in the place of another, or for an axiom that \
-                 says too much.",
-                system.text(&case)
-            );
-            (format!("{what}`{name}` cannot be false"), remedy)
-        } else {
-            return None;
-        };
-        let (place, text) = (source.place(formula.span), source.quote(formula.span));
-        let advice = format!("The promise is `{name}` ({place}):\n    {text}\n{remedy}");
-        Some(Failure::new(
-            "promises",
-            name,
-            Cause::Vacuous { headline, advice },
-        ))
+    /// The relations of which some promise says that no row is ever true, however it says that.
+    pub(super) fn alarms(&mut self) -> Vec<Alarm> {
+        let system = self.prover.system;
+        let mut alarms = Vec::new();
+        let invariants = system.invariants.iter().enumerate();
+        for (promise, invariant) in invariants.filter(|(_, it)| it.is_safety) {
+            let NamedFormula {
+                variables, body, ..
+            } = &invariant.formula;
+            let holds = body.clone().quantified(Binder::Forall, variables.clone());
+            let mut negated = BTreeSet::new();
+            body.mentions(&mut |it| negated.extend((!it.is_positive).then_some(it.symbol)));
+            negated.retain(|it| system.vocabulary.symbols[*it].kind != Kind::Immutable);
+            for symbol in negated {
+                let row = self.prover.theory.new_row(symbol).into_iter();
+                let is_raised = Formula::Atom(symbol, row.map(Term::Variable).collect());
+                if self.is_impossible(&Formula::And(vec![holds.clone(), is_raised])) {
+                    alarms.push(Alarm { symbol, promise });
+                }
+            }
+        }
+        alarms
     }
 }

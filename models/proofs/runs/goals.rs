@@ -2,8 +2,9 @@
 
 use super::circuit::Bit;
 use super::instance::{Instance, TooLarge};
-use super::transitions::Transitions;
-use crate::logic::{Formula, System, VariableId, Violation};
+use super::transitions::{Move, Transitions, differs};
+use crate::logic::{Action, Assigned, Binder, Formula, Side, SymbolId, System, Update, VariableId};
+use crate::source::{File, Span};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Goal {
@@ -13,11 +14,16 @@ pub enum Goal {
     Guards { action: usize, count: usize },
     /// A promise has something to say.
     Premise(Premise),
+    /// An action is possible, and the update with this index would change the state.
+    Change { action: usize, update: usize },
+    /// An action is possible, and would not be, or would do less, without one side of a choice.
+    Alternative(Alternative),
     /// The promise or the other invariant with this index is false.
     Broken(usize),
 }
 
-/// A condition under which a part of a promise demands something.
+/// A condition under which a promise is one side of a choice away from being broken. `A & B -> C`
+/// has three: `A & B`, `A & !C` and `B & !C`. If one never holds, that side could as well be false.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Premise {
     /// An index into [`System::invariants`].
@@ -27,31 +33,83 @@ pub struct Premise {
     pub formula: Formula,
 }
 
+/// One side of a choice in a guard, in an `if`, or in the value of an assignment or an `emit`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Alternative {
+    /// An index into [`System::actions`].
+    pub action: usize,
+    /// The guard or the statement.
+    pub span: Span,
+    pub side: Side,
+    /// True where this side alone makes the whole formula true. Reads the action's parameters.
+    pub is_decisive: Formula,
+}
+
+/// A relation of which a promise says that no row is ever true, as `safety !conflict` does.
+#[derive(Clone, Copy)]
+pub(crate) struct Alarm {
+    pub(crate) symbol: SymbolId,
+    /// An index into [`System::invariants`].
+    pub(crate) promise: usize,
+}
+
+impl Alarm {
+    /// The alarm that an update changes, if it changes one.
+    fn of(update: &Update, alarms: &[Self]) -> Option<Self> {
+        alarms.iter().copied().find(|it| it.symbol == update.symbol)
+    }
+
+    /// The alarm that an action raises whenever it is taken. Such an action must never happen.
+    fn raised_by(action: &Action, alarms: &[Self]) -> Option<Self> {
+        let mut certain = action.updates.iter().filter(|it| it.is_always_true());
+        certain.find_map(|it| Self::of(it, alarms))
+    }
+}
+
 impl Goal {
-    /// The goals that a proof needs runs for.
-    pub fn evidence(system: &System) -> Vec<Self> {
+    /// The goals without which a proof is vacuous: one for each action that may happen.
+    pub(crate) fn required(system: &System, alarms: &[Alarm]) -> Vec<Self> {
         let mut goals = Vec::new();
         for (index, action) in system.actions.iter().enumerate() {
-            let mut certain = action
-                .updates
-                .iter()
-                .filter(|it| it.condition == Formula::TRUE);
-            match certain.find_map(|it| system.broken_by(it)) {
-                None => goals.push(Self::Action(index)),
-                // The action only raises an alarm, and must never happen. But each of its guards
-                // must hold at some time.
-                Some(promise) => {
-                    let guards = action.guards.iter().filter(|_| action.guards.len() > 1);
-                    goals.extend(guards.map(|it| Self::premise(promise, vec![it.formula.clone()])));
-                }
+            if Alarm::raised_by(action, alarms).is_some() {
+                continue;
             }
+            let mut effects = system.effects(action);
+            goals.push(if effects.any(|it| Alarm::of(it, alarms).is_none()) {
+                Self::Action(index)
+            } else {
+                let count = action.guards.len();
+                Self::Guards {
+                    action: index,
+                    count,
+                }
+            });
         }
+        goals
+    }
+
+    /// The premises of all promises. The guards of an action that raises an alarm are a part of the
+    /// promise, so all but any one of them are a premise too.
+    pub(crate) fn premises(system: &System, alarms: &[Alarm]) -> Vec<Self> {
+        let mut goals = Vec::new();
         let invariants = system.invariants.iter().enumerate();
         for (promise, invariant) in invariants.filter(|(_, it)| it.is_safety) {
-            let violations = Violation::all_of(&invariant.formula.body);
-            for parts in violations.iter().flat_map(|it| premises(system, it)) {
-                let goal = Self::premise(promise, parts);
-                if !goals.contains(&goal) {
+            let mut demands = invariant.formula.body.demands();
+            for action in &system.actions {
+                if Alarm::raised_by(action, alarms).is_some_and(|it| it.promise == promise) {
+                    let guards = action.guards.iter().map(|it| it.formula.clone());
+                    demands.extend(Formula::And(guards.collect()).negated().demands());
+                }
+            }
+            for Side { rest, .. } in demands.iter().flat_map(Formula::sides) {
+                let formula = rest.violation();
+                let is_event = system.reads_state(&formula);
+                let goal = Self::Premise(Premise {
+                    promise,
+                    variables: formula.free_variables().into_iter().collect(),
+                    formula,
+                });
+                if is_event && !goals.contains(&goal) {
                     goals.push(goal);
                 }
             }
@@ -59,14 +117,61 @@ impl Goal {
         goals
     }
 
-    fn premise(promise: usize, parts: Vec<Formula>) -> Self {
-        let formula = Formula::And(parts);
-        let variables = formula.free_variables().into_iter().collect();
-        Self::Premise(Premise {
-            promise,
-            variables,
-            formula,
-        })
+    /// One goal for each statement of the specification's actions, and for each side of a choice.
+    pub(crate) fn details(system: &System, alarms: &[Alarm]) -> Vec<Self> {
+        let mut goals = Vec::new();
+        for (index, action) in system.actions.iter().enumerate() {
+            if Alarm::raised_by(action, alarms).is_some() {
+                continue;
+            }
+            for guard in &action.guards {
+                goals.extend(alternatives(index, guard.span, &guard.formula, &[], &[]));
+            }
+            let mut seen = Vec::new();
+            for (place, update) in action.updates.iter().enumerate() {
+                if update.span.file != File::Specification || Alarm::of(update, alarms).is_some() {
+                    continue;
+                }
+                goals.push(Self::Change {
+                    action: index,
+                    update: place,
+                });
+                let path = update.path();
+                for (depth, condition) in path.iter().enumerate() {
+                    // All statements of a branch have the same conditions.
+                    if !seen.contains(&&path[..=depth]) {
+                        seen.push(&path[..=depth]);
+                        let outer = &path[..depth];
+                        goals.extend(alternatives(index, update.span, condition, outer, &[]));
+                    }
+                }
+                if let Assigned::Formula(value) = &update.value {
+                    let patterns = &update.patterns;
+                    goals.extend(alternatives(index, update.span, value, path, patterns));
+                }
+            }
+        }
+        goals
+    }
+
+    /// The index of the action that is possible where the goal is reached, at least in part.
+    pub(crate) fn action(&self) -> Option<usize> {
+        match self {
+            Self::Action(action)
+            | Self::Guards { action, .. }
+            | Self::Change { action, .. }
+            | Self::Alternative(Alternative { action, .. }) => Some(*action),
+            Self::Premise(_) | Self::Broken(_) => None,
+        }
+    }
+
+    /// True if a verdict may depend on the goal, so that an instance is of no use without it.
+    fn is_essential(&self, system: &System) -> bool {
+        match self {
+            Self::Action(_) | Self::Guards { .. } => true,
+            Self::Broken(index) => system.invariants[*index].is_safety,
+            Self::Premise(_) | Self::Change { .. } | Self::Alternative(_) => false,
+        }
     }
 
     /// True in the states that reach the goal.
@@ -75,54 +180,79 @@ impl Goal {
         instance: &mut Instance<'_>,
         transitions: &Transitions,
     ) -> Result<Bit, TooLarge> {
+        match self.cases(instance, transitions) {
+            // A formula with many variables must not stop the search for the goals of the verdict.
+            Err(TooLarge) if !self.is_essential(instance.system) => Ok(Bit::FALSE),
+            cases => Ok(instance.circuit.any(cases?)),
+        }
+    }
+
+    /// Bits of which one is true in the states that reach the goal.
+    fn cases(
+        &self,
+        instance: &mut Instance<'_>,
+        transitions: &Transitions,
+    ) -> Result<Vec<Bit>, TooLarge> {
         let system = instance.system;
-        let cases = match self {
-            Self::Action(action) => {
-                let moves = &transitions.moves[transitions.of_action[*action].clone()];
-                moves.iter().map(|it| it.has_effect).collect()
-            }
+        let moves =
+            |action: &usize| transitions.moves[transitions.of_action[*action].clone()].iter();
+        match self {
+            Self::Action(action) => Ok(moves(action).map(|it| it.has_effect).collect()),
             Self::Guards { action, count } => {
                 let action = &system.actions[*action];
                 let guards = action.guards[..*count].iter().map(|it| it.formula.clone());
-                instance.truths(&action.parameters, &Formula::And(guards.collect()))?
+                instance.truths(&action.parameters, &Formula::And(guards.collect()))
             }
-            Self::Premise(premise) => instance.truths(&premise.variables, &premise.formula)?,
-            Self::Broken(index) => match instance.holds(&system.invariants[*index].formula) {
-                // An invariant with many variables must not stop the search for a broken promise.
-                Err(TooLarge) if !system.invariants[*index].is_safety => Vec::new(),
-                holds => vec![!holds?],
-            },
-        };
-        Ok(instance.circuit.any(cases))
+            Self::Premise(premise) => instance.truths(&premise.variables, &premise.formula),
+            Self::Change { action, update } => {
+                let update = &system.actions[*action].updates[*update];
+                moves(action)
+                    .map(|it| changes(instance, it, update))
+                    .collect()
+            }
+            Self::Alternative(alternative) => {
+                let parameters = &system.actions[alternative.action].parameters;
+                let needs_side = |step: &Move| {
+                    instance.bind(parameters, &step.arguments);
+                    let is_decisive = instance.truth(&alternative.is_decisive)?;
+                    Ok(instance.circuit.and(step.is_enabled, is_decisive))
+                };
+                moves(&alternative.action).map(needs_side).collect()
+            }
+            Self::Broken(index) => Ok(vec![!instance.holds(&system.invariants[*index].formula)?]),
+        }
     }
 }
 
-/// The conjunctions that must occur for a violation to be worth forbidding.
-///
-/// `A & B -> C` has the premise `A & B`, and so has `!A | !B | C`. In `!(A & B)` or `A -> !B`, the
-/// two must never occur together, but each of them must occur. `!A` alone has no premise.
-fn premises(system: &System, violation: &Violation) -> Vec<Vec<Formula>> {
-    let parts = violation.parts();
-    // Atoms begin as false, so it is the true ones that have to be brought about.
-    let is_event = |part: &Formula| matches!(part, Formula::Atom(..)) && system.reads_state(part);
-    let is_comparison = |part: &Formula| {
-        let body = if let Formula::Not(body) = part {
-            body
-        } else {
-            part
-        };
-        matches!(body, Formula::Compare(..))
+/// A goal for each side in a formula of an action. The action reads the formula if the conditions
+/// of a `path` hold, for all values of some `patterns`.
+fn alternatives(
+    action: usize,
+    span: Span,
+    formula: &Formula,
+    path: &[Formula],
+    patterns: &[VariableId],
+) -> Vec<Goal> {
+    let goal = |side: Side| {
+        let mut conditions = path.to_vec();
+        conditions.extend([formula.clone(), side.rest.clone().negated()]);
+        Goal::Alternative(Alternative {
+            action,
+            span,
+            side,
+            is_decisive: Formula::And(conditions).quantified(Binder::Exists, patterns.to_vec()),
+        })
     };
-    let is_conclusion =
-        |it: &Formula| !is_event(it) && (system.reads_state(it) || is_comparison(it));
-    let events = || parts.iter().filter(|it| is_event(it)).cloned();
-    let mut joint = violation.premises.clone();
-    if violation.others.iter().any(is_conclusion) {
-        joint.extend(events().filter(|it| !violation.premises.contains(it)));
-    }
-    let has_several = parts.iter().filter(|it| system.reads_state(it)).count() > 1;
-    let single = events().filter(|it| has_several && !joint.contains(it));
-    let mut premises: Vec<Vec<Formula>> = single.map(|event| vec![event]).collect();
-    premises.extend((!joint.is_empty()).then_some(joint));
-    premises
+    formula.sides().into_iter().map(goal).collect()
+}
+
+/// True if a move is possible, applies an update, and changes the symbol of that update.
+fn changes(instance: &mut Instance<'_>, of: &Move, update: &Update) -> Result<Bit, TooLarge> {
+    let parameters = &instance.system.actions[of.action].parameters;
+    instance.bind(parameters, &of.arguments);
+    let applies = instance.truth(&update.condition)?;
+    let atoms = instance.symbols[update.symbol].atoms();
+    let written = of.changes.iter().filter(|(atom, _)| atoms.contains(atom));
+    let differs = differs(&mut instance.circuit, written.copied());
+    Ok(instance.circuit.all([applies, differs, of.is_enabled]))
 }

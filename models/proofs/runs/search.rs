@@ -15,13 +15,13 @@ use crate::logic::{NODE, System};
 
 /// The most batches of runs in one instance.
 const BATCHES_MAX: usize = 60;
-/// The most wires that are evaluated in one instance. That takes about half a second.
+/// The default of [`Search::work_max`]. That takes about half a second.
 const WORK_MAX: usize = 150_000_000;
 /// Before each batch, so many further choices of quorums and immutable symbols are drawn.
 const DRAWS_PER_BATCH: usize = 4;
 
 /// The sizes that are wanted of an instance. The axioms may force others.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Shape {
     pub nodes: usize,
     /// The size of each sort without an order, such as values.
@@ -78,7 +78,7 @@ impl Purpose {
         match goal {
             Goal::Action(_) | Goal::Premise(_) => self == Self::Evidence,
             Goal::Broken(index) => self == Self::Refutation && system.invariants[*index].is_safety,
-            Goal::Guards { .. } => false,
+            Goal::Guards { .. } | Goal::Change { .. } | Goal::Alternative(_) => false,
         }
     }
 }
@@ -94,6 +94,10 @@ pub struct Search<'a> {
     /// For each `run` line of the proof, the most of its steps that some instance can take in turn.
     pub possible_steps: Vec<usize>,
     pub models: Vec<Model<'a>>,
+    /// The shape of each model.
+    shapes: Vec<Shape>,
+    /// The most wires that are evaluated in one instance.
+    pub work_max: usize,
 }
 
 impl<'a> Search<'a> {
@@ -107,6 +111,8 @@ impl<'a> Search<'a> {
             found: Vec::new(),
             possible_steps: vec![0; system.runs.len()],
             models: Vec::new(),
+            shapes: Vec::new(),
+            work_max: WORK_MAX,
         }
     }
 
@@ -118,6 +124,14 @@ impl<'a> Search<'a> {
     pub fn has_reached(&self, goal: &Goal) -> bool {
         let mut goals = self.goals.iter().zip(&self.found);
         goals.any(|(known, found)| known == goal && found.is_some())
+    }
+
+    /// The shape in which each goal was reached, as far as they were.
+    pub(super) fn fruitful_shapes(&self) -> impl Iterator<Item = Shape> {
+        self.found
+            .iter()
+            .flatten()
+            .map(|run| self.shapes[run.model])
     }
 
     /// A run that ends in a goal, and from which no step can be dropped.
@@ -143,6 +157,8 @@ impl<'a> Search<'a> {
             let rng = self.rng.fork();
             let mut simulation = Simulation::new(&model.instance, &model.transitions, goals, rng);
             self.models.push(model);
+            self.shapes.push(*shape);
+            self.follow_found_runs(&mut simulation);
             self.follow_written_runs(&mut simulation);
             self.simulate(*shape, axioms, simulation, is_done);
         }
@@ -172,6 +188,19 @@ impl<'a> Search<'a> {
         Model::new(self.system, &sizes, &self.goals).map(Some)
     }
 
+    /// Lets the random runs go on from those that an earlier instance of the same sizes has found.
+    fn follow_found_runs(&mut self, simulation: &mut Simulation) {
+        let latest = self.models.len() - 1;
+        let sizes = |model: usize| &self.models[model].instance.sizes;
+        let found = self.found.iter().flatten();
+        let fitting = found.filter(|run| sizes(run.model) == sizes(latest));
+        let traces: Vec<Trace> = fitting.map(|run| run.trace.clone()).collect();
+        for trace in traces {
+            let state = replay(&self.models[latest], latest, &trace, &mut self.found);
+            simulation.add_origin(trace, state);
+        }
+    }
+
     /// Looks for each written run in the latest instance, and for the goals that it can end in.
     fn follow_written_runs(&mut self, simulation: &mut Simulation) {
         let latest = self.models.len() - 1;
@@ -194,12 +223,7 @@ impl<'a> Search<'a> {
                     break;
                 };
                 // The solver is not believed. Only what the run does when it is replayed counts.
-                let state = model.replay(&trace, &mut |steps, wires| {
-                    let goals = model.goals.iter().zip(&mut self.found);
-                    for (_, found) in goals.filter(|it| it.0.read(wires) != 0) {
-                        found.get_or_insert_with(|| Found::new(latest, &trace, steps));
-                    }
-                });
+                let state = replay(model, latest, &trace, &mut self.found);
                 simulation.add_origin(trace, state);
                 let goals = self.goals.iter().zip(&self.found).zip(&model.goals);
                 let open = goals.filter(|((goal, found), _)| {
@@ -219,7 +243,7 @@ impl<'a> Search<'a> {
     ) {
         let latest = self.models.len() - 1;
         let work = self.models[latest].instance.circuit.wires() * simulation::STEPS;
-        for _ in 0..(WORK_MAX / work).clamp(1, BATCHES_MAX) {
+        for _ in 0..(self.work_max / work).clamp(1, BATCHES_MAX) {
             if is_done(self) {
                 return;
             }
@@ -244,6 +268,22 @@ impl<'a> Search<'a> {
             );
         }
     }
+}
+
+/// Notes the goals that a run of the model with this index passes, and returns its last state.
+fn replay(
+    model: &Model<'_>,
+    index: usize,
+    trace: &Trace,
+    found: &mut [Option<Found>],
+) -> Vec<bool> {
+    model.replay(trace, &mut |steps, wires| {
+        for (goal, found) in model.goals.iter().zip(&mut *found) {
+            if goal.read(wires) != 0 {
+                found.get_or_insert_with(|| Found::new(index, trace, steps));
+            }
+        }
+    })
 }
 
 impl<'a> Model<'a> {

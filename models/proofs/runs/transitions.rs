@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::rc::Rc;
 
-use super::circuit::{Bit, Lanes};
+use super::circuit::{Bit, Circuit, Lanes};
 use super::instance::{Instance, TooLarge, rows};
-use crate::logic::{Action, Assigned, Extent, Formula, Kind, Update};
+use crate::logic::{Action, Assigned, Extent, Formula, Kind, System, Update};
 
 /// An action with a value for each parameter.
 pub struct Move {
@@ -71,7 +71,7 @@ impl Transitions {
         };
         for (index, action) in instance.system.actions.iter().enumerate() {
             let first = transitions.moves.len();
-            let has_effect = instance.system.has_effect(action);
+            let has_effect = has_effect(instance.system, action);
             for arguments in instance.rows(&action.parameters) {
                 let found = Move::new(instance, (index, action), &has_effect, arguments)?;
                 transitions.moves.extend(found);
@@ -99,21 +99,37 @@ impl Move {
         let has_effect = instance.truth(has_effect)?;
         let mut changes = written(instance, &action.updates, Bit::input)?;
         changes.retain(|atom, truth| *truth != Bit::input(*atom));
-        let mut differs = Bit::FALSE;
-        for (atom, after) in &changes {
-            let before = Bit::input(*atom);
-            let flips = instance.circuit.choose(before, !*after, *after);
-            differs = instance.circuit.or(differs, flips);
-        }
+        let changes: Vec<(usize, Bit)> = changes.into_iter().collect();
+        let differs = differs(&mut instance.circuit, changes.iter().copied());
         Ok(Some(Self {
             action: index,
             arguments,
             is_enabled,
             has_effect: instance.circuit.and(is_enabled, has_effect),
             is_useful: instance.circuit.and(is_enabled, differs),
-            changes: changes.into_iter().collect(),
+            changes,
         }))
     }
+}
+
+/// The condition that one of an action's assignments and `emit`s applies.
+fn has_effect(system: &System, action: &Action) -> Formula {
+    let effects = system.effects(action);
+    let conditions: Vec<Formula> = effects.map(|it| it.condition.clone()).collect();
+    if conditions.is_empty() || conditions.contains(&Formula::TRUE) {
+        return Formula::TRUE;
+    }
+    Formula::Or(conditions)
+}
+
+/// True if the new truth of one of these atoms is not its present one.
+pub(super) fn differs(circuit: &mut Circuit, changes: impl Iterator<Item = (usize, Bit)>) -> Bit {
+    let mut differs = Bit::FALSE;
+    for (atom, after) in changes {
+        let flips = circuit.choose(Bit::input(atom), !after, after);
+        differs = circuit.or(differs, flips);
+    }
+    differs
 }
 
 fn initial_state(instance: &mut Instance<'_>) -> Result<Vec<Bit>, TooLarge> {

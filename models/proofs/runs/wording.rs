@@ -1,7 +1,7 @@
 //! Tells a run: the cluster, the steps with their effects, and what holds at the end.
 
 use super::circuit::{Bit, of_lane};
-use super::goals::Goal;
+use super::goals::{Alternative, Goal};
 use super::instance::{Table, implied_atoms, members};
 use super::search::Model;
 use super::transitions::{Move, Trace};
@@ -17,7 +17,10 @@ pub fn tell(source: &Source, model: &mut Model<'_>, mut trace: Trace, goal: &Goa
     let system = model.instance.system;
     let state = model.replay(&trace, &mut |_, _| {});
     let (about, ending) = match goal {
-        Goal::Action(action) | Goal::Guards { action, .. } => {
+        Goal::Action(action)
+        | Goal::Guards { action, .. }
+        | Goal::Change { action, .. }
+        | Goal::Alternative(Alternative { action, .. }) => {
             let wires = model.wires(&state);
             let mut moves = model.transitions.of_action[*action].clone();
             let bits = |it: &usize| &model.transitions.moves[*it];

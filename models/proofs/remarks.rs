@@ -1,0 +1,153 @@
+//! Remarks on what a proof did not need, and on what never happened in its runs.
+//!
+//! A slip in a promise or in a declaration can leave a specification that is safe, but for a dull
+//! reason. No tool can know that, since a correct text may have a spare guard too. But its author
+//! can, if the verdict says that agreement holds without any majority.
+
+use std::fmt;
+
+use crate::source::{Source, Span};
+
+/// The width at which a list of remarks goes on in the next line.
+const WIDTH: usize = 100;
+
+/// The most lines of remarks. Together with the verdict, they fit into ten.
+const LINES_MAX: usize = 9;
+
+/// Something that a reader of a proof should know. It does not change the verdict. The kinds are
+/// sorted by how likely they are to show a slip.
+///
+/// What a proof does not need, it does not need at any size. But the remarks about runs speak of
+/// random runs in small clusters, which can miss what is rare or deep.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum Remark {
+    /// No run changes this symbol of the specification, although no promise forbids that.
+    Unchanged(String),
+    /// All promises hold without an axiom, or without the guards that wait for a quorum.
+    Unneeded(Assumption),
+    /// All promises hold without this guard, and the proof does not list it as `unneeded`.
+    UnneededGuard(Quote),
+    /// A part of a promise says something only where this formula holds, and it holds in no run.
+    UnmetPremise {
+        /// The name of the promise.
+        promise: String,
+        /// The formula, for some values of its variables.
+        formula: String,
+    },
+    /// This assignment or `emit` changes nothing in any run.
+    IdleStatement(Quote),
+    /// No step of any run depends on this side of an `|` or an `->` in an action.
+    IdleSide(Quote),
+    /// Some promises hold without an axiom or a quorum that others need.
+    UnneededFor {
+        /// The names of those promises.
+        promises: Vec<String>,
+        /// The axiom or the quorum.
+        assumption: Assumption,
+    },
+    /// This promise is marked `by construction`, so it may hold even without the guards.
+    ByConstruction(String),
+}
+
+/// The name of an axiom or of a kind of quorum.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Assumption {
+    /// A `quorum`.
+    Quorum(String),
+    /// An `axiom`.
+    Axiom(String),
+}
+
+impl fmt::Display for Assumption {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Quorum(name) => write!(f, "quorum `{name}`"),
+            Self::Axiom(name) => write!(f, "axiom `{name}`"),
+        }
+    }
+}
+
+/// A part of a specification.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Quote {
+    /// The line of the `.spec` file in which its guard or its statement begins.
+    pub line: usize,
+    /// Its text, on one line.
+    pub text: String,
+}
+
+impl Quote {
+    pub(crate) fn new(source: &Source, span: Span) -> Self {
+        Self {
+            text: source.quote(span),
+            line: source.line(span),
+        }
+    }
+}
+
+impl fmt::Display for Quote {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "`{}` (line {})", self.text, self.line)
+    }
+}
+
+impl Remark {
+    /// The words that the remark shares with the others of its kind.
+    fn heading(&self) -> &'static str {
+        match self {
+            Self::Unchanged(_) => "never changes in the runs",
+            Self::Unneeded(_) => "not needed",
+            Self::UnneededGuard(_) => "guards not needed",
+            Self::UnmetPremise { .. } => "never true in the runs",
+            Self::IdleStatement(_) => "without effect in the runs",
+            Self::IdleSide(_) => "alternatives not needed in the runs",
+            Self::UnneededFor { .. } => "not needed for some promises",
+            Self::ByConstruction(_) => "marked `by construction`",
+        }
+    }
+
+    /// The remark's own words, as an item of a list.
+    fn item(&self) -> String {
+        match self {
+            Self::Unchanged(name) => format!("`{name}`"),
+            Self::Unneeded(assumption) => assumption.to_string(),
+            Self::UnneededGuard(quote) | Self::IdleStatement(quote) | Self::IdleSide(quote) => {
+                quote.to_string()
+            }
+            Self::UnmetPremise { promise, formula } => format!("`{formula}` (in {promise})"),
+            Self::UnneededFor {
+                promises,
+                assumption,
+            } => format!("{assumption} (for {})", promises.join(", ")),
+            Self::ByConstruction(name) => name.clone(),
+        }
+    }
+}
+
+/// A list for each kind of remark. If there are many, each list keeps to one line, however long, so
+/// that no kind pushes another out of sight.
+pub(crate) fn lines(remarks: &[Remark]) -> Vec<String> {
+    let wrapped = wrapped_at(remarks, WIDTH);
+    if wrapped.len() <= LINES_MAX {
+        return wrapped;
+    }
+    wrapped_at(remarks, usize::MAX)
+}
+
+fn wrapped_at(remarks: &[Remark], width: usize) -> Vec<String> {
+    let mut lines = Vec::new();
+    for list in remarks.chunk_by(|one, next| one.heading() == next.heading()) {
+        let mut line = format!("  {}: {}", list[0].heading(), list[0].item());
+        for item in list[1..].iter().map(Remark::item) {
+            if line.len() + item.len() + ", ,".len() > width {
+                lines.push(line + ",");
+                line = format!("      {item}");
+            } else {
+                line += &format!(", {item}");
+            }
+        }
+        lines.push(line);
+    }
+    lines
+}

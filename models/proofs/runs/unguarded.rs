@@ -1,0 +1,166 @@
+//! Shows that each promise owes something to the guards, by a run that breaks it without them.
+//!
+//! A promise that holds whatever the nodes do says nothing about the protocol. That is so if it is
+//! always true, if it speaks of a value that no action assigns, or if a ghost that it reads is
+//! never set. This test finds all of those, however they are spelt.
+
+use std::collections::BTreeSet;
+
+use super::goals::Goal;
+use super::search::{Purpose, Search};
+use super::{FOR_BUGS, TOO_LARGE, shape, shapes};
+use crate::logic::{
+    Action, Assigned, Formula, Invariant, Kind, NamedFormula, SymbolId, System, Term, Update,
+};
+use crate::report::{Cause, Failure};
+use crate::source::Source;
+
+/// A failure for each promise of which no run breaks some part, even without the guards.
+pub(crate) fn failures(source: &Source, system: &System) -> Vec<Failure> {
+    let unguarded = without_guards(system);
+    let goals: Vec<Goal> = (0..unguarded.invariants.len()).map(Goal::Broken).collect();
+    let mut search = Search::new(&unguarded, Purpose::Refutation);
+    search.add_goals(goals.iter().cloned());
+    // Without guards, most promises break within three steps of the smallest cluster.
+    let smallest_first = [&[shape(2, 2, 2, false)], FOR_BUGS.as_slice()].concat();
+    search.explore(&shapes(system, &smallest_first), &|search| {
+        goals.iter().all(|goal| search.has_reached(goal))
+    });
+    if search.models.is_empty() && !goals.is_empty() {
+        let cause = Cause::GaveUp(TOO_LARGE.into());
+        return vec![Failure::new("runs", "possible", cause)];
+    }
+    let demands = unguarded.invariants.iter().zip(&goals);
+    let unbroken = demands.filter(|(_, goal)| !search.has_reached(goal));
+    let mut unbroken: Vec<&NamedFormula> = unbroken.map(|(it, _)| &it.formula).collect();
+    unbroken.dedup_by_key(|it| &it.name);
+    let failures = unbroken
+        .iter()
+        .map(|demand| failure(source, system, demand));
+    failures.collect()
+}
+
+fn failure(source: &Source, system: &System, demand: &NamedFormula) -> Failure {
+    let name = &demand.name;
+    let mut wholes = system.invariants.iter().map(|it| &it.formula);
+    let is_whole = wholes.any(|whole| whole.name == *name && whole.body == demand.body);
+    let (what, remedy) = if is_whole {
+        ("", "write `by construction` after the promise")
+    } else {
+        (
+            "a part of ",
+            "make this part a promise of its own, and write `by construction` after it",
+        )
+    };
+    let cause = Cause::Vacuous {
+        headline: format!("no run breaks {what}`{name}`, even without the guards"),
+        advice: format!(
+            "`{name}` ({}) forbids this:\n    {}\n\
+             No run was found that gets there, even with every `require` and `if` of the actions \
+             gone.\nSo the promise says nothing about them. Look for a variable in the place of \
+             another, or\nfor a value, a fact or a ghost that is never set.\n\
+             If it is meant, {remedy}.\n\
+             If the run is only too deep, name its steps in the proof: \
+             `run [NAME] ACTION, ACTION, ..`.",
+            source.place(demand.span),
+            system.text(&demand.body.violation())
+        ),
+    };
+    Failure::new("promises", name, cause)
+}
+
+/// The system in which each action is always possible, and may take any branch of its `if`s. Its
+/// invariants are the demands of the promises. It keeps only the updates that those depend on,
+/// which makes it small, and keeps random runs from wasting their steps.
+fn without_guards(system: &System) -> System {
+    let mut demands = Vec::new();
+    let promises = system.invariants.iter();
+    for promise in promises.filter(|it| it.is_safety && !it.is_by_construction) {
+        for body in promise.formula.body.demands() {
+            let mut demand = promise.clone();
+            demand.formula.variables = body.free_variables().into_iter().collect();
+            demand.formula.body = body;
+            demands.push(demand);
+        }
+    }
+    let relevant = relevant_symbols(system, &demands);
+    let mut actions = Vec::new();
+    let mut branches = Vec::new();
+    for action in &system.actions {
+        let mut updates = action.updates.clone();
+        updates.retain(|it| relevant.contains(&it.symbol));
+        branches.extend(each_branch(system, &updates).map(|it| unguarded(action, it)));
+        actions.push(unguarded(action, updates));
+    }
+    // The branches come last, since written runs name the actions by their indices.
+    actions.append(&mut branches);
+    System {
+        actions,
+        invariants: demands,
+        ..system.clone()
+    }
+}
+
+/// The symbols that some formulas read, and those that the updates of these read in turn.
+fn relevant_symbols(system: &System, demands: &[Invariant]) -> BTreeSet<SymbolId> {
+    let mut pending = Vec::new();
+    for demand in demands {
+        let body = &demand.formula.body;
+        body.mentions(&mut |it| pending.push(it.symbol));
+    }
+    let mut relevant = BTreeSet::new();
+    while let Some(symbol) = pending.pop() {
+        if relevant.insert(symbol) {
+            let updates = system.actions.iter().flat_map(|it| &it.updates);
+            for update in updates.filter(|it| it.symbol == symbol) {
+                update.mentions(&mut |it| pending.push(it.symbol));
+            }
+        }
+    }
+    relevant
+}
+
+/// For each branch of an action's `if`s, and for none, the updates that apply there, without their
+/// conditions. `if F { S }` is only another way to write `require F  S`. The `if`s of ghosts stay:
+/// they belong to the promise, and not to the protocol.
+fn each_branch(system: &System, updates: &[Update]) -> impl Iterator<Item = Vec<Update>> {
+    let is_ghost = |it: &Update| system.vocabulary.symbols[it.symbol].kind == Kind::Ghost;
+    let mut paths: Vec<&[Formula]> = Vec::new();
+    for update in updates.iter().filter(|it| !is_ghost(it)) {
+        if !update.path().is_empty() && !paths.contains(&update.path()) {
+            paths.push(update.path());
+        }
+    }
+    if !paths.is_empty() {
+        paths.push(&[]);
+    }
+    paths.into_iter().map(move |path| {
+        let mut taken = updates.to_vec();
+        taken.retain(|it| is_ghost(it) || path.starts_with(it.path()));
+        for update in taken.iter_mut().filter(|it| !is_ghost(it)) {
+            update.condition = Formula::TRUE;
+        }
+        taken
+    })
+}
+
+/// An action with these updates, no guards, and only the parameters that the updates use.
+fn unguarded(action: &Action, updates: Vec<Update>) -> Action {
+    let mut used = BTreeSet::from([action.parameters[0]]);
+    for update in &updates {
+        used.extend(update.arguments.iter().flat_map(Term::variables));
+        used.extend(update.condition.free_variables());
+        used.extend(match &update.value {
+            Assigned::Term(term) => term.variables(),
+            Assigned::Formula(formula) => formula.free_variables(),
+        });
+    }
+    let parameters = action.parameters.iter().copied();
+    Action {
+        name: action.name.clone(),
+        parameters: parameters.filter(|it| used.contains(it)).collect(),
+        guards: Vec::new(),
+        updates,
+        lemmas: Vec::new(),
+    }
+}
