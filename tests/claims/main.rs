@@ -11,6 +11,7 @@
 //! - Each pair of features of served Raft must share a world: see [`served`].
 //! - A world must recover, also after one more failure, or the book must say why not.
 //! - Each specification must be proved, and worlds must refine it: see [`proofs`].
+//! - Each specification must be unsafe with its protocol's classic mistake: see [`mistakes`].
 //! - The tables of the documents must be those of the registry.
 //!
 //! A run that passes ends with a [`summary`] of what it has shown.
@@ -27,6 +28,7 @@ mod chapter;
 mod counts;
 mod cuts;
 mod graft;
+mod mistakes;
 mod overview;
 mod proofs;
 mod second_opinion;
@@ -42,7 +44,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
+use std::sync::{Arc, Mutex};
 
 use libtest_mimic::{Arguments, Failed, Trial};
 use quorate_checker::check::{Check, Counts, Depth, Settings, Suite};
@@ -69,6 +71,7 @@ fn main() -> ExitCode {
     let selections: Vec<Selection> = registry.iter().map(select).collect();
     let mut tests = served::tests();
     tests.extend(proofs::tests(&registry));
+    tests.extend(mistakes::tests());
     for (at, selection) in selections.iter().enumerate() {
         tests.extend(tests_of(&registry, at, &selection.searched));
     }
@@ -291,12 +294,7 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let shared = Arc::clone(registry);
     tests.push(Trial::test(
         "documents::the seeded bugs that refinement catches",
-        move || {
-            between(
-                &root().join(EVIDENCE_PAGE),
-                &proofs::evidence(&shared, trace_of)?,
-            )
-        },
+        move || between(&root().join(EVIDENCE_PAGE), &proofs::evidence(&shared)?),
     ));
     let shared = Arc::clone(registry);
     tests.push(Trial::test("documents::README.md", move || {
@@ -330,6 +328,14 @@ fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
             tests.push(Trial::test(format!("documents::{page}"), move || {
                 between(&root().join(page), &overview::properties(&shared[at]))
             }));
+        }
+        if overview::quotes_promises(protocol.name) {
+            let name = protocol.name;
+            let page = root().join(format!("models/book/protocols/{name}.md"));
+            tests.push(Trial::test(
+                format!("documents::the promises of {name}"),
+                move || after_line(&page, BEGIN_PROMISES, &overview::quoted_promises(name)?),
+            ));
         }
         let name = format!("documents::tests/traces/{}/README.md", protocol.name);
         let shared = Arc::clone(registry);
@@ -435,13 +441,22 @@ const PROGRESS_PAGE: &str = "models/book/concepts/progress.md";
 const PROOFS_PAGE: &str = "models/book/proofs/README.md";
 
 const BEGIN: &str = "<!-- the registry: BLESS=1 cargo test documents -->\n";
+const BEGIN_PROMISES: &str = "<!-- the promises: BLESS=1 cargo test documents -->\n";
 const END: &str = "<!-- end -->";
 
-/// Compares what stands in a file between two lines.
+/// Compares what stands in a file between the lines [`BEGIN`] and [`END`].
 fn between(path: &Path, expected: &str) -> Result<(), Failed> {
+    after_line(path, BEGIN, expected)
+}
+
+/// Compares what stands in a file between the line `begin` and the next [`END`].
+fn after_line(path: &Path, begin: &str, expected: &str) -> Result<(), Failed> {
+    // Two tests may write different parts of one page.
+    static ONE_AT_A_TIME: Mutex<()> = Mutex::new(());
+    let _guard = ONE_AT_A_TIME.lock()?;
     let text = fs::read_to_string(path)?;
-    let missing = || format!("{} lacks the line {BEGIN}", path.display());
-    let (before, rest) = text.split_once(BEGIN).ok_or_else(missing)?;
+    let missing = || format!("{} lacks the line {begin}", path.display());
+    let (before, rest) = text.split_once(begin).ok_or_else(missing)?;
     let (_, after) = rest.split_once(END).ok_or_else(missing)?;
-    compare(path, &format!("{before}{BEGIN}{expected}{END}{after}"))
+    compare(path, &format!("{before}{begin}{expected}{END}{after}"))
 }

@@ -1,5 +1,5 @@
-//! The README's table of protocols, the book's table of specifications, and the list of properties
-//! on a protocol's page in the book.
+//! The README's table of protocols, the book's table of specifications, and the promises and the
+//! list of properties on a protocol's page in the book.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -10,8 +10,10 @@ use quorate_checker::property::Kind;
 use quorate_checker::world::AnyWorld;
 use quorate_models::specifications;
 use quorate_proofs::Specification;
+use quorate_proofs::cli::BuiltIn;
 
 use super::root;
+use super::tables::file_of_model;
 
 /// The protocols that tolerate Byzantine members. The worlds of others use such nodes only to send
 /// arbitrary input.
@@ -38,6 +40,12 @@ const LIMITS: [(&str, &str); 3] = [
 
 /// The protocols of which only a part is checked against a specification.
 const PARTS: [(&str, &str); 1] = [("cap", "in consistent mode")];
+
+/// The protocols whose point no specification can state, since specifications know only safety.
+const NOT_ABOUT_SAFETY: [(&str, &str); 2] = [
+    ("detector", "nothing: its promises are about time"),
+    ("backoff", "nothing: its promise is about progress"),
+];
 
 /// The sections of the textbook chapter, each with its protocols. The README leaves out the parts
 /// that only serve these.
@@ -69,11 +77,87 @@ fn look_up(table: &[(&str, &'static str)], name: &str) -> Option<&'static str> {
     table.iter().find(|it| it.0 == name).map(|it| it.1)
 }
 
-/// A link to the page of a specification, from a document whose way to those pages is `folder`.
-fn link(specification: &Specification, folder: &str) -> String {
+/// The page of the book's folder `proofs` that shows a specification, if one does. Otherwise the
+/// pages of its protocols quote its promises.
+fn own_page(specification: &Specification) -> Option<String> {
     let name = specification.name();
-    let page = look_up(&SHARED_PAGES, name).map_or(format!("{name}.md"), str::to_owned);
-    format!("[`{name}`]({folder}{page})")
+    let shared = look_up(&SHARED_PAGES, name).map(str::to_owned);
+    let page = format!("{name}.md");
+    let exists = root().join("models/book/proofs").join(&page).exists();
+    shared.or(exists.then_some(page))
+}
+
+/// The ways from a document to two folders of the book.
+struct Folders {
+    proofs: &'static str,
+    protocols: &'static str,
+}
+
+const FROM_README: Folders = Folders {
+    proofs: "models/book/proofs/",
+    protocols: "models/book/protocols/",
+};
+
+const FROM_PROOFS: Folders = Folders {
+    proofs: "",
+    protocols: "../protocols/",
+};
+
+/// A link to the page of a specification, or else to its promises on the page of `protocol`.
+fn link(specification: &Specification, protocol: &str, folders: &Folders) -> String {
+    let target = match own_page(specification) {
+        Some(page) => format!("{}{page}", folders.proofs),
+        None => format!("{}{protocol}.md#what-is-proved", folders.protocols),
+    };
+    format!("[`{}`]({target})", specification.name())
+}
+
+/// The specifications that a protocol refines.
+fn refined_by(protocol: &str) -> Vec<BuiltIn> {
+    let mut refined = specifications();
+    refined.retain(|built_in| built_in.protocols.contains(&protocol));
+    refined
+}
+
+/// True if the protocol's page has the [`quoted_promises`].
+pub(super) fn quotes_promises(protocol: &str) -> bool {
+    let refined = refined_by(protocol);
+    refined
+        .iter()
+        .any(|it| own_page(it.specification).is_none())
+}
+
+/// The promises of those specifications of a protocol that have no page of their own. Each
+/// paragraph with a `safety` line is quoted whole, so that the promises come with their comments.
+pub(super) fn quoted_promises(protocol: &str) -> Result<String, String> {
+    let mut text = String::new();
+    for built_in in refined_by(protocol) {
+        let specification = built_in.specification;
+        if own_page(specification).is_some() {
+            continue;
+        }
+        let name = format!("{}.spec", specification.name());
+        let mut protocols = built_in.protocols.iter();
+        let file = protocols
+            .find_map(|protocol| file_of_model(protocol, &name))
+            .ok_or(format!(
+                "{name} must be in the folder of one of its protocols"
+            ))?;
+        let has_promise = |paragraph: &&str| paragraph.lines().any(|it| it.starts_with("safety "));
+        let paragraphs = specification.text().trim_end().split("\n\n");
+        let quoted: Vec<&str> = paragraphs.filter(has_promise).collect();
+        if !text.is_empty() {
+            text.push('\n');
+        }
+        let _ = writeln!(
+            text,
+            "[{name}](../../../{file})\n\
+             is [proved](../proofs/README.md) to keep these promises, for any size:\n\n\
+             ```text\n{}\n```",
+            quoted.join("\n\n")
+        );
+    }
+    Ok(text)
 }
 
 /// The names of the `safety` lines of a specification, as words. No document can then claim a
@@ -104,7 +188,7 @@ pub(super) fn proved() -> Result<String, String> {
         let _ = writeln!(
             text,
             "| {} | {} | {} |",
-            link(built_in.specification, ""),
+            link(built_in.specification, built_in.protocols[0], &FROM_PROOFS),
             promises(built_in.specification)?,
             protocols.collect::<Vec<_>>().join(", ")
         );
@@ -114,11 +198,16 @@ pub(super) fn proved() -> Result<String, String> {
 
 /// The README's cell with a link to each specification that a protocol refines.
 fn proved_of(protocol: &str) -> String {
-    let mut refined = specifications();
-    refined.retain(|built_in| built_in.protocols.contains(&protocol));
+    let refined = refined_by(protocol);
+    if refined.is_empty() {
+        let reason = look_up(&NOT_ABOUT_SAFETY, protocol);
+        return reason
+            .unwrap_or("nothing: it has no specification")
+            .to_owned();
+    }
     let links = refined
         .iter()
-        .map(|it| link(it.specification, "models/book/proofs/"));
+        .map(|it| link(it.specification, protocol, &FROM_README));
     let part = look_up(&PARTS, protocol).map_or(String::new(), |part| format!(", {part}"));
     links.collect::<Vec<_>>().join(", ") + &part
 }

@@ -3,9 +3,9 @@
 //!
 //! `.ci/run proofs` also removes each guard, and has z3 confirm each obligation.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::fs;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use libtest_mimic::{Failed, Trial};
@@ -20,6 +20,9 @@ use quorate_models::{simulations, specifications};
 use quorate_proofs::cli::BuiltIn;
 use quorate_proofs::{Verdict, pair};
 use quorate_protocols::consensus::raft::Raft;
+
+use super::second_opinion::violates_safety;
+use super::trace_of;
 
 /// The most states of one world in which an action is looked for.
 const STATES_MAX: usize = 100_000;
@@ -171,69 +174,116 @@ fn first_refused(check: &Check, trace: &str) -> Option<(usize, usize)> {
     matches!(kind, FailureKind::Refinement(_)).then_some((steps, path.len()))
 }
 
-/// For each protocol with a specification: its worlds, and what refinement alone says of the stored
-/// trace of each seeded bug. A change of an abstraction that lets a bug through changes this text.
-pub(super) fn evidence(
-    registry: &[Suite],
-    trace_of: fn(&Suite, &str) -> PathBuf,
-) -> Result<String, Failed> {
-    let mut text = String::new();
+/// What refinement alone says of the stored trace of one seeded bug.
+struct Outcome {
+    bug: String,
+    /// The property that the bug violates.
+    property: &'static str,
+    is_of_safety: bool,
+    /// True if the bug's world breaks an assumption of the specification on purpose.
+    is_outside: bool,
+    /// The first step that is refused, and the number of all steps.
+    refused: Option<(usize, usize)>,
+}
+
+fn outcomes(protocol: &Suite) -> Result<Vec<Outcome>, Failed> {
+    let mut outcomes = Vec::new();
+    for bug in &protocol.bugs {
+        let world = bug.world();
+        let trace = fs::read_to_string(trace_of(protocol, world.name())).unwrap_or_default();
+        outcomes.push(Outcome {
+            bug: bug.name(),
+            property: world.properties().first().ok_or("a property")?.name,
+            is_of_safety: violates_safety(bug),
+            is_outside: world.broken_assumption().is_some(),
+            refused: first_refused(bug, &trace),
+        });
+    }
+    Ok(outcomes)
+}
+
+/// A table with a row for each protocol that has a specification, and then a section for each. A
+/// change of an abstraction that lets a bug through changes this text.
+pub(super) fn evidence(registry: &[Suite]) -> Result<String, Failed> {
+    let mut table = String::from(
+        "\n| protocol | seeded bugs of safety | caught by refinement alone | outside the \
+         specification | the others violate |\n|---|--:|--:|--:|---|\n",
+    );
+    let mut sections = String::new();
     for protocol in specified(registry) {
-        let worlds: Vec<_> = protocol.worlds.iter().map(Check::world).collect();
-        let refining = worlds
-            .iter()
-            .filter(|it| it.refined_specification().is_some());
-        writeln!(text, "\n## `{}`\n", protocol.name)?;
-        writeln!(
-            text,
-            "{} of {} worlds have the property.",
-            refining.count(),
-            worlds.len()
-        )?;
-        let outside = worlds
-            .iter()
-            .filter_map(|it| Some((it.broken_assumption()?, it.name())));
-        for (reason, names) in grouped(outside) {
-            writeln!(text, "In {names}, {reason}.")?;
-        }
-        let (mut caught, mut missed) = (Vec::new(), Vec::new());
-        for bug in &protocol.bugs {
-            let (name, world) = (bug.name(), bug.world());
-            let property = world.properties().first().ok_or("a property")?.name;
-            let trace = fs::read_to_string(trace_of(protocol, &name)).unwrap_or_default();
-            match first_refused(bug, &trace) {
-                Some((step, all)) => caught.push((property, format!("{name}` ({step}/{all})"))),
-                None => missed.push((property, format!("{name}`"))),
-            }
-        }
-        writeln!(
-            text,
-            "\nRefinement refuses {} of the {} stored traces.\n",
-            caught.len(),
-            protocol.bugs.len()
-        )?;
-        text += "| the property that the bug violates | refused (step/steps) | not refused |\n";
-        text += "|---|---|---|\n";
-        let mut properties = Vec::new();
-        for (property, _) in caught.iter().chain(&missed) {
-            if !properties.contains(property) {
-                properties.push(*property);
-                let cell = |bugs: &[(&str, String)]| {
-                    let own = bugs.iter().filter(|it| it.0 == *property);
-                    own.map(|it| format!("`{}", it.1))
-                        .collect::<Vec<_>>()
-                        .join(", ")
-                };
-                writeln!(
-                    text,
-                    "| {property} | {} | {} |",
-                    cell(&caught),
-                    cell(&missed)
-                )?;
-            }
+        let outcomes = outcomes(protocol)?;
+        table += &row(protocol.name, &outcomes);
+        sections += &section(protocol, &outcomes)?;
+    }
+    Ok(table + &sections + "\n")
+}
+
+/// Divides the seeded bugs of safety into those that are caught, those that are outside the
+/// specification, and the others.
+fn row(protocol: &str, outcomes: &[Outcome]) -> String {
+    let of_safety = || outcomes.iter().filter(|it| it.is_of_safety);
+    let missed = || of_safety().filter(|it| it.refused.is_none());
+    let all = of_safety().count();
+    let caught = all - missed().count();
+    let outside = missed().filter(|it| it.is_outside).count();
+    let mut others: BTreeMap<&str, usize> = BTreeMap::new();
+    for outcome in missed().filter(|it| !it.is_outside) {
+        *others.entry(outcome.property).or_default() += 1;
+    }
+    let others = others
+        .iter()
+        .map(|(property, bugs)| format!("*{property}* ({bugs})"));
+    let others = others.collect::<Vec<_>>().join(", ");
+    format!("| [`{protocol}`](#{protocol}) | {all} | {caught} | {outside} | {others} |\n")
+}
+
+/// The worlds of a protocol that are outside its specification, and the outcome of each seeded bug.
+fn section(protocol: &Suite, outcomes: &[Outcome]) -> Result<String, Failed> {
+    let worlds: Vec<_> = protocol.worlds.iter().map(Check::world).collect();
+    let refining = worlds
+        .iter()
+        .filter(|it| it.refined_specification().is_some());
+    let mut text = format!(
+        "\n## `{}`\n\n{} of {} worlds have the property.\n",
+        protocol.name,
+        refining.count(),
+        worlds.len()
+    );
+    let outside = worlds
+        .iter()
+        .filter_map(|it| Some((it.broken_assumption()?, it.name())));
+    for (reason, names) in grouped(outside) {
+        writeln!(text, "In {names}, {reason}.")?;
+    }
+    let (caught, missed): (Vec<_>, Vec<_>) = outcomes.iter().partition(|it| it.refused.is_some());
+    writeln!(
+        text,
+        "\nRefinement refuses {} of the {} stored traces.\n",
+        caught.len(),
+        outcomes.len()
+    )?;
+    text += "| the property that the bug violates | refused (step/steps) | not refused |\n";
+    text += "|---|---|---|\n";
+    let mut properties = Vec::new();
+    for Outcome { property, .. } in caught.iter().chain(&missed) {
+        if !properties.contains(property) {
+            properties.push(*property);
+            let refused = cell(&caught, property);
+            let others = cell(&missed, property);
+            writeln!(text, "| {property} | {refused} | {others} |")?;
         }
     }
-    Ok(text + "\n")
+    Ok(text)
+}
+
+/// Lists those of the bugs that violate `property`.
+fn cell(outcomes: &[&Outcome], property: &str) -> String {
+    let own = outcomes.iter().filter(|it| it.property == property);
+    let entries = own.map(|outcome| match outcome.refused {
+        Some((step, all)) => format!("`{}` ({step}/{all})", outcome.bug),
+        None => format!("`{}`", outcome.bug),
+    });
+    entries.collect::<Vec<_>>().join(", ")
 }
 
 /// Joins the names that have the same key, in the order in which the keys first occur.

@@ -229,22 +229,24 @@ fn unshown(protocol: &Suite, selection: &Selection) -> String {
     )
 }
 
-fn worlds(protocol: &Suite) -> String {
-    let mut text = String::new();
-    let folder = match protocol.name {
+/// The path of a file in the folder of a protocol's model, from the root of the repository, if the
+/// file exists.
+pub(super) fn file_of_model(protocol: &str, file: &str) -> Option<String> {
+    let folder = match protocol {
         "commit" => "two_phase_commit",
         name => name,
     };
-    let families = root()
-        .join("models/protocols")
-        .read_dir()
-        .into_iter()
-        .flatten();
-    let mut files = families.flatten().flat_map(|family| {
-        let family = family.file_name().to_string_lossy().into_owned();
-        ["properties.rs", "mod.rs"].map(|file| format!("models/protocols/{family}/{folder}/{file}"))
-    });
-    if let Some(file) = files.find(|file| root().join(file).exists()) {
+    let families = root().join("models/protocols").read_dir().ok()?.flatten();
+    families
+        .map(|family| family.file_name().to_string_lossy().into_owned())
+        .map(|family| format!("models/protocols/{family}/{folder}/{file}"))
+        .find(|path| root().join(path).exists())
+}
+
+fn worlds(protocol: &Suite) -> String {
+    let mut text = String::new();
+    let mut files = ["properties.rs", "mod.rs"].into_iter();
+    if let Some(file) = files.find_map(|file| file_of_model(protocol.name, file)) {
         text += &format!("\nThe properties are defined in [{file}](../../../{file}).\n");
     }
     text += "\n## Worlds\n\n[`cargo test` or `cargo test-long`]\

@@ -1,0 +1,151 @@
+//! Each specification is UNSAFE with the classic mistake of its protocol.
+//!
+//! A promise that survives this mistake is not the one that the protocol is for.
+
+use libtest_mimic::{Failed, Trial};
+use quorate_models::specifications;
+use quorate_proofs::{Specification, Verdict};
+
+/// An edit of the text of a specification.
+struct Mistake {
+    specification: &'static str,
+    /// A part of the text, which occurs in it once.
+    right: &'static str,
+    /// The text that takes its place.
+    wrong: &'static str,
+    /// The actions of a run that breaks a promise, if a random search does not find one.
+    run: &'static str,
+}
+
+const UP_TO_DATE: &str = "require last_term(n) < u | last_term(n) = u & last(n) <= i";
+
+/// One mistake or more for each of the [`specifications`].
+const MISTAKES: &[Mistake] = &[
+    // A get returns without writing back.
+    Mistake {
+        specification: "register",
+        right: "require t = 0 | write_quorum M. stored(M, o)",
+        wrong: "",
+        run: "",
+    },
+    // A participant that has voted yes gives up by itself.
+    Mistake {
+        specification: "two-phase-commit",
+        right: "participant(n) & !in_doubt(n) & !finished(n)",
+        wrong: "participant(n) & !finished(n)",
+        run: "",
+    },
+    // A proposer ignores the value that the promises report.
+    Mistake {
+        specification: "paxos",
+        right: "a = 0 & wanted(v) | proposal(a, v)",
+        wrong: "wanted(v)",
+        run: "",
+    },
+    // A new leader proposes to abort without phase 1.
+    Mistake {
+        specification: "paxos-commit",
+        right: "open(n, p) & phase_one M. reports_none(M, leading(n), p)",
+        wrong: "open(n, p)",
+        run: "",
+    },
+    // A replica accepts a ballot below the one that it has promised.
+    Mistake {
+        specification: "database",
+        right: "replica(n) & allows(n, b) & proposed(b, v)",
+        wrong: "replica(n) & proposed(b, v)",
+        run: "",
+    },
+    // The ring changes before the new replicas have the data.
+    Mistake {
+        specification: "ring-change",
+        right: " & streamed(stage(n))",
+        wrong: "",
+        run: "",
+    },
+    // A node votes for a candidate whose log is behind its own.
+    Mistake {
+        specification: "raft",
+        right: UP_TO_DATE,
+        wrong: "",
+        run: "",
+    },
+    Mistake {
+        specification: "raft-members",
+        right: UP_TO_DATE,
+        wrong: "",
+        run: "",
+    },
+    // A read does not wait for the entries that were committed before its call.
+    Mistake {
+        specification: "raft-reads",
+        right: "require commit(n) <= i ",
+        wrong: "",
+        run: "",
+    },
+    // A node answers a read without asking a majority.
+    Mistake {
+        specification: "store",
+        right: "require majority M. report(M, n, r, s)",
+        wrong: "",
+        run: "",
+    },
+    // A new view may assign any batch, whatever the view changes say.
+    Mistake {
+        specification: "pbft",
+        right: "(free(view(n), s) | none_since(n, s, 0))",
+        wrong: "true",
+        run: "",
+    },
+    // A replica answers a read before it has executed what it has prepared.
+    Mistake {
+        specification: "pbft-reads",
+        right: " & (prepared(n, S) -> S <= last(n))",
+        wrong: "",
+        run: "",
+    },
+    // A client believes a single replica.
+    Mistake {
+        specification: "pbft-replies",
+        right: "answers M. answer(M, r, x)",
+        wrong: "exists M. answer(M, r, x)",
+        run: "",
+    },
+];
+
+pub(super) fn tests() -> Vec<Trial> {
+    let test = |specification: &'static Specification| {
+        let name = format!(
+            "proofs::{} is unsafe with its mistake",
+            specification.name()
+        );
+        Trial::test(name, move || is_unsafe_with_each_mistake(specification))
+    };
+    let all = specifications().into_iter();
+    all.map(|built_in| test(built_in.specification)).collect()
+}
+
+fn is_unsafe_with_each_mistake(specification: &Specification) -> Result<(), Failed> {
+    let name = specification.name();
+    let own = || MISTAKES.iter().filter(|it| it.specification == name);
+    if own().next().is_none() {
+        return Err(format!("add the classic mistake of {name} to {}", file!()).into());
+    }
+    for mistake in own() {
+        let Mistake { right, wrong, .. } = mistake;
+        if specification.text().matches(right).count() != 1 {
+            return Err(format!("`{right}` must occur exactly once in {name}.spec").into());
+        }
+        // The proof is left out, since a run that breaks only one of its invariants shows nothing.
+        let text = specification.text().replace(right, wrong);
+        let proof = match mistake.run {
+            "" => String::new(),
+            actions => format!("run [mistake] {actions}"),
+        };
+        let report = Specification::from_text(name, &text, &proof).prove()?;
+        if report.verdict() != Verdict::Unsafe {
+            return Err(format!("with `{wrong}` in place of `{right}`: {report}").into());
+        }
+    }
+    Ok(())
+}
