@@ -127,6 +127,9 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&pbft::SPECIFICATION, &["pbft_paper", "pbft"]),
         of(&pbft::READS, &["pbft"]),
         of(&pbft::REPLIES, &["pbft"]),
+        of(&service::SPECIFICATION, &["service"]),
+        of(&batch::SPECIFICATION, &["batch"]),
+        of(&cache::SPECIFICATION, &["cache"]),
     ]
 }
 

@@ -111,6 +111,48 @@ const MISTAKES: &[Mistake] = &[
         wrong: "exists M. answer(M, r, x)",
         run: "",
     },
+    // The server executes every copy of a request.
+    Mistake {
+        specification: "service",
+        right: "!record(n, i, P, R) & ",
+        wrong: "",
+        run: "",
+    },
+    // The server takes a request whose record it has freed for a new one.
+    Mistake {
+        specification: "service",
+        right: " & floor(n, client(i)) <= serial(i)",
+        wrong: "",
+        run: "",
+    },
+    // The server appends an item whatever its serial is.
+    Mistake {
+        specification: "batch",
+        right: "    require next(handled(n, b), s)",
+        wrong: "",
+        run: "",
+    },
+    // A batcher that restarts numbers its items anew in the same epoch.
+    Mistake {
+        specification: "batch",
+        right: "require epoch(n) < e",
+        wrong: "require epoch(n) <= e",
+        run: "",
+    },
+    // A stale set: a cache still accepts the answer to a fetch from before an invalidation.
+    Mistake {
+        specification: "cache",
+        right: "require !fetching(n, k, R) | v <= floor(n, k) | has_since(n, k, v)",
+        wrong: "",
+        run: "",
+    },
+    // The age of a value counts from the store's answer, and not from the request.
+    Mistake {
+        specification: "cache",
+        right: "age(n, k) := waited(n, k)",
+        wrong: "age(n, k) := 0",
+        run: "ask, serve, put, execute, tick, receive, get, return_cached",
+    },
 ];
 
 pub(super) fn tests() -> Vec<Trial> {

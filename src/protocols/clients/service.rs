@@ -21,7 +21,8 @@
 //!   its own share is used up. Once faults end, every call ends and the breaker admits attempts
 //!   again.
 //! - **Assumes.** The server's disk keeps what it acknowledged. A caller that crashes forgets its
-//!   calls; its application then tries again with the same request id, through any caller.
+//!   calls; its application then tries again with the same request id, through any caller. An
+//!   answer names only its call, so a caller is never given one call id twice, even after a crash.
 //! - **Leaves out.** Several servers: a cluster counts as one server here, and the runtime chooses
 //!   the member that answers. A replicated server needs bounded records that are part of the
 //!   replicated state: [`quorate_values::kv::Records`]. Forgetting clients: the server keeps a

@@ -6,12 +6,14 @@
 use quorate_checker::state::Snapshot;
 use quorate_clients::batch::{Batch, Call, Event, Message};
 
+mod abstraction;
 mod bugs;
 mod history;
 mod picture;
 mod served;
 mod simulation;
 
+pub use abstraction::{SPECIFICATION, refinement};
 pub use simulation::SimulatedLog;
 
 use bugs::Bug;
@@ -86,7 +88,8 @@ fn world_of(name: &str, machines: Vec<Variant<Batch>>, batchers: usize, scripts:
         .count();
     let mut world = World::new(name, machines, History::new(settings))
         .picture(picture::draw)
-        .contacts(batchers);
+        .contacts(batchers)
+        .refines(refinement());
     let mut call_ids = 0..;
     for values in scripts {
         let calls = values.iter().zip(&mut call_ids);
@@ -269,6 +272,7 @@ fn weakened() -> Vec<Check> {
                 .describe("the server's disk loses an answered item, and the server waits for it")
                 .crashes(NodeSet::first(1), 1)
                 .disk(DiskModel::Lying)
+                .outside_specification("a disk loses writes that it acknowledged")
         }),
         Check::violates(READ, || {
             with_reads(world("lying-disk-read", 2, 9, TWO, &Variant::correct), &[0])
@@ -277,6 +281,7 @@ fn weakened() -> Vec<Check> {
                 )
                 .crashes(NodeSet::first(1), 1)
                 .disk(DiskModel::Lying)
+                .outside_specification("a disk loses writes that it acknowledged")
         }),
     ]
 }

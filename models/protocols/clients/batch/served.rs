@@ -145,6 +145,7 @@ fn misfits() -> Model {
         .client_at(NodeId(1), [read(100, 0, 9)])
         .byzantine(NodeSet::from_iter([FAULTY, STRANGER]), Misfits)
         .bounded_by("the Byzantine nodes forge only six messages, all malformed or misdirected")
+        .outside_specification("two nodes forge messages")
         .never(TransitionKind::FORGE);
     reaches(
         world,

@@ -1,11 +1,14 @@
 //! The log and its batchers in a [simulation](quorate_simulation).
 
+use std::sync::Arc;
+
+use quorate_checker::refinement::Oracle;
 use quorate_clients::batch::{Batch, Call, Event, Outcome};
 use quorate_simulation::{
     Attempt, Bug, Dice, Observer, Promises, Simulation, Subject, Tolerance, ms,
 };
 
-use super::Bug as Seeded;
+use super::{Bug as Seeded, refinement};
 use crate::prelude::*;
 use crate::workload::Log;
 use crate::workload::log::{Operation, Reply};
@@ -54,6 +57,10 @@ impl Subject for SimulatedLog {
         let waiting = u32::try_from(batch.batchers.len() * batch.queue_max).unwrap_or(u32::MAX);
         // An item may find the server's capacity used up by the one before it.
         Promises::new(retry * (waiting + 1), retry + retry / 4)
+    }
+
+    fn oracle(&self) -> Option<Arc<dyn Oracle<Batch>>> {
+        Some(Arc::new(refinement()))
     }
 
     fn accepts(&self, batch: &Batch, operation: &Operation) -> bool {

@@ -4,11 +4,10 @@
 
 use std::collections::VecDeque;
 
-use quorate_clients::cache::{Age, Cache, Call, Event, Fallback, Need, Reach, RequestId, Version};
+use quorate_clients::cache::{Age, Cache, Call, Event, Fallback, Need, Reach, Version};
 
 use super::{
-    AGE, ANSWERS_FIT, BOUND, CURRENT, DONE_ONCE, EVERYWHERE, KEY, NEVER_BACK, WHAT_WAS_PUT,
-    value_of,
+    AGE, ANSWERS_FIT, BOUND, CURRENT, EVERYWHERE, KEY, NEVER_BACK, WHAT_WAS_PUT, value_of,
 };
 use crate::prelude::*;
 
@@ -21,15 +20,12 @@ pub(super) struct History {
     open: Map<CallId, Open>,
     /// The store's value under each version.
     stored: Map<Version, String>,
-    done: BTreeSet<(NodeId, RequestId)>,
     /// For each cache, the version that the store had at each of the cache's last ticks, latest
     /// first.
     ticks: Map<NodeId, VecDeque<Version>>,
     gets: Map<u64, Get>,
     /// The newest version whose put reported that all caches have invalidated the older versions.
     everywhere: Version,
-    /// The versions of the answered puts.
-    puts: Map<u64, Version>,
     /// The version that each cache returned last.
     returned: Map<NodeId, Version>,
     pub(super) violated: Violations,
@@ -137,13 +133,10 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
             }
             Event::Stored {
                 from,
-                request,
                 version,
                 value,
                 ..
             } => {
-                let again = !self.done.insert((*from, *request));
-                self.violated.note(again, DONE_ONCE);
                 let before = self.stored.insert(*version, value.clone());
                 let differs = before.is_some_and(|before| before != *value);
                 let is_foreign = !self.settings.caches.contains(*from);
@@ -180,11 +173,9 @@ impl History {
             settings,
             open: Map::new(),
             stored: Map::new(),
-            done: BTreeSet::new(),
             ticks: Map::new(),
             gets: Map::new(),
             everywhere: Version::default(),
-            puts: Map::new(),
             returned: Map::new(),
             violated: Violations::default(),
             reached: BTreeSet::new(),
@@ -271,6 +262,5 @@ impl History {
                 self.reached.insert(Reached::NotEverywhere);
             }
         }
-        self.puts.insert(call_id, version);
     }
 }

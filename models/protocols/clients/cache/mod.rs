@@ -4,15 +4,18 @@
 //! age of a value in *ticks* of a timer. If the store does not answer, a get may *fall back* to an
 //! older cached value.
 
+use quorate_checker::refinement::REFINES;
 use quorate_checker::state::Snapshot;
 use quorate_clients::cache::{Cache, Call, Event, Fallback, Message, Need, RequestId, Waiting};
 
+mod abstraction;
 mod bugs;
 mod history;
 mod picture;
 mod served;
 mod simulation;
 
+pub use abstraction::{SPECIFICATION, refinement};
 pub use simulation::SimulatedCache;
 
 use bugs::Bug;
@@ -35,8 +38,6 @@ const EVERYWHERE: &str = "acknowledged invalidation is complete";
 const NEVER_BACK: &str = "a cache never goes back";
 /// The value that a get returns is the one that was put under the returned version.
 const WHAT_WAS_PUT: &str = "gets return written values";
-/// No put is executed twice.
-const DONE_ONCE: &str = "puts are executed at most once";
 /// Each call gets at most one fitting answer, and a put succeeds only if it was stored. The answer
 /// is of the call's own kind, and comes at its own node. A call is refused exactly if its node is
 /// not a cache, or has too many calls in progress.
@@ -114,7 +115,8 @@ fn world_of(name: &str, machines: Vec<Variant<Cache>>, scripts: Scripts) -> Mode
     let caches = settings.caches;
     let mut world = World::new(name, machines, History::new(settings))
         .picture(picture::draw)
-        .contacts(caches);
+        .contacts(caches)
+        .refines(refinement());
     let mut call_ids = 0..;
     for script in scripts {
         let calls = script.iter().zip(&mut call_ids);
@@ -148,7 +150,6 @@ fn world_of(name: &str, machines: Vec<Variant<Cache>>, scripts: Scripts) -> Mode
         EVERYWHERE,
         NEVER_BACK,
         WHAT_WAS_PUT,
-        DONE_ONCE,
         ANSWERS_FIT,
     ];
     for property in properties {
@@ -368,7 +369,7 @@ fn bugs() -> Vec<Check> {
             buggy(Bug::AcceptsStaleReply, TWO_CURRENT)
                 .describe("a cache accepts the answer to an earlier fetch")
         }),
-        Check::violates(DONE_ONCE, || {
+        Check::violates(REFINES, || {
             buggy(Bug::NoDeduplication, PUT_ALONE).describe("the store executes repeated puts")
         }),
         Check::violates(OVERTAKEN, || {
@@ -391,5 +392,6 @@ fn weakened() -> Vec<Check> {
             )
             .crashes(NodeSet::first(1), 1)
             .disk(DiskModel::Lying)
+            .outside_specification("a disk loses writes that it acknowledged")
     })]
 }

@@ -120,6 +120,7 @@ fn stranger() -> Model {
         .contacts(NodeId(1).into())
         .byzantine_any_of(NodeId(3), forged)
         .bounded_by("the stranger forges only one put, one answer to a put and one to a fetch")
+        .outside_specification("a node that is no member forges messages")
         .never(TransitionKind::FORGE)
 }
 

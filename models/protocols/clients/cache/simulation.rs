@@ -1,14 +1,17 @@
 //! The cache in a [simulation](quorate_simulation). Unlike the worlds, it has several keys, and
 //! ages are measured in real time.
 
+use std::sync::Arc;
+
+use quorate_checker::refinement::Oracle;
 use quorate_clients::cache::{
-    Age, Cache, Call, Demand, Durable, Event, Fallback, Need, Reach, RequestId, Timer,
+    Age, Cache, Call, Demand, Durable, Event, Fallback, Need, Reach, Timer,
 };
 use quorate_simulation::{
     Attempt, Bug, Collection, Dice, Observer, Promises, Simulation, Subject, Tolerance, ms,
 };
 
-use super::Bug as Seeded;
+use super::{Bug as Seeded, refinement};
 use crate::prelude::*;
 use crate::workload::ordered::{Access, Freshness, Level, Observed, Order, Rule};
 use crate::workload::{self, WeakStore};
@@ -66,6 +69,10 @@ impl Subject for SimulatedCache {
                 ms(cache.timeouts.settle_ms.into()) / 2,
             )
         }
+    }
+
+    fn oracle(&self) -> Option<Arc<dyn Oracle<Cache>>> {
+        Some(Arc::new(refinement()))
     }
 
     fn accepts(&self, cache: &Cache, _: &Access) -> bool {
@@ -157,14 +164,13 @@ impl Subject for SimulatedCache {
     }
 }
 
-/// The promises that need the store's own past: a put is executed once, and no answer is staler
-/// than it says or than its get allows.
+/// The promises about the age of an answer: it is no staler than its get allows, and no staler than
+/// it says. The specification counts ticks, so only this check measures an age in real time.
 #[derive(Debug, Default)]
 pub struct Ages {
     calls: BTreeMap<CallId, Call>,
     /// The time at which the store got each version of each key. The first version is 1.
     stored_at: BTreeMap<String, Vec<Duration>>,
-    executed: BTreeSet<(NodeId, RequestId)>,
 }
 
 impl Observer<Cache> for Ages {
@@ -174,14 +180,7 @@ impl Observer<Cache> for Ages {
     }
 
     fn on_event(&mut self, cluster: &Simulation<Cache>, node: NodeId, event: &Event) {
-        if let Event::Stored {
-            from, request, key, ..
-        } = event
-        {
-            assert!(
-                self.executed.insert((*from, *request)),
-                "a put is executed once: {event:?}"
-            );
+        if let Event::Stored { key, .. } = event {
             self.stored_at
                 .entry(key.clone())
                 .or_default()

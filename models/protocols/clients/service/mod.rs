@@ -5,16 +5,19 @@
 //! progress. The breaker's *generation* is a counter of its changes of state, by which it
 //! recognises answers to outdated attempts.
 
+use quorate_checker::refinement::REFINES;
 use quorate_checker::world::Draw;
 use quorate_clients::service::{
     Add, BreakerLimits, Call, Counting, Event, Message, Outcome, Request, RequestId, RetryLimits,
     Service, Stage, Tenant, Timeouts,
 };
 
+mod abstraction;
 mod bugs;
 mod history;
 mod picture;
 
+pub use abstraction::{SPECIFICATION, refinement};
 use bugs::Bug;
 use history::{Breaker, History, Reached};
 
@@ -234,7 +237,8 @@ fn world(name: &str, setup: Setup, scripts: Scripts, make: Make<'_, Service>) ->
     let mut world = World::new(name, machines.collect(), History::new(setup))
         .picture(picture::draw)
         .contacts(callers)
-        .random_calls(any_call);
+        .random_calls(any_call)
+        .refines(refinement());
     let mut call_ids = 0..;
     for script in scripts {
         let calls = script.iter().zip(&mut call_ids);
@@ -581,6 +585,7 @@ fn weakened() -> Vec<Check> {
                 .describe("the server's disk loses an acknowledged write")
                 .crashes(NodeSet::first(1), 1)
                 .disk(DiskModel::Lying)
+                .outside_specification("a disk loses writes that it acknowledged")
         }),
         Check::violates(FILLS, || {
             let setup = Setup {
@@ -616,6 +621,7 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
         }),
         SoundnessCheck::obsolete("requests are obsolete without records", || {
             buggy(Bug::NoDeduplication, SESSIONS, TWO)
+                .except(REFINES)
                 .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         })
         .refuted(),

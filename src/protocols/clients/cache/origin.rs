@@ -31,7 +31,7 @@ impl Cache {
     }
 
     /// The earliest put of a cache that the store would still execute.
-    fn window_start(&self, durable: &Durable, from: NodeId) -> RequestId {
+    pub fn window_start(&self, durable: &Durable, from: NodeId) -> RequestId {
         let end = RequestId {
             incarnation: u64::MAX,
             number: u64::MAX,

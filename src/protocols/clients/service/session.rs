@@ -122,6 +122,12 @@ impl<O: Element + Ord, R: Element + Ord> Sessions<O, R> {
         })
     }
 
+    /// For each client, the serial below which results are discarded and nothing is executed.
+    pub fn floors(&self) -> impl Iterator<Item = (u64, u64)> {
+        let clients = self.clients.iter();
+        clients.map(|(&client, records)| (client, records.collected))
+    }
+
     /// True if the request has been executed, or is too old to be executed.
     pub fn knows(&self, request_id: RequestId) -> bool {
         self.clients.get(&request_id.client).is_some_and(|records| {
