@@ -174,7 +174,7 @@ fn first_refused(check: &Check, trace: &str) -> Option<(usize, usize)> {
     matches!(kind, FailureKind::Refinement(_)).then_some((steps, path.len()))
 }
 
-/// What refinement alone says of the stored trace of one seeded bug.
+/// The verdict of refinement alone on the stored trace of one seeded bug.
 struct Outcome {
     bug: String,
     /// The property that the bug violates.
