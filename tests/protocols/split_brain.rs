@@ -1,6 +1,8 @@
 //! Split-brain prevention: the resolvers on all views of up to five members, and the laws of the
 //! machine.
 
+mod known_faults;
+
 use quorate_machine::{Input, Machine, Map, NodeId, NodeSet, State, Step, boot};
 use quorate_models::split_brain::TIMING;
 use quorate_models::split_brain::views::{self, Rule, Tally, by, least};

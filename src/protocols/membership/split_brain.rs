@@ -21,7 +21,9 @@
 //!   agree, and timers fire in their ranges. [`Timing::is_sound`] tests whether the margin is long
 //!   enough under these assumptions. Where time cannot be trusted, a takeover needs a
 //!   [lease](crate::lease) with a fencing token. Nodes crash and restart, and are not Byzantine.
-//!   Each node's disk keeps the list of members.
+//!   Each node's disk keeps the list of members. These assumptions are not always enough: a node
+//!   that misses some heartbeats can rely on a report that is no longer true. The book's page
+//!   describes two such runs, under *Known faults*.
 //! - **Leaves out.** Removing members that are gone permanently: a member can leave only while it
 //!   is running. Contending for a lease: under [`Strategy::LeaseMajority`] this machine steps
 //!   aside, and [`singleton`](crate::singleton) contends. Choosing between nodes that reach each
@@ -122,7 +124,8 @@ impl Timing {
     /// each timer may fire one interval late, B then needs at most `missing_ms` plus an interval to
     /// notice the partition, and at most `limit_ms` plus another interval to decide. B cannot
     /// decide to stay, because its side would have to share a node with A's side, and that node's
-    /// heartbeats would have revealed the overlap.
+    /// heartbeats would have revealed the overlap. That last step fails if the shared node reports
+    /// one side to A and another to B, and each misses the heartbeats that the other receives.
     pub fn is_sound(&self) -> bool {
         let intervals = self.heartbeat_ms.saturating_mul(3);
         let until_aside = self
