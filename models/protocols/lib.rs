@@ -127,6 +127,8 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&pbft::SPECIFICATION, &["pbft_paper", "pbft"]),
         of(&pbft::READS, &["pbft"]),
         of(&pbft::REPLIES, &["pbft"]),
+        of(&swim::SPECIFICATION, &["swim"]),
+        of(&lease::SPECIFICATION, &["lease"]),
     ]
 }
 

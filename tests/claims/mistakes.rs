@@ -111,6 +111,28 @@ const MISTAKES: &[Mistake] = &[
         wrong: "exists M. answer(M, r, x)",
         run: "",
     },
+    // A late "alive" overrides a suspicion or a death.
+    Mistake {
+        specification: "swim",
+        right: "rumour(m, i, s) & is_news(n, m, i, s)",
+        wrong: "rumour(m, i, s) & (is_news(n, m, i, s) | s = alive)",
+        run: "",
+    },
+    // The resource accepts any token.
+    Mistake {
+        specification: "lease",
+        right: " & (fence(n) < t | fence(n) = t & last(n) < k)",
+        wrong: "",
+        run: "ask, lend, acquire, begin_write, stop, ask, lend, acquire, begin_write, \
+              accept, accept",
+    },
+    // A holder does not allow for the drift.
+    Mistake {
+        specification: "lease",
+        right: "d < short_term",
+        wrong: "d < term",
+        run: "ask, lend, acquire, tick, tick, tick, expire, ask, lend, acquire",
+    },
 ];
 
 pub(super) fn tests() -> Vec<Trial> {

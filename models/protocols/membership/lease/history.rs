@@ -38,8 +38,6 @@ pub(super) struct History {
     term: Option<Term>,
     /// The largest granted token.
     leased: Epoch,
-    /// The largest accepted token.
-    accepted: Epoch,
     /// The last writer.
     writer: Option<Writer>,
     /// The writers before the last one.
@@ -53,16 +51,10 @@ pub(super) struct History {
     pub(super) overlapped: bool,
     /// Two nodes held the lease at once, after a clock had drifted past the bound.
     pub(super) overlapped_by_drift: bool,
-    /// A lease began with a token that was not the largest.
-    pub(super) reused: bool,
-    /// A smaller token was accepted after a larger one.
-    pub(super) fell: bool,
     /// A writer wrote again after a later writer had written.
     pub(super) interleaved: bool,
     /// A write was refused.
     pub(super) refused: bool,
-    /// A write was refused although no larger token was accepted before.
-    pub(super) refused_wrongly: bool,
     /// A write was reported as written although the resource had not accepted it.
     pub(super) lost_write: bool,
     /// The successor has acquired the lease.
@@ -95,11 +87,8 @@ impl fmt::Debug for History {
             (self.extended, "a lease was extended"),
             (self.overlapped, "two nodes held at once"),
             (self.overlapped_by_drift, "two nodes held at once, by drift"),
-            (self.reused, "a token was reused"),
-            (self.fell, "a smaller token was accepted"),
             (self.interleaved, "holders interleaved"),
             (self.refused, "a write was refused"),
-            (self.refused_wrongly, "a write was refused wrongly"),
             (self.lost_write, "an acknowledged write was not accepted"),
             (self.succeeded, "the successor has acquired"),
         ] {
@@ -120,18 +109,14 @@ impl History {
             holders: BTreeSet::new(),
             term: None,
             leased: Epoch(0),
-            accepted: Epoch(0),
             writer: None,
             earlier_writers: BTreeSet::new(),
             unreported: NodeSet::EMPTY,
             drifted: false,
             overlapped: false,
             overlapped_by_drift: false,
-            reused: false,
-            fell: false,
             interleaved: false,
             refused: false,
-            refused_wrongly: false,
             lost_write: false,
             succeeded: false,
             extended: false,
@@ -191,10 +176,8 @@ impl History {
     }
 
     fn on_accepted(&mut self, writer: Writer) {
-        let (node, epoch) = writer;
+        let (node, _) = writer;
         self.unreported.insert(node);
-        self.fell |= epoch < self.accepted;
-        self.accepted = self.accepted.max(epoch);
         let is_another = self.writer.is_some_and(|(last, _)| last != node);
         self.interleaved |= is_another && self.earlier_writers.contains(&writer);
         if let Some(before) = self.writer.replace(writer)
@@ -219,7 +202,6 @@ impl History {
                     .take_if(|term| (term.to, term.request) == (node, *request));
             }
             Event::Leased { to, request, epoch } => {
-                self.reused |= *epoch <= self.leased;
                 self.leased = self.leased.max(*epoch);
                 self.on_term(*to, *request);
             }
@@ -229,10 +211,7 @@ impl History {
             }
             Event::Expired { .. } => self.term = None,
             Event::Accepted { from, epoch } => self.on_accepted((*from, *epoch)),
-            Event::Refused { epoch } => {
-                self.refused = true;
-                self.refused_wrongly |= *epoch >= self.accepted;
-            }
+            Event::Refused { .. } => self.refused = true,
             Event::Done { call_id, outcome } => {
                 let is_successor = self.successor == Some(*call_id);
                 self.succeeded |= is_successor && matches!(outcome, Outcome::Acquired(_));

@@ -7,16 +7,19 @@
 //! ticks. Clocks may drift by any amount. The [history](History) records when they drift past the
 //! bound; from then on *one holder at a time* is not required, but all other properties still are.
 
+use quorate_checker::refinement::REFINES;
 use quorate_checker::state::Client;
 use quorate_checker::timed::{Count, Timed, TimedEvent, Timing};
 use quorate_membership::lease::{Call, Event, Lease, Timer};
 
+mod abstraction;
 mod bugs;
 mod history;
 pub(crate) mod picture;
 mod script;
 mod simulation;
 
+pub use abstraction::SPECIFICATION;
 pub use simulation::{Holders, SimulatedLease};
 
 use bugs::Bug;
@@ -28,14 +31,8 @@ use script::{Op, Script};
 
 /// No two nodes hold the lease at once, as long as clocks drift within the bound.
 const ONE_HOLDER: &str = "one holder at a time";
-/// Each lease begins with a larger token than all earlier leases.
-const LARGER: &str = "each lease has a larger token";
-/// The resource never accepts a smaller token than one that it has accepted.
-const NEVER_FALL: &str = "accepted tokens never decrease";
 /// Once a later holder has written, no earlier one writes.
 const NO_INTERLEAVING: &str = "holders do not interleave";
-/// The resource refuses a write only if it has accepted a larger token.
-const ONLY_DEPOSED: &str = "only stale tokens are refused";
 /// A write is reported as written only if the resource has accepted it.
 const STORED: &str = "acknowledged writes were accepted";
 /// Once faults end, the only node that asks gets the lease, even if its holder has crashed.
@@ -197,7 +194,7 @@ fn with_successor(
 fn with_properties(world: Model, bounds: Bounds) -> Model {
     let mut world = world
         .always(observed(ONE_HOLDER), |seen| !seen.ghost.overlapped)
-        .always(observed(LARGER), |seen| !seen.ghost.reused)
+        .refines(abstraction::with_timers(bounds.drift))
         .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
         .sometimes(
             observed("a second lease begins, while clocks are good"),
@@ -216,9 +213,7 @@ fn with_properties(world: Model, bounds: Bounds) -> Model {
         return world;
     }
     world
-        .always(observed(NEVER_FALL), |seen| !seen.ghost.fell)
         .always(observed(NO_INTERLEAVING), |seen| !seen.ghost.interleaved)
-        .always(observed(ONLY_DEPOSED), |seen| !seen.ghost.refused_wrongly)
         .always(observed(STORED), |seen| !seen.ghost.lost_write)
         .sometimes(observed("two leases write"), |seen| {
             seen.ghost.has_two_writers()
@@ -274,7 +269,7 @@ fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
 fn lasting_cuts(name: &str, make: Make<'_, Lease>) -> Model {
     let holders = NodeSet::first(HOLDERS);
     world(name, bounds(&[&[Acquire, Write, Renew, Write]], 1, 0), make)
-        .only(&[ONE_HOLDER, LARGER, STORED, PASSES_ON, CALLS_RETURN])
+        .only(&[ONE_HOLDER, REFINES, STORED, PASSES_ON, CALLS_RETURN])
         .tolerates_cuts(
             SERVES,
             ROUNDS,
@@ -412,14 +407,14 @@ fn safety_bugs() -> Vec<Check> {
             )
             .describe("a restarted node reuses its request ids")
         }),
-        Check::violates(LARGER, || {
+        Check::violates(REFINES, || {
             buggy(Bug::TokenForgotten, ACQUIRE_CRASH)
                 .describe("a restarted authority has lost the last token")
         }),
         Check::violates(NO_INTERLEAVING, || {
             buggy(Bug::NoFence, WRITE).describe("the resource accepts any token")
         }),
-        Check::violates(NEVER_FALL, || {
+        Check::violates(REFINES, || {
             buggy(Bug::FenceForgotten, WRITE_CRASH)
                 .describe("a restarted resource has lost the largest accepted token")
         }),
@@ -428,7 +423,7 @@ fn safety_bugs() -> Vec<Check> {
             buggy(Bug::AcceptsStaleAcknowledgement, two_writes)
                 .describe("the answer to the first write counts for the second")
         }),
-        Check::violates(ONLY_DEPOSED, || {
+        Check::violates(REFINES, || {
             let two_writes = bounds(&[&[Acquire, Write, Write]], 1, 0);
             buggy(Bug::FenceTooStrict, two_writes).describe("the resource accepts each token once")
         }),
@@ -462,19 +457,21 @@ fn weakened() -> Vec<Check> {
             correct("drift-past-the-bound", Bounds { drift, ..ACQUIRE })
                 .describe("a holder's clock loses more in a term than is allowed")
         }),
-        Check::violates(LARGER, move || {
+        Check::violates(ONE_HOLDER, move || {
             correct("lying-disk", ACQUIRE_CRASH)
                 .describe("the authority's disk loses what it acknowledged")
                 .without_crashes()
                 .crashes(lying(AUTHORITY), 1)
                 .disk(DiskModel::Lying)
+                .outside_specification("a disk loses what it acknowledged")
         }),
-        Check::violates(NEVER_FALL, move || {
+        Check::violates(NO_INTERLEAVING, move || {
             correct("lying-resource", WRITE_CRASH)
                 .describe("the resource's disk loses what it acknowledged")
                 .without_crashes()
                 .crashes(lying(RESOURCE), 1)
                 .disk(DiskModel::Lying)
+                .outside_specification("a disk loses what it acknowledged")
         }),
     ]
 }

@@ -1,5 +1,8 @@
 //! Leases in a [simulation](quorate_simulation), in which all clocks run at the right rate.
 
+use std::sync::Arc;
+
+use quorate_checker::refinement::Oracle;
 use quorate_membership::lease::{
     Call, Durable, Epoch, Event, Holder, Lease, Outcome, VALUE_BYTES_MAX,
 };
@@ -8,6 +11,7 @@ use quorate_simulation::{
 };
 
 use super::Bug as Seeded;
+use super::abstraction::without_timers;
 use crate::prelude::*;
 
 /// Leases, as a subject of simulations. The last two nodes are the authority and the resource.
@@ -67,6 +71,10 @@ impl Subject for SimulatedLease {
         // An attempt lasts for a term, and its pause for two. The calls from the time of the faults
         // use up their attempts, their last lease ends, and then a new call has its own attempts.
         Promises::new(2 * 3 * lease.attempts * term + 2 * term, term / 4)
+    }
+
+    fn oracle(&self) -> Option<Arc<dyn Oracle<Lease>>> {
+        Some(Arc::new(without_timers()))
     }
 
     fn accepts(&self, lease: &Lease, _: &Request) -> bool {

@@ -23,14 +23,10 @@ pub(super) const FRESH: &str = "no two runs share an incarnation";
 /// No member counts twice towards the confirmation of a suspicion. A suspicion has fewer
 /// confirmations than there are members whose probes of the suspect failed.
 pub(super) const INDEPENDENT: &str = "confirmations are independent";
-/// A member's belief about another member is only ever replaced by a newer one. Newer means greater
-/// in the order of states.
-pub(super) const NEVER_BACK: &str = "member states never go back";
 /// A member believed dead is believed alive again only in a later incarnation.
 pub(super) const NO_REVIVAL: &str = "no revival by a stale alive";
-/// No member believes another to be in an incarnation that the other has not begun.
-pub(super) const OWNER: &str = "only its owner raises an incarnation";
-/// A member refutes a suspicion with a state that is newer than the suspected one.
+/// A member refutes a suspicion with a state that is newer than the suspected one. This holds even
+/// after a disk is lost, which is outside the specification.
 pub(super) const REFUTES: &str = "a refutation overrides its suspicion";
 
 /// The member states that events have reported, and the properties that were violated.
@@ -148,8 +144,6 @@ impl History {
     }
 
     fn on_change(&mut self, node: NodeId, other: NodeId, member_state: MemberState) {
-        let own = self.incarnations.get(&other).copied().unwrap_or(0);
-        self.violations.note(own < member_state.incarnation, OWNER);
         let accusers = self.accusers.as_ref().and_then(|it| it.get(&other));
         let further = accusers.map_or(0, |it| it.len() - 1);
         self.violations
@@ -160,7 +154,6 @@ impl History {
         let Some(before) = view.insert(other, member_state) else {
             return;
         };
-        self.violations.note(member_state <= before, NEVER_BACK);
         let revives = before.status == Status::Dead && member_state.status == Status::Alive;
         self.revived |= revives;
         let is_stale = revives && member_state.incarnation <= before.incarnation;

@@ -6,12 +6,14 @@
 use quorate_checker::action::Cut;
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::prefix::{N0, N1, N2, crash, deliver, fire, pattern};
+use quorate_checker::refinement::REFINES;
 use quorate_checker::scope::observed;
 use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::{DiskModel, TransitionKind, World, kind};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_membership::swim::{Call, Message, Swim, Timer};
 
+mod abstraction;
 mod bounds;
 mod bugs;
 mod history;
@@ -21,6 +23,7 @@ mod properties;
 mod served;
 mod simulation;
 
+pub use abstraction::SPECIFICATION;
 pub use simulation::SimulatedSwim;
 
 use bounds::{Bounds, Crash, Suspicion};
@@ -28,8 +31,8 @@ use bugs::Bug;
 use history::History;
 use obsolete::drop_obsolete;
 use properties::{
-    ANSWERS, ASKED, BELIEVED_DEAD, COMPLETENESS, CONVERGE, FRESH, INDEPENDENT, NEVER_BACK,
-    NO_REVIVAL, OWNER, REFUTES, RELAY, REVIVED, RUNS_AND_BELIEVED_DEAD, with_properties,
+    ANSWERS, ASKED, BELIEVED_DEAD, COMPLETENESS, CONVERGE, FRESH, INDEPENDENT, NO_REVIVAL, REFUTES,
+    RELAY, REVIVED, RUNS_AND_BELIEVED_DEAD, with_properties,
 };
 
 type Member = Variant<Swim>;
@@ -176,6 +179,7 @@ fn world(name: &str, setting: Setting, make: Make<'_, Swim>) -> Model {
     let crashes = u32::from(!setting.can_crash.is_empty());
     let world = World::new(name, machines, history)
         .picture(picture::draw)
+        .refines(abstraction::refinement())
         .crashes(setting.can_crash, crashes)
         .never(kind!(fire Timer::Inquire));
     with_properties(world, setting, make)
@@ -206,9 +210,10 @@ fn lost_disk(name: &str, make: Make<'_, Swim>) -> Model {
     };
     // These properties do not apply: the member reuses incarnations too, and no suspicion becomes a
     // death.
-    [FRESH, OWNER, BELIEVED_DEAD, REVIVED]
+    [FRESH, BELIEVED_DEAD, REVIVED]
         .into_iter()
         .fold(world(name, setting, make), World::except)
+        .outside_specification("a member returns with an empty disk")
         .begins_after(
             "n0 asks n2 to ping n1, and then crashes",
             &[
@@ -429,7 +434,7 @@ fn partial_bugs() -> Vec<Check> {
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
 fn bugs() -> Vec<Check> {
     vec![
-        Check::violates(NEVER_BACK, || {
+        Check::violates(REFINES, || {
             buggy(Bug::SameIncarnationRefutes, "same-incarnation-refutes", TWO)
                 .describe("a suspect is believed alive again in the suspected incarnation")
         }),
@@ -441,7 +446,7 @@ fn bugs() -> Vec<Check> {
             buggy(Bug::DeadForgotten, "dead-forgotten", TWO)
                 .describe("a dead member is removed from the view, so that any state of it is new")
         }),
-        Check::violates(OWNER, || {
+        Check::violates(REFINES, || {
             buggy(
                 Bug::PeerRaisesIncarnation,
                 "peer-raises-incarnation",
@@ -458,6 +463,7 @@ fn bugs() -> Vec<Check> {
                      lost",
                 )
                 .disk(DiskModel::Lying)
+                .outside_specification("a disk loses what it acknowledged")
         }),
         Check::violates(FRESH, || {
             buggy(
@@ -514,6 +520,7 @@ fn bugs() -> Vec<Check> {
             world("lying-disk", TWO_CRASH, &Variant::correct)
                 .describe("a disk loses what it acknowledged")
                 .disk(DiskModel::Lying)
+                .outside_specification("a disk loses what it acknowledged")
         }),
     ]
 }

@@ -12,9 +12,7 @@ use quorate_membership::swim::{MemberStates, Status, Swim, Volatile};
 
 use super::bounds::{Crash, Suspicion, is_stopped};
 use super::history::History;
-pub(super) use super::history::{
-    ANSWERS, ASKED, FRESH, INDEPENDENT, NEVER_BACK, NO_REVIVAL, OWNER, REFUTES,
-};
+pub(super) use super::history::{ANSWERS, ASKED, FRESH, INDEPENDENT, NO_REVIVAL, REFUTES};
 use super::{Member, Model, Setting};
 
 /// Once faults end, a member that crashed permanently is eventually declared dead by every other
@@ -42,15 +40,7 @@ pub(super) const RUNS_AND_BELIEVED_DEAD: &str = "a running member is believed de
 
 /// Adds the properties of SWIM, and the `sometimes` properties that show that they are not vacuous.
 pub(super) fn with_properties(mut world: Model, setting: Setting, make: Make<'_, Swim>) -> Model {
-    for name in [
-        NEVER_BACK,
-        OWNER,
-        FRESH,
-        REFUTES,
-        NO_REVIVAL,
-        ASKED,
-        INDEPENDENT,
-    ] {
+    for name in [FRESH, REFUTES, NO_REVIVAL, ASKED, INDEPENDENT] {
         world = world.always(observed(name), move |seen| !seen.ghost.violations.of(name));
     }
     let is_dead = |status| status == Status::Dead;

@@ -1,5 +1,8 @@
 //! SWIM in a [simulation](quorate_simulation), with members that leave and that lose their disks.
 
+use std::sync::Arc;
+
+use quorate_checker::refinement::Oracle;
 use quorate_membership::swim::{Call, Event, Status, Swim};
 use quorate_simulation::{
     Attempt, Bug, Dice, Member, Promises, Requests, Simulation, Subject, Tolerance, ms,
@@ -7,10 +10,11 @@ use quorate_simulation::{
 use quorate_values::group::Group;
 
 use super::Bug as Seeded;
+use super::abstraction::refinement;
 use crate::prelude::*;
 
-/// SWIM, as a subject of simulations. It promises nothing about a view during faults, so all its
-/// checks are those of progress.
+/// SWIM, as a subject of simulations. During faults, any member may be believed dead. So its only
+/// check of safety is refinement, and all others are those of progress.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedSwim;
 
@@ -80,6 +84,10 @@ impl Subject for SimulatedSwim {
         }
     }
 
+    fn oracle(&self) -> Option<Arc<dyn Oracle<Swim>>> {
+        Some(Arc::new(refinement()))
+    }
+
     fn call(&self, Attempt { call_id, .. }: Attempt<'_, Self>) -> Call {
         Call::Members { call_id }
     }
@@ -143,6 +151,16 @@ impl Subject for SimulatedSwim {
                 "no-refutation",
                 "a suspect does not refute",
                 Seeded::NoRefutation,
+            ),
+            Bug::new(
+                "stale-alive-revives",
+                "a dead member is believed alive again in any incarnation",
+                Seeded::StaleAliveRevives,
+            ),
+            Bug::new(
+                "incarnation-forgotten",
+                "the incarnation is not on the disk",
+                Seeded::IncarnationForgotten,
             ),
         ]
     }

@@ -1,0 +1,102 @@
+//! The meaning of SWIM's states, messages and events in the terms of `swim.spec`.
+//!
+//! Only the views count. The specification has no probes, and no confirmations of a suspicion.
+
+use quorate_checker::refinement::{StateRef, Step};
+use quorate_machine::NodeId;
+use quorate_membership::swim::{Event, MemberState, MemberStates, Message, Status, Swim};
+use quorate_proofs::{Abstraction, Refinement, Specification, View};
+
+/// The beliefs of SWIM's members, with the proof that old news never overrides newer news.
+pub static SPECIFICATION: Specification = Specification::new(
+    "swim",
+    include_str!("swim.spec"),
+    include_str!("swim.proof"),
+);
+
+/// Ties [`Swim`] to [`SPECIFICATION`], for any members and settings.
+pub(super) fn refinement() -> Refinement<Beliefs> {
+    Refinement::new(&SPECIFICATION, |step: &Step<'_, Swim>| {
+        [Beliefs { me: step.node }]
+    })
+    .among_other_worlds()
+}
+
+/// The beliefs of one member.
+#[derive(Hash)]
+pub(super) struct Beliefs {
+    me: NodeId,
+}
+
+impl Abstraction for Beliefs {
+    type Machine = Swim;
+
+    fn state(&self, state: &StateRef<'_, Swim>, view: &mut View<'_>) {
+        let states = state.volatile.map(|volatile| &volatile.view);
+        // A member that is down counts as restarted already, in the incarnation of its next boot.
+        let own = states.and_then(|states| states.get(&self.me).copied());
+        let own = own.unwrap_or(MemberState::alive(state.durable.next));
+        view.local("current", own.incarnation);
+        view.fact("began", (self.me, own.incarnation));
+        add_rumour(self.me, own, view);
+        if own.status == Status::Left {
+            view.local("has_left", ());
+            view.fact("departed", (self.me, own.incarnation));
+        }
+        for (member, held) in states.into_iter().flatten() {
+            if *member != self.me {
+                view.local("incarnation", (*member, held.incarnation));
+                view.local("status", (*member, position(held.status)));
+                add_rumour(*member, *held, view);
+            }
+        }
+    }
+
+    fn message(&self, _: NodeId, _: NodeId, message: &Message, view: &mut View<'_>) {
+        match message {
+            Message::Ping { states, .. }
+            | Message::PingRequest { states, .. }
+            | Message::Ack { states, .. }
+            | Message::Announce { states, .. }
+            | Message::View { states, .. }
+            | Message::Leave { states } => add_rumours(states, view),
+            Message::Outdated { .. } => {}
+        }
+    }
+
+    fn event(&self, event: &Event, _: &Step<'_, Swim>, view: &mut View<'_>) {
+        match event {
+            Event::Began { incarnation } => view.fact("began", (self.me, *incarnation)),
+            Event::Refuted {
+                accusation,
+                incarnation,
+            } => view.fact("refuted", (self.me, accusation.incarnation, *incarnation)),
+            Event::Changed { node, member_state } => add_rumour(*node, *member_state, view),
+            Event::Members { states, .. } => add_rumours(states, view),
+            Event::Suspected { .. } | Event::Left { .. } => {}
+        }
+    }
+}
+
+fn add_rumours(states: &MemberStates, view: &mut View<'_>) {
+    for (member, state) in states {
+        add_rumour(*member, *state, view);
+    }
+}
+
+fn add_rumour(member: NodeId, state: MemberState, view: &mut View<'_>) {
+    view.fact(
+        "rumour",
+        (member, state.incarnation, position(state.status)),
+    );
+}
+
+/// The position of a status in the specification's order, which is not taken from the code's.
+fn position(status: Status) -> u64 {
+    match status {
+        Status::Alive => 0,
+        Status::Suspect => 1,
+        Status::Dead => 2,
+        Status::Left => 3,
+    }
+}
