@@ -130,6 +130,8 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&service::SPECIFICATION, &["service"]),
         of(&batch::SPECIFICATION, &["batch"]),
         of(&cache::SPECIFICATION, &["cache"]),
+        of(&swim::SPECIFICATION, &["swim"]),
+        of(&lease::SPECIFICATION, &["lease"]),
     ]
 }
 
