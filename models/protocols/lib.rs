@@ -123,6 +123,7 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&raft::abstraction::FIXED_VOTERS, &["raft_paper", "raft"]),
         of(&raft::abstraction::CHANGING_VOTERS, &["raft"]),
         of(&raft::abstraction::READ_INDEX, &["raft"]),
+        of(&vsr::SPECIFICATION, &["vsr"]),
         of(&store::SPECIFICATION, &["store"]),
         of(&pbft::SPECIFICATION, &["pbft_paper", "pbft"]),
         of(&pbft::READS, &["pbft"]),

@@ -1,5 +1,6 @@
 //! Viewstamped Replication, checked through the same interface that a user's own protocol uses.
 
+mod abstraction;
 mod bugs;
 pub mod model;
 mod picture;
@@ -13,8 +14,9 @@ use quorate_checker::world::{AnyWorld, TransitionKind, World, kind};
 use quorate_consensus::vsr::{Message, Request, Timer, ViewChanges};
 use quorate_values::kv::Operation;
 
+pub use abstraction::SPECIFICATION;
 use bugs::Bug;
-use model::{AGREE, Bounds, PROGRESS, SERVES, SURVIVE, has_majority};
+use model::{Bounds, PROGRESS, SERVES, SURVIVE, has_majority};
 
 const ONE_CALL: Bounds = Bounds {
     replicas: 3,
@@ -296,7 +298,7 @@ pub fn protocol() -> Suite {
                 ),
             ),
             Check::violates(
-                AGREE,
+                LINEARIZABLE,
                 buggy(
                     "longest-log-wins",
                     Bug::LongestLogWins,

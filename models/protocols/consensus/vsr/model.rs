@@ -11,12 +11,11 @@ use quorate_consensus::vsr::{Message, Request, Timeouts, Timer, ViewChanges, Vol
 use quorate_machine::protocol::Member;
 use quorate_values::kv::Operation;
 
-use super::picture;
+use super::{abstraction, picture};
 
-/// Of any two replicas, one has executed a prefix of the operations that the other has executed.
-pub const AGREE: &str = "replicas execute the same operations";
 /// A primary's log has every operation executed in its view or before, at the same position. See
-/// §8.1 of the paper.
+/// §8.1 of the paper. Refinement implies this, but stops at the first wrong step. This property
+/// lets the trace of a seeded bug go on until an operation is lost, in a world with a single call.
 pub const SURVIVE: &str = "committed operations survive";
 /// Once faults end, all calls return, and all running replicas execute the same log in one view.
 /// This is not required if more than f replicas have failed.
@@ -122,8 +121,8 @@ impl Bounds {
                 move |sent, node| is_obsolete(sent, node, can_crash),
             )
             .linearizable(|store, operation| operation.execute(store))
-            .always(of_nodes(AGREE), agree)
             .always(of_nodes(SURVIVE), survive)
+            .refines(abstraction::refinement())
             .except(RETURNS)
             .recovers_with(
                 PROGRESS,
@@ -197,12 +196,6 @@ fn volatile_states<'a>(
 /// True if the log of `holder` begins with all operations that `other` has executed.
 fn holds(holder: &Volatile, other: &Volatile) -> bool {
     holder.log.requests.shared_prefix(&other.log.requests) >= other.log.commit
-}
-
-fn agree(nodes: &[&NodeState<Replica>]) -> bool {
-    let furthest = volatile_states(nodes).max_by_key(|(_, volatile)| volatile.log.commit);
-    furthest
-        .is_none_or(|(_, furthest)| volatile_states(nodes).all(|(_, other)| holds(furthest, other)))
 }
 
 fn survive(nodes: &[&NodeState<Replica>]) -> bool {
