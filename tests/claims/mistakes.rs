@@ -83,6 +83,31 @@ const MISTAKES: &[Mistake] = &[
         wrong: "",
         run: "",
     },
+    // A new primary ranks logs by their length alone.
+    Mistake {
+        specification: "vsr",
+        right: "(U < u | U = u & I <= i)",
+        wrong: "I <= i",
+        run: "",
+    },
+    // As in the paper, a vote counts although its sender has restarted since.
+    Mistake {
+        specification: "vsr",
+        right: "vote(M, view(n), crashes(n)))",
+        wrong: "(exists C. vote(M, view(n), C)))",
+        run: "advance, announce, crash, ask, learn, learn, respond, respond, recover, \
+              advance, announce, hand_over, crash, ask, learn, learn, respond, respond, recover, \
+              request, prepare, acknowledge, acknowledge, decide, advance, hand_over, start",
+    },
+    // As in the paper, a backup enters a view with only the entries that it has executed.
+    Mistake {
+        specification: "vsr",
+        right: "whole(view(n), i) &",
+        wrong: "(exists J. whole(view(n), J)) & i = done(n) &",
+        run: "request, prepare, acknowledge, acknowledge, decide, \
+              advance, advance, announce, announce, hand_over, hand_over, start, publish, \
+              advance, follow, advance, advance, announce, announce, hand_over, hand_over, start",
+    },
     // A node answers a read without asking a majority.
     Mistake {
         specification: "store",

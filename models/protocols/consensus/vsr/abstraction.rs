@@ -8,19 +8,23 @@
 use std::collections::BTreeMap;
 
 use quorate_checker::refinement::{StateRef, Step};
-use quorate_checker::value::fingerprint;
 use quorate_consensus::vsr::{
     CrashVector, Durable, Log, Message, Request, RequestNumber, Status, Volatile, Vsr,
 };
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_proofs::{
-    Abstraction, Quorum, Refinement, Specification, Value, View, hashed, pair, specification,
+    Abstraction, Quorum, Refinement, Specification, Value, View, hashed, specification,
 };
 use quorate_values::kv::Reply;
 
 /// Viewstamped Replication with view changes, state transfer and recovery.
 pub static SPECIFICATION: Specification = specification!("vsr");
+
+/// The bits of a request's value that stand for its operation. The others are its ticket, so that
+/// `ticket_of` needs no table. Few bits suffice, since they only tell apart the requests of a
+/// client that has used one number twice.
+const OPERATION_BITS: Value = (1 << 20) - 1;
 
 type Replica = Member<Vsr>;
 
@@ -43,6 +47,7 @@ fn boot_value(boots: u64) -> u64 {
     boots.saturating_sub(1)
 }
 
+/// The specification begins with the vector 0, which knows of no restart.
 fn vector_value(crashes: &CrashVector) -> Value {
     if crashes.is_empty() {
         0
@@ -57,14 +62,12 @@ fn next_vector(node: NodeId, durable: &Durable) -> CrashVector {
     CrashVector::from_iter(has_booted.then_some((node, durable.boots + 1)))
 }
 
-fn ticket_value(client: NodeId, number: RequestNumber) -> u64 {
-    fingerprint(&(client, number))
+fn ticket_value(client: NodeId, number: RequestNumber) -> Value {
+    hashed(&(client, number)) & !OPERATION_BITS
 }
 
-/// The upper half of a request's value is its ticket.
 fn request_value(request: &Request) -> Value {
-    let ticket = ticket_value(request.client, request.number);
-    pair(ticket, fingerprint(&request.operation))
+    ticket_value(request.client, request.number) | (hashed(&request.operation) & OPERATION_BITS)
 }
 
 /// Adds that the log of `view` has these requests behind its first `after`. Returns the
@@ -287,7 +290,7 @@ impl Abstraction for VsrAbstraction {
     fn function(&self, name: &str, arguments: &[Value]) -> Option<Value> {
         match (name, arguments) {
             ("primary", &[view]) => Some(self.primary(view)),
-            ("ticket_of", &[request]) => Some(request >> 64),
+            ("ticket_of", &[request]) => Some(request & !OPERATION_BITS),
             ("boot_in", &[vector, node]) => {
                 let node = NodeId(node.try_into().ok()?);
                 let boots = self.vectors.get(&vector)?.get(&node);

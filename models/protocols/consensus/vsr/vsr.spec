@@ -30,10 +30,11 @@ local function length(node): index
 local function done(node): index          # the last entry that it has executed
 local relation table(node, ticket)        # a primary's client table
 local function noted(node): index         # the last entry that is in that table
-local function boot(node): boot           # all that it has on disk
+local function boot(node): boot           # the count of its restarts, which is all that is on disk
 local function crashes(node): vector      # the latest boot of each node that it knows of
 local relation recovering(node)
 
+# A fact with `..index` also holds for all smaller indexes, and one with `view..` for later views.
 fact entry(view, index, request)          # Prepare, or a part of a log in some other message
 fact stored(node, view, ..index)          # PrepareOk
 fact decided(view.., ..index)             # Commit: this much is committed, in this view or before
@@ -141,7 +142,7 @@ action follow(n: node, i: index) {
     require !recovering(n) & whole(view(n), i) & (normal(n) < view(n) | length(n) < i)
     normal(n) := view(n);  length(n) := i
 }
-# It need not be sent what it knows to be committed, since that is the same in every later view.
+# It keeps the entries that it knows to be committed, since every later view has the same ones.
 action keep(n: node, u: view, i, j: index, x: request) {
     require whole(view(n), j) & u < view(n) & committed(u, i, x)
     emit entry(view(n), i, x)
@@ -183,7 +184,7 @@ action recover(n: node, v: view, i: index) {
 definition still_counts(m: node, c, d: vector) =
     boot_in(c, m) = boot_in(d, m) & (forall K. boot_in(c, K) <= boot_in(d, K))
 
-# A replica merges the vectors that it receives. To believe in too many restarts would be safe too.
+# A replica merges the vectors that it receives. For safety, it suffices that its own only grows.
 action learn(n: node, d: vector) {
     require still_counts(n, crashes(n), d)
     crashes(n) := d
