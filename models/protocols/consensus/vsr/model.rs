@@ -14,8 +14,7 @@ use quorate_values::kv::Operation;
 use super::{abstraction, picture};
 
 /// A primary's log has every operation executed in its view or before, at the same position. See
-/// §8.1 of the paper. Refinement implies this, but stops at the first wrong step. This property
-/// lets the trace of a seeded bug go on until an operation is lost, in a world with a single call.
+/// §8.1 of the paper.
 pub const SURVIVE: &str = "committed operations survive";
 /// Once faults end, all calls return, and all running replicas execute the same log in one view.
 /// This is not required if more than f replicas have failed.
@@ -121,6 +120,8 @@ impl Bounds {
                 move |sent, node| is_obsolete(sent, node, can_crash),
             )
             .linearizable(|store, operation| operation.execute(store))
+            // Refinement implies this, but stops at the first wrong step. This property lets the
+            // trace of a seeded bug go on until an operation is lost, in a world with one call.
             .always(of_nodes(SURVIVE), survive)
             .refines(abstraction::refinement())
             .except(RETURNS)
