@@ -74,6 +74,29 @@ const STALE_VOTE: &[PrefixStep<Message, Timer>] = &[
     deliver(N3, N0, pattern!(Message::PrepareOk { .. })),
 ];
 
+/// Fixed steps with which a world of five replicas begins. n0, n3 and n4 commit an operation. n3
+/// restarts, and n0 and n4 respond to it. While those responses are on their way, n4 restarts too,
+/// and recovers. So the response of n0 still counts for n3, and that of n4 may not.
+const OVERLAP: &[PrefixStep<Message, Timer>] = &[
+    client_calls(0, N0),
+    deliver(N0, N3, pattern!(Message::Prepare { .. })),
+    deliver(N0, N4, pattern!(Message::Prepare { .. })),
+    deliver(N3, N0, pattern!(Message::PrepareOk { .. })),
+    deliver(N4, N0, pattern!(Message::PrepareOk { .. })),
+    crash(N3),
+    restart(N3),
+    deliver(N3, N0, pattern!(Message::Recovery { .. })),
+    deliver(N3, N4, pattern!(Message::Recovery { .. })),
+    crash(N4),
+    restart(N4),
+    deliver(N4, N0, pattern!(Message::Recovery { .. })),
+    deliver(N4, N1, pattern!(Message::Recovery { .. })),
+    deliver(N4, N2, pattern!(Message::Recovery { .. })),
+    deliver(N0, N4, pattern!(Message::RecoveryResponse { .. })),
+    deliver(N1, N4, pattern!(Message::RecoveryResponse { .. })),
+    deliver(N2, N4, pattern!(Message::RecoveryResponse { .. })),
+];
+
 #[expect(clippy::too_many_lines, reason = "a list of checks")]
 pub fn protocol() -> Suite {
     let normal = Bounds {
@@ -122,6 +145,15 @@ pub fn protocol() -> Suite {
         prefix: STALE_VOTE,
         beginning: "n2 counts a vote of n3 for view 1, both restart, and they commit a call \
             in view 0",
+        ..two_crashes
+    };
+    let overlap = Bounds {
+        replicas: 5,
+        last_view: 0,
+        can_crash: &[3, 4],
+        prefix: OVERLAP,
+        beginning: "n3 and n4 help to commit a call, and n4 restarts and recovers while n3 \
+            recovers",
         ..two_crashes
     };
     let conflict = Bounds {
@@ -220,6 +252,16 @@ pub fn protocol() -> Suite {
                     ..cuts
                 }
                 .world("crash-by-majority")
+            }),
+            Check::holds(move || {
+                let over = [
+                    kind!(call Operation::Increment),
+                    TransitionKind::CRASH,
+                    TransitionKind::RESTART,
+                    kind!(deliver Message::PrepareOk),
+                ];
+                over.into_iter()
+                    .fold(overlap.world("overlapping-recoveries"), World::never)
             }),
             Check::holds(move || {
                 let over = [
