@@ -20,6 +20,7 @@ mod witness;
 use std::error::Error;
 use std::fmt;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use serde::Serialize;
 
@@ -357,6 +358,22 @@ impl Check {
     ) -> Self {
         let steps = None;
         Self::new(Expected::Violates { property, steps }, Box::new(make))
+    }
+
+    /// Says that this seeded bug is the world `original` with other settings of the protocol. Its
+    /// traces then mark each step in which a node of `original` would act otherwise. That needs the
+    /// same number of nodes, and the same bounds. A check that is expected to hold stays as it is.
+    #[must_use]
+    pub fn compared_with(self, original: &Arc<AnyWorld>) -> Self {
+        let (make, original) = (self.make, Arc::clone(original));
+        let make = Box::new(move || {
+            let mut world = make();
+            if world.expects_violation {
+                world.compare_with(&original);
+            }
+            world
+        });
+        Self { make, ..self }
     }
 
     /// Marks the check as too large for an ordinary run. The command line then runs it only with

@@ -190,7 +190,7 @@ pub struct Step {
     pub text: String,
     /// The node at which the action happens. Null for a cut, its healing and a reset.
     pub node: Option<u64>,
-    /// The sender of a message that is delivered or forged.
+    /// The sender of a message that is delivered or forged, or the peer that a notice is about.
     pub from: Option<u64>,
     /// The index of the client that calls. Null for the extra call that a progress property makes
     /// once faults have ended, since no scripted client makes that call.
@@ -205,14 +205,75 @@ pub struct Step {
     /// The names of the specification's actions of which the step consists.
     pub actions: Vec<String>,
     /// The reason why the specification does not allow the step. Only the first such step has one.
-    pub refusal: Option<String>,
+    pub refusal: Option<Refusal>,
     /// Further sentences, such as the messages that the step makes an ordered link lose.
     pub remarks: Vec<String>,
     /// The history variable after the action, if the action changes it.
     pub history: Option<String>,
 }
 
+/// The reason why a specification does not allow a step.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct Refusal {
+    /// Sentences for the author of the abstraction: what no actions achieve, and guesses at why.
+    pub diagnosis: String,
+    /// The rule that the step breaks. Null if no single one stands out.
+    pub rule: Option<BrokenRule>,
+}
+
+/// A part of a specification that a step contradicts. Each value has the form `n = n0`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "snake_case")]
+pub enum BrokenRule {
+    /// But for these guards, this action would explain the whole step, and no other does as well.
+    Guards {
+        /// The name of the action.
+        action: String,
+        /// The guards that are false, as the specification writes them.
+        guards: Vec<String>,
+        /// The parameters that the guards mention.
+        values: Vec<String>,
+    },
+    /// An axiom is false for the values of the step.
+    Axiom {
+        /// The axiom, as the specification writes it.
+        formula: String,
+        /// The variables for which it is false.
+        values: Vec<String>,
+    },
+    /// The node loses state that the specification keeps, and nothing else is wrong.
+    Forgotten {
+        /// That state, such as `term(n0) = 2`.
+        facts: Vec<String>,
+        /// True if the step only fails to make the state durable, so that a crash would lose it.
+        is_by_later_crash: bool,
+    },
+}
+
+/// A refusal that names no rule.
+impl From<String> for Refusal {
+    fn from(diagnosis: String) -> Self {
+        let rule = None;
+        Self { diagnosis, rule }
+    }
+}
+
+/// The part of a run to which a step belongs.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Phase {
+    Prefix,
+    Search,
+    QuietSuffix,
+}
+
 impl Step {
+    /// The node whose message the step receives. A notice of a broken connection has none.
+    pub(crate) fn sender(&self) -> Option<u64> {
+        self.from.filter(|_| self.kind != StepKind::Notice)
+    }
+
     /// True if this step sends the message that `delivery` receives, on the same link.
     pub(crate) fn sends_input_of(&self, delivery: &Self) -> bool {
         let Some((to, message)) = delivery.node.zip(delivery.input.as_ref()) else {
@@ -254,6 +315,8 @@ pub enum StepKind {
     #[default]
     Call,
     Deliver,
+    /// A node learns that one of its connections has broken.
+    Notice,
     Forge,
     Timer,
     Crash,
@@ -261,6 +324,13 @@ pub enum StepKind {
     Cut,
     Heal,
     Reset,
+}
+
+impl StepKind {
+    /// True for the doing of an adversary or of bad luck.
+    pub(crate) fn is_fault(self) -> bool {
+        matches!(self, Self::Forge | Self::Crash | Self::Cut | Self::Reset)
+    }
 }
 
 /// The effect of a step.
@@ -346,6 +416,29 @@ impl Counterexample {
         self.prefix.iter().chain(&self.steps).chain(suffix)
     }
 
+    /// The step at a place in [`Self::all_steps`], which must exist.
+    pub(crate) fn step(&self, place: usize) -> &Step {
+        let step = self.all_steps().nth(place);
+        step.expect("a place is that of a step of the run")
+    }
+
+    pub(crate) fn phase_of(&self, place: usize) -> Phase {
+        match place.checked_sub(self.prefix.len()) {
+            None => Phase::Prefix,
+            Some(place) if place < self.steps.len() => Phase::Search,
+            Some(_) => Phase::QuietSuffix,
+        }
+    }
+
+    /// Such as `n0`.
+    pub(crate) fn name_of(&self, node: usize) -> String {
+        if self.is_cluster() {
+            "all".to_owned()
+        } else {
+            format!("n{node}")
+        }
+    }
+
     /// Every state of a node that the run has, or would have without the seeded bug.
     pub(crate) fn all_states(&self) -> impl Iterator<Item = &Node> {
         let of_steps = self.all_steps().flat_map(|step| {
@@ -404,19 +497,24 @@ impl Counterexample {
         property.is_some_and(|it| it.kind != PropertyKind::Sometimes)
     }
 
-    /// The heading that precedes a step which begins a new part of the run, as its title and the
-    /// sentences that follow the title.
-    pub(crate) fn heading(&self, step: &Step) -> Option<(&'static str, &str)> {
-        match step.id.as_str() {
-            "p1" => Some(("The prefix.", "These steps are given, and set the scene.")),
-            id if self.cycle.is_some_and(|cycle| cycle.to_string() == id) => {
-                Some(("A cycle.", "The steps from here on repeat forever."))
-            }
-            "1" if !self.prefix.is_empty() => {
-                Some(("After the prefix.", "From here on, any step is possible."))
-            }
-            _ => None,
+    /// The headings that stand before the step at `place`, or after the last step. Each is a title
+    /// and the sentences that follow it.
+    pub(crate) fn headings(&self, place: usize) -> Vec<(&'static str, &str)> {
+        let searched = place.checked_sub(self.prefix.len());
+        let mut headings = Vec::new();
+        if place == 0 && !self.prefix.is_empty() {
+            headings.push(("The prefix.", "These steps are given, and set the scene."));
+        } else if self.cycle.is_some() && self.cycle == searched.map(|it| it + 1) {
+            headings.push(("A cycle.", "The steps from here on repeat forever."));
+        } else if searched == Some(0) && !self.prefix.is_empty() && !self.steps.is_empty() {
+            headings.push(("After the prefix.", "From here on, any step is possible."));
         }
+        if let Some(suffix) = &self.quiet_suffix
+            && searched == Some(self.steps.len())
+        {
+            headings.push(("A fair schedule.", &suffix.conditions));
+        }
+        headings
     }
 }
 

@@ -1,7 +1,8 @@
-// Steps through the sequence diagram `run`. `onMove(id)` is called when the reader selects a step, there
-// or in the `story`; the id is null for the state before the first step. Returns `show(id)`, which
-// selects a step, and `reveal()`, which scrolls to it.
-function stepper(story, run, onMove) {
+// Steps through the sequence diagram `run`, closes its folds, and scrolls it to the mistake.
+// `onMove(id)` is called when the reader selects a step; the id is null for the state before the first
+// step. Returns the `ids` of the steps, `show(id)`, which selects one, and `reveal()`, which scrolls
+// to the selected one.
+function stepper(run, onMove) {
   "use strict";
   const one = (selector, within = run) => within.querySelector(selector);
   const all = (selector, within = run) => [...within.querySelectorAll(selector)];
@@ -24,6 +25,27 @@ function stepper(story, run, onMove) {
       latest.set(key, part);
     }
   }
+
+  // A closed fold takes the place of its steps, so the arrows from and to those move to its row.
+  const rowOf = item => Number(item.style.getPropertyValue("--row"));
+  const folds = all(".fold").map(line => {
+    const button = one("button", line), row = rowOf(line);
+    return { button, row, last: row + Number(button.dataset.steps) };
+  });
+  const closedAround = row => folds.find(it => it.button.ariaExpanded === "false" && it.row < row && row <= it.last);
+  const arrows = all(".arrows svg[class]").map(svg => ({ svg, rows: [svg.style.gridRowStart, svg.style.gridRowEnd].map(Number) }));
+  function fold(chosen, isOpen) {
+    for (const { button } of chosen) button.ariaExpanded = isOpen;
+    for (const step of steps) step.classList.toggle("folded", Boolean(closedAround(rowOf(step))));
+    for (const { svg, rows } of arrows) {
+      const ends = rows.map(closedAround);
+      svg.classList.toggle("folded", Boolean(ends[0]) && ends[0] === ends[1]);
+      svg.style.gridRow = rows.map((row, end) => ends[end]?.row ?? row).join("/");
+    }
+  }
+  for (const it of folds) it.button.onclick = () => fold([it], it.button.ariaExpanded === "false");
+  fold(folds, false);
+
   let at = -1;
   const id = step => step?.id.slice("step-".length) ?? null;
 
@@ -47,13 +69,25 @@ function stepper(story, run, onMove) {
     });
     one("#effects .details").replaceChildren(...(step ? all(".details > *", step) : []).map(line => line.cloneNode(true)));
     one("#place").textContent = step ? `After step ${id(step)}` : "At the start";
-    one("#said").textContent = step ? all(".label, .event, .note", step).map(part => part.textContent).join(". ") : "";
+    one("#said").textContent = step ? all(".label, .change, .event, .charge, .note", step).map(part => part.textContent).join(". ") : "";
     // The steps of a schedule do not carry the history.
     one("#history").textContent = id(step)?.startsWith("r") ? "" : history;
     one("#back").ariaDisabled = at < 0;
     one("#forward").ariaDisabled = at === steps.length - 1;
   }
-  const reveal = () => (steps[at] ?? run).scrollIntoView({ block: "nearest" });
+  // Only the diagram scrolls, and not the page around it.
+  function scrollTo(step, isAmid) {
+    const diagram = one(".diagram"), box = diagram.getBoundingClientRect(), { top, bottom } = step.getBoundingClientRect();
+    const above = box.top + one(".lanes").offsetHeight - top, below = bottom - box.bottom;
+    if (isAmid) diagram.scrollTop += Math.min(-above, below + box.height / 5);
+    else diagram.scrollTop += above > 0 ? -above : Math.min(-above, Math.max(0, below));
+  }
+  function reveal() {
+    if (at < 0) return one(".diagram").scrollTo(0, 0);
+    const closed = closedAround(rowOf(steps[at]));
+    if (closed) fold([closed], true);
+    scrollTo(steps[at], false);
+  }
   function move(place) {
     select(place);
     onMove(id(steps[at]));
@@ -65,13 +99,6 @@ function stepper(story, run, onMove) {
     if (event.target.matches("a")) event.preventDefault();
     if (getSelection().isCollapsed) move(place);
   });
-  // The page around the drawing may keep something else than a step in its address.
-  for (const link of all("a", story)) link.onclick = event => {
-    event.preventDefault();
-    run.scrollIntoView();
-    const place = steps.findIndex(step => `#${step.id}` === link.getAttribute("href"));
-    if (place >= 0) move(place);
-  };
   // An assignment, so that the drawing which replaces this one also takes over the keys.
   window.onkeydown = event => {
     const by = { ArrowLeft: -1, ArrowRight: 1 }[event.key];
@@ -80,5 +107,7 @@ function stepper(story, run, onMove) {
     move(at + by);
   };
   select(-1);
+  const mistake = one(".step.mistake");
+  if (mistake) scrollTo(mistake, true);
   return { ids: steps.map(id), show: wanted => select(steps.findIndex(step => id(step) === wanted)), reveal };
 }

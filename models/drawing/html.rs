@@ -1,21 +1,22 @@
-//! A counterexample as HTML: its story on one screen, and below it a sequence diagram.
+//! A counterexample as HTML: the violated promise on the left, and the sequence diagram beside it.
 
-mod diagram;
 mod fields;
+mod panel;
+mod sequence;
 
 use crate::counterexample::{Counterexample, Narration};
+use crate::diagram::Diagram;
 use crate::escape;
-use crate::story::{Story, svg};
 
 /// The style sheet of a [`page`].
-pub const STYLE: &str = concat!(include_str!("drawing.css"), include_str!("story/table.css"));
+pub const STYLE: &str = include_str!("drawing.css");
 /// The script that steps through a [`page`]. It defines the function `stepper`.
 pub const SCRIPT: &str = include_str!("drawing.js");
 
-/// Draws a run as two elements: its story, of the class `story`, and its sequence diagram, of the
-/// class `run`.
+/// Draws a run as one element of the class `story`. Its second part, of the class `run`, is the
+/// sequence diagram.
 pub fn page(run: &Counterexample) -> String {
-    let story = Story::of(run);
+    let diagram = Diagram::of(run);
     let narration = run.narration.as_ref();
     let summary = if run.summary.is_empty() {
         &run.world
@@ -40,39 +41,32 @@ pub fn page(run: &Counterexample) -> String {
         )
     });
     format!(
-        "<section class=story><div><hgroup>{title}</hgroup>{}{}</div>\n\
-         <figure>{}<figcaption>▢ unchanged \
-         <a href=\"#diagram\">All steps ↓</a></figcaption></figure>\
-         </section>\n{}",
-        verdict(run, &story),
+        "<section class=story><div><hgroup>{title}</hgroup>{}{}</div>\n{}</section>\n",
+        verdict(run, &diagram),
         told.unwrap_or_default(),
-        svg::element(&story),
-        diagram::draw(run)
+        sequence::draw(run, &diagram)
     )
 }
 
-/// The story of a run as an SVG file.
-pub fn svg(run: &Counterexample) -> String {
-    let property = run.property.as_ref().filter(|_| run.is_violation());
-    let verdict = property.map(|it| format!("Violated: {}. {}", it.name, it.meaning));
-    svg::file(&Story::of(run), verdict)
-}
-
 /// The violated property with its meaning, and the values that violate it.
-fn verdict(run: &Counterexample, story: &Story) -> String {
+fn verdict(run: &Counterexample, diagram: &Diagram) -> String {
     let Some(property) = run.property.as_ref().filter(|_| run.is_violation()) else {
         return format!(
             "<div class=verdict><h2>{}</h2></div>",
             escape(&run.headline)
         );
     };
-    let ending = story.ending.iter().map(|it| format!("<li>{}", escape(it)));
+    let evidence = diagram
+        .evidence
+        .iter()
+        .map(|it| format!("<li>{}", escape(it)));
     format!(
         "<div class=\"verdict violation\"><h2><small>Violated</small> {}</h2><p>{}</p>\
-         <ul>{}</ul></div>",
+         <ul>{}</ul></div><p class=headline>{}.</p>",
         escape(&capitalized(&property.name)),
         escape(&property.meaning),
-        ending.collect::<String>()
+        evidence.collect::<String>(),
+        escape(&run.headline)
     )
 }
 
@@ -92,16 +86,16 @@ fn capitalized(text: &str) -> String {
 
 /// Renders the marks of Markdown for code and for emphasis.
 fn inline(text: &str) -> String {
-    let mut html = escape(text);
-    for (mark, tag) in [("`", "code"), ("**", "b"), ("*", "i")] {
-        let pieces = html
-            .split(mark)
-            .enumerate()
-            .map(|(at, piece)| match at % 2 {
-                0 => piece.to_owned(),
-                _ => format!("<{tag}>{piece}</{tag}>"),
-            });
-        html = pieces.collect();
-    }
-    html
+    let marks = [("`", "code"), ("**", "b"), ("*", "i")].into_iter();
+    marks.fold(escape(text), |html, (mark, tag)| marked(&html, mark, tag))
+}
+
+/// Puts each text between two `mark`s into an element.
+fn marked(html: &str, mark: &str, tag: &str) -> String {
+    let pieces = html.split(mark).enumerate();
+    let pieces = pieces.map(|(at, piece)| match at % 2 {
+        0 => piece.to_owned(),
+        _ => format!("<{tag}>{piece}</{tag}>"),
+    });
+    pieces.collect()
 }

@@ -1,22 +1,23 @@
-//! A [`Counterexample`] as data, as [`text`] for the terminal and for files, and as [`html`] for
-//! stateright's Explorer, the atlas and the book.
+//! A [`Counterexample`] as data, as [`text`] for the terminal and for files, as [`html`] for
+//! stateright's Explorer and the atlas, and as [`svg`] for the book.
 //!
 //! The checker describes each step once, and this crate only lays the description out. Each form
-//! begins with the same *story*: the steps that matter, on one screen (`story.rs`). States and
-//! messages arrive as the strings that `Debug` prints, so a protocol has nothing to implement. It
-//! may add a [`Picture`] of a node's state. The default picture has the fields that change.
+//! draws the same sequence [`diagram`]. States and messages arrive as the strings that `Debug`
+//! prints, so a protocol has nothing to implement. It may add a [`Picture`] of a node's state. The
+//! default picture has the fields that change.
 
 mod counterexample;
+pub mod diagram;
 pub mod html;
 mod picture;
-mod story;
+pub mod svg;
 pub mod text;
 mod value;
 mod words;
 
 pub use counterexample::{
-    Counterexample, Fold, Narration, Node, Outcome, Property, PropertyKind, QuietSuffix, Remark,
-    Sent, Status, Step, StepKind, Updated, Witness, WitnessKind,
+    BrokenRule, Counterexample, Fold, Narration, Node, Outcome, Property, PropertyKind,
+    QuietSuffix, Refusal, Remark, Sent, Status, Step, StepKind, Updated, Witness, WitnessKind,
 };
 pub use picture::{Painter, Picture, Tile};
 pub use value::{Change, changes, fields};

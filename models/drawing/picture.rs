@@ -53,7 +53,7 @@ pub struct Tile {
 
 impl Picture {
     /// Creates a picture without rows. The caption is a few facts with commas between them, such
-    /// as "leader, term 3". A story shows only the facts that a step changes, so each must make
+    /// as "leader, term 3". A diagram shows only the facts that a step changes, so each must make
     /// sense alone. The drawing adds the node's name, and says if the node is down.
     pub fn new(caption: impl Display) -> Self {
         Self {
@@ -103,12 +103,8 @@ impl Picture {
         row.map(|row| row.tiles.as_slice())
     }
 
-    pub(crate) fn has_tiles(&self) -> bool {
-        self.rows.iter().any(|row| !row.tiles.is_empty())
-    }
-
-    pub(crate) fn is_blank(&self) -> bool {
-        self.caption.is_empty() && !self.has_tiles()
+    pub(crate) fn has_fact(&self, fact: &str) -> bool {
+        self.facts().any(|it| it == fact)
     }
 
     /// Draws the picture as the content of an element of the class `picture`.
@@ -155,7 +151,7 @@ impl Tile {
         format!("{} {}", self.text, self.note).trim().to_owned()
     }
 
-    fn html(&self) -> String {
+    pub(crate) fn html(&self) -> String {
         let colour = self.colour.map(|number| format!(" data-c={number}"));
         let tag = if self.settled { "b" } else { "i" };
         format!(

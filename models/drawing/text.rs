@@ -1,5 +1,5 @@
-//! A counterexample as text: its [`story`] for the terminal, and a [`page`] with all its steps for
-//! files.
+//! A counterexample as text: its [`story`] for the terminal, and a [`page`] with all effects of
+//! its steps for files.
 //!
 //! ```text
 //! # raft/late-vote: a vote of an earlier term is counted
@@ -13,16 +13,14 @@
 //! A file can be [read](steps) again. Only its head and the sentences of its numbered steps
 //! matter for that.
 
+mod story;
+
 use crate::counterexample::{Counterexample, Node, Nodes, Outcome, Status, Step};
-use crate::story::{Line, Piece, Row, Story};
 use crate::value::{changes, summary};
+pub use story::story;
 
 /// Lines are wrapped at this column.
 const WIDTH: usize = 120;
-/// The lines of a story are wrapped at this column.
-const STORY_WIDTH: usize = 100;
-/// The steps of a story end at this column, and the changes of the nodes follow.
-const SENTENCE_WIDTH: usize = 46;
 /// The indentation of the effects of a step.
 const DETAIL: &str = "      ";
 /// The indentation of a line that continues the one before it.
@@ -65,95 +63,6 @@ impl Page {
     }
 }
 
-/// Tells the story of a run: the violated property, the steps that matter with what each changes in
-/// the picture of its node, the mistake, and the values that conflict.
-pub fn story(run: &Counterexample) -> String {
-    let story = Story::of(run);
-    let paragraph = |text: &str| wrap("", "", text, STORY_WIDTH);
-    let title = format!("{}/{}: {}", run.protocol, run.world, run.summary);
-    let mut text = paragraph(title.trim_end_matches([':', ' ']));
-    text += &paragraph(&format!("{}.", run.headline));
-    let meanings = run.property.iter().map(|property| &property.meaning);
-    for meaning in meanings.filter(|meaning| !meaning.is_empty()) {
-        text += &paragraph(&format!("The promise: {meaning}"));
-    }
-    let named = story
-        .columns
-        .iter()
-        .filter(|it| !it.kind.is_empty() && !it.name.is_empty());
-    let kinds: Vec<String> = named.map(|it| format!("{} {}", it.name, it.kind)).collect();
-    if !kinds.is_empty() {
-        text += &paragraph(&format!("The nodes: {}.", kinds.join(", ")));
-    }
-    text.push('\n');
-    for line in &story.lines {
-        text += &match line {
-            Line::Step(row) => story_row(&story, row),
-            Line::Mistake(words) => wrap("      ^ MISTAKE. ", "        ", words, STORY_WIDTH),
-            Line::Phase(words) => wrap("      -- ", "         ", words, STORY_WIDTH),
-        };
-    }
-    if !story.ending.is_empty() {
-        text += "\nThe evidence:\n";
-    }
-    for sentence in &story.ending {
-        text += &wrap("  ", "    ", sentence, STORY_WIDTH);
-    }
-    if let Some(narration) = &run.narration {
-        let why = narration.why.replace("**", "");
-        text += &format!("\n{}", paragraph(&format!("{}. {why}", narration.title)));
-    }
-    text
-}
-
-/// A step on the left, and on the right the words of its cells, each after the name of its node.
-fn story_row(story: &Story, row: &Row) -> String {
-    let mut left = wrap(
-        &format!("{:>4}  ", row.id),
-        "        ",
-        &row.sentence,
-        SENTENCE_WIDTH,
-    );
-    for event in &row.events {
-        left += &wrap("        => ", "           ", event, SENTENCE_WIDTH);
-    }
-    let mut right = String::new();
-    for (column, cell) in story.columns.iter().zip(&row.cells) {
-        let mut words = String::new();
-        let mut is_in_row = false;
-        for piece in cell {
-            let (separator, word) = match piece {
-                Piece::Fact(fact) => (", ", fact.clone()),
-                Piece::Gone(gone) if is_in_row => (" ", format!("without {gone}")),
-                Piece::Gone(gone) => (", ", format!("no longer {gone}")),
-                Piece::Label(label) => (" | ", format!("{label}:")),
-                Piece::Tile(tile) => (" ", tile.to_string()),
-                Piece::Swatch(tile) if is_in_row => (" ", tile.to_string()),
-                Piece::Down { is_spelled: true } => (", ", "down".to_owned()),
-                Piece::Swatch(_) | Piece::Down { is_spelled: false } => continue,
-            };
-            is_in_row |= matches!(piece, Piece::Label(_));
-            words += if words.is_empty() { "" } else { separator };
-            words += &word;
-        }
-        if !words.is_empty() {
-            let name = if column.name.is_empty() {
-                String::new()
-            } else {
-                format!("{}: ", column.name)
-            };
-            right += &wrap(&name, "    ", &words, STORY_WIDTH - SENTENCE_WIDTH - 2);
-        }
-    }
-    let mut text = String::new();
-    for at in 0..left.lines().count().max(right.lines().count()) {
-        let [left, right] = [&left, &right].map(|it| it.lines().nth(at).unwrap_or_default());
-        text += format!("{left:SENTENCE_WIDTH$}  {right}").trim_end();
-        text.push('\n');
-    }
-    text
-}
-
 /// Lays all steps of a counterexample out, each with all its effects.
 pub fn page(run: &Counterexample) -> String {
     let mut page = Page::default();
@@ -172,7 +81,10 @@ pub fn page(run: &Counterexample) -> String {
         page.paragraph(&format!("It assumes that {assumption}."));
     }
     let mut nodes = Nodes::new(&run.nodes);
-    for step in run.prefix.iter().chain(&run.steps) {
+    for (place, step) in run.prefix.iter().chain(&run.steps).enumerate() {
+        for (title, sentences) in run.headings(place) {
+            page.paragraph(&format!("{title} {sentences}"));
+        }
         add_step(&mut page, run, step, &mut nodes);
     }
     if let Some(suffix) = &run.quiet_suffix {
@@ -206,9 +118,6 @@ pub fn page(run: &Counterexample) -> String {
 }
 
 fn add_step<'a>(page: &mut Page, run: &Counterexample, step: &'a Step, nodes: &mut Nodes<'a>) {
-    if let Some((title, sentences)) = run.heading(step) {
-        page.paragraph(&format!("{title} {sentences}"));
-    }
     if let Some(fold) = &step.fold {
         page.line("... ", &fold.text);
         for updated in &fold.updated {
@@ -228,7 +137,8 @@ fn add_step<'a>(page: &mut Page, run: &Counterexample, step: &'a Step, nodes: &m
             let actions = step.actions.join(", ");
             page.line(DETAIL, &format!("actions of {specification}: {actions}"));
         }
-        if let Some(refusal) = step.refusal.as_deref().map(with_single_spaces) {
+        if let Some(refusal) = &step.refusal {
+            let refusal = with_single_spaces(&refusal.diagnosis);
             page.line(
                 DETAIL,
                 &format!("! The specification forbids this: {refusal}"),
@@ -236,7 +146,7 @@ fn add_step<'a>(page: &mut Page, run: &Counterexample, step: &'a Step, nodes: &m
         }
     }
     if run.first_deviation().is_some_and(|it| it.id == step.id) {
-        let instead = without_the_bug(step).join("; ");
+        let instead = without_the_bug(step, str::to_owned).join("; ");
         let line = format!("* The bug acts here. Without it there would be {instead}.");
         page.line(DETAIL, &line);
     }
@@ -275,16 +185,17 @@ fn changed(node: u64, before: &Node, after: &Node) -> Option<String> {
     (!words.is_empty()).then(|| format!("n{node}'s state: {}", words.join("; ")))
 }
 
-/// The effects in which a correct node would differ in this step, each as a noun phrase.
-pub(crate) fn without_the_bug(step: &Step) -> Vec<String> {
+/// The effects in which a correct node would differ in this step, each as a noun phrase. `print`
+/// formats each value.
+pub(crate) fn without_the_bug(step: &Step, print: fn(&str) -> String) -> Vec<String> {
     let mut clauses = Vec::new();
     let Some((actual, correct)) = step.result.as_ref().zip(step.correct.as_ref()) else {
         return clauses;
     };
-    let events = |outcome: &Outcome| outcome.events.clone();
+    let events = |outcome: &Outcome| outcome.events.iter().map(|it| print(it)).collect();
     let sent = |outcome: &Outcome| -> Vec<String> {
         let sent = outcome.sent.iter();
-        sent.map(|it| format!("{} to {}", it.message, it.receivers()))
+        sent.map(|it| format!("{} to {}", print(&it.message), it.receivers()))
             .collect()
     };
     for (noun, actual, correct) in [
@@ -298,7 +209,8 @@ pub(crate) fn without_the_bug(step: &Step) -> Vec<String> {
     }
     for change in changes(&actual.state, &correct.state) {
         let field = change.field;
-        clauses.extend(match (change.old, change.new) {
+        let values = [change.old, change.new].map(|it| it.as_deref().map(print));
+        clauses.extend(match values.into() {
             (Some(actual), Some(correct)) => {
                 Some(format!("{field} = {correct} instead of {actual}"))
             }

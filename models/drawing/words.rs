@@ -8,7 +8,7 @@
 
 use crate::value::{Tree, is_in_name};
 
-/// Fields that only tie an answer to its call. A story shows that tie by its order.
+/// Fields that only tie an answer to its call. A diagram shows that tie by its order.
 const PLUMBING: [&str; 1] = ["call_id"];
 /// Fields whose values are understood without their names, as in `Put(x, A)`.
 const EVIDENT: [&str; 10] = [
@@ -33,16 +33,8 @@ const DIGEST_SHOWN: usize = 5;
 /// The deepest level of a value that [`plain`] shows.
 const DEPTH_MAX: usize = 6;
 
-/// The number of words in a text.
-pub(crate) fn count(text: &str) -> usize {
-    let words = text.split_whitespace();
-    words
-        .filter(|word| word.contains(char::is_alphanumeric))
-        .count()
-}
-
 /// Cuts a text to at most `limit` characters, the last of which is then an ellipsis.
-pub(crate) fn cut(text: &str, limit: usize) -> String {
+fn cut(text: &str, limit: usize) -> String {
     if text.chars().count() <= limit {
         return text.to_owned();
     }
@@ -125,6 +117,13 @@ pub(crate) fn plain(text: &str, limit: usize) -> String {
     let fitting = forms.find(|form| wrappers.len() + form.chars().count() <= limit);
     let form = fitting.unwrap_or_else(|| print(&tree, 2));
     cut(&(wrappers + &form), limit)
+}
+
+/// A value with all its levels, in the notation of [`plain`].
+pub(crate) fn whole(text: &str) -> String {
+    let text = without_digests(text);
+    let (wrappers, tree) = unwrapped(&text, false);
+    wrappers + &print(&tree, usize::MAX)
 }
 
 /// Prints a value down to `depth` levels of brackets.

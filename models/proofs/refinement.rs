@@ -28,7 +28,7 @@ use std::sync::{Arc, Mutex};
 
 use foldhash::quality::FixedState;
 use quorate_checker_core::error::{CheckError, Rule};
-use quorate_checker_core::refinement::{Conclusion, Oracle, StateRef, Step};
+use quorate_checker_core::refinement::{BrokenRule, Conclusion, Oracle, Refusal, StateRef, Step};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::logic::{SortId, System};
@@ -183,14 +183,15 @@ impl<A: Abstraction> Refinement<A> {
     }
 
     /// Checks a step in every instance. With `names`, also collects the names of its actions.
-    fn check_step(&self, step: &Step<'_, A::Machine>, mut names: Names<'_>) -> Result<(), String> {
+    fn check_step(&self, step: &Step<'_, A::Machine>, mut names: Names<'_>) -> Result<(), Refusal> {
         if !step.byzantine.is_empty() && A::LIES.is_empty() {
             return Err(format!(
                 "{}.spec assumes that no node lies, but {} may; if that is on purpose, say so with \
                  `outside_specification`",
                 self.specification(),
                 step.byzantine
-            ));
+            )
+            .into());
         }
         let instances = (self.instances)(step);
         let Some(ledger) = self.erased.ledger.as_ref().filter(|_| names.is_none()) else {
@@ -246,7 +247,7 @@ impl<A: Abstraction> Refinement<A> {
         immutables: &dyn Immutables,
         step: &Step<'_, A::Machine>,
         names: Names<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         let instance = self.erased.instance(abstraction, immutables, step)?;
         let view_of = |state: &StateRef<'_, A::Machine>| {
             let mut view = View::new(instance.system);
@@ -296,7 +297,17 @@ impl<A: Abstraction> Refinement<A> {
             &|it| abstraction.suggest(step, it),
             names,
         )?;
-        crash.map_err(|reason| format!("if it crashes now, {reason}"))
+        crash.map_err(|refusal| Refusal {
+            diagnosis: format!("if it crashes now, {}", refusal.diagnosis),
+            rule: match refusal.rule {
+                Some(BrokenRule::Forgotten { facts, .. }) => Some(BrokenRule::Forgotten {
+                    facts,
+                    is_by_later_crash: true,
+                }),
+                // A crash is meant to be no action, so a guard would only mislead.
+                Some(BrokenRule::Guards { .. } | BrokenRule::Axiom { .. }) | None => None,
+            },
+        })
     }
 }
 
@@ -306,10 +317,10 @@ impl<A: Abstraction> Oracle<A::Machine> for Refinement<A> {
     }
 
     fn check(&self, step: &Step<'_, A::Machine>) -> Result<(), String> {
-        self.check_step(step, None)
+        self.check_step(step, None).map_err(|it| it.diagnosis)
     }
 
-    fn explain(&self, step: &Step<'_, A::Machine>) -> Result<Vec<String>, String> {
+    fn explain(&self, step: &Step<'_, A::Machine>) -> Result<Vec<String>, Refusal> {
         let mut names = Vec::new();
         self.check_step(step, Some(&mut names))?;
         names.dedup();
@@ -356,7 +367,7 @@ impl<M: Machine> Oracle<M> for Both<M> {
         self.oracles.iter().try_for_each(|it| it.check(step))
     }
 
-    fn explain(&self, step: &Step<'_, M>) -> Result<Vec<String>, String> {
+    fn explain(&self, step: &Step<'_, M>) -> Result<Vec<String>, Refusal> {
         let [one, other] = &self.oracles;
         Ok([one.explain(step)?, other.explain(step)?].concat())
     }
@@ -404,7 +415,7 @@ impl Specification {
         let samples: Vec<_> = program.sorts_of_axioms().flat_map(in_sort).collect();
         let mut evaluator = Evaluator::new(system, abstraction, nodes, Vec::new());
         evaluator.add_to_domains(&samples);
-        diagnosis::check_axioms(&self.source, program, &mut evaluator)
+        diagnosis::check_axioms(&self.source, program, &mut evaluator).map_err(|it| it.diagnosis)
     }
 }
 
@@ -530,7 +541,7 @@ impl Instance<'_> {
     }
 
     /// Checks that the view of an empty disk is the initial state, and tests the axioms.
-    fn check_initial(&self, view: &mut View<'_>) -> Result<(), String> {
+    fn check_initial(&self, view: &mut View<'_>) -> Result<(), Refusal> {
         view.finish()?;
         let source = &self.erased.specification.source;
         let mut evaluator = self.evaluator(&[view]);
@@ -539,7 +550,7 @@ impl Instance<'_> {
         let search = Search::new(self.program, &mut evaluator, self.node, view.tables());
         let verdict = search.check_initial();
         evaluator.finish()?;
-        verdict.map_err(|rest| diagnosis::wrong_start(source, &rest))
+        verdict.map_err(|rest| diagnosis::wrong_start(source, &rest).into())
     }
 
     /// Checks that actions lead from one view to the other.
@@ -549,7 +560,7 @@ impl Instance<'_> {
         after: &mut View<'_>,
         suggest: &dyn Fn(&mut Suggestions<'_>),
         names: Names<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         before.finish()?;
         after.finish()?;
         if before.includes(after) {
@@ -581,7 +592,7 @@ impl Instance<'_> {
         after: &View<'_>,
         suggested: &[view::Call],
         names: Names<'_>,
-    ) -> Result<(), String> {
+    ) -> Result<(), Refusal> {
         let source = &self.erased.specification.source;
         let mut evaluator = self.evaluator(&[before, after]);
         diagnosis::check_axioms(source, self.program, &mut evaluator)?;
@@ -599,7 +610,8 @@ impl Instance<'_> {
             }
         }
         // A name that the abstraction does not know is the cause of any other failure.
-        let end = evaluator.finish().and(verdict)?;
+        evaluator.finish()?;
+        let end = verdict?;
         let further = self.unmentioned_arguments(&evaluator, &end);
         if !further.is_empty() {
             let mut wider = self.evaluator(&[before, after]);

@@ -7,13 +7,13 @@ if (one(".run")) stepThrough(one(".run"));
 if (one("#query")) search();
 
 function stepThrough(run) {
-  const { ids, show } = stepper(one(".story"), run, id => {
+  const { ids, show, reveal } = stepper(run, id => {
     history.replaceState(null, "", id === null ? location.pathname : `#step-${id}`);
-    if (run.getBoundingClientRect().top > 0) run.scrollIntoView();
   });
   function follow() {
     const named = ids.find(id => `#step-${id}` === location.hash);
     if (named || !location.hash) show(named ?? null);
+    if (named) reveal();
   }
   addEventListener("hashchange", follow);
   follow();

@@ -195,7 +195,7 @@ pub(super) enum TraceFormat {
     Story,
     /// Every step with all its effects. Saved as FILE.txt, this text can be replayed.
     Steps,
-    /// The story as a picture.
+    /// The same diagram as a picture.
     Svg,
     /// One JSON value, as the command `schema` describes it.
     Json,

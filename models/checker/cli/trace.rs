@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::ExitCode;
 
-use quorate_drawing::{Counterexample, html, text};
+use quorate_drawing::{Counterexample, svg, text};
 
 use super::arguments::TraceFormat;
 use super::printing::no_verdict;
@@ -72,7 +72,7 @@ fn print(run: &Counterexample, format: TraceFormat) {
             println!("\nFor every step with all its effects, add `--format steps`.");
         }
         TraceFormat::Steps => print!("{}", text::page(run)),
-        TraceFormat::Svg => print!("{}", html::svg(run)),
+        TraceFormat::Svg => print!("{}", svg::file(run)),
         TraceFormat::Json => println!("{}", json(run)),
     }
 }

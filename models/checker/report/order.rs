@@ -11,7 +11,6 @@ use crate::world::action::Action;
 use crate::world::input::NodeInput;
 use crate::world::property::Kind;
 use crate::world::state::WorldState;
-use crate::world::variant::as_correct;
 
 /// In a shortest counterexample to safety, lets each message to which the seeded bug reacts arrive
 /// as early as leads to the same last state. Returns any other path as it is.
@@ -70,7 +69,7 @@ pub(super) fn deviates(
     input: &NodeInput<'_>,
 ) -> bool {
     let actual = world.effect_of(state, node, input, &[]);
-    let correct = as_correct(|| world.recompute(state, node, input, &[]));
+    let correct = world.without_bug(state, node, input, &[]);
     actual.zip(correct).is_some_and(|(actual, correct)| {
         actual.after != correct.after
             || actual.sent != correct.sent

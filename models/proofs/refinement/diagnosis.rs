@@ -2,12 +2,14 @@
 
 use std::cmp::Reverse;
 
+use quorate_checker_core::refinement::{BrokenRule, Refusal};
+
 use super::evaluation::Evaluator;
 use super::program::{Program, plan_calls};
 use super::search::{DeadEnd, Point, Score, Search};
 use super::values::{Value, show};
 use super::view::Call;
-use crate::logic::{Formula, System, VariableId};
+use crate::logic::{Action, Formula, Kind, System, VariableId};
 use crate::source::Source;
 
 /// The most differences that a message lists.
@@ -20,7 +22,7 @@ pub(super) fn check_axioms(
     source: &Source,
     program: &Program,
     evaluator: &mut Evaluator<'_>,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     (0..program.axioms.len()).try_for_each(|it| check_axiom(source, program, it, evaluator))
 }
 
@@ -30,7 +32,7 @@ pub(super) fn check_axiom(
     program: &Program,
     index: usize,
     evaluator: &mut Evaluator<'_>,
-) -> Result<(), String> {
+) -> Result<(), Refusal> {
     let query = program.axioms[index].refutation.as_ref();
     let is_refuted = query.is_ok_and(|it| evaluator.solve(it, &[], &mut |_| true));
     evaluator.finish()?;
@@ -41,12 +43,16 @@ pub(super) fn check_axiom(
     let values = axiom.variables.iter().map(|it| evaluator.values[*it]);
     let values = bindings(evaluator, &axiom.variables, values);
     let joint = if values.is_empty() { "" } else { " for " };
-    Err(format!(
-        "the axiom `{}` ({}) is false here{joint}{values}: `{}`",
-        axiom.name,
-        source.place(axiom.span),
-        source.quote(axiom.span)
-    ))
+    let formula = source.quote(axiom.span).to_string();
+    Err(Refusal {
+        diagnosis: format!(
+            "the axiom `{}` ({}) is false here{joint}{}: `{formula}`",
+            axiom.name,
+            source.place(axiom.span),
+            values.join(", ")
+        ),
+        rule: Some(BrokenRule::Axiom { formula, values }),
+    })
 }
 
 /// Fails if no finite set of values could refute some axiom, unless that one `is_excused`.
@@ -77,13 +83,13 @@ fn bindings(
     evaluator: &Evaluator<'_>,
     variables: &[VariableId],
     values: impl Iterator<Item = Value>,
-) -> String {
+) -> Vec<String> {
     let bindings = variables.iter().zip(values).map(|(variable, value)| {
         let variable = &evaluator.system.vocabulary.variables[*variable];
         let value = show(&evaluator.system.vocabulary, variable.sort, value);
         format!("{} = {value}", variable.name)
     });
-    bindings.collect::<Vec<_>>().join(", ")
+    bindings.collect()
 }
 
 fn list(clauses: &[String]) -> String {
@@ -115,21 +121,34 @@ struct NearMiss {
     length: usize,
 }
 
-pub(super) fn describe(source: &Source, search: &mut Search<'_, '_>, dead_end: &DeadEnd) -> String {
+impl NearMiss {
+    /// What speaks against the call, the weightiest first.
+    fn faults(&self) -> [usize; 3] {
+        [self.distance, self.guards.len(), self.inventions]
+    }
+}
+
+pub(super) fn describe(
+    source: &Source,
+    search: &mut Search<'_, '_>,
+    dead_end: &DeadEnd,
+) -> Refusal {
     let nearest = dead_end
         .trail
         .last()
         .expect("a descent that fails leaves its last state");
     let differences = list(&search.differences(nearest));
     let mut lines = vec![format!("no actions of {}.spec {differences}.", source.name)];
-    match nearest_miss(search, &dead_end.trail, nearest.distance) {
+    let misses = near_misses(search, &dead_end.trail, nearest.distance);
+    match misses.first() {
         Some(miss) => {
             let action = &search.evaluator.system.actions[miss.call.action];
             let arguments = miss.call.arguments.iter().copied();
             let arguments = bindings(search.evaluator, &action.parameters, arguments);
             lines.push(format!(
-                "The nearest action is {}({arguments}),",
-                action.name
+                "The nearest action is {}({}),",
+                action.name,
+                arguments.join(", ")
             ));
             for (guard, joint) in miss.guards.iter().zip(["but", "and"]) {
                 let span = action.guards[*guard].span;
@@ -147,19 +166,60 @@ pub(super) fn describe(source: &Source, search: &mut Search<'_, '_>, dead_end: &
     if !dead_end.is_exhausted {
         lines.push("The search was cut short. If the step is right, `suggest` its actions.".into());
     }
-    lines.join("\n")
+    let forgotten = search
+        .forgotten(nearest)
+        .map(|facts| BrokenRule::Forgotten {
+            facts,
+            is_by_later_crash: false,
+        });
+    Refusal {
+        diagnosis: lines.join("\n"),
+        rule: forgotten.or_else(|| broken_guards(source, search, &misses)),
+    }
 }
 
-/// The call that comes nearest to the goal without one guard or, failing that, without two. The
-/// call must come nearer than `distance`.
-fn nearest_miss(search: &mut Search<'_, '_>, trail: &[Point], distance: usize) -> Option<NearMiss> {
+/// The false guards of the action that the step was meant to be. That is known only if the action
+/// would explain the whole step, and no other action would with as few faults.
+fn broken_guards(
+    source: &Source,
+    search: &Search<'_, '_>,
+    misses: &[NearMiss],
+) -> Option<BrokenRule> {
+    let best = misses.first().filter(|miss| miss.distance == 0)?;
+    let mut rivals = misses.iter().take_while(|it| it.faults() == best.faults());
+    if rivals.any(|rival| rival.call.action != best.call.action) {
+        return None;
+    }
+    let action = &search.evaluator.system.actions[best.call.action];
+    let guards = || best.guards.iter().map(|guard| &action.guards[*guard]);
+    let is_mentioned =
+        |it: &VariableId| guards().any(|guard| guard.formula.free_variables().contains(it));
+    let arguments = action.parameters.iter().zip(&best.call.arguments);
+    let (parameters, values): (Vec<VariableId>, Vec<Value>) = arguments
+        .filter(|(parameter, _)| is_mentioned(parameter))
+        .unzip();
+    Some(BrokenRule::Guards {
+        action: action.name.clone(),
+        guards: guards()
+            .map(|it| source.quote(it.span).to_string())
+            .collect(),
+        values: bindings(search.evaluator, &parameters, values.into_iter()),
+    })
+}
+
+/// The calls that come nearer to the goal than `distance` without one guard or, if none of those
+/// reaches it, without two. The likeliest comes first.
+fn near_misses(search: &mut Search<'_, '_>, trail: &[Point], distance: usize) -> Vec<NearMiss> {
     let actions = &search.evaluator.system.actions;
     let mut misses = Vec::new();
     for count in 1..=2 {
         for point in trail.iter().rev().take(STATES_MAX) {
             for (index, action) in actions.iter().enumerate() {
                 for waived in subsets(action.guards.len(), count) {
-                    misses.extend(near_miss(search, point, index, waived));
+                    let system = search.evaluator.system;
+                    if !waived.iter().any(|it| is_about_kind(system, action, *it)) {
+                        misses.extend(near_miss(search, point, index, waived));
+                    }
                 }
             }
         }
@@ -168,12 +228,27 @@ fn nearest_miss(search: &mut Search<'_, '_>, trail: &[Point], distance: usize) -
         }
     }
     misses.retain(|miss| miss.distance < distance);
-    misses.into_iter().min_by_key(|miss| {
-        let faults = (miss.distance, miss.guards.len(), miss.inventions);
+    misses.sort_by_key(|miss| {
         // An action with more guards that hold is less likely to fit by chance.
         let guards = actions[miss.call.action].guards.len();
-        (faults, miss.length, Reverse(guards))
-    })
+        (miss.faults(), miss.length, Reverse(guards))
+    });
+    misses
+}
+
+/// True if a guard only says which kind of node takes the action, as `!honest(n)` does. A node of
+/// another kind has not meant to take it, although a liar's action explains any message.
+fn is_about_kind(system: &System, action: &Action, guard: usize) -> bool {
+    let formula = &action.guards[guard].formula;
+    let mut is_fixed = true;
+    formula.mentions(&mut |it| {
+        is_fixed &= system.vocabulary.symbols[it.symbol].kind == Kind::Immutable;
+    });
+    is_fixed
+        && formula
+            .free_variables()
+            .iter()
+            .eq(action.parameters.first())
 }
 
 /// The subsets of `0..size` that have one member or, if `count` is not 1, two.

@@ -402,7 +402,8 @@ impl Ledger {
             }
             // One step's knowledge of a trusted symbol says nothing of the values of other steps.
             if !axiom.names.iter().any(|it| is_trusted(self.trusted, it)) {
-                diagnosis::check_axiom(source, self.program, index, &mut evaluator)?;
+                diagnosis::check_axiom(source, self.program, index, &mut evaluator)
+                    .map_err(|it| it.diagnosis)?;
             }
         }
         Ok(())

@@ -526,6 +526,21 @@ impl<'s, 'a> Search<'s, 'a> {
         clauses
     }
 
+    /// The local state that a state has beyond the goal, if the two differ in nothing else.
+    pub(super) fn forgotten(&self, point: &Point) -> Option<Vec<String>> {
+        let mut lost = Vec::new();
+        let symbols = self.evaluator.system.vocabulary.symbols.iter().enumerate();
+        for (id, _) in symbols.filter(|(_, symbol)| symbol.kind == Kind::Local) {
+            let (ours, goal) = (&point.tables[id], &self.goal[id]);
+            if goal.rows().any(|row| !ours.has(row)) {
+                return None;
+            }
+            let rows = ours.rows().filter(|row| !goal.has(row));
+            lost.extend(rows.map(|row| self.show(id, row)));
+        }
+        (point.missing.is_empty() && !lost.is_empty()).then_some(lost)
+    }
+
     /// A known fact that differs from the first missing one in a single argument, if all that a
     /// state lacks is facts. The usual cause is then a message that was taken for another.
     pub(super) fn most_similar_fact(&self, point: &Point) -> Option<String> {

@@ -132,6 +132,8 @@ pub struct AnyWorld {
     /// which is verified by replaying it.
     #[doc(hidden)]
     pub expects_violation: bool,
+    /// The world of which this one is a faulty copy: see [`AnyWorld::compare_with`].
+    pub(super) original: Option<Arc<Self>>,
     /// The words of [`World::simulates`].
     pub(super) simulated: Option<String>,
     /// The bounds that [`World::bounded_by`] has added.
@@ -194,6 +196,7 @@ impl Clone for AnyWorld {
             specification: self.specification.clone(),
             tie: self.tie.clone(),
             expects_violation: self.expects_violation,
+            original: self.original.clone(),
             simulated: self.simulated.clone(),
             declared_bounds: self.declared_bounds.clone(),
             bounds_of_settings: self.bounds_of_settings.clone(),
@@ -253,6 +256,7 @@ impl AnyWorld {
             specification: None,
             tie: None,
             expects_violation: false,
+            original: None,
             simulated: None,
             declared_bounds: Vec::new(),
             bounds_of_settings: Vec::new(),

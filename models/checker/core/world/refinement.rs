@@ -16,6 +16,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use foldhash::fast::FixedState;
 use hashbrown::HashSet;
+pub use quorate_drawing::{BrokenRule, Refusal};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::error::CheckError;
@@ -84,9 +85,10 @@ pub trait Oracle<M: Machine>: Send + Sync + 'static {
     ///
     /// # Errors
     ///
-    /// As [`Oracle::check`].
-    fn explain(&self, step: &Step<'_, M>) -> Result<Vec<String>, String> {
-        self.check(step).map(|()| Vec::new())
+    /// The sentences of [`Oracle::check`], and the rule that the step breaks if one stands out.
+    fn explain(&self, step: &Step<'_, M>) -> Result<Vec<String>, Refusal> {
+        self.check(step)?;
+        Ok(Vec::new())
     }
 
     /// Proves the specification, and returns an oracle for one check of one world. That oracle
@@ -159,7 +161,7 @@ impl<M: Machine> Oracle<M> for Arc<dyn Oracle<M>> {
         (**self).check(step)
     }
 
-    fn explain(&self, step: &Step<'_, M>) -> Result<Vec<String>, String> {
+    fn explain(&self, step: &Step<'_, M>) -> Result<Vec<String>, Refusal> {
         (**self).explain(step)
     }
 
@@ -338,7 +340,7 @@ pub(crate) trait AnyOracle: Send + Sync {
         input: &NodeInput<'_>,
         effect: &Effect,
         explains: bool,
-    ) -> Result<Vec<String>, String>;
+    ) -> Result<Vec<String>, Refusal>;
 }
 
 /// An oracle of `M` in a world of the wrapper `W`.
@@ -388,7 +390,7 @@ impl<W: Contains<M>, M: Machine> AnyOracle for Typed<W, M> {
         input: &NodeInput<'_>,
         effect: &Effect,
         explains: bool,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, Refusal> {
         const TAKES_STEPS: &str = "a node that takes a step has a machine and is not Byzantine";
         let machine = world.machine(node).expect(TAKES_STEPS).as_any();
         let machine: &W = machine.downcast_ref().expect(TAKES_STEPS);
@@ -523,13 +525,13 @@ impl AnyWorld {
         before: &AnyNode,
         input: &NodeInput<'_>,
         effect: &Effect,
-    ) -> Result<Vec<String>, String> {
+    ) -> Result<Vec<String>, Refusal> {
         let oracle = self.explaining_oracle();
         let Some(oracle) = oracle.filter(|_| is_checked(before, effect)) else {
             return Ok(Vec::new());
         };
         quietly(&mut || oracle.check(self, node, before, input, effect, true))
-            .unwrap_or_else(|words| Err(format!("its abstraction panics: {words}")))
+            .unwrap_or_else(|words| Err(format!("its abstraction panics: {words}").into()))
     }
 
     /// Computes and checks the step of a node. Returns `None` if the node cannot take the input.
@@ -560,11 +562,11 @@ impl AnyWorld {
         let oracle = self.oracle();
         if let Some(oracle) = oracle.filter(|_| is_checked(before, &effect)) {
             let verdict = quietly(&mut || oracle.check(self, node, before, input, &effect, false))
-                .unwrap_or_else(|words| Err(format!("its abstraction panics: {words}")));
-            effect.failure = verdict.err().map(|words| {
+                .unwrap_or_else(|words| Err(format!("its abstraction panics: {words}").into()));
+            effect.failure = verdict.err().map(|refusal| {
                 Shared::new(Failure {
                     node,
-                    kind: FailureKind::Refinement(words),
+                    kind: FailureKind::Refinement(refusal.diagnosis),
                     location: None,
                 })
             });

@@ -5,6 +5,7 @@
 //! so that the same worlds, ghosts and properties apply. Bounds use the same mechanism: they are
 //! modifications that ignore a timer which would take the node out of a world's bounds.
 
+use std::any::TypeId;
 use std::cell::Cell;
 use std::fmt;
 use std::hash::{Hash, Hasher};
@@ -15,7 +16,11 @@ use std::time::Duration;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Input, Machine, NodeId, Outbox, Output, State, handle};
 
+use crate::world::AnyWorld;
 use crate::world::extent::announce;
+use crate::world::input::NodeInput;
+use crate::world::node::Effect;
+use crate::world::state::WorldState;
 
 /// A modification of a machine, given as hooks around its handlers. By default, each hook changes
 /// nothing.
@@ -98,6 +103,8 @@ enum Layer<M: Machine> {
 
 thread_local! {
     static CORRECT: Cell<bool> = const { Cell::new(false) };
+    /// Set whenever [`as_correct`] has switched a bug off.
+    static HAS_MENDED: Cell<bool> = const { Cell::new(false) };
     /// True during a step of a machine whose bounds are lifted.
     pub(super) static LIFTED: Cell<bool> = const { Cell::new(false) };
 }
@@ -110,6 +117,41 @@ pub fn as_correct<T>(act: impl FnOnce() -> T) -> T {
     let done = act();
     CORRECT.set(before);
     done
+}
+
+impl AnyWorld {
+    /// Says that this world is `original` with a mistake in the settings of its machines. Traces then
+    /// mark the steps in which the two differ. Does nothing unless both have the same types of nodes.
+    #[doc(hidden)]
+    pub fn compare_with(&mut self, original: &Arc<Self>) {
+        let types = |world: &Self| -> Vec<TypeId> {
+            let machines = world.machines.iter();
+            machines.map(|it| it.as_any().type_id()).collect()
+        };
+        self.original = (types(self) == types(original)).then(|| Arc::clone(original));
+    }
+
+    /// The effect that an input would have on a correct node: one without its [`Modification`]s or,
+    /// if it has none, that of the [original](Self::compare_with).
+    #[doc(hidden)]
+    pub fn without_bug(
+        &self,
+        last: &WorldState,
+        node: NodeId,
+        input: &NodeInput<'_>,
+        outcomes: &[usize],
+    ) -> Option<Effect> {
+        HAS_MENDED.set(false);
+        let mended = as_correct(|| self.recompute(last, node, input, outcomes));
+        // An enlarged world has other nodes or bounds than the original.
+        let is_comparable = !HAS_MENDED.get() && !self.is_enlarged;
+        let original = match self.original.as_deref().filter(|_| is_comparable) {
+            None => return mended,
+            Some(original) if self.is_quiet_suffix => original.for_quiet_suffixes(),
+            Some(original) => original,
+        };
+        original.recompute(last, node, input, outcomes)
+    }
 }
 
 impl<M: Machine> Variant<M> {
@@ -174,7 +216,10 @@ impl<M: Machine> Variant<M> {
     fn active(&self) -> Vec<&dyn Modification<M>> {
         let is_correct = CORRECT.get();
         let layers = self.layers.iter().filter_map(|layer| match layer {
-            Layer::Bug(_) if is_correct => None,
+            Layer::Bug(_) if is_correct => {
+                HAS_MENDED.set(true);
+                None
+            }
             Layer::Bug(_) | Layer::Bound(..) | Layer::Liftable(..) => Some(&**layer.change()),
         });
         layers.collect()

@@ -12,7 +12,6 @@ use crate::world::node::{AnyNode, Effect};
 use crate::world::quiet_suffix::{Cause, Taken};
 use crate::world::refinement::REFINES;
 use crate::world::state::WorldState;
-use crate::world::variant::as_correct;
 
 /// Describes the steps of one run, in their order.
 pub(super) struct Describer<'a> {
@@ -73,7 +72,7 @@ impl<'a> Describer<'a> {
         let Some(effect) = world.effect_of(last, node, input, outcomes) else {
             return;
         };
-        let correct = as_correct(|| world.recompute(last, node, input, outcomes));
+        let correct = world.without_bug(last, node, input, outcomes);
         let correct = correct.map(|correct| outcome(world, node, &correct));
         step.correct = correct.filter(|correct| Some(correct) != step.result.as_ref());
         if let Some(before) = last.node(node).filter(|_| self.is_refining) {
@@ -115,6 +114,7 @@ fn of_action(world: &AnyWorld, last: &WorldState, action: &Action) -> Step {
             });
             StepKind::Crash
         }
+        Action::Deliver(sent) if sent.notice.is_some() => StepKind::Notice,
         Action::Deliver(_) => StepKind::Deliver,
         Action::Forge(_) => StepKind::Forge,
         Action::Fire { .. } => StepKind::Timer,

@@ -1,4 +1,4 @@
-// Adds quorate's story, diagram, verdicts and choices to the page of stateright 0.31. That page keeps the
+// Adds quorate's drawing, verdicts and choices to the page of stateright 0.31. That page keeps the
 // path in `app.farthestStep`, and the state that is shown in `app.selectedStep`.
 (() => {
   "use strict";
@@ -23,15 +23,16 @@
   // The list begins with two entries before the first step. The style sheet hides the first.
   pathList.start = 0;
 
-  // The story has the first screen to itself. The diagram follows on the right side, above
-  // stateright's text of the state.
-  const title = element("span", { id: "title" }), story = element("div", { id: "story" }), canvas = element("div", { id: "drawing" });
+  // The drawing has the first screen to itself. stateright's text of the state follows on the right side.
+  const title = element("span", { id: "title" }), story = element("div", { id: "story" });
   const save = element("a", { id: "save", download: "counterexample.txt" }, "Save");
   const stateHeading = element("summary"), [oldHeading, ...stateText] = right.children;
   oldHeading.remove();
+  // stateright's links are called "Book" and "Source", which here would seem to be quorate's.
+  for (const theirs of document.querySelectorAll(".header a")) theirs.remove();
   one(".header").append(title, save);
   one(".header").after(story);
-  right.append(canvas, element("details", {}, stateHeading, ...stateText));
+  right.append(element("details", { open: true }, stateHeading, ...stateText));
   const showTitle = ({ model }) => { document.title = model; title.textContent = model.split(":")[0]; };
   app.status.subscribe(showTitle);
   showTitle(app.status());
@@ -56,7 +57,7 @@
 
   function showProperties(verdicts) {
     const list = verdict => element("ul", {}, ...verdicts.filter(it => it.verdict === verdict).map(it => element("li", { className: verdict }, it.name)));
-    // The story names the one property that matters, so even the other violated ones are folded.
+    // The drawing names the one property that matters, so even the other violated ones are folded.
     const headings = { violated: "Fail here or from here on", holds: "Hold here", reached: "Goals that are reached here", unreached: "Goals that are not reached here" };
     properties.replaceChildren();
     for (const [verdict, heading] of Object.entries(headings)) {
@@ -79,11 +80,10 @@
   const stateOf = id => id === null || id[0] === "p" ? 0 : id[0] === "r" ? stepsOf(drawn) : Number(id);
 
   function showDrawing(path, answer) {
-    canvas.innerHTML = answer.html;
-    story.replaceChildren(canvas.firstChild);
+    story.innerHTML = answer.html;
     drawn = path;
     shown = undefined;
-    drawing = stepper(story, canvas.firstElementChild, id => {
+    drawing = stepper(one(".run"), id => {
       shown = id;
       location.hash = app.farthestStep().computeUriWithOffset(stepsOf(drawn) - stateOf(id));
     });
@@ -97,10 +97,11 @@
     if (drawn !== app.farthestStep().path) return;
     const state = stepsOf(app.selectedStep().path);
     if (shown !== undefined && stateOf(shown) === state) return;
+    // A new drawing has scrolled to its mistake, if it has one.
+    const staysAtMistake = shown === undefined && one(".step.mistake") && state === stepsOf(drawn);
     shown = drawing.ids.findLast(id => stateOf(id) === state) ?? null;
     drawing.show(shown);
-    // A reader who is still at the story stays there.
-    if (scrollY > 0) drawing.reveal();
+    if (!staysAtMistake) drawing.reveal();
   }
 
   function update() {
@@ -110,7 +111,7 @@
     const moment = stepsOf(selected) === 0 ? "before step 1" : `after step ${stepsOf(selected)}`;
     propertiesHeading.textContent = `Properties ${moment}`;
     stateHeading.textContent = `The state ${moment}, as text`;
-    ask("drawing", whole, canvas, answer => showDrawing(whole, answer));
+    ask("drawing", whole, story, answer => showDrawing(whole, answer));
     ask("choices", selected, choices, groups => showChoices(selected, groups));
     ask("properties", selected, properties, showProperties);
     select();

@@ -141,7 +141,7 @@ impl Session {
         Some(describe(&self.protocol, world, name, &path, Source::Given))
     }
 
-    /// The story and the diagram of a path.
+    /// The drawing of a path.
     pub(super) fn drawing(&self, link: &str) -> Option<Value> {
         let run = self.run(link)?;
         Some(json!({

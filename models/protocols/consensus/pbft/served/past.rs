@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use quorate_checker::error::CheckError;
 use quorate_checker::ghost::Ghost as _;
-use quorate_checker::refinement::{Conclusion, Oracle, StateRef, Step};
+use quorate_checker::refinement::{Conclusion, Oracle, Refusal, StateRef, Step};
 use quorate_checker::variant::{Modification, Variant};
 use quorate_consensus::pbft::{Call, Durable, Message, Snapshot, Stable, Volatile};
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State, handle};
@@ -194,7 +194,7 @@ impl Oracle<Replica> for AfterPast {
         self.refinement.conclude()
     }
 
-    fn explain(&self, step: &Step<'_, Replica>) -> Result<Vec<String>, String> {
+    fn explain(&self, step: &Step<'_, Replica>) -> Result<Vec<String>, Refusal> {
         // Traces begin after the first boot, so their steps need no special case.
         self.refinement.explain(step)
     }

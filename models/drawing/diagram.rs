@@ -1,0 +1,445 @@
+//! A run as a sequence diagram: a lane for each node, and a line for each step.
+//!
+//! The terminal, the Explorer, the atlas and the book all draw this one [`Diagram`]. It keeps two
+//! rules, so that a reader can trust it:
+//!
+//! - A line shows the change that its own steps make, and no other.
+//! - No step is missing without a mark. In a long run, consecutive routine steps are *folded* into
+//!   one line, which says so and shows their joint change.
+
+mod change;
+mod sentences;
+
+use std::ops::Range;
+
+use crate::counterexample::{Counterexample, Phase, Status, Step, StepKind};
+use crate::picture::{Painter, Picture};
+pub use change::Piece;
+
+/// A run of up to so many steps is never folded.
+const UNFOLDED_MAX: usize = 16;
+/// The fewest steps that are worth a fold.
+const FOLDED_MIN: usize = 3;
+
+/// A run, laid out from top to bottom.
+#[derive(Debug)]
+pub struct Diagram {
+    /// A lane for each node.
+    pub lanes: Vec<Lane>,
+    /// A row for each step of [`Counterexample::all_steps`]. The index of a step is its *place*.
+    pub rows: Vec<Row>,
+    /// The lines, in which each place occurs exactly once.
+    pub lines: Vec<Line>,
+    /// The messages between different nodes.
+    pub arrows: Vec<Arrow>,
+    /// Sentences that say what is wrong in the end.
+    pub evidence: Vec<String>,
+}
+
+/// The heading of a lane.
+#[derive(Debug)]
+pub struct Lane {
+    /// Such as `n0`.
+    pub name: String,
+    /// The kind of the node, such as "client". Empty if it is like the others.
+    pub kind: String,
+}
+
+/// A line of the diagram.
+#[derive(Debug)]
+pub enum Line {
+    /// The step at this place.
+    Step(usize),
+    /// Consecutive routine steps, which a page can unfold.
+    Folded {
+        /// Their places.
+        places: Range<usize>,
+        /// A sentence that names them.
+        text: String,
+        /// Their joint change.
+        changes: Vec<Cell>,
+    },
+    /// Repeated steps of a quiet suffix, which the run itself only counts.
+    Omitted {
+        /// The place of the step that follows them.
+        before: usize,
+        /// A sentence that counts them.
+        text: String,
+        /// Their joint change.
+        changes: Vec<Cell>,
+    },
+    /// The beginning of a part of the run, such as the prefix or a cycle.
+    Heading {
+        /// A few words, with their full stop.
+        title: &'static str,
+        /// The conditions of that part.
+        text: String,
+    },
+    /// The whole pictures of the first or the last state.
+    State {
+        /// A few words, with their full stop.
+        title: &'static str,
+        /// The pictures. Nodes that look alike share one.
+        cells: Vec<Cell>,
+    },
+}
+
+/// A picture of some nodes, or a change of it.
+#[derive(Debug)]
+pub struct Cell {
+    /// The numbers of the nodes.
+    pub nodes: Vec<usize>,
+    /// The content.
+    pub pieces: Vec<Piece>,
+}
+
+/// One step.
+#[derive(Debug)]
+pub struct Row {
+    /// As [`Step::id`].
+    pub id: String,
+    /// As [`Step::kind`].
+    pub kind: StepKind,
+    /// The lane of the node that acts. `None` for a step of the network.
+    pub node: Option<usize>,
+    /// The lane from which a message comes.
+    pub from: Option<usize>,
+    /// The name of the message or of the timer, or a word such as "crash", for the lane.
+    pub label: String,
+    /// The step in full, such as `n0→n1 Vote(term=2)`.
+    pub sentence: String,
+    /// The events that the node emits.
+    pub events: Vec<String>,
+    /// The difference between the pictures of the node before and after this step.
+    pub change: Vec<Piece>,
+    /// The status of each node after the step.
+    pub statuses: Vec<Status>,
+    /// What is wrong with this step. Empty unless the seeded bug acts, or the specification forbids
+    /// the step.
+    pub mistake: Vec<Charge>,
+    /// The narration's remarks on this step.
+    pub remarks: Vec<String>,
+    /// True if the step emits one of the values that violate the property.
+    pub is_witness: bool,
+}
+
+/// One thing that is wrong with a step.
+#[derive(Debug)]
+pub struct Charge {
+    /// A sentence, in which backticks mark code.
+    pub text: String,
+    /// The values that the sentence announces.
+    pub items: Vec<String>,
+}
+
+/// A message from one lane to another.
+#[derive(Debug)]
+pub struct Arrow {
+    /// The sender's lane.
+    pub from: usize,
+    /// The receiver's lane.
+    pub to: usize,
+    /// The place of the step that sends the message. If the run lists none, as for a forgery or a
+    /// message of the first boot, this is the place of the step that receives it.
+    pub sent: usize,
+    /// The place of the step that receives the message. `None` if it never arrives.
+    pub received: Option<usize>,
+    /// The name of the message.
+    pub name: String,
+}
+
+/// The nodes at one moment.
+#[derive(Clone)]
+struct Frame {
+    pictures: Vec<Picture>,
+    statuses: Vec<Status>,
+}
+
+/// The nodes around one step.
+struct Frames {
+    /// After the steps that are omitted right before this one.
+    before: Frame,
+    after: Frame,
+}
+
+impl Diagram {
+    /// Lays a run out.
+    pub fn of(run: &Counterexample) -> Self {
+        let steps: Vec<&Step> = run.all_steps().collect();
+        let (first, frames) = frames(run);
+        let mut mistakes = sentences::mistakes(run);
+        let rows = steps.iter().zip(&frames).enumerate();
+        let rows = rows.map(|(place, (step, frames))| {
+            let mistake = std::mem::take(&mut mistakes[place]);
+            row(run, place, step, frames, mistake)
+        });
+        let rows: Vec<Row> = rows.collect();
+        let lanes = (0..run.nodes.len()).map(|node| Lane {
+            name: run.name_of(node),
+            kind: run.kind_of(node).to_owned(),
+        });
+        let layout = Layout {
+            run,
+            steps: &steps,
+            rows: &rows,
+            first: &first,
+            frames: &frames,
+        };
+        Self {
+            lanes: lanes.collect(),
+            lines: layout.lines(),
+            arrows: arrows(run, &steps),
+            evidence: sentences::evidence(run),
+            rows,
+        }
+    }
+
+    /// The names of the nodes of a cell, as in `n0, n2`.
+    pub(crate) fn names(&self, cell: &Cell) -> String {
+        let names = cell.nodes.iter().map(|it| self.lanes[*it].name.as_str());
+        names.collect::<Vec<_>>().join(", ")
+    }
+}
+
+/// The lane of a node, if the run has that node.
+fn lane(run: &Counterexample, node: u64) -> Option<usize> {
+    let node = usize::try_from(node).ok();
+    node.filter(|node| *node < run.nodes.len())
+}
+
+/// The first frame, and those around each step.
+fn frames(run: &Counterexample) -> (Frame, Vec<Frames>) {
+    let painter = Painter::new(run.all_states());
+    let first = Frame {
+        pictures: run.nodes.iter().map(|it| painter.picture(it)).collect(),
+        statuses: run.nodes.iter().map(|it| it.status).collect(),
+    };
+    let update = |frame: &mut Frame, node, state| {
+        if let Some(lane) = lane(run, node) {
+            frame.pictures[lane] = painter.picture(state);
+            frame.statuses[lane] = state.status;
+        }
+    };
+    let mut now = first.clone();
+    let mut all = Vec::new();
+    for step in run.all_steps() {
+        for updated in step.fold.iter().flat_map(|it| &it.updated) {
+            update(&mut now, updated.node, &updated.state);
+        }
+        let before = now.clone();
+        if let Some((node, result)) = step.node.zip(step.result.as_ref()) {
+            update(&mut now, node, &result.state);
+        }
+        let after = now.clone();
+        all.push(Frames { before, after });
+    }
+    (first, all)
+}
+
+fn row(
+    run: &Counterexample,
+    place: usize,
+    step: &Step,
+    Frames { before, after }: &Frames,
+    mistake: Vec<Charge>,
+) -> Row {
+    let node = step.node.and_then(|node| lane(run, node));
+    let change = node.map(|it| change::between(&before.pictures[it], &after.pictures[it]));
+    let remarks = run.narration.iter().flat_map(|it| &it.remarks);
+    let remarks = remarks.filter(|remark| remark.step == step.id);
+    let mut witnesses = run.witnesses.iter();
+    let is_witness = witnesses.any(|it| it.step.as_ref() == Some(&step.id));
+    let is_whole = is_witness || !mistake.is_empty();
+    Row {
+        id: step.id.clone(),
+        kind: step.kind,
+        node,
+        from: step.sender().and_then(|from| lane(run, from)),
+        label: sentences::label(step),
+        sentence: sentences::of_step(run, place, is_whole),
+        events: sentences::events(step, is_whole),
+        change: change.unwrap_or_default(),
+        statuses: after.statuses.clone(),
+        mistake,
+        remarks: remarks.map(|remark| remark.text.clone()).collect(),
+        is_witness,
+    }
+}
+
+/// What is needed to arrange the rows in lines.
+struct Layout<'a> {
+    run: &'a Counterexample,
+    steps: &'a [&'a Step],
+    rows: &'a [Row],
+    first: &'a Frame,
+    frames: &'a [Frames],
+}
+
+impl Layout<'_> {
+    fn lines(&self) -> Vec<Line> {
+        let mut lines = Vec::from_iter(state("At first.", self.first));
+        let mut place = 0;
+        loop {
+            let headings = self.run.headings(place).into_iter();
+            lines.extend(headings.map(|(title, text)| Line::Heading {
+                title,
+                text: text.to_owned(),
+            }));
+            let Some(step) = self.steps.get(place) else {
+                break;
+            };
+            if let Some(fold) = &step.fold {
+                let earlier = place.checked_sub(1).map(|it| &self.frames[it].after);
+                lines.push(Line::Omitted {
+                    before: place,
+                    text: fold.text.clone(),
+                    changes: changes(earlier.unwrap_or(self.first), &self.frames[place].before),
+                });
+            }
+            let places = self.routine_from(place);
+            if places.len() < FOLDED_MIN {
+                lines.push(Line::Step(place));
+                place += 1;
+            } else {
+                place = places.end;
+                lines.push(self.folded(places));
+            }
+        }
+        let last = self.frames.last();
+        lines.extend(last.and_then(|it| state("In the end.", &it.after)));
+        lines
+    }
+
+    /// The routine steps from `start` on, up to the next line of another kind.
+    fn routine_from(&self, start: usize) -> Range<usize> {
+        let is_joined = |place: usize| {
+            place == start
+                || self.steps[place].fold.is_none() && self.run.headings(place).is_empty()
+        };
+        let places = start..self.steps.len();
+        let count = places.take_while(|it| is_joined(*it) && self.is_routine(*it));
+        start..start + count.count()
+    }
+
+    /// True if a reader can do without this step at first: a message or a timer, in due time, that
+    /// at most changes numbers such as a term.
+    fn is_routine(&self, place: usize) -> bool {
+        let row = &self.rows[place];
+        let Frames { before, after } = &self.frames[place];
+        let marked = || (0..self.rows.len()).filter(|it| !self.rows[*it].mistake.is_empty());
+        // If no step is known to be wrong, then the mistake may be just that this one does nothing.
+        let is_suspect = self.run.is_violation()
+            && self.run.phase_of(place) == Phase::Search
+            && marked().next().is_none();
+        let is_notable = row.is_witness
+            || !row.events.is_empty()
+            || !row.mistake.is_empty()
+            || !row.remarks.is_empty()
+            || place + 1 == self.rows.len()
+            || (row.node.iter()).any(|it| {
+                change::is_more_than_counting(&before.pictures[*it], &after.pictures[*it])
+            });
+        self.rows.len() > UNFOLDED_MAX
+            && matches!(row.kind, StepKind::Deliver | StepKind::Timer)
+            && !is_suspect
+            && !is_notable
+            && sentences::lateness(self.run, place).is_none()
+            && marked().all(|it| self.run.sender_of(it) != Some(place))
+    }
+
+    fn folded(&self, places: Range<usize>) -> Line {
+        let rows = &self.rows[places.clone()];
+        let last = places.end - 1;
+        let mut labels: Vec<&str> = Vec::new();
+        for row in rows {
+            if !labels.contains(&row.label.as_str()) {
+                labels.push(&row.label);
+            }
+        }
+        Line::Folded {
+            text: format!(
+                "Steps {} to {} are folded: {}",
+                rows[0].id,
+                self.rows[last].id,
+                labels.join(", ")
+            ),
+            changes: changes(&self.frames[places.start].before, &self.frames[last].after),
+            places,
+        }
+    }
+}
+
+/// A cell for each group of nodes with the same pieces, if those are any.
+fn cells(of_nodes: impl Iterator<Item = Vec<Piece>>) -> Vec<Cell> {
+    let mut cells: Vec<Cell> = Vec::new();
+    for (node, pieces) in of_nodes.enumerate() {
+        match cells.iter_mut().find(|cell| cell.pieces == pieces) {
+            Some(cell) => cell.nodes.push(node),
+            None if pieces.is_empty() => {}
+            None => cells.push(Cell {
+                nodes: vec![node],
+                pieces,
+            }),
+        }
+    }
+    cells
+}
+
+fn changes(before: &Frame, after: &Frame) -> Vec<Cell> {
+    let pictures = before.pictures.iter().zip(&after.pictures);
+    cells(pictures.map(|(old, new)| change::between(old, new)))
+}
+
+/// The line of a whole state, unless its pictures are all blank.
+fn state(title: &'static str, frame: &Frame) -> Option<Line> {
+    let nodes = frame.pictures.iter().zip(&frame.statuses);
+    let cells = cells(nodes.map(|(picture, status)| change::whole(picture, *status)));
+    (!cells.is_empty()).then_some(Line::State { title, cells })
+}
+
+/// An arrow for each message that arrives, and for each that never does.
+fn arrows(run: &Counterexample, steps: &[&Step]) -> Vec<Arrow> {
+    let mut arrows = Vec::new();
+    let mut add = |from, to, message: &str, sent, received| {
+        if let Some((from, to)) = lane(run, from).zip(lane(run, to)) {
+            arrows.extend((from != to).then(|| Arrow {
+                from,
+                to,
+                sent,
+                received,
+                name: crate::words::name(message),
+            }));
+        }
+    };
+    for (place, step) in steps.iter().enumerate() {
+        if let (Some(from), Some(to), Some(message)) = (step.sender(), step.node, &step.input) {
+            let sent = run.sender_of(place).unwrap_or(place);
+            add(from, to, message, sent, Some(place));
+        }
+    }
+    // A fair schedule loses nothing, though the steps in which its messages arrive may be omitted.
+    // And the messages of the last step have had no time to arrive.
+    let may_be_lost = match &run.quiet_suffix {
+        Some(suffix) if suffix.delivers && suffix.cut.is_none() => 0,
+        Some(_) => run.prefix.len() + run.steps.len(),
+        None => steps.len().saturating_sub(1),
+    };
+    for (place, step) in steps.iter().enumerate().take(may_be_lost) {
+        let Some((from, result)) = step.node.zip(step.result.as_ref()) else {
+            continue;
+        };
+        for sent in &result.sent {
+            for &to in &sent.to {
+                let receives = |later: &&Step| {
+                    later.sender() == Some(from)
+                        && later.node == Some(to)
+                        && later.input.as_ref() == Some(&sent.message)
+                };
+                if !steps[place + 1..].iter().any(receives) {
+                    add(from, to, &sent.message, place, None);
+                }
+            }
+        }
+    }
+    arrows
+}

@@ -1,0 +1,100 @@
+//! The picture of a node, and the difference between two of them, as a list of pieces.
+
+use crate::counterexample::Status;
+use crate::picture::{Picture, Row, Tile};
+
+/// An element of a picture or of a change. The facts of the caption come first. Each row follows
+/// as its label and its tiles.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Piece {
+    /// A fact of the caption, such as "term 2". In a change, it is new.
+    Fact(String),
+    /// A fact that no longer holds.
+    LostFact(String),
+    /// The label of the tiles that follow.
+    Label(String),
+    /// A tile that is new, or part of a whole picture.
+    Tile(Tile),
+    /// A tile that was there before. It shows where the others of its row stand.
+    KeptTile(Tile),
+    /// A tile that is no longer there.
+    LostTile(Tile),
+}
+
+impl Piece {
+    /// True if the pieces that follow a label begin with no tile.
+    pub(crate) fn is_row_empty(following: &[Self]) -> bool {
+        following
+            .first()
+            .is_none_or(|it| matches!(it, Self::Label(_)))
+    }
+}
+
+/// A whole picture.
+pub(super) fn whole(picture: &Picture, status: Status) -> Vec<Piece> {
+    let down = (status == Status::Down).then_some("down");
+    let facts = down.into_iter().chain(picture.facts());
+    let mut pieces: Vec<Piece> = facts.map(|fact| Piece::Fact(fact.to_owned())).collect();
+    for Row { label, tiles } in &picture.rows {
+        // That a node has nothing is often the point, so an empty row stays.
+        pieces.push(Piece::Label(label.clone()));
+        pieces.extend(tiles.iter().cloned().map(Piece::Tile));
+    }
+    pieces
+}
+
+/// The facts and the rows in which `new` differs from `old`.
+pub(super) fn between(old: &Picture, new: &Picture) -> Vec<Piece> {
+    let gained: Vec<&str> = new.facts().filter(|fact| !old.has_fact(fact)).collect();
+    // "term 3" replaces "term 2" without saying so.
+    let is_replaced = |fact: &str| gained.iter().any(|it| shape(it) == shape(fact));
+    let lost = old
+        .facts()
+        .filter(|it| !new.has_fact(it) && !is_replaced(it));
+    let mut pieces: Vec<Piece> = lost.map(|it| Piece::LostFact(it.to_owned())).collect();
+    pieces.extend(gained.iter().map(|it| Piece::Fact((*it).to_owned())));
+
+    let vanished = old.rows.iter().filter(|it| new.tiles(&it.label).is_none());
+    for Row { label, .. } in new.rows.iter().chain(vanished) {
+        let before = old.tiles(label).unwrap_or_default();
+        let after = new.tiles(label).unwrap_or_default();
+        if before != after {
+            pieces.push(Piece::Label(label.clone()));
+            pieces.extend(tiles_between(before, after));
+        }
+    }
+    pieces
+}
+
+/// The tiles that a row has lost, and then all that it has now.
+fn tiles_between(before: &[Tile], after: &[Tile]) -> Vec<Piece> {
+    let mut unmatched: Vec<&Tile> = before.iter().collect();
+    let mut take = |fits: &dyn Fn(&Tile) -> bool| {
+        let found = unmatched.iter().position(|it| fits(it));
+        found.map(|at| unmatched.remove(at)).is_some()
+    };
+    let are_kept: Vec<bool> = after.iter().map(|tile| take(&|it| it == tile)).collect();
+    let mut now = Vec::new();
+    for (tile, is_kept) in after.iter().zip(are_kept) {
+        if is_kept {
+            now.push(Piece::KeptTile(tile.clone()));
+        } else {
+            // A tile that has only become final, or changed its colour, is not lost.
+            take(&|it| it.content() == tile.content());
+            now.push(Piece::Tile(tile.clone()));
+        }
+    }
+    let lost = unmatched.into_iter().cloned().map(Piece::LostTile);
+    lost.chain(now).collect()
+}
+
+/// A fact without its numbers.
+fn shape(fact: &str) -> String {
+    fact.replace(|letter: char| letter.is_ascii_digit(), "")
+}
+
+/// True if two pictures differ in a tile, or in a fact without a number, such as a role.
+pub(super) fn is_more_than_counting(old: &Picture, new: &Picture) -> bool {
+    let is_new_role = |fact: &str| shape(fact) == fact && !old.has_fact(fact);
+    old.rows != new.rows || new.facts().any(is_new_role)
+}

@@ -1,0 +1,198 @@
+//! The words of a diagram: for its steps, for their mistakes, and for the evidence.
+
+use super::Charge;
+use crate::counterexample::{BrokenRule, Counterexample, Refusal, Step, StepKind, Witness};
+use crate::text::without_the_bug;
+use crate::value::differences;
+use crate::words::{name, plain, whole};
+
+/// The most characters of the input or of an event in an ordinary step. Where a step is a mistake
+/// or has a value that conflicts, nothing is left out.
+const VALUE_MAX: usize = 96;
+/// The most differences from a correct node that are listed. Further ones are counted.
+const DIFFERENCES_MAX: usize = 4;
+/// Two witnesses of at least so many characters are too long to be compared by eye.
+const COMPARED_MIN: usize = 60;
+
+fn value(text: &str, is_whole: bool) -> String {
+    if is_whole {
+        whole(text)
+    } else {
+        plain(text, VALUE_MAX)
+    }
+}
+
+/// A word or two for a step.
+pub(super) fn label(step: &Step) -> String {
+    let word = match step.kind {
+        StepKind::Call | StepKind::Deliver | StepKind::Forge | StepKind::Timer => {
+            return step.input.as_deref().map(name).unwrap_or_default();
+        }
+        StepKind::Notice => "notice",
+        StepKind::Crash => "crash",
+        StepKind::Restart => "restart",
+        StepKind::Cut => "cut",
+        StepKind::Heal => "healed",
+        StepKind::Reset => "reset",
+    };
+    word.to_owned()
+}
+
+/// The step at `place`, with its input.
+pub(super) fn of_step(run: &Counterexample, place: usize, is_whole: bool) -> String {
+    let step = run.step(place);
+    let (Some(node), Some(input)) = (step.node, &step.input) else {
+        return step.text.clone();
+    };
+    let input = value(input, is_whole);
+    let sentence = match (step.kind, step.sender(), step.client) {
+        _ if run.is_cluster() => input,
+        (StepKind::Notice, ..) => return step.text.clone(),
+        (StepKind::Forge, Some(from), _) => format!("n{from}→n{node} forged {input}"),
+        (_, Some(from), _) => format!("n{from}→n{node} {input}"),
+        (StepKind::Call, _, Some(client)) => format!("client {client} calls n{node}: {input}"),
+        (StepKind::Call, _, None) => format!("a new client calls n{node}: {input}"),
+        (_, None, _) => format!("n{node} timer {input}"),
+    };
+    sentence + &lateness(run, place).unwrap_or_default()
+}
+
+pub(super) fn events(step: &Step, is_whole: bool) -> Vec<String> {
+    let events = step.result.iter().flat_map(|it| &it.events);
+    events.map(|event| value(event, is_whole)).collect()
+}
+
+/// The words that mark a message as a duplicate, or as one from before its sender's crash or a
+/// later message of that sender.
+pub(super) fn lateness(run: &Counterexample, place: usize) -> Option<String> {
+    if run.is_duplicate(place) {
+        return Some(" (duplicate)".to_owned());
+    }
+    let steps: Vec<&Step> = run.all_steps().collect();
+    let step = steps[place];
+    let sender = run.sender_of(place)?;
+    // If a node sends A, B and A again, then an A that arrives before B has not overtaken B: it may
+    // be the first A, although `sender_of` names the last send.
+    let was_sent_before = |other: &Step| steps[..=sender].iter().any(|it| it.sends_input_of(other));
+    let is_overtaken = (sender + 1..place).any(|at| {
+        let other = steps[at];
+        let is_on_link = other.from == step.from && other.node == step.node;
+        other.kind == StepKind::Crash && other.node == step.from
+            || is_on_link && run.sender_of(at) > Some(sender) && !was_sent_before(other)
+    });
+    is_overtaken.then(|| format!(" (late, from step {})", steps[sender].id))
+}
+
+/// For each step, what is wrong with it.
+pub(super) fn mistakes(run: &Counterexample) -> Vec<Vec<Charge>> {
+    let mut earlier: Vec<Vec<String>> = Vec::new();
+    let mut charge_of_bug = |step: &Step| {
+        let all = without_the_bug(step, whole);
+        let opening = match run.summary.as_str() {
+            _ if !earlier.is_empty() => "The bug acts again.".to_owned(),
+            "" => "The bug acts here.".to_owned(),
+            title => format!("The bug acts here: {title}."),
+        };
+        if earlier.contains(&all) {
+            let items = Vec::new();
+            let text = opening;
+            return Charge { text, items };
+        }
+        let mut items: Vec<String> = all.iter().take(DIFFERENCES_MAX).cloned().collect();
+        if all.len() > items.len() {
+            items.push(format!("and {} more", all.len() - items.len()));
+        }
+        earlier.push(all);
+        let text = opening + " Without it there would be:";
+        Charge { text, items }
+    };
+    let charges = run.all_steps().map(|step| {
+        let of_bug = step.correct.is_some().then(|| charge_of_bug(step));
+        let of_specification = step.refusal.as_ref().map(charge_of_specification);
+        of_bug.into_iter().chain(of_specification).collect()
+    });
+    charges.collect()
+}
+
+fn charge_of_specification(refusal: &Refusal) -> Charge {
+    let with_values = |values: &[String]| match values {
+        [] => String::new(),
+        _ => format!(" for {}", values.join(", ")),
+    };
+    let quoted = |texts: &[String], joint| {
+        let quotes: Vec<String> = texts.iter().map(|text| format!("`{text}`")).collect();
+        quotes.join(joint)
+    };
+    let text = match &refusal.rule {
+        None => "The specification forbids this step.".to_owned(),
+        Some(BrokenRule::Guards {
+            action,
+            guards,
+            values,
+        }) => format!(
+            "The specification forbids this step: `{action}` requires {}, which is false{}.",
+            quoted(guards, " and "),
+            with_values(values)
+        ),
+        Some(BrokenRule::Axiom { formula, values }) => format!(
+            "The specification assumes `{formula}`, which is false{}.",
+            with_values(values)
+        ),
+        Some(BrokenRule::Forgotten {
+            facts,
+            is_by_later_crash,
+        }) => {
+            let facts = quoted(facts, ", ");
+            if *is_by_later_crash {
+                format!("The specification keeps {facts}, which a crash would now erase.")
+            } else {
+                format!("The specification keeps {facts}, which this step erases.")
+            }
+        }
+    };
+    let items = Vec::new();
+    Charge { text, items }
+}
+
+/// The sentences that say what is wrong in the end. No value in them is cut off.
+pub(super) fn evidence(run: &Counterexample) -> Vec<String> {
+    // For a step that the specification forbids, its own line has given the reason.
+    let others = run.all_steps().filter(|step| step.refusal.is_none());
+    let failures = others.filter_map(|step| step.result.as_ref()?.failure.clone());
+    let mut sentences: Vec<String> = failures.collect();
+    for (at, witness) in run.witnesses.iter().enumerate() {
+        let step = witness.step.as_ref().map(|id| format!("Step {id}: "));
+        sentences.push(format!(
+            "{}{} {}",
+            step.unwrap_or_default(),
+            run.name_of(usize::try_from(witness.node).unwrap_or(usize::MAX)),
+            witness.clause(whole)
+        ));
+        let previous = at.checked_sub(1).map(|it| &run.witnesses[it]);
+        sentences.extend(previous.and_then(|previous| comparison(previous, witness)));
+    }
+    let has_failure = !sentences.is_empty();
+    sentences.extend(run.findings.iter().cloned());
+    let suffix = run.quiet_suffix.iter();
+    let suffix = suffix.filter(|it| it.failure.is_none() || !has_failure);
+    sentences.extend(suffix.map(|it| it.end.clone()));
+    sentences
+}
+
+/// The innermost parts in which two long values of the same kind differ.
+fn comparison(one: &Witness, other: &Witness) -> Option<String> {
+    let is_alike = one.kind == other.kind
+        && one.subject == other.subject
+        && name(&one.value) == name(&other.value);
+    let is_long = whole(&one.value).len().min(whole(&other.value).len()) >= COMPARED_MIN;
+    if !(is_alike && is_long) {
+        return None;
+    }
+    let mut parts = Vec::new();
+    for change in differences(&one.value, &other.value) {
+        let (old, new) = change.old.zip(change.new)?;
+        let field = Some(change.field).filter(|field| !field.is_empty())?;
+        parts.push(format!("{field} is {} and {}", whole(&old), whole(&new)));
+    }
+    (!parts.is_empty()).then(|| format!("The difference: {}", parts.join("; ")))
+}

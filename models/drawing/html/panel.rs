@@ -1,0 +1,152 @@
+//! The panel below the diagram, which shows the nodes after the selected step.
+//!
+//! Each step of the diagram holds its details and the new state of its node, hidden. The page's
+//! script copies those into the panel when the step is selected.
+
+use super::fields::Fields;
+use crate::counterexample::{Counterexample, Node, Nodes, Status, Step};
+use crate::escape;
+use crate::picture::Painter;
+use crate::text::without_the_bug;
+
+pub(super) struct Panel<'a> {
+    run: &'a Counterexample,
+    painter: Painter,
+    fields: Fields<'a>,
+    nodes: Nodes<'a>,
+}
+
+impl<'a> Panel<'a> {
+    pub(super) fn new(run: &'a Counterexample) -> Self {
+        let mut fields = Fields::default();
+        // Nothing changes in a run without steps, so no field would be left to show.
+        if run.all_steps().next().is_some() {
+            for (place, state) in run.all_states().enumerate() {
+                fields.add(state, place < run.nodes.len());
+            }
+        }
+        Self {
+            run,
+            painter: Painter::new(run.all_states()),
+            fields,
+            nodes: Nodes::new(&run.nodes),
+        }
+    }
+
+    /// The hidden content of the step at `place`. The steps must be asked for in their order.
+    pub(super) fn step(&mut self, place: usize) -> String {
+        let step = self.run.step(place);
+        let mut html = details(step);
+        for updated in step.fold.iter().flat_map(|it| &it.updated) {
+            html += &self.state(updated.node, &updated.state);
+        }
+        if let Some((node, result)) = step.node.zip(step.result.as_ref()) {
+            html += &self.state(node, &result.state);
+        }
+        html
+    }
+
+    /// The new picture of a node if that has changed, and its fields with their changes marked.
+    fn state(&mut self, node: u64, state: &'a Node) -> String {
+        let place = usize::try_from(node).unwrap_or(usize::MAX);
+        let Some(&previous) = self.nodes.now.get(place) else {
+            return String::new();
+        };
+        let before = self.nodes.update(node, state).unwrap_or(previous);
+        let mut html = card(place, state, &self.fields.html(state, Some(before)));
+        let picture = self.painter.picture(state);
+        if picture != self.painter.picture(previous) {
+            html += &format!(
+                "<div class=picture data-node={node}>{}</div>",
+                picture.html()
+            );
+        }
+        html
+    }
+
+    /// The panel, in the state before the first step.
+    pub(super) fn html(&self) -> String {
+        let mut pictures = String::new();
+        let mut cards = String::new();
+        for (id, node) in self.run.nodes.iter().enumerate() {
+            let name = escape(&self.run.name_of(id));
+            let heading = format!("<h3>{name} <em></em></h3>");
+            let picture = self.painter.picture(node).html();
+            pictures += &format!("<div>{heading}<div class=picture>{picture}</div></div>");
+            let card = card(id, node, &self.fields.html(node, None));
+            cards += &format!("<div class=node>{heading}{card}</div>\n");
+        }
+        format!(
+            "<section class=\"panel scripted\" aria-label=\"State of the nodes\">\
+             <div class=controls><button id=back aria-keyshortcuts=ArrowLeft>← Back</button>\
+             <button id=forward aria-keyshortcuts=ArrowRight>Step →</button>\
+             <output><span id=place></span> <span id=said class=spoken></span></output></div>\n\
+             <div class=scrolled tabindex=0 role=group aria-label=Nodes>\
+             <div class=pictures>{pictures}</div>\n\
+             <details id=effects><summary>The input and the effects of this step</summary>\
+             <div class=details></div></details>\n\
+             <details id=fields><summary>The fields of the nodes</summary>\
+             <label><input type=checkbox id=all> also those that never change</label>\
+             {cards}<p id=history></p></details></div></section>\n"
+        )
+    }
+}
+
+/// The input and all effects of a step, as `Debug` prints them.
+fn details(step: &Step) -> String {
+    let mut html = String::new();
+    let mut add = |class: &str, text: &str| html += &format!("<p class={class}>{}", escape(text));
+    add("input", &step.text);
+    step.remarks.iter().for_each(|remark| add("remark", remark));
+    if let Some(result) = &step.result {
+        for event in &result.events {
+            add("output", &format!("emits {event}"));
+        }
+        for sent in &result.sent {
+            add(
+                "output",
+                &format!("sends {}: {}", sent.receivers(), sent.message),
+            );
+        }
+        result
+            .failure
+            .iter()
+            .for_each(|failure| add("refusal", failure));
+    }
+    if !step.actions.is_empty() {
+        add(
+            "actions",
+            &format!("In the specification: {}", step.actions.join(", ")),
+        );
+    }
+    if step.correct.is_some() {
+        let instead = without_the_bug(step, str::to_owned).join("; ");
+        add(
+            "deviation",
+            &format!("Without the bug there would be {instead}."),
+        );
+    }
+    if let Some(refusal) = &step.refusal {
+        add(
+            "refusal",
+            &format!("The specification forbids this: {}", refusal.diagnosis),
+        );
+    }
+    let history = step
+        .history
+        .iter()
+        .map(|it| format!("<p class=history>{}</p>", escape(it)));
+    format!(
+        "<div class=details>{html}</div>{}",
+        history.collect::<String>()
+    )
+}
+
+fn card(id: usize, node: &Node, fields: &str) -> String {
+    let status = if node.status == Status::Down {
+        " data-status=down"
+    } else {
+        ""
+    };
+    format!("<dl class=state data-node={id}{status}>{fields}</dl>")
+}

@@ -1,0 +1,244 @@
+//! A [`Diagram`] as HTML.
+//!
+//! The diagram is a grid with a row for each line. Its lanes are on the left, and its words on the
+//! right, so that no text hides an arrow. An arrow spans the rows from the step that sends a
+//! message to the step that receives it, so a late message is steep. A message that never arrives
+//! ends in a cross.
+//!
+//! All steps are in the page. Its script closes the folds, and moves the arrows accordingly.
+
+use super::inline;
+use super::panel::Panel;
+use crate::counterexample::{Counterexample, Status, StepKind};
+use crate::diagram::{Arrow, Cell, Diagram, Line, Piece, Row};
+use crate::escape;
+
+/// Draws the diagram and its panel, as one element of the class `run`.
+pub(super) fn draw(run: &Counterexample, diagram: &Diagram) -> String {
+    let mut grid = Grid {
+        diagram,
+        panel: Panel::new(run),
+        items: String::new(),
+        height: 0,
+        rows: Vec::new(),
+    };
+    diagram.lines.iter().for_each(|line| grid.line(line));
+    let lanes = diagram.lanes.iter().map(|lane| {
+        let [name, kind] = [&lane.name, &lane.kind].map(|it| escape(it));
+        format!("<b>{name} <small>{kind}</small></b>")
+    });
+    let arrows: String = diagram.arrows.iter().map(|it| grid.arrow(it)).collect();
+    format!(
+        "<div class=run id=\"diagram\" style=--lanes:{}>\
+         <section class=diagram aria-label=\"Sequence diagram\" tabindex=0>\n\
+         <div class=lanes>{}</div><ol>\n{}<li class=arrows aria-hidden=true>{}{arrows}\n</ol>\n{}\
+         </section>\n{}</div>\n",
+        diagram.lanes.len(),
+        lanes.collect::<String>(),
+        grid.items,
+        markers(),
+        legend(run),
+        grid.panel.html()
+    )
+}
+
+struct Grid<'a> {
+    diagram: &'a Diagram,
+    panel: Panel<'a>,
+    /// The rows of the grid so far, as HTML, and their number.
+    items: String,
+    height: usize,
+    /// For each step so far, its row in the grid, counted from 1.
+    rows: Vec<usize>,
+}
+
+impl Grid<'_> {
+    fn line(&mut self, line: &Line) {
+        match line {
+            Line::Step(place) => self.step(*place),
+            Line::Folded {
+                places,
+                text,
+                changes,
+            } => {
+                let html = format!(
+                    "<button aria-expanded=true data-steps={}>{}</button>{}",
+                    places.len(),
+                    escape(text),
+                    self.cells(changes)
+                );
+                let lanes = statuses(&self.diagram.rows[places.start]);
+                self.item("fold scripted", &format!("{lanes}<div>{html}</div>"));
+                places.clone().for_each(|place| self.step(place));
+            }
+            Line::Omitted {
+                before,
+                text,
+                changes,
+            } => {
+                let lanes = statuses(&self.diagram.rows[*before]);
+                let html = format!("<p>⋮ {}.</p>{}", escape(text), self.cells(changes));
+                self.item("omitted", &format!("{lanes}<div>{html}</div>"));
+            }
+            Line::Heading { title, text } => {
+                self.item(
+                    "phase",
+                    &format!("<div><b>{title}</b> {}</div>", escape(text)),
+                );
+            }
+            Line::State { title, cells } => {
+                let html = format!("<div><b>{title}</b>{}</div>", self.cells(cells));
+                self.item("whole", &html);
+            }
+        }
+    }
+
+    fn item(&mut self, class: &str, html: &str) {
+        self.height += 1;
+        self.items += &format!("<li class=\"{class}\" style=--row:{}>{html}\n", self.height);
+    }
+
+    fn cells(&self, cells: &[Cell]) -> String {
+        let lines = cells.iter().map(|cell| {
+            let names = escape(&self.diagram.names(cell));
+            format!(
+                "<p class=change><em>{names}</em> {}</p>",
+                pieces(&cell.pieces)
+            )
+        });
+        lines.collect()
+    }
+
+    fn step(&mut self, place: usize) {
+        let row = &self.diagram.rows[place];
+        self.height += 1;
+        self.rows.push(self.height);
+        let mut class = format!("{:?}", row.kind).to_lowercase();
+        if !row.mistake.is_empty() {
+            class += " mistake";
+        } else if row.is_witness {
+            class += " witness";
+        }
+        let lane = row.node.map_or_else(
+            || format!("calc({}/2)", self.diagram.lanes.len().saturating_sub(1)),
+            |node| node.to_string(),
+        );
+        let id = &row.id;
+        self.items += &format!(
+            "<li id=\"step-{id}\" class=\"step {class}\" style=\"--row:{};--to:{lane}\">\
+             <a href=\"#step-{id}\" aria-label=\"Step {id}\">{id}</a>{}\
+             <s aria-hidden=true><span>{}</span></s><div>{}</div><div hidden>{}</div>\n",
+            self.height,
+            statuses(row),
+            escape(&row.label),
+            words(row),
+            self.panel.step(place)
+        );
+    }
+
+    fn arrow(&self, arrow: &Arrow) -> String {
+        let middle = |lane: usize| (100 * lane + 50) / self.diagram.lanes.len();
+        let start = middle(arrow.from);
+        let goal = middle(arrow.to);
+        let top = self.rows[arrow.sent];
+        let Some(received) = arrow.received else {
+            return format!(
+                "<svg class=lost style=grid-row:{top}/{top}><line x1={start}% x2={}% y2=11>\
+                 <title>{} to n{}</title></line></svg>",
+                (2 * start + 3 * goal) / 5,
+                escape(&arrow.name),
+                arrow.to
+            );
+        };
+        let is_forged = self.diagram.rows[received].kind == StepKind::Forge;
+        let bottom = self.rows[received];
+        format!(
+            "<svg class={} style=grid-row:{top}/{bottom}>\
+             <line x1={start}% x2={goal}% y2={} /></svg>",
+            if is_forged { "forged" } else { "sent" },
+            if top == bottom { "0" } else { "100%" }
+        )
+    }
+}
+
+/// The lanes of the nodes that are down or Byzantine.
+fn statuses(row: &Row) -> String {
+    let lanes = row.statuses.iter().enumerate();
+    let lanes = lanes.map(|(node, status)| match status {
+        Status::Up => String::new(),
+        Status::Down => format!("<u style=--to:{node}></u>"),
+        Status::Byzantine => format!("<u class=byzantine style=--to:{node}></u>"),
+    });
+    lanes.collect()
+}
+
+/// All that stands to the right of the lanes.
+fn words(row: &Row) -> String {
+    let mut html = format!("<p class=label>{}</p>", escape(&row.sentence));
+    if !row.change.is_empty() {
+        html += &format!("<p class=change>{}</p>", pieces(&row.change));
+    }
+    for event in &row.events {
+        html += &format!("<p class=event>⇒ {}</p>", escape(event));
+    }
+    for charge in &row.mistake {
+        html += &format!("<p class=charge>▲ {}</p>", inline_code(&charge.text));
+        for item in &charge.items {
+            html += &format!("<p class=instead>{}</p>", escape(item));
+        }
+    }
+    for remark in &row.remarks {
+        html += &format!("<p class=note>{}</p>", escape(remark));
+    }
+    html
+}
+
+/// Renders the backticks of a sentence. Its asterisks may be part of a formula, and stay.
+fn inline_code(text: &str) -> String {
+    super::marked(&escape(text), "`", "code")
+}
+
+fn pieces(pieces: &[Piece]) -> String {
+    let mut html = Vec::new();
+    for (at, piece) in pieces.iter().enumerate() {
+        html.push(match piece {
+            Piece::Fact(fact) => format!("<strong>{}</strong>", escape(fact)),
+            Piece::LostFact(fact) => format!("<del>{}</del>", escape(fact)),
+            Piece::Label(label) if Piece::is_row_empty(&pieces[at + 1..]) => {
+                format!("<small>{} empty</small>", escape(label))
+            }
+            Piece::Label(label) => format!("<small>{}</small>", escape(label)),
+            Piece::Tile(tile) => tile.html(),
+            Piece::KeptTile(tile) => format!("<span class=kept>{}</span>", tile.html()),
+            Piece::LostTile(tile) => format!("<del>{}</del>", tile.html()),
+        });
+    }
+    html.join(" ")
+}
+
+/// The heads of the arrows.
+fn markers() -> String {
+    let marker = |name, shape| {
+        format!(
+            "<marker id={name} viewBox=\"-13 -5 18 10\" markerWidth=18 markerHeight=10 \
+             markerUnits=userSpaceOnUse orient=auto refX=3><path d=\"{shape}\"/></marker>"
+        )
+    };
+    let head = marker("head", "M-9-4 0 0-9 4z");
+    format!("<svg>{head}{}</svg>", marker("cross", "M0-3 6 3M0 3 6-3"))
+}
+
+/// Says how the diagram is read, and under which assumptions the run takes place.
+fn legend(run: &Counterexample) -> String {
+    let mut html = "<p>Time runs down. A cross ends a message that does not arrive in this run. \
+        Under each step stands what it changes in its node, and ⇒ marks what the node answers or \
+        reports. A tile with a solid border is final, and a pale one was there before."
+        .to_owned();
+    if let Some(network) = &run.network {
+        html += &format!(" The run is on {}.", escape(network));
+    }
+    if let Some(assumption) = &run.assumption {
+        html += &format!(" It assumes that {}.", escape(assumption));
+    }
+    format!("<div class=legend>{html}<p>{}</div>", inline(&run.notation))
+}

@@ -1,0 +1,182 @@
+//! A [`Diagram`] for the terminal, between the violated promise and the evidence.
+//!
+//! ```text
+//!       n0  n1  n2
+//!    2  ├───┼──>●   n0→n2 RequestVote(term=3)
+//!       │   │   │     term 3, voted for n0
+//! ```
+//!
+//! An arrow stands in the line of the step that receives its message.
+
+use super::wrap;
+use crate::counterexample::{Counterexample, Status};
+use crate::diagram::{Cell, Diagram, Line, Piece, Row};
+
+/// Lines are wrapped at this column.
+const WIDTH: usize = 100;
+/// The columns that are left to the words, however many lanes there are.
+const WORDS_MIN: usize = 50;
+/// The columns before the first lane, and those of each lane.
+const GUTTER: usize = 6;
+const LANE: usize = 4;
+
+/// Tells the story of a run: the violated property, each step with what it changes in the picture
+/// of its node, the mistake, and the values that conflict.
+pub fn story(run: &Counterexample) -> String {
+    let diagram = Diagram::of(run);
+    let paragraph = |text: &str| wrap("", "", text, WIDTH);
+    let title = format!("{}/{}: {}", run.protocol, run.world, run.summary);
+    let mut text = paragraph(title.trim_end_matches([':', ' ']));
+    text += &paragraph(&format!("{}.", run.headline));
+    let meanings = run.property.iter().map(|property| &property.meaning);
+    for meaning in meanings.filter(|meaning| !meaning.is_empty()) {
+        text += &paragraph(&format!("The promise: {meaning}"));
+    }
+    let named = diagram.lanes.iter().filter(|it| !it.kind.is_empty());
+    let kinds: Vec<String> = named.map(|it| format!("{} {}", it.name, it.kind)).collect();
+    if !kinds.is_empty() && !run.is_cluster() {
+        text += &paragraph(&format!("The nodes: {}.", kinds.join(", ")));
+    }
+    let names = diagram.lanes.iter().map(|it| format!("{:LANE$}", it.name));
+    let names: String = names.collect();
+    text += &format!("\n{:GUTTER$}{}\n", "", names.trim_end());
+    let mut page = Page {
+        diagram: &diagram,
+        statuses: run.nodes.iter().map(|node| node.status).collect(),
+        text,
+    };
+    diagram.lines.iter().for_each(|line| page.line(line));
+    let mut text = page.text;
+    if !diagram.evidence.is_empty() {
+        text += "\nThe evidence:\n";
+    }
+    for sentence in &diagram.evidence {
+        text += &wrap("  ", "    ", sentence, WIDTH);
+    }
+    if let Some(narration) = &run.narration {
+        let why = narration.why.replace("**", "");
+        text += &format!("\n{}", paragraph(&format!("{}. {why}", narration.title)));
+    }
+    text
+}
+
+struct Page<'a> {
+    diagram: &'a Diagram,
+    /// The status of each node after the steps so far.
+    statuses: Vec<Status>,
+    text: String,
+}
+
+impl Page<'_> {
+    fn line(&mut self, line: &Line) {
+        match line {
+            Line::Step(place) => self.step(&self.diagram.rows[*place]),
+            Line::Folded { text, changes, .. } | Line::Omitted { text, changes, .. } => {
+                self.words("... ", &format!("{text}."));
+                self.cells(changes);
+            }
+            Line::Heading { title, text } => self.words("-- ", &format!("{title} {text}")),
+            Line::State { title, cells } => {
+                self.words("-- ", title);
+                self.cells(cells);
+            }
+        }
+    }
+
+    fn step(&mut self, row: &Row) {
+        self.statuses.clone_from(&row.statuses);
+        let margin = format!("{:>4}  {}", row.id, self.lanes(row.from, row.node));
+        self.add(&margin, "", &row.sentence);
+        if !row.change.is_empty() {
+            self.words("  ", &pieces(&row.change));
+        }
+        for event in &row.events {
+            self.words("  => ", event);
+        }
+        for charge in &row.mistake {
+            self.words("  ^ MISTAKE. ", &charge.text);
+            charge.items.iter().for_each(|it| self.words("    - ", it));
+        }
+    }
+
+    fn cells(&mut self, cells: &[Cell]) {
+        for cell in cells {
+            let names = self.diagram.names(cell);
+            self.words("  ", &format!("{names}: {}", pieces(&cell.pieces)));
+        }
+    }
+
+    /// The lanes, with a dot in that of `node` and an arrow to it.
+    fn lanes(&self, from: Option<usize>, node: Option<usize>) -> String {
+        let mut letters = vec![' '; LANE * self.statuses.len()];
+        for (lane, status) in self.statuses.iter().enumerate() {
+            letters[LANE * lane] = match status {
+                Status::Up => '│',
+                Status::Down => '┊',
+                Status::Byzantine => '║',
+            };
+        }
+        if let Some(end) = node.map(|node| LANE * node) {
+            let start = from.map_or(end, |from| LANE * from);
+            letters[start.min(end)..start.max(end)].fill('─');
+            if start < end {
+                letters[start] = '├';
+                letters[end - 1] = '>';
+            } else if end < start {
+                letters[start] = '┤';
+                letters[end + 1] = '<';
+            }
+            letters[end] = '●';
+        }
+        String::from_iter(letters)
+    }
+
+    fn idle_margin(&self) -> String {
+        format!("{:GUTTER$}{}", "", self.lanes(None, None))
+    }
+
+    fn words(&mut self, first: &str, text: &str) {
+        self.add(&self.idle_margin(), first, text);
+    }
+
+    /// Adds a text to the right of the lanes. Its first line has this `margin`.
+    fn add(&mut self, margin: &str, first: &str, text: &str) {
+        let idle = self.idle_margin();
+        let width = WORDS_MIN.max(WIDTH.saturating_sub(idle.chars().count()));
+        for (at, line) in wrap(first, "      ", text, width).lines().enumerate() {
+            self.text += if at == 0 { margin } else { &idle };
+            self.text += line;
+            self.text.push('\n');
+        }
+    }
+}
+
+/// Pieces as words, such as `leader, term 2 | log: [A t1] (B t2), without (C t1)`.
+fn pieces(pieces: &[Piece]) -> String {
+    let mut parts = Vec::new();
+    for part in pieces.chunk_by(|_, next| !matches!(next, Piece::Label(_))) {
+        let mut present = Vec::new();
+        let mut lost = Vec::new();
+        let mut label = None;
+        for piece in part {
+            match piece {
+                Piece::Label(text) => label = Some(text),
+                Piece::Fact(fact) => present.push(fact.clone()),
+                Piece::LostFact(fact) => lost.push(format!("no longer {fact}")),
+                Piece::Tile(tile) | Piece::KeptTile(tile) => present.push(tile.to_string()),
+                Piece::LostTile(tile) => lost.push(tile.to_string()),
+            }
+        }
+        let Some(label) = label else {
+            parts.push([present, lost].concat().join(", "));
+            continue;
+        };
+        if present.is_empty() {
+            present.push("empty".to_owned());
+        }
+        let without = if lost.is_empty() { "" } else { ", without " };
+        let [present, lost] = [present, lost].map(|tiles| tiles.join(" "));
+        parts.push(format!("{label}: {present}{without}{lost}"));
+    }
+    parts.join(" | ")
+}
