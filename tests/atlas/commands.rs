@@ -31,7 +31,7 @@ fn a_saved_counterexample_is_printed_and_replayed() {
     assert_eq!(steps(&again), steps(&saved));
     let story = printed(&format!("trace {file}"), 0);
     assert!(
-        story.contains("^ MISTAKE. The nearest specified action, `finish_get`"),
+        story.contains("^ MISTAKE. The specification forbids this step: `finish_get`"),
         "{story}"
     );
     assert!(printed(&format!("replay {file}"), 1).contains("still fails"));

@@ -1,13 +1,16 @@
-// Counts the words on the first screen, without the title and the narration. Also returns the parts
-// of the story that are not wholly on that screen.
-let words = 0;
-const walker = document.createTreeWalker(document.body, NodeFilter.SHOW_TEXT);
-while (walker.nextNode()) {
-  const text = walker.currentNode, range = document.createRange();
-  range.selectNode(text);
-  const { top, height } = range.getBoundingClientRect();
-  const isCounted = height > 0 && top < innerHeight && !text.parentElement.closest("hgroup, .narration, .skip");
-  if (isCounted) words += text.data.split(/\s+/).filter(word => /[\p{L}\p{N}]/u.test(word)).length;
+// Returns what a reader misses on the page of a counterexample: a part that is not on the first screen,
+// or a step that no click brings forth.
+const all = selector => [...document.querySelectorAll(selector)];
+const isSeen = element => {
+  const { left, top, width } = element.getBoundingClientRect();
+  return element.contains(document.elementFromPoint(left + width / 2, top + 6));
+};
+const firsts = [".story h1", ".verdict h2", ".lanes", ".step.mistake"].flatMap(part => all(part).slice(0, 1));
+const missed = firsts.filter(it => !isSeen(it));
+
+for (const button of all(".fold button")) {
+  expect(button.checkVisibility() && button.ariaExpanded === "false", "a fold is closed, and can be seen");
+  button.click();
 }
-const isCut = part => document.querySelector(part).getBoundingClientRect().bottom > innerHeight;
-return { words, hidden: [".story hgroup", ".story .verdict", ".story .table"].filter(isCut) };
+missed.push(...all(".step, .arrows svg").filter(it => !it.checkVisibility()));
+return missed.map(it => it.outerHTML.slice(0, 80));

@@ -13,7 +13,7 @@ expect(/^c0#1 Put[^|]*@t1$/.test(texts(trace, ".node.acts ins")), "the new entry
 press(trace, "ArrowLeft");
 expect(holders() === "AB-", "a step back takes it away");
 trace.querySelector("#forward").click();
-expect(texts(trace, "#said").startsWith("n2 receives from n0: AppendEntries"), "a step is announced");
+expect(texts(trace, "#said").startsWith("n0→n2 AppendEntries"), "a step is announced");
 expect(!texts(trace, ".node").includes("snapshot"), "constant fields are hidden");
 trace.querySelector("#all").click();
 expect(texts(trace, ".node").includes("snapshot"), "until they are asked for");
@@ -32,7 +32,7 @@ for (const page of pages) {
   page.querySelectorAll(".step").forEach(() => press(page, "ArrowRight"));
   const { scrollWidth, clientWidth } = page.documentElement, diagram = page.querySelector(".diagram")?.getBoundingClientRect();
   expect(page.querySelector("h1") && scrollWidth <= clientWidth, `${page.title} fits a phone`);
-  for (const label of page.querySelectorAll(".step > p")) {
+  for (const label of page.querySelectorAll(".step:not(.folded) > div:not([hidden]) > p")) {
     const { left, right } = label.getBoundingClientRect();
     expect(diagram.left <= left && right <= diagram.right && label.scrollWidth <= label.clientWidth + 1, `${label.innerText} is whole`);
   }

@@ -1,8 +1,9 @@
-//! The story with which the page of each counterexample opens.
+//! The diagram with which the page of each counterexample opens.
 
-use quorate_checker::drawing::{Counterexample, Status};
+use quorate_checker::drawing::diagram::{Cell, Diagram, Line, Piece};
+use quorate_checker::drawing::{Counterexample, Node, Status, Step};
 use quorate_models::ROOT;
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::browser::Browser;
 use super::{SITE, between, files};
@@ -37,6 +38,146 @@ fn every_trace_has_pictures_and_says_what_its_property_means() {
     assert!(lacking.is_empty(), "{lacking:#?}");
 }
 
+/// The facts of a node's picture, and its tiles with the labels of their rows.
+fn content(node: &Node) -> Vec<Value> {
+    let picture = json!(node.picture);
+    let facts = picture["caption"].as_str().unwrap_or_default().split(", ");
+    let facts = facts.filter(|fact| !fact.is_empty());
+    let mut content: Vec<Value> = facts.map(|fact| json!(fact)).collect();
+    for row in picture["rows"].as_array().into_iter().flatten() {
+        let tiles = row["tiles"].as_array().unwrap().iter();
+        content.extend(tiles.map(|tile| json!([row["label"], tile])));
+    }
+    content
+}
+
+/// Asserts that `pieces` show all that a node has gained, and call nothing else new or lost.
+#[track_caller]
+fn assert_is_change(before: &Node, after: &Node, pieces: &[Piece], at: &str) {
+    let mut lost = content(before);
+    let mut gained = Vec::new();
+    for item in content(after) {
+        match lost.iter().position(|old| *old == item) {
+            Some(place) => drop(lost.remove(place)),
+            None => gained.push(item),
+        }
+    }
+    let mut label = "";
+    let mut shown = Vec::new();
+    for piece in pieces {
+        match piece {
+            Piece::Label(text) => label = text,
+            Piece::Fact(fact) => shown.push(json!(fact)),
+            Piece::Tile(tile) => shown.push(json!([label, tile])),
+            Piece::LostFact(fact) => assert!(lost.contains(&json!(fact)), "{at}: {fact}"),
+            Piece::LostTile(tile) => assert!(lost.contains(&json!([label, tile])), "{at}: {tile}"),
+            Piece::KeptTile(tile) => {
+                let has = |node| content(node).contains(&json!([label, tile]));
+                assert!(has(before) && has(after), "{at}: {tile}");
+            }
+        }
+    }
+    assert_eq!(shown, gained, "{at}");
+}
+
+#[track_caller]
+fn assert_are_changes(before: &[Node], after: &[Node], cells: &[Cell], at: &str) {
+    for node in 0..before.len() {
+        let cell = cells.iter().find(|cell| cell.nodes.contains(&node));
+        let pieces = cell.map_or(&[][..], |cell| &cell.pieces);
+        assert_is_change(&before[node], &after[node], pieces, at);
+    }
+}
+
+/// Follows a run beside its diagram, and knows the nodes only from the steps themselves.
+struct Reader<'a> {
+    name: String,
+    steps: Vec<&'a Step>,
+    nodes: Vec<Node>,
+    /// The number of steps that the diagram has shown so far.
+    shown: usize,
+    /// The number of steps that it has marked as omitted since the last of those.
+    omitted: usize,
+}
+
+impl Reader<'_> {
+    fn step(&mut self, diagram: &Diagram, place: usize) {
+        let step = self.steps[place];
+        let at = format!("{}, step {}", self.name, step.id);
+        assert_eq!(place, self.shown, "{at}");
+        // The ids of each part of a run count from 1.
+        let number = |step: &Step| step.id.trim_start_matches(['p', 'r']).parse::<usize>();
+        let part = |step: &Step| step.id.replace(char::is_numeric, "");
+        let previous = place.checked_sub(1).map(|it| self.steps[it]);
+        let previous = previous.filter(|previous| part(previous) == part(step));
+        let expected = previous.map_or(0, |it| number(it).unwrap()) + self.omitted + 1;
+        assert_eq!(number(step), Ok(expected), "{at}");
+        self.shown += 1;
+        self.omitted = 0;
+
+        let row = &diagram.rows[place];
+        assert_eq!(row.id, step.id, "{at}");
+        let is_wrong = step.correct.is_some() || step.refusal.is_some();
+        assert_eq!(!row.mistake.is_empty(), is_wrong, "{at}");
+        let Some((node, result)) = step.node.zip(step.result.as_ref()) else {
+            return assert!(row.change.is_empty() && row.events.is_empty(), "{at}");
+        };
+        let node = usize::try_from(node).unwrap();
+        assert_eq!(
+            (row.node, row.events.len()),
+            (Some(node), result.events.len()),
+            "{at}"
+        );
+        assert_is_change(&self.nodes[node], &result.state, &row.change, &at);
+        self.nodes[node] = result.state.clone();
+    }
+
+    fn line(&mut self, diagram: &Diagram, line: &Line) {
+        let earlier = self.nodes.clone();
+        match line {
+            Line::Step(place) => self.step(diagram, *place),
+            Line::Folded {
+                places, changes, ..
+            } => {
+                places.clone().for_each(|place| self.step(diagram, place));
+                let mut rows = diagram.rows[places.clone()].iter();
+                assert!(rows.all(|it| it.mistake.is_empty()), "{}", self.name);
+                assert_are_changes(&earlier, &self.nodes, changes, &self.name);
+            }
+            Line::Omitted { changes, .. } => {
+                let fold = self.steps[self.shown].fold.as_ref().unwrap();
+                for updated in &fold.updated {
+                    self.nodes[usize::try_from(updated.node).unwrap()] = updated.state.clone();
+                }
+                self.omitted = fold.steps;
+                assert_are_changes(&earlier, &self.nodes, changes, &self.name);
+            }
+            Line::Heading { .. } | Line::State { .. } => {}
+        }
+    }
+}
+
+#[test]
+fn each_change_stands_at_its_own_step_and_no_step_is_missing_unmarked() {
+    let mut folds = 0;
+    for run in runs() {
+        let diagram = Diagram::of(&run);
+        let mut reader = Reader {
+            name: format!("{}/{}", run.protocol, run.world),
+            steps: run.all_steps().collect(),
+            nodes: run.nodes.clone(),
+            shown: 0,
+            omitted: 0,
+        };
+        for line in &diagram.lines {
+            reader.line(&diagram, line);
+            folds += usize::from(matches!(line, Line::Folded { .. }));
+        }
+        assert_eq!(reader.shown, reader.steps.len(), "{}", reader.name);
+    }
+    assert!(folds > 0);
+}
+
 #[test]
 fn every_narration_fits_the_steps_of_its_trace() {
     let runs = runs();
@@ -63,7 +204,7 @@ fn every_narration_fits_the_steps_of_its_trace() {
 /// Visits every tenth page, and with `DEEP=1` all of them.
 #[test]
 #[ignore = "needs Chromium"]
-fn the_first_screen_has_the_whole_story_in_200_words_in_a_browser() {
+fn a_page_opens_at_its_mistake_and_its_folds_unfold_in_a_browser() {
     let stride = if std::env::var_os("DEEP").is_some() {
         1
     } else {
@@ -76,7 +217,6 @@ fn the_first_screen_has_the_whole_story_in_200_words_in_a_browser() {
     for path in pages.keys().step_by(stride) {
         browser.open(&format!("file://{}", path.display()));
         let seen = browser.run(include_str!("first_screen.js"));
-        assert!(seen["words"].as_u64().unwrap() <= 200, "{path:?}: {seen}");
-        assert_eq!(seen["hidden"], json!([]), "{path:?}");
+        assert_eq!(seen, json!([]), "{path:?}");
     }
 }

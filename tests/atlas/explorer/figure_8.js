@@ -1,16 +1,17 @@
 // Steps through Raft's Figure 8.
 const logs = () => all(".pictures .picture").map(it => it.querySelector("[data-c]")?.firstChild.data ?? "-").join();
 expect(text("#title") === "raft/figure-8-counted", "the world is named");
-expect(scrollY === 0 && text(".story h1").startsWith("Figure 8"), "the page opens at the story");
+expect(scrollY === 0 && text(".story h1").startsWith("Figure 8"), "the page opens at the drawing");
+expect(texts(".header a").join() === "Save", "no link seems to be quorate's, and leads to stateright");
 expect(all(".violation").length === 1 && text(".violated") === "", "which has one verdict");
-expect(all(".table .band.mistake")[0].textContent.includes("u = term(n)"), "and the rule that is broken");
-expect(text(".diagram .phase").startsWith("The prefix.") && texts(".step > a")[0] === "p1", "the prefix is marked");
+expect(text(".step.mistake").includes("u = term(n)"), "and the rule that is broken");
+expect(text(".diagram .phase").startsWith("The prefix.") && all(".step > a")[0].textContent === "p1", "the prefix is marked");
 expect(logs() === "x=A,x=B,x=A", "the logs are drawn");
 expect(text(".state") === "" && text(".details") === "", "fields and effects are behind a click");
 expect(all(".arrows .sent").length === 14 && all(".arrows .lost").length > 0, "each message has an arrow");
 
-await click(".table a[href='#step-9']");
-expect(scrollY > 0 && text("#place") === "After step 9", "a line of the story leads to its step");
+await click("#step-9");
+expect(text("#place") === "After step 9", "a click selects a step");
 await click("#fields summary");
 await click("#effects summary");
 expect(texts(".node.acts p").some(it => /^commit\s+0\s*1$/.test(it)), "the changed field is marked");

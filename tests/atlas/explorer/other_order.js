@@ -9,5 +9,5 @@ for (const at of [1, 0, 3]) await take(steps[at]);
 expect(!violated().includes(property), "nor does the state before the last step");
 await take(steps[2]);
 expect(location.hash !== opened && violated().includes(property), "another order violates it");
-expect(text(".violation").toLowerCase().includes(property), "and the story says so");
+expect(text(".violation").toLowerCase().includes(property), "and the drawing says so");
 expect(!document.body.innerText.includes("Safety holds"), "nothing claims the opposite");

@@ -3,7 +3,7 @@ const parts = ["#title", ".story h1", ".violation p", ".lanes", ".pictures h3", 
 const blank = parts.filter(part => !text(part).trim());
 const states = all(".panel .state").filter(it => it.textContent.trim());
 if (states.length === 0) blank.push("every state");
-if (all(".step").some(step => !step.querySelector(".label").innerText.trim())) blank.push("a step");
-expect(scrollY === 0, "the page opens at the story");
+if (all(".step").some(step => !step.querySelector(".label").textContent.trim())) blank.push("a step");
+expect(scrollY === 0, "the page opens at the drawing");
 const isNamed = text(".violation h2").toLowerCase().includes(property.toLowerCase());
 return { blank, shown: violated().includes(property) && isNamed };
