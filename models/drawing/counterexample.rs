@@ -433,7 +433,7 @@ impl Counterexample {
     /// Such as `n0`.
     pub(crate) fn name_of(&self, node: usize) -> String {
         if self.is_cluster() {
-            "all".to_owned()
+            "cluster".to_owned()
         } else {
             format!("n{node}")
         }

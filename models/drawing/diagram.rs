@@ -128,7 +128,9 @@ pub struct Row {
 pub struct Charge {
     /// A sentence, in which backticks mark code.
     pub text: String,
-    /// The values that the sentence announces.
+    /// The picture that a correct node would have, in so far as it differs from the actual one.
+    pub picture: Vec<Piece>,
+    /// The further differences of a correct node, each as a noun phrase.
     pub items: Vec<String>,
 }
 
@@ -166,8 +168,9 @@ impl Diagram {
     /// Lays a run out.
     pub fn of(run: &Counterexample) -> Self {
         let steps: Vec<&Step> = run.all_steps().collect();
-        let (first, frames) = frames(run);
-        let mut mistakes = sentences::mistakes(run);
+        let painter = Painter::new(run.all_states());
+        let (first, frames) = frames(run, &painter);
+        let mut mistakes = sentences::mistakes(run, &painter);
         let rows = steps.iter().zip(&frames).enumerate();
         let rows = rows.map(|(place, (step, frames))| {
             let mistake = std::mem::take(&mut mistakes[place]);
@@ -194,6 +197,20 @@ impl Diagram {
         }
     }
 
+    /// The kinds of the nodes, as in `n0 client, n3 Byzantine`. Empty if all are of one kind.
+    pub(crate) fn kinds(&self) -> String {
+        if self
+            .lanes
+            .windows(2)
+            .all(|pair| pair[0].kind == pair[1].kind)
+        {
+            return String::new();
+        }
+        let named = self.lanes.iter().filter(|lane| !lane.kind.is_empty());
+        let kinds: Vec<String> = named.map(|it| format!("{} {}", it.name, it.kind)).collect();
+        kinds.join(", ")
+    }
+
     /// The names of the nodes of a cell, as in `n0, n2`.
     pub(crate) fn names(&self, cell: &Cell) -> String {
         let names = cell.nodes.iter().map(|it| self.lanes[*it].name.as_str());
@@ -208,8 +225,7 @@ fn lane(run: &Counterexample, node: u64) -> Option<usize> {
 }
 
 /// The first frame, and those around each step.
-fn frames(run: &Counterexample) -> (Frame, Vec<Frames>) {
-    let painter = Painter::new(run.all_states());
+fn frames(run: &Counterexample, painter: &Painter) -> (Frame, Vec<Frames>) {
     let first = Frame {
         pictures: run.nodes.iter().map(|it| painter.picture(it)).collect(),
         statuses: run.nodes.iter().map(|it| it.status).collect(),
@@ -249,15 +265,15 @@ fn row(
     let remarks = remarks.filter(|remark| remark.step == step.id);
     let mut witnesses = run.witnesses.iter();
     let is_witness = witnesses.any(|it| it.step.as_ref() == Some(&step.id));
-    let is_whole = is_witness || !mistake.is_empty();
+    let is_key = is_witness || !mistake.is_empty();
     Row {
         id: step.id.clone(),
         kind: step.kind,
         node,
         from: step.sender().and_then(|from| lane(run, from)),
         label: sentences::label(step),
-        sentence: sentences::of_step(run, place, is_whole),
-        events: sentences::events(step, is_whole),
+        sentence: sentences::of_step(run, place, is_key),
+        events: sentences::events(step, is_key),
         change: change.unwrap_or_default(),
         statuses: after.statuses.clone(),
         mistake,

@@ -1,4 +1,4 @@
-// Steps through the sequence diagram `run`, closes its folds, and scrolls it to the mistake.
+// Steps through the sequence diagram `run`, closes its folds, and selects its first mistake.
 // `onMove(id)` is called when the reader selects a step; the id is null for the state before the first
 // step. Returns the `ids` of the steps, `show(id)`, which selects one, and `reveal()`, which scrolls
 // to the selected one.
@@ -106,8 +106,8 @@ function stepper(run, onMove) {
     event.preventDefault();
     move(at + by);
   };
-  select(-1);
   const mistake = one(".step.mistake");
+  select(steps.indexOf(mistake));
   if (mistake) scrollTo(mistake, true);
   return { ids: steps.map(id), show: wanted => select(steps.findIndex(step => id(step) === wanted)), reveal };
 }

@@ -64,7 +64,8 @@ pub fn file(run: &Counterexample) -> String {
     } = canvas;
     // A page shrinks the picture to fit. On a wide one, it is a quarter larger than its units.
     format!(
-        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{}\" viewBox=\"0 0 {width} {height}\">\n\
+        "<svg xmlns=\"http://www.w3.org/2000/svg\" width=\"{}\" height=\"{}\" \
+         viewBox=\"0 0 {width} {height}\">\n\
          <style>\n{STYLE}</style>\n\
          <marker id=\"head\" overflow=\"visible\" markerUnits=\"userSpaceOnUse\" orient=\"auto\">\
          <path d=\"M-10-3-3 0-10 3z\"/></marker>\n\
@@ -72,7 +73,8 @@ pub fn file(run: &Counterexample) -> String {
          <path d=\"M-2-2 2 2M-2 2 2-2\"/></marker>\n\
          <rect class=\"ground\" width=\"{width}\" height=\"{height}\"/>\n\
          {grounds}{arrows}{marks}</svg>\n",
-        width * 5 / 4
+        width * 5 / 4,
+        height * 5 / 4
     )
 }
 
@@ -151,15 +153,11 @@ impl Canvas<'_> {
     }
 
     fn headings(&mut self) {
-        let mut kinds = Vec::new();
         for (at, lane) in self.diagram.lanes.iter().enumerate() {
             self.put("lane", self.middle(at), DOT + 4, &lane.name);
-            if !lane.kind.is_empty() && self.diagram.lanes.len() > 1 {
-                kinds.push(format!("{}\u{a0}{}", lane.name, lane.kind));
-            }
         }
         self.top += GAP;
-        self.words("soft", &kinds.join(", "));
+        self.words("soft", &self.diagram.kinds());
         self.end("", 0, &[]);
     }
 
@@ -218,6 +216,7 @@ impl Canvas<'_> {
         }
         for charge in &row.mistake {
             self.words("charge", &format!("▲ {}", charge.text));
+            self.pieces(None, &charge.picture);
             for item in &charge.items {
                 self.words("instead", &format!("- {item}"));
             }
@@ -252,7 +251,8 @@ impl Canvas<'_> {
             Piece::LostTile(tile) => ("gone", tile.content(), Some(tile)),
         });
         let mut x = self.width;
-        for (class, text, tile) in names.into_iter().chain(items) {
+        let mut items = names.into_iter().chain(items).peekable();
+        while let Some((class, text, tile)) = items.next() {
             let padding = if tile.is_some() { GAP - 1 } else { 0 };
             let width = width_of(&text) + 2 * padding;
             if width > self.width - self.left {
@@ -260,7 +260,12 @@ impl Canvas<'_> {
                 x = self.width;
                 continue;
             }
-            if x + width > self.width {
+            // A label stays with its first tile.
+            let next = items
+                .peek()
+                .filter(|(.., next)| tile.is_none() && next.is_some());
+            let kept_together = next.map_or(0, |(_, text, _)| width_of(text) + 3 * GAP + 1);
+            if x + width + kept_together > self.width {
                 x = self.left;
                 self.top += TILE_HEIGHT;
             }

@@ -145,8 +145,10 @@ fn add_step<'a>(page: &mut Page, run: &Counterexample, step: &'a Step, nodes: &m
             );
         }
     }
-    if run.first_deviation().is_some_and(|it| it.id == step.id) {
-        let instead = without_the_bug(step, str::to_owned).join("; ");
+    if run.first_deviation().is_some_and(|it| it.id == step.id)
+        && let Some((actual, correct)) = step.result.as_ref().zip(step.correct.as_ref())
+    {
+        let instead = without_the_bug(actual, correct, str::to_owned).join("; ");
         let line = format!("* The bug acts here. Without it there would be {instead}.");
         page.line(DETAIL, &line);
     }
@@ -185,13 +187,14 @@ fn changed(node: u64, before: &Node, after: &Node) -> Option<String> {
     (!words.is_empty()).then(|| format!("n{node}'s state: {}", words.join("; ")))
 }
 
-/// The effects in which a correct node would differ in this step, each as a noun phrase. `print`
-/// formats each value.
-pub(crate) fn without_the_bug(step: &Step, print: fn(&str) -> String) -> Vec<String> {
+/// The events and the messages in which a `correct` node would differ from the `actual` one, each
+/// as a noun phrase. `print` formats each value.
+pub(crate) fn outputs_without_the_bug(
+    actual: &Outcome,
+    correct: &Outcome,
+    print: fn(&str) -> String,
+) -> Vec<String> {
     let mut clauses = Vec::new();
-    let Some((actual, correct)) = step.result.as_ref().zip(step.correct.as_ref()) else {
-        return clauses;
-    };
     let events = |outcome: &Outcome| outcome.events.iter().map(|it| print(it)).collect();
     let sent = |outcome: &Outcome| -> Vec<String> {
         let sent = outcome.sent.iter();
@@ -207,6 +210,16 @@ pub(crate) fn without_the_bug(step: &Step, print: fn(&str) -> String) -> Vec<Str
         let missing = correct.iter().filter(|it| !actual.contains(it));
         clauses.extend(missing.map(|it| format!("the {noun} {it}")));
     }
+    clauses
+}
+
+/// All effects in which a `correct` node would differ, as in [`outputs_without_the_bug`].
+pub(crate) fn without_the_bug(
+    actual: &Outcome,
+    correct: &Outcome,
+    print: fn(&str) -> String,
+) -> Vec<String> {
+    let mut clauses = outputs_without_the_bug(actual, correct, print);
     for change in changes(&actual.state, &correct.state) {
         let field = change.field;
         let values = [change.old, change.new].map(|it| it.as_deref().map(print));

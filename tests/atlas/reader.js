@@ -6,7 +6,7 @@ const holders = () => texts(trace, ".panel .node").split("|").map(node => node.m
 
 trace.querySelector("#fields").open = true;
 press(trace, "ArrowRight");
-expect(trace.location.hash === "#step-p1", "a key steps into the prefix");
+expect(trace.location.hash === "#step-10", "a key steps on from the mistake");
 trace.querySelector("#step-8").click();
 expect(holders() === "ABA", "after a click on step 8, A is on a majority");
 expect(/^c0#1 Put[^|]*@t1$/.test(texts(trace, ".node.acts ins")), "the new entry is marked, and nothing else");

@@ -12,8 +12,9 @@ function stepThrough(run) {
   });
   function follow() {
     const named = ids.find(id => `#step-${id}` === location.hash);
-    if (named || !location.hash) show(named ?? null);
-    if (named) reveal();
+    if (!named) return;
+    show(named);
+    reveal();
   }
   addEventListener("hashchange", follow);
   follow();

@@ -46,8 +46,12 @@ pub(super) fn whole(picture: &Picture, status: Status) -> Vec<Piece> {
 /// The facts and the rows in which `new` differs from `old`.
 pub(super) fn between(old: &Picture, new: &Picture) -> Vec<Piece> {
     let gained: Vec<&str> = new.facts().filter(|fact| !old.has_fact(fact)).collect();
-    // "term 3" replaces "term 2" without saying so.
-    let is_replaced = |fact: &str| gained.iter().any(|it| shape(it) == shape(fact));
+    // "term 3" replaces "term 2" without saying so, and a new role the old one. A caption begins
+    // with the role, if it has one.
+    let has_new_role = role(new).is_some_and(|role| gained.contains(&role));
+    let is_replaced = |fact: &str| {
+        has_new_role && role(old) == Some(fact) || gained.iter().any(|it| shape(it) == shape(fact))
+    };
     let lost = old
         .facts()
         .filter(|it| !new.has_fact(it) && !is_replaced(it));
@@ -79,13 +83,19 @@ fn tiles_between(before: &[Tile], after: &[Tile]) -> Vec<Piece> {
         if is_kept {
             now.push(Piece::KeptTile(tile.clone()));
         } else {
-            // A tile that has only become final, or changed its colour, is not lost.
-            take(&|it| it.content() == tile.content());
+            // A tile that has only changed its small print, its colour or its border is not lost.
+            take(&|it| it.text == tile.text);
             now.push(Piece::Tile(tile.clone()));
         }
     }
     let lost = unmatched.into_iter().cloned().map(Piece::LostTile);
     lost.chain(now).collect()
+}
+
+/// The first fact of a caption, if that is one word without a number.
+fn role(picture: &Picture) -> Option<&str> {
+    let first = picture.facts().next();
+    first.filter(|fact| !fact.contains(|letter: char| letter == ' ' || letter.is_ascii_digit()))
 }
 
 /// A fact without its numbers.

@@ -1,25 +1,25 @@
 //! The words of a diagram: for its steps, for their mistakes, and for the evidence.
 
-use super::Charge;
-use crate::counterexample::{BrokenRule, Counterexample, Refusal, Step, StepKind, Witness};
-use crate::text::without_the_bug;
+use super::{Charge, change};
+use crate::counterexample::{
+    BrokenRule, Counterexample, Outcome, Refusal, Step, StepKind, Witness, WitnessKind,
+};
+use crate::picture::Painter;
+use crate::text::{outputs_without_the_bug, without_the_bug};
 use crate::value::differences;
 use crate::words::{name, plain, whole};
 
-/// The most characters of the input or of an event in an ordinary step. Where a step is a mistake
-/// or has a value that conflicts, nothing is left out.
-const VALUE_MAX: usize = 96;
+/// The most characters of the input or of an event in an ordinary step.
+const VALUE_MAX: usize = 76;
+/// The same in a *key* step: one that is a mistake, or has a value that conflicts.
+const KEY_VALUE_MAX: usize = 180;
 /// The most differences from a correct node that are listed. Further ones are counted.
 const DIFFERENCES_MAX: usize = 4;
 /// Two witnesses of at least so many characters are too long to be compared by eye.
 const COMPARED_MIN: usize = 60;
 
-fn value(text: &str, is_whole: bool) -> String {
-    if is_whole {
-        whole(text)
-    } else {
-        plain(text, VALUE_MAX)
-    }
+fn value(text: &str, is_key: bool) -> String {
+    plain(text, if is_key { KEY_VALUE_MAX } else { VALUE_MAX })
 }
 
 /// A word or two for a step.
@@ -39,12 +39,12 @@ pub(super) fn label(step: &Step) -> String {
 }
 
 /// The step at `place`, with its input.
-pub(super) fn of_step(run: &Counterexample, place: usize, is_whole: bool) -> String {
+pub(super) fn of_step(run: &Counterexample, place: usize, is_key: bool) -> String {
     let step = run.step(place);
     let (Some(node), Some(input)) = (step.node, &step.input) else {
         return step.text.clone();
     };
-    let input = value(input, is_whole);
+    let input = value(input, is_key);
     let sentence = match (step.kind, step.sender(), step.client) {
         _ if run.is_cluster() => input,
         (StepKind::Notice, ..) => return step.text.clone(),
@@ -57,9 +57,9 @@ pub(super) fn of_step(run: &Counterexample, place: usize, is_whole: bool) -> Str
     sentence + &lateness(run, place).unwrap_or_default()
 }
 
-pub(super) fn events(step: &Step, is_whole: bool) -> Vec<String> {
+pub(super) fn events(step: &Step, is_key: bool) -> Vec<String> {
     let events = step.result.iter().flat_map(|it| &it.events);
-    events.map(|event| value(event, is_whole)).collect()
+    events.map(|event| value(event, is_key)).collect()
 }
 
 /// The words that mark a message as a duplicate, or as one from before its sender's crash or a
@@ -84,34 +84,44 @@ pub(super) fn lateness(run: &Counterexample, place: usize) -> Option<String> {
 }
 
 /// For each step, what is wrong with it.
-pub(super) fn mistakes(run: &Counterexample) -> Vec<Vec<Charge>> {
-    let mut earlier: Vec<Vec<String>> = Vec::new();
-    let mut charge_of_bug = |step: &Step| {
-        let all = without_the_bug(step, whole);
-        let opening = match run.summary.as_str() {
-            _ if !earlier.is_empty() => "The bug acts again.".to_owned(),
-            "" => "The bug acts here.".to_owned(),
-            title => format!("The bug acts here: {title}."),
-        };
-        if earlier.contains(&all) {
-            let items = Vec::new();
-            let text = opening;
-            return Charge { text, items };
-        }
-        let mut items: Vec<String> = all.iter().take(DIFFERENCES_MAX).cloned().collect();
-        if all.len() > items.len() {
-            items.push(format!("and {} more", all.len() - items.len()));
-        }
-        earlier.push(all);
-        let text = opening + " Without it there would be:";
-        Charge { text, items }
-    };
+pub(super) fn mistakes(run: &Counterexample, painter: &Painter) -> Vec<Vec<Charge>> {
+    let mut is_first = true;
     let charges = run.all_steps().map(|step| {
-        let of_bug = step.correct.is_some().then(|| charge_of_bug(step));
+        let of_bug = step.result.as_ref().zip(step.correct.as_ref());
+        let of_bug = of_bug.map(|(actual, correct)| {
+            let opening = match run.summary.as_str() {
+                _ if !std::mem::take(&mut is_first) => "The bug acts again.".to_owned(),
+                "" => "The bug acts here.".to_owned(),
+                title => format!("The bug acts here: {title}."),
+            };
+            charge_of_bug(&opening, actual, correct, painter)
+        });
         let of_specification = step.refusal.as_ref().map(charge_of_specification);
         of_bug.into_iter().chain(of_specification).collect()
     });
     charges.collect()
+}
+
+fn charge_of_bug(opening: &str, actual: &Outcome, correct: &Outcome, painter: &Painter) -> Charge {
+    let pictures = [actual, correct].map(|it| painter.picture(&it.state));
+    let picture = change::between(&pictures[0], &pictures[1]);
+    let print = |text: &str| value(text, true);
+    // If the pictures differ, then the fields say the same at greater length.
+    let mut items = if picture.is_empty() {
+        without_the_bug(actual, correct, print)
+    } else {
+        outputs_without_the_bug(actual, correct, print)
+    };
+    // To count a single further one would take as much room as to list it.
+    if items.len() > DIFFERENCES_MAX + 1 {
+        let further = items.split_off(DIFFERENCES_MAX);
+        items.push(format!("and {} more differences", further.len()));
+    }
+    Charge {
+        text: format!("{opening} Without it there would be:"),
+        picture,
+        items,
+    }
 }
 
 fn charge_of_specification(refusal: &Refusal) -> Charge {
@@ -150,8 +160,11 @@ fn charge_of_specification(refusal: &Refusal) -> Charge {
             }
         }
     };
-    let items = Vec::new();
-    Charge { text, items }
+    Charge {
+        text,
+        picture: Vec::new(),
+        items: Vec::new(),
+    }
 }
 
 /// The sentences that say what is wrong in the end. No value in them is cut off.
@@ -160,16 +173,21 @@ pub(super) fn evidence(run: &Counterexample) -> Vec<String> {
     let others = run.all_steps().filter(|step| step.refusal.is_none());
     let failures = others.filter_map(|step| step.result.as_ref()?.failure.clone());
     let mut sentences: Vec<String> = failures.collect();
-    for (at, witness) in run.witnesses.iter().enumerate() {
-        let step = witness.step.as_ref().map(|id| format!("Step {id}: "));
-        sentences.push(format!(
-            "{}{} {}",
-            step.unwrap_or_default(),
-            run.name_of(usize::try_from(witness.node).unwrap_or(usize::MAX)),
-            witness.clause(whole)
-        ));
-        let previous = at.checked_sub(1).map(|it| &run.witnesses[it]);
-        sentences.extend(previous.and_then(|previous| comparison(previous, witness)));
+    let are_fields_of_one = |one: &Witness, next: &Witness| {
+        one.node == next.node && [one.kind, next.kind] == [WitnessKind::Field; 2]
+    };
+    for group in run.witnesses.chunk_by(are_fields_of_one) {
+        let first = &group[0];
+        let step = first.step.as_ref().map(|id| format!("Step {id}: "));
+        let node = run.name_of(usize::try_from(first.node).unwrap_or(usize::MAX));
+        let mut sentence = format!("{}{node} {}", step.unwrap_or_default(), first.clause(whole));
+        for field in &group[1..] {
+            sentence += &format!(", {} = {}", field.subject, whole(&field.value));
+        }
+        sentences.push(sentence);
+    }
+    if let [one, other] = run.witnesses.as_slice() {
+        sentences.extend(comparison(one, other));
     }
     let has_failure = !sentences.is_empty();
     sentences.extend(run.findings.iter().cloned());

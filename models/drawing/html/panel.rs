@@ -119,8 +119,8 @@ fn details(step: &Step) -> String {
             &format!("In the specification: {}", step.actions.join(", ")),
         );
     }
-    if step.correct.is_some() {
-        let instead = without_the_bug(step, str::to_owned).join("; ");
+    if let Some((actual, correct)) = step.result.as_ref().zip(step.correct.as_ref()) {
+        let instead = without_the_bug(actual, correct, str::to_owned).join("; ");
         add(
             "deviation",
             &format!("Without the bug there would be {instead}."),

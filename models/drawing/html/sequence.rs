@@ -183,6 +183,9 @@ fn words(row: &Row) -> String {
     }
     for charge in &row.mistake {
         html += &format!("<p class=charge>▲ {}</p>", inline_code(&charge.text));
+        if !charge.picture.is_empty() {
+            html += &format!("<p class=\"change other\">{}</p>", pieces(&charge.picture));
+        }
         for item in &charge.items {
             html += &format!("<p class=instead>{}</p>", escape(item));
         }

@@ -32,10 +32,9 @@ pub fn story(run: &Counterexample) -> String {
     for meaning in meanings.filter(|meaning| !meaning.is_empty()) {
         text += &paragraph(&format!("The promise: {meaning}"));
     }
-    let named = diagram.lanes.iter().filter(|it| !it.kind.is_empty());
-    let kinds: Vec<String> = named.map(|it| format!("{} {}", it.name, it.kind)).collect();
-    if !kinds.is_empty() && !run.is_cluster() {
-        text += &paragraph(&format!("The nodes: {}.", kinds.join(", ")));
+    let kinds = diagram.kinds();
+    if !kinds.is_empty() {
+        text += &paragraph(&format!("The nodes: {kinds}."));
     }
     let names = diagram.lanes.iter().map(|it| format!("{:LANE$}", it.name));
     let names: String = names.collect();
@@ -95,8 +94,12 @@ impl Page<'_> {
         }
         for charge in &row.mistake {
             self.words("  ^ MISTAKE. ", &charge.text);
+            if !charge.picture.is_empty() {
+                self.words("    - ", &pieces(&charge.picture));
+            }
             charge.items.iter().for_each(|it| self.words("    - ", it));
         }
+        row.remarks.iter().for_each(|it| self.words("  # ", it));
     }
 
     fn cells(&mut self, cells: &[Cell]) {
@@ -151,7 +154,7 @@ impl Page<'_> {
     }
 }
 
-/// Pieces as words, such as `leader, term 2 | log: [A t1] (B t2), without (C t1)`.
+/// Pieces as words, such as `leader, term 2 | log: [A t1] (B t2); no longer (C t1)`.
 fn pieces(pieces: &[Piece]) -> String {
     let mut parts = Vec::new();
     for part in pieces.chunk_by(|_, next| !matches!(next, Piece::Label(_))) {
@@ -162,21 +165,21 @@ fn pieces(pieces: &[Piece]) -> String {
             match piece {
                 Piece::Label(text) => label = Some(text),
                 Piece::Fact(fact) => present.push(fact.clone()),
-                Piece::LostFact(fact) => lost.push(format!("no longer {fact}")),
+                Piece::LostFact(fact) => lost.push(fact.clone()),
                 Piece::Tile(tile) | Piece::KeptTile(tile) => present.push(tile.to_string()),
                 Piece::LostTile(tile) => lost.push(tile.to_string()),
             }
         }
-        let Some(label) = label else {
-            parts.push([present, lost].concat().join(", "));
-            continue;
+        let joint = match (present.is_empty(), lost.is_empty()) {
+            (true, true) => "empty",
+            (true, false) => "no longer ",
+            (false, true) => "",
+            (false, false) => "; no longer ",
         };
-        if present.is_empty() {
-            present.push("empty".to_owned());
-        }
-        let without = if lost.is_empty() { "" } else { ", without " };
-        let [present, lost] = [present, lost].map(|tiles| tiles.join(" "));
-        parts.push(format!("{label}: {present}{without}{lost}"));
+        let separator = if label.is_some() { " " } else { ", " };
+        let [present, lost] = [present, lost].map(|words| words.join(separator));
+        let label = label.map(|label| format!("{label}: ")).unwrap_or_default();
+        parts.push(format!("{label}{present}{joint}{lost}"));
     }
     parts.join(" | ")
 }

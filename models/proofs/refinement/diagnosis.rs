@@ -117,14 +117,21 @@ struct NearMiss {
     distance: usize,
     /// The number of false guards that only look up values, so that the call makes those up.
     inventions: usize,
+    /// The number of false guards that ask for some fact, which the node may never have heard of.
+    hearsay: usize,
     /// The number of calls from the old state to the end of that descent.
     length: usize,
 }
 
 impl NearMiss {
     /// What speaks against the call, the weightiest first.
-    fn faults(&self) -> [usize; 3] {
-        [self.distance, self.guards.len(), self.inventions]
+    fn faults(&self) -> [usize; 4] {
+        [
+            self.distance,
+            self.guards.len(),
+            self.inventions,
+            self.hearsay,
+        ]
     }
 }
 
@@ -269,6 +276,15 @@ fn is_lookup(guard: &Formula) -> bool {
     }
 }
 
+/// True if one of the conditions that a guard joins by `&` is a fact.
+fn asks_for_fact(system: &System, guard: &Formula) -> bool {
+    match guard {
+        Formula::Atom(symbol, _) => system.vocabulary.symbols[*symbol].kind == Kind::Fact,
+        Formula::And(parts) => parts.iter().any(|part| asks_for_fact(system, part)),
+        Formula::Compare(..) | Formula::Not(_) | Formula::Or(_) | Formula::Quantified(..) => false,
+    }
+}
+
 /// The best call of an action for which exactly the `waived` guards are false.
 fn near_miss(
     search: &mut Search<'_, '_>,
@@ -298,7 +314,8 @@ fn near_miss(
         .map(|it| &system.actions[action].guards[*it].formula);
     Some(NearMiss {
         distance: end.distance,
-        inventions: guards.filter(|it| is_lookup(it)).count(),
+        inventions: guards.clone().filter(|it| is_lookup(it)).count(),
+        hearsay: guards.filter(|it| asks_for_fact(system, it)).count(),
         length: end.calls.len(),
         call,
         guards: waived,
