@@ -239,12 +239,13 @@ impl Canvas<'_> {
     /// Adds pieces from left to right, in as many lines as they need.
     fn pieces(&mut self, names: Option<String>, pieces: &[Piece]) {
         let names = names.map(|names| ("", names + ":", None));
-        let items = pieces.iter().enumerate().map(|(at, piece)| match piece {
-            Piece::Fact(fact) => ("fact", fact.clone(), None),
+        let parts = Piece::parts(pieces);
+        let pieces = parts.flat_map(|part| (1..).zip(part).map(|(at, it)| (it, at == part.len())));
+        let items = pieces.map(|(piece, is_last)| match piece {
+            Piece::Fact(fact) if is_last => ("fact", fact.clone(), None),
+            Piece::Fact(fact) => ("fact", format!("{fact},"), None),
             Piece::LostFact(fact) => ("gone", fact.clone(), None),
-            Piece::Label(label) if Piece::is_row_empty(&pieces[at + 1..]) => {
-                ("soft", format!("{label} empty"), None)
-            }
+            Piece::Label(label) if is_last => ("soft", format!("{label} empty"), None),
             Piece::Label(label) => ("soft", label.clone(), None),
             Piece::Tile(tile) => ("content", tile.content(), Some(tile)),
             Piece::KeptTile(tile) => ("kept", tile.content(), Some(tile)),

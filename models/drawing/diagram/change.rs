@@ -22,11 +22,9 @@ pub enum Piece {
 }
 
 impl Piece {
-    /// True if the pieces that follow a label begin with no tile.
-    pub(crate) fn is_row_empty(following: &[Self]) -> bool {
-        following
-            .first()
-            .is_none_or(|it| matches!(it, Self::Label(_)))
+    /// Splits pieces into the facts, if there are any, and the rows. A row begins with its label.
+    pub(crate) fn parts(pieces: &[Self]) -> impl Iterator<Item = &[Self]> {
+        pieces.chunk_by(|_, next| !matches!(next, Self::Label(_)))
     }
 }
 

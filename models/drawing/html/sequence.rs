@@ -201,22 +201,25 @@ fn inline_code(text: &str) -> String {
     super::marked(&escape(text), "`", "code")
 }
 
+/// The facts, and then each row, as elements that a line is not broken in unless it must be.
 fn pieces(pieces: &[Piece]) -> String {
-    let mut html = Vec::new();
-    for (at, piece) in pieces.iter().enumerate() {
-        html.push(match piece {
-            Piece::Fact(fact) => format!("<strong>{}</strong>", escape(fact)),
-            Piece::LostFact(fact) => format!("<del>{}</del>", escape(fact)),
-            Piece::Label(label) if Piece::is_row_empty(&pieces[at + 1..]) => {
-                format!("<small>{} empty</small>", escape(label))
-            }
-            Piece::Label(label) => format!("<small>{}</small>", escape(label)),
-            Piece::Tile(tile) => tile.html(),
-            Piece::KeptTile(tile) => format!("<span class=kept>{}</span>", tile.html()),
-            Piece::LostTile(tile) => format!("<del>{}</del>", tile.html()),
-        });
-    }
-    html.join(" ")
+    let piece = |piece: &Piece| match piece {
+        Piece::Fact(fact) => format!("<strong>{}</strong>", escape(fact)),
+        Piece::LostFact(fact) => format!("<del>{}</del>", escape(fact)),
+        Piece::Label(label) => format!("<small>{}</small>", escape(label)),
+        Piece::Tile(tile) => tile.html(),
+        Piece::KeptTile(tile) => format!("<span class=kept>{}</span>", tile.html()),
+        Piece::LostTile(tile) => format!("<del>{}</del>", tile.html()),
+    };
+    let parts = Piece::parts(pieces).map(|part| {
+        let html: Vec<String> = part.iter().map(piece).collect();
+        match part {
+            [Piece::Label(_)] => format!("<span>{} <small>empty</small></span>", html[0]),
+            [Piece::Label(_), ..] => format!("<span>{}</span>", html.join(" ")),
+            _ => format!("<span>{}</span>", html.join(", ")),
+        }
+    });
+    parts.collect::<Vec<_>>().join(" ")
 }
 
 /// The heads of the arrows.

@@ -157,7 +157,7 @@ impl Page<'_> {
 /// Pieces as words, such as `leader, term 2 | log: [A t1] (B t2); no longer (C t1)`.
 fn pieces(pieces: &[Piece]) -> String {
     let mut parts = Vec::new();
-    for part in pieces.chunk_by(|_, next| !matches!(next, Piece::Label(_))) {
+    for part in Piece::parts(pieces) {
         let mut present = Vec::new();
         let mut lost = Vec::new();
         let mut label = None;
