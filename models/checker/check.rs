@@ -152,6 +152,8 @@ pub struct Check {
     make: Box<dyn Fn() -> AnyWorld + Send + Sync>,
     /// True if the world is always searched by subsumption.
     subsumes: bool,
+    /// True if the playground opens with this world.
+    pub(crate) is_for_playground: bool,
     /// Pinned counts that belong to another kind of check. They fail this one.
     misfit: Option<Counts>,
     /// The arguments of [`Suite::explained`].
@@ -386,6 +388,16 @@ impl Check {
         }
     }
 
+    /// Lets the playground open with this world. By default it takes the first one that is like a
+    /// deployment: with three nodes or more, with clients, and on the default network.
+    #[must_use]
+    pub fn for_playground(self) -> Self {
+        Self {
+            is_for_playground: true,
+            ..self
+        }
+    }
+
     /// Asks for the pinned counts to be [compared](Check::cross_check) with those of a brute-force
     /// search. This suits only small worlds.
     #[must_use]
@@ -411,6 +423,7 @@ impl Check {
         Self {
             make: Box::new(make),
             subsumes: false,
+            is_for_playground: false,
             misfit: None,
             sources: &[],
             narrations: "",

@@ -104,6 +104,9 @@ pub struct Extras<'a> {
     /// The protocols that `simulate` runs with clusters and clients of their own, and not in an
     /// enlarged world.
     pub subjects: &'a [&'a dyn Simulated],
+    /// A folder with the counterexample of each seeded bug, as `PROTOCOL/BUG.txt`. The playground
+    /// shows these, and searches only for one that is missing or no longer fits.
+    pub traces: Option<&'a Path>,
 }
 
 /// Runs the command that [`parser`] has parsed into `matches`. The default command is `check`.
@@ -189,12 +192,13 @@ fn run(registry: &[Suite], command: Command, extras: Extras<'_>) -> Result<ExitC
             ..
         } => trace::trace(select(registry, &protocol, world)?, property, format),
         Command::Explore { target, address } if is_trace(target.protocol.as_ref()) => {
-            explore::of_file(registry, target.protocol.as_ref(), address)
+            explore::of_file(registry, target.protocol.as_ref(), extras.traces, address)
         }
         Command::Explore { target, address } => {
             let is_named = target.world.is_some()
                 || selection::omitted_protocol(registry, &target.protocol).is_some();
-            explore::explore(selected(target)?, is_named, registry.len() == 1, address)
+            let is_only = registry.len() == 1;
+            explore::explore(selected(target)?, is_named, is_only, extras.traces, address)
         }
         Command::Simulate(simulate) => simulate.run(registry, extras.subjects),
         Command::Reductions { selection, states } => {

@@ -34,6 +34,7 @@ fn main() -> ExitCode {
     let extras = Extras {
         atlas: Some(atlas),
         subjects: &quorate_models::simulations(),
+        traces: Some(&Path::new(ROOT).join("tests/traces")),
     };
     quorate_checker::cli::execute(&registry, &matches, extras)
 }

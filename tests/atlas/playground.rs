@@ -1,18 +1,85 @@
-//! The playground, used in a browser as a reader uses it.
+//! The playground, used in a browser as a reader uses it, and asked as its page asks it.
 
+use std::collections::BTreeSet;
 use std::fs;
+use std::io::{BufRead as _, BufReader, Read as _, Write as _};
+use std::net::TcpStream;
+use std::process::{Child, Command, Stdio};
 
+use quorate_checker::world::Dice;
 use serde_json::Value;
 
 use super::browser::Browser;
 use super::explorer::run_in;
 use super::model;
 
-/// Opens the playground of Raft as in its paper, and runs a script there.
+/// The protocols whose playgrounds have no choice of calls, each with the reason.
+const WITHOUT_CHOICE: [(&str, &str); 6] = [
+    ("backoff", "it has one call, without arguments"),
+    ("membership", "its worlds only write"),
+    ("clock", "its nodes act by timers"),
+    ("merkle", "its nodes act by timers"),
+    ("detector", "its nodes act by timers"),
+    ("split_brain", "its nodes act by timers"),
+];
+
+/// A running `explore`, which is killed when it is dropped.
+struct Server {
+    process: Child,
+    address: String,
+}
+
+impl Server {
+    fn start(protocol: &str) -> Self {
+        let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
+        command.args(["explore", "--address", "127.0.0.1:0", protocol]);
+        let mut process = command.stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(process.stdout.as_mut().unwrap()).lines();
+        let line = lines.nth(1).expect(protocol).unwrap();
+        let address = line.split('/').nth(2).unwrap().to_owned();
+        Self { process, address }
+    }
+
+    /// The answer at `/play/PATH`, or `None` if it says that a step is not possible.
+    fn try_ask(&self, path: &str) -> Option<String> {
+        let mut connection = TcpStream::connect(&self.address).unwrap();
+        let request = format!("GET /play/{path} HTTP/1.0\r\n\r\n");
+        connection.write_all(request.as_bytes()).unwrap();
+        let mut answer = String::new();
+        connection.read_to_string(&mut answer).unwrap();
+        let (head, body) = answer.split_once("\r\n\r\n").unwrap();
+        if head.starts_with("HTTP/1.0 409") {
+            return None;
+        }
+        assert!(head.starts_with("HTTP/1.0 200"), "{path}: {answer}");
+        Some(body.to_owned())
+    }
+
+    fn ask(&self, path: &str) -> Value {
+        serde_json::from_str(&self.try_ask(path).expect(path)).unwrap()
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = (self.process.kill(), self.process.wait());
+    }
+}
+
+fn items(list: &Value) -> &[Value] {
+    list.as_array().unwrap()
+}
+
+fn protocols() -> impl Iterator<Item = &'static str> {
+    let registry = quorate_models::unpinned_registry().into_iter();
+    registry.map(|it| it.name)
+}
+
+/// Opens the playground of a protocol, and runs a script there.
 #[track_caller]
-fn play(script: &str) -> Value {
+fn play(protocol: &str, script: &str) -> Value {
     let script = [include_str!("playground/page.js"), script].concat();
-    run_in(&mut Browser::start(), "raft_paper", &script)
+    run_in(&mut Browser::start(), protocol, &script)
 }
 
 /// Replays a saved path, and returns the exit status with the printed verdict.
@@ -25,10 +92,92 @@ fn replay(saved: &Value) -> (Option<i32>, String) {
     (output.status.code(), verdict)
 }
 
+/// Shows every eighth seeded bug of each protocol, and with `DEEP=1` all of them.
 #[test]
-#[ignore = "needs Chromium"]
-fn figure_8_is_played_by_clicks_saved_and_replayed_in_a_browser() {
-    let saved = play(include_str!("playground/figure_8.js"));
+fn a_seeded_bug_is_shown_to_its_end_and_can_be_switched_off() {
+    let stride = if std::env::var_os("DEEP").is_some() {
+        1
+    } else {
+        8
+    };
+    let mut faults = Vec::new();
+    for protocol in protocols() {
+        let server = Server::start(protocol);
+        for bug in items(&server.ask("catalogue")["bugs"])
+            .iter()
+            .step_by(stride)
+        {
+            let name = format!("{protocol}/{}", bug["name"].as_str().unwrap());
+            let with = server.ask(&format!("show/{}", bug["world"]));
+            if with["show"]["is_whole"] != true {
+                faults.push(format!("{name}: {}", with["show"]["ending"]));
+            }
+            let without = server.ask(&format!("show/{}", bug["without"]));
+            // A note says that the correct code runs in another world.
+            let count = |answer: &Value| items(&answer["view"]["nodes"]).len();
+            assert!(
+                !without["note"].is_null() || count(&with) == count(&without),
+                "{name}"
+            );
+            if items(&without["show"]["violated"]).contains(&bug["violates"]) {
+                faults.push(format!("{name} is still there when it is switched off"));
+            }
+        }
+    }
+    assert!(faults.is_empty(), "{faults:#?}");
+}
+
+/// The calls are made from those of the worlds, so one could break a convention of a ghost.
+#[test]
+fn each_protocol_offers_a_choice_of_calls_that_raise_no_false_alarm() {
+    for protocol in protocols() {
+        let server = Server::start(protocol);
+        let world = server.ask("catalogue")["usual"]["world"].take();
+        let mut answer = server.ask(&format!("start/{world}"));
+        let of_kind = |view: &Value, kind: &str| -> Vec<Value> {
+            let actions = items(&view["actions"]).iter();
+            actions.filter(|it| it["kind"] == kind).cloned().collect()
+        };
+        let calls = of_kind(&answer["view"], "new_call");
+        let texts: BTreeSet<_> = calls.iter().map(|it| it["text"].as_str()).collect();
+        let is_excused = WITHOUT_CHOICE.iter().any(|(name, _)| *name == protocol);
+        assert_eq!(texts.len() < 2, is_excused, "{protocol}: {texts:?}");
+
+        let mut dice = Dice::of_run(1);
+        let mut in_flight = items(&answer["sent"]).to_vec();
+        for _ in 0..100 {
+            let view = &answer["view"];
+            let chosen = if dice.one_in(8) {
+                dice.pick(&of_kind(view, "new_call"))
+            } else if in_flight.is_empty() || dice.one_in(30) {
+                dice.pick(&of_kind(view, "fire"))
+            } else {
+                Some(in_flight.remove(0))
+            };
+            let step = chosen.and_then(|action| {
+                let key = action["key"].as_str().unwrap();
+                server.try_ask(&format!("step/{world}/{}/{key}/0", view["position"]))
+            });
+            let Some(step) = step else { continue };
+            answer = serde_json::from_str(&step).unwrap();
+            in_flight.extend_from_slice(items(&answer["sent"]));
+            for property in items(&answer["view"]["properties"]) {
+                assert_eq!(property["holds"], true, "{protocol}: {property}");
+            }
+        }
+        // Raft's calls come from several worlds, which a replay must find again.
+        if protocol == "raft" {
+            let saved = server.try_ask(&format!("save/{world}/{}", answer["view"]["position"]));
+            let (status, verdict) = replay(&saved.into());
+            assert_eq!(status, Some(0), "{verdict}");
+        }
+    }
+}
+
+/// Plays Figure 8 of the Raft paper by a script, which returns its paths with and without the bug.
+#[track_caller]
+fn play_figure_8(script: &str) {
+    let saved = play("raft_paper", script);
 
     let (status, verdict) = replay(&saved["with_bug"]);
     assert_eq!(status, Some(1), "{verdict}");
@@ -40,6 +189,26 @@ fn figure_8_is_played_by_clicks_saved_and_replayed_in_a_browser() {
 
 #[test]
 #[ignore = "needs Chromium"]
+fn figure_8_is_shown_switched_off_saved_and_replayed_in_a_browser() {
+    play_figure_8(include_str!("playground/figure_8_shown.js"));
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn figure_8_is_played_by_clicks_saved_and_replayed_in_a_browser() {
+    play_figure_8(include_str!("playground/figure_8.js"));
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn the_proposers_of_paxos_duel_in_a_browser() {
+    let saved = play("paxos_paper", include_str!("playground/duel.js"));
+    let (status, verdict) = replay(&saved);
+    assert_eq!(status, Some(0), "{verdict}");
+}
+
+#[test]
+#[ignore = "needs Chromium"]
 fn a_crashed_leader_is_replaced_while_the_play_runs_in_a_browser() {
-    play(include_str!("playground/failover.js"));
+    play("raft_paper", include_str!("playground/failover.js"));
 }

@@ -123,6 +123,8 @@ fn constraint(action: &Action) -> Option<String> {
         | Action::Restart { lost: 0, .. }
         | Action::Heal => Some(format!("{action:?}")),
         Action::Retry { .. }
+        | Action::NewCall { .. }
+        | Action::LiftBounds
         | Action::Restart { .. }
         | Action::Crash(_)
         | Action::Cut(_)

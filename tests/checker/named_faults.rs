@@ -227,6 +227,8 @@ fn words_for(world: &WorldOf<Toy>, action: &Action) -> Option<&'static str> {
         Action::Disconnect(..) => Some(NOTICES),
         Action::Call { .. }
         | Action::Retry { .. }
+        | Action::NewCall { .. }
+        | Action::LiftBounds
         | Action::Deliver(_)
         | Action::Fire { .. }
         | Action::Choosing { .. } => None,

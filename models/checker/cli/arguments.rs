@@ -61,8 +61,8 @@ pub(super) enum Command {
     /// Print the JSON Schema of the output of --format json.
     Schema,
     /// Open the counterexample of a world or seeded bug in stateright's Explorer. A world that
-    /// holds, or a protocol alone, opens as a playground, with crashes and cuts at will. In place
-    /// of the protocol you can name a saved counterexample, FILE.txt.
+    /// holds, or a protocol alone, opens as a playground, with calls, crashes and cuts at will. In
+    /// place of the protocol you can name a saved counterexample, FILE.txt.
     Explore {
         #[command(flatten)]
         target: Target,

@@ -15,6 +15,7 @@ pub(super) fn explore(
     (protocol, check): (&Suite, &Check),
     is_named: bool,
     is_only_protocol: bool,
+    traces: Option<&Path>,
     address: SocketAddr,
 ) -> Result<ExitCode, String> {
     let listener = listen(address)?;
@@ -28,7 +29,7 @@ pub(super) fn explore(
         violation = search.found;
     }
     let named = (is_named || violation.is_some()).then_some(check);
-    let playground = Playground::new(protocol, named, address.ip());
+    let playground = Playground::new(protocol, named, traces, address.ip());
     if let Some((property, path)) = violation {
         let session = Session::new(protocol.name, world, &path, Some(property));
         return serve(listener, session, playground.as_ref());
@@ -43,17 +44,17 @@ pub(super) fn explore(
 pub(super) fn of_file(
     registry: &[Suite],
     file: &Path,
+    traces: Option<&Path>,
     address: SocketAddr,
 ) -> Result<ExitCode, String> {
     let listener = listen(address)?;
-    let (check, replayed) = saved::open(registry, file)?;
+    let ((protocol, check), replayed) = saved::open(registry, file)?;
     saved::warn_of_changes(&replayed);
     let run = &replayed.run;
-    let world = check.world().copy_named(&run.world)?;
+    let world = saved::world_of(protocol, check, &run.world).copy_named(&run.world)?;
     let property = run.property.as_ref().map(|it| it.name.as_str());
     let session = Session::new(&run.protocol, world, &replayed.path, property);
-    let protocol = registry.iter().find(|it| it.name == run.protocol);
-    let playground = protocol.and_then(|it| Playground::new(it, Some(check), address.ip()));
+    let playground = Playground::new(protocol, Some(check), traces, address.ip());
     serve(listener, session, playground.as_ref())
 }
 

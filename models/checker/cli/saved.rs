@@ -9,9 +9,11 @@ use quorate_drawing::text::{head, with_single_spaces};
 use super::printing::print_wrapped;
 use super::program;
 use crate::check::{Check, Suite};
+use crate::report::explorer::with_calls;
 use crate::report::export::file_name;
 use crate::report::origin::quoted;
 use crate::report::stored::{self, Ending, ReplayError, Replayed};
+use crate::world::AnyWorld;
 
 /// The exit status of `replay` if a step has become impossible.
 const DIFFERS: u8 = 3;
@@ -51,7 +53,7 @@ pub(super) fn print_next_commands(file: &Path) {
 pub(super) fn open<'a>(
     registry: &'a [Suite],
     file: &Path,
-) -> Result<(&'a Check, Replayed), String> {
+) -> Result<((&'a Suite, &'a Check), Replayed), String> {
     let path = file.display();
     let text = fs::read_to_string(file).map_err(|error| format!("cannot read {path}: {error}"))?;
     let head = head(&text);
@@ -75,8 +77,18 @@ pub(super) fn open<'a>(
              `list` prints into the first line"
         )
     })?;
-    let replayed = stored::replay(protocol.name, &check.world(), &text);
-    Ok((check, replayed.map_err(|error| format!("{path}: {error}"))?))
+    let replayed = stored::replay(protocol.name, &world_of(protocol, check, title), &text);
+    let replayed = replayed.map_err(|error| format!("{path}: {error}"))?;
+    Ok(((protocol, check), replayed))
+}
+
+/// The world of a check, with all that is needed to make its copy of this `name`.
+pub(super) fn world_of(protocol: &Suite, check: &Check, name: &str) -> AnyWorld {
+    if name.ends_with(AnyWorld::PLAYGROUND) {
+        with_calls(check.world(), &protocol.worlds)
+    } else {
+        check.world()
+    }
 }
 
 /// Says on standard error if what is shown is no longer what was saved.

@@ -215,7 +215,7 @@ impl Simulate {
         if let Some(file) = trace.and_then(|it| save(None, protocol.name, &report.world, it)) {
             print_next_commands(&file);
             if let Some(address) = self.explore {
-                explore::of_file(registry, &file, address)?;
+                explore::of_file(registry, &file, None, address)?;
             }
         }
         Ok(report.mismatch.is_none())

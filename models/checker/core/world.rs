@@ -46,6 +46,8 @@ mod dice;
 mod drawn;
 mod enlarged;
 mod extent;
+#[doc(hidden)]
+pub mod new_clients;
 mod playground;
 mod sampled;
 pub mod timed;
@@ -73,6 +75,8 @@ pub mod encoded;
 pub(crate) mod encoding;
 mod erased;
 #[doc(hidden)]
+pub mod fields;
+#[doc(hidden)]
 pub mod input;
 pub(crate) mod memo;
 #[doc(hidden)]
@@ -96,6 +100,8 @@ pub use crate::world::forger::Domains;
 use crate::world::ghost::{AnyGhost, Ghost};
 pub use crate::world::node::DiskModel;
 use crate::world::node::{downcast_machines, erase_machines};
+#[doc(hidden)]
+pub use crate::world::playground::Switches;
 #[doc(inline)]
 #[doc(hidden)]
 pub use crate::world::sampled::SampledMachines;

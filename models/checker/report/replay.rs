@@ -143,9 +143,9 @@ pub fn script(world: &AnyWorld, path: &[Action]) -> Script {
 
 fn instruction(world: &AnyWorld, last: &WorldState, action: &Action) -> Instruction {
     match action {
-        Action::Call { node, .. } | Action::Retry { node, .. } => {
+        Action::Call { node, .. } | Action::Retry { node, .. } | Action::NewCall { node, .. } => {
             let Some((_, NodeInput::Call(call))) = world.input(last, action) else {
-                unreachable!("the action makes a call of the script");
+                unreachable!("the action makes a call");
             };
             Instruction::Input {
                 node: place(*node),
@@ -162,9 +162,11 @@ fn instruction(world: &AnyWorld, last: &WorldState, action: &Action) -> Instruct
             node: place(*node),
             lost: *lost,
         },
-        Action::Cut(_) | Action::Heal | Action::Reset { .. } | Action::Disconnect(..) => {
-            Instruction::Nothing
-        }
+        Action::Cut(_)
+        | Action::Heal
+        | Action::LiftBounds
+        | Action::Reset { .. }
+        | Action::Disconnect(..) => Instruction::Nothing,
         Action::Choosing { action, .. } => instruction(world, last, action),
     }
 }

@@ -5,6 +5,7 @@
 #[path = "../../protocols/counts.rs"]
 pub mod counts;
 
+use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{Args as _, FromArgMatches as _};
@@ -14,6 +15,9 @@ use quorate_proofs::cli::{BuiltIn, Prove};
 use quorate_tour::raft_paper;
 
 use crate::counts::Table;
+
+/// The stored counterexamples of the checkout in which this program was built.
+const TRACES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/traces");
 
 fn main() -> ExitCode {
     quorate_checker::trace::set_program("cargo papers");
@@ -35,7 +39,11 @@ fn main() -> ExitCode {
         let prove = Prove::from_arg_matches(matches).unwrap_or_else(|error| error.exit());
         return prove.run(&specifications(), None);
     }
-    cli::execute(&registry, &matches, Extras::default())
+    let extras = Extras {
+        traces: Some(Path::new(TRACES)),
+        ..Extras::default()
+    };
+    cli::execute(&registry, &matches, extras)
 }
 
 fn specifications() -> [BuiltIn; 4] {

@@ -34,6 +34,7 @@ expect(
 
 const refusals = {
   "start/999": 404,
+  "start/1": 404,
   "start/x": 404,
   "step/0/99999/0/0": 404,
   "step/0/0/0/0": 409,

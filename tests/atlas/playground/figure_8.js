@@ -1,13 +1,6 @@
 // Plays Figure 8 of the Raft paper with three servers, first with the seeded bug and then without.
 // Returns both saved paths.
 
-// The terms of a node's entries. Those that it knows to be committed are in brackets.
-const log = node =>
-  all(`#${node} .picture :is(b, i)`)
-    .map(it => (it.matches("b") ? `[${it.lastChild.textContent}]` : it.lastChild.textContent))
-    .join(" ");
-const save = async () => (await fetch(document.querySelector("#save").href)).text();
-
 async function elect(node, timeouts, term) {
   for (let count = 0; count < timeouts; count += 1) await tell(node, "Fire Election");
   await deliver("RequestVote", node, "n2");
@@ -30,10 +23,10 @@ async function replicate(leader) {
 async function copyOldEntry() {
   await elect("n0", 1, 1);
   await deliver("RequestVote", "n0", "n1");
-  await tell("n0", "Call");
+  await tell("n0", "Call Set('x'");
   await tell("n0", "Crash");
   await elect("n1", 1, 2);
-  await tell("n1", "Call");
+  await tell("n1", "Call Set('y'");
   await tell("n1", "Crash");
   await tell("n0", "Restart");
   await elect("n0", 2, 3);

@@ -6,6 +6,12 @@ const text = selector =>
     .join("|");
 const violated = () => all("#properties .violated").map(it => it.textContent);
 const caption = node => text(`#${node} .picture em`);
+// The terms of a Raft node's entries. Those that it knows to be committed are in brackets.
+const log = node =>
+  all(`#${node} .picture :is(b, i)`)
+    .map(it => (it.matches("b") ? `[${it.lastChild.textContent}]` : it.lastChild.textContent))
+    .join(" ");
+const save = async () => (await fetch(document.querySelector("#save").href)).text();
 
 // Waits for a condition. The limit only keeps a broken page from hanging the test.
 async function until(what, condition) {

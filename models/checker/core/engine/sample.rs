@@ -206,7 +206,9 @@ impl<'w> Sample<'w> {
 fn kind(action: &Action) -> String {
     let fault = match action {
         Action::Choosing { action, .. } => return kind(action),
-        Action::Call { .. } | Action::Retry { .. } => return "call".to_owned(),
+        Action::Call { .. } | Action::Retry { .. } | Action::NewCall { .. } => {
+            return "call".to_owned();
+        }
         Action::Deliver(sent) => return kind_of("deliver", &sent.message),
         Action::Fire { timer, .. } => return kind_of("fire", timer),
         Action::Forge(_) => TransitionKind::FORGE,
@@ -214,7 +216,7 @@ fn kind(action: &Action) -> String {
         Action::Restart { lost: 0, .. } => TransitionKind::RESTART,
         Action::Restart { .. } => TransitionKind::RESTART_WRITES_LOST,
         Action::Cut(_) => TransitionKind::CUT,
-        Action::Heal => TransitionKind::HEAL,
+        Action::Heal | Action::LiftBounds => TransitionKind::HEAL,
         Action::Reset { .. } | Action::Disconnect(..) => TransitionKind::RESET,
     };
     fault.name().to_owned()

@@ -186,6 +186,11 @@ impl<'a> Images<'a> {
                 client: *client,
                 node: permutation.node(*node),
             },
+            Action::LiftBounds => Action::LiftBounds,
+            Action::NewCall { node, call } => Action::NewCall {
+                node: permutation.node(*node),
+                call: call.clone(),
+            },
             Action::Retry { client, node } => Action::Retry {
                 client: *client,
                 node: permutation.node(*node),

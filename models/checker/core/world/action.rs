@@ -24,6 +24,13 @@ pub enum Action {
         /// The node that the client calls this time.
         node: NodeId,
     },
+    /// A client without a script makes one call. This happens only in a playground.
+    NewCall {
+        /// The node that the client calls.
+        node: NodeId,
+        /// A value of the machine's `Call` type.
+        call: AnyValue,
+    },
     /// A message is delivered. On the default network the message remains in flight, so it can be
     /// delivered again.
     Deliver(Shared<AnyEnvelope>),
@@ -62,6 +69,9 @@ pub enum Action {
     /// The connection between two nodes breaks, in a world that
     /// [notices that](crate::world::World::notices_broken_connections). The lower id comes first.
     Disconnect(NodeId, NodeId),
+    /// From now on, the nodes run the machines of the world's quiet suffixes. This happens only in
+    /// a playground that could not begin with those.
+    LiftBounds,
     /// An action whose handler calls [`choose`](quorate_machine::Outbox::choose).
     Choosing {
         /// The call, delivery, timer, restart or forgery.
@@ -121,17 +131,22 @@ impl Action {
         format!(", and `choose` returns {}", outcomes.join(", then "))
     }
 
-    /// The node at which the action happens. Returns `None` for a cut, its healing and a reset.
+    /// The node at which the action happens. Returns `None` for an action of the network.
     #[doc(hidden)]
     pub fn node(&self) -> Option<NodeId> {
         match self {
             Self::Call { node, .. }
             | Self::Retry { node, .. }
+            | Self::NewCall { node, .. }
             | Self::Fire { node, .. }
             | Self::Restart { node, .. }
             | Self::Crash(node) => Some(*node),
             Self::Deliver(envelope) | Self::Forge(envelope) => Some(envelope.to),
-            Self::Cut(_) | Self::Heal | Self::Reset { .. } | Self::Disconnect(..) => None,
+            Self::Cut(_)
+            | Self::Heal
+            | Self::Reset { .. }
+            | Self::Disconnect(..)
+            | Self::LiftBounds => None,
             Self::Choosing { action, .. } => action.node(),
         }
     }
@@ -307,6 +322,7 @@ impl Action {
         match self {
             Self::Call { client, node } => format!("client {client} calls {node}"),
             Self::Retry { client, node } => format!("client {client} retries at {node}"),
+            Self::NewCall { node, call } => format!("a new client calls {node}: {call:?}"),
             Self::Deliver(sent) => {
                 let AnyEnvelope {
                     to, from, message, ..
@@ -332,6 +348,7 @@ impl Action {
                 None => format!("the network is cut in way {cut}"),
             },
             Self::Heal => "the network heals".into(),
+            Self::LiftBounds => "the bounds of the world are lifted".into(),
             Self::Reset { from, to, kept: 0 } => format!("the link from {from} to {to} is reset"),
             Self::Reset { from, to, kept } => {
                 format!("the link from {from} to {to} is reset, but keeps {kept} of its messages")

@@ -1,6 +1,7 @@
 //! Worlds whose clients wait for answers, such as those of a [`Protocol`]: the numbering of calls,
 //! the history of the clients' calls and answers, and the properties that apply to every protocol.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::hash::Hash;
 use std::sync::Arc;
@@ -137,8 +138,15 @@ pub struct CallHistory<C, R> {
     /// if it has crashed since the call.
     open: Vec<(CallId, Option<NodeId>)>,
     has_stray_answer: bool,
-    /// The client of each call, if [`CallHistory::record_clients`] has asked for that.
-    clients: Option<std::collections::BTreeMap<OperationId, usize>>,
+    callers: Callers,
+}
+
+/// The origin of each call, if a world has asked for it.
+#[derive(Clone, PartialEq, Eq, Hash)]
+enum Callers {
+    Unrecorded,
+    Clients(BTreeMap<OperationId, usize>),
+    Nodes(BTreeMap<OperationId, NodeId>),
 }
 
 impl<C, R> Default for CallHistory<C, R> {
@@ -147,7 +155,7 @@ impl<C, R> Default for CallHistory<C, R> {
             history: History::default(),
             open: Vec::new(),
             has_stray_answer: false,
-            clients: None,
+            callers: Callers::Unrecorded,
         }
     }
 }
@@ -174,16 +182,35 @@ impl<C: Value, R: Value> CallHistory<C, R> {
 
     /// Records from now on which client makes each call. Pass this to [`World::with_ghost`], for a
     /// promise about the calls of one client. The id of a call does not tell its client, once a
-    /// simulation draws or repeats calls.
+    /// simulation draws or repeats calls. A playground has further clients, whose indices follow
+    /// those of the scripts.
     pub fn record_clients(&mut self) {
-        self.clients.get_or_insert_default();
+        self.callers = Callers::Clients(BTreeMap::new());
+    }
+
+    /// As [`CallHistory::record_clients`], but records the node that is called, and not the client.
+    pub fn record_nodes(&mut self) {
+        self.callers = Callers::Nodes(BTreeMap::new());
     }
 
     /// The index of the client that has made an operation, if that [was recorded][record].
     ///
     /// [record]: CallHistory::record_clients
     pub fn client_of(&self, operation: OperationId) -> Option<usize> {
-        self.clients.as_ref()?.get(&operation).copied()
+        match &self.callers {
+            Callers::Clients(clients) => clients.get(&operation).copied(),
+            Callers::Unrecorded | Callers::Nodes(_) => None,
+        }
+    }
+
+    /// The node at which an operation was called, if that [was recorded][record].
+    ///
+    /// [record]: CallHistory::record_nodes
+    pub fn node_of(&self, operation: OperationId) -> Option<NodeId> {
+        match &self.callers {
+            Callers::Nodes(nodes) => nodes.get(&operation).copied(),
+            Callers::Unrecorded | Callers::Clients(_) => None,
+        }
     }
 
     /// True if the call with this id has had a reply.
@@ -263,8 +290,10 @@ impl<M: Answers> Ghost<Variant<M>> for CallHistory<M::Request, M::Reply> {
     }
 
     fn on_call(&mut self, client: usize, node: NodeId, Numbered(id, call): &Numbered<M::Request>) {
-        if let Some(clients) = &mut self.clients {
-            clients.insert(operation_id(*id), client);
+        match &mut self.callers {
+            Callers::Unrecorded => {}
+            Callers::Clients(clients) => _ = clients.insert(operation_id(*id), client),
+            Callers::Nodes(nodes) => _ = nodes.insert(operation_id(*id), node),
         }
         self.record_call(node, *id, call.clone());
     }
@@ -281,6 +310,11 @@ impl<M: Answers> Ghost<Variant<M>> for CallHistory<M::Request, M::Reply> {
         let mut calls = self.clone();
         for (_, called) in &mut calls.open {
             *called = called.map(|node| permutation.node(node));
+        }
+        if let Callers::Nodes(nodes) = &mut calls.callers {
+            for node in nodes.values_mut() {
+                *node = permutation.node(*node);
+            }
         }
         // A reply may name a node, such as the leader. The calls come from fixed scripts.
         calls.history = History::default();

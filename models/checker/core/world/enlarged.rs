@@ -10,6 +10,7 @@ use quorate_machine::{CallId, NodeSet};
 use crate::error::CheckError;
 use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
+use crate::world::playground::Switches;
 use crate::world::property::{Kind, Property, Within};
 use crate::world::state::Client;
 
@@ -240,7 +241,7 @@ impl AnyWorld {
 
     /// Repeats the scripts. The first round keeps the ids of its calls, to which properties refer.
     /// The later ids descend, since no protocol may rely on their order.
-    pub(super) fn repeat(&mut self, rounds: usize) {
+    fn repeat(&mut self, rounds: usize) {
         let mut next_id = (self.scripts.iter().flatten().count() * rounds) as CallId;
         let first_round = self.scripts.clone();
         for _ in 1..rounds {
@@ -277,7 +278,7 @@ impl AnyWorld {
         Some(world)
     }
 
-    /// The copy of this world that has the given name: its playground, an enlarged one, or that
+    /// The copy of this world that has the given name: a playground, an enlarged one, or that
     /// with descending ids. For any other name, this is the world itself.
     ///
     /// # Errors
@@ -300,7 +301,9 @@ impl AnyWorld {
             None if name.ends_with(DESCENDING_IDS) => {
                 Ok(self.with_descending_ids().unwrap_or_else(|| self.clone()))
             }
-            None if name.ends_with(Self::PLAYGROUND) => Ok(self.clone().playground()),
+            None if name.ends_with(Self::PLAYGROUND) => {
+                Ok(self.clone().playground_with(Switches::named(name)))
+            }
             None => Ok(self.clone()),
         }
     }

@@ -22,6 +22,7 @@ use crate::world::encoded::EncodedMachine;
 use crate::world::explanation::Notes;
 use crate::world::ghost::AnyGhost;
 use crate::world::memo::Memo;
+use crate::world::new_clients::Menu;
 use crate::world::node::AnyMachine;
 use crate::world::picture::Draw;
 use crate::world::prefix::AnyStep;
@@ -62,6 +63,12 @@ pub struct AnyWorld {
     pub(super) sampled: Option<Sampled>,
     /// True if [`AnyWorld::enlarged`] or [`AnyWorld::playground`] has made this world.
     pub(super) is_enlarged: bool,
+    /// True if [`AnyWorld::playground`] has made this world.
+    pub(super) is_playground: bool,
+    /// The calls that new clients can make in the playground.
+    pub(super) menu: Option<Menu>,
+    /// In a playground whose machines have bounds, the copy whose machines have none.
+    pub(super) lifted: Option<Arc<Self>>,
     /// Makes the machines of a larger cluster, if the world knows how to.
     pub(super) resize: Option<Resize>,
     #[doc(hidden)]
@@ -164,6 +171,9 @@ impl Clone for AnyWorld {
             drawn: self.drawn.clone(),
             sampled: self.sampled.clone(),
             is_enlarged: self.is_enlarged,
+            is_playground: self.is_playground,
+            menu: self.menu.clone(),
+            lifted: self.lifted.clone(),
             resize: self.resize,
             faults: self.faults.clone(),
             ghost: self.ghost.clone(),
@@ -224,6 +234,9 @@ impl AnyWorld {
             drawn: None,
             sampled: None,
             is_enlarged: false,
+            is_playground: false,
+            menu: None,
+            lifted: None,
             resize: None,
             faults: Faults::NONE,
             ghost,

@@ -1,25 +1,55 @@
-//! The playground of a world: the same nodes and clients, with faults at will.
+//! The playground of a world: the same nodes and clients, with faults and calls at will.
 //!
 //! A world is as small as its search needs it to be. A person who plays with it needs no such
 //! bounds. A playground is never searched.
 
+use std::any::Any;
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 
-use quorate_machine::NodeSet;
+use quorate_machine::{NodeId, NodeSet};
 
 use crate::world::action::Cut;
 use crate::world::bounded::Unbounded;
+use crate::world::encoded::EncodedMachine;
+use crate::world::input::{NodeInput, Outcomes};
 use crate::world::network::Network;
-use crate::world::node::{AnyMachine, AnyNode};
-use crate::world::property::{Kind, Property};
+use crate::world::node::{AnyMachine, AnyNode, Detail, Effect};
+use crate::world::property::{Condition, Kind, Property};
+use crate::world::state::WorldState;
 use crate::world::value::AnyValue;
+use crate::world::variant::as_correct;
 use crate::world::{AnyWorld, DiskModel};
 
 /// More crashes, cuts and resets than anybody will click.
 const FAULTS: u8 = 100;
-/// The least number of calls in a playground that can repeat its scripts. A much longer history
-/// with many unknown outcomes would take too long to check after each step.
-const CALLS: usize = 24;
+
+/// The ways in which the playground of a seeded bug may differ from the usual one. Its name lists
+/// them, so that a saved path can be replayed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Switches {
+    /// Keeps the world's own machines, and not those of its quiet suffixes. Some bounds also add
+    /// steps, such as a timeout at any time, and a counterexample may take them. Its fair
+    /// schedule then begins by lifting the bounds.
+    pub has_own_machines: bool,
+    /// Switches the [seeded code](AnyWorld::has_seeded_code) off. A prefix that the playground
+    /// keeps may need the bug, and then the world has no initial state.
+    pub is_mended: bool,
+}
+
+impl Switches {
+    const OWN_MACHINES: &str = "+own-machines";
+    const MENDED: &str = "+without-bug";
+
+    /// The switches of the playground with this name.
+    pub(super) fn named(name: &str) -> Self {
+        Self {
+            has_own_machines: name.contains(Self::OWN_MACHINES),
+            is_mended: name.contains(Self::MENDED),
+        }
+    }
+}
 
 impl AnyWorld {
     /// The end of the name of a playground, after the name of its world.
@@ -27,34 +57,91 @@ impl AnyWorld {
     pub const PLAYGROUND: &str = "+playground";
 
     /// Lets every correct node crash, and every node or link be cut off, again and again. Lifts the
-    /// world's bounds too, and repeats the scripts of its clients if it numbers their calls itself.
+    /// world's bounds too, lets a refused call be retried any number of times, and admits
+    /// [new clients](super::new_clients).
     ///
     /// The playground begins when the nodes boot, and not after the world's prefix, unless a safety
-    /// property is false until then, or the prefix makes choices. The world's promises may still
-    /// rely on that prefix.
+    /// property is false until then. The world's promises may still rely on that prefix.
     #[doc(hidden)]
     #[must_use]
-    pub fn playground(mut self) -> Self {
-        // The browser replays a prefix that is removed here, but it cannot make the coins fall
-        // as they did in the prefix. So a prefix that tosses coins must stay.
-        let has_choices = self.begin().1.iter().any(|it| !it.outcomes().is_empty());
-        if self.is_safe_at_boot() && !has_choices {
+    pub fn playground(self) -> Self {
+        self.playground_with(Switches::default())
+    }
+
+    /// A [playground](Self::playground) with these switches.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn playground_with(mut self, switches: Switches) -> Self {
+        // A property that probes a node remembers its verdicts, so it must not see the bug first.
+        if switches.is_mended {
+            self.changing().mend();
+        }
+        if self.is_safe_at_boot() {
             self.prefix.clear();
         }
-        self.use_whole_machines();
+        let has_whole_machines = match self.quiet_suffix_machines {
+            None => self.can_lift_bounds(),
+            Some(_) => !switches.has_own_machines && self.whole_machines().is_some(),
+        };
+        if switches.has_own_machines {
+            self.name += Switches::OWN_MACHINES;
+        } else {
+            self.use_whole_machines();
+        }
         let world = self.changing();
         world.name += Self::PLAYGROUND;
-        // Only a world that numbers its calls itself has reruns. Drawn calls have taken the ids
-        // that a repetition would use.
-        if !world.reruns.is_empty() && !world.draws_calls() {
-            world.repeat(CALLS.div_ceil(world.reruns.len()));
-        }
         world.allow_faults_at_will();
         world.lift_bounds();
+        world.faults.link_capacity = None;
         let bounded = &world.only_within_bounds;
         world.set_aside.retain(|it| !bounded.contains(&it.name));
         world.is_enlarged = true;
+        world.is_playground = true;
+        world.late = None;
+        if !has_whole_machines {
+            let mut lifted = world.clone();
+            lifted
+                .machines
+                .clone_from(&world.for_quiet_suffixes().machines);
+            world.changing().lifted = Some(Arc::new(lifted));
+        }
         self
+    }
+
+    /// The world whose machines take the steps from `state`: see
+    /// [`Action::LiftBounds`](super::action::Action::LiftBounds).
+    pub(super) fn with_machines_of(&self, state: &WorldState) -> &Self {
+        let lifted = self.lifted.as_deref();
+        let lifted = lifted.filter(|_| state.environment.adversary.has_lifted_bounds);
+        lifted.unwrap_or(self)
+    }
+
+    fn mend(&mut self) {
+        self.name += Switches::MENDED;
+        self.summary = format!("without the bug, which was: {}", self.summary);
+        let for_quiet_suffixes = self.quiet_suffix_machines.iter_mut().flatten();
+        for machine in self.machines.iter_mut().chain(for_quiet_suffixes) {
+            *machine = Arc::new(Mended(Arc::clone(machine)));
+        }
+        // Some properties probe a node: they give inputs to a machine of their own.
+        for property in self.properties.iter_mut().chain(&mut self.set_aside) {
+            if let Condition::Of(_, holds) = &mut property.condition {
+                let with_bug = Arc::clone(holds);
+                *holds = Arc::new(move |parts| as_correct(|| with_bug(parts)));
+            }
+        }
+    }
+
+    /// True if the world's quiet suffixes have machines of their own, which a playground prefers.
+    #[doc(hidden)]
+    pub fn has_other_machines(&self) -> bool {
+        self.quiet_suffix_machines.is_some()
+    }
+
+    /// True if the world [begins after](super::World::begins_after) given steps.
+    #[doc(hidden)]
+    pub fn has_prefix(&self) -> bool {
+        !self.prefix.is_empty()
     }
 
     /// True if the event ends a call, so that a playground shows it as a reply.
@@ -129,5 +216,46 @@ impl AnyWorld {
             let bounded = self.only_within_bounds.clone();
             self.properties.retain(|it| !bounded.contains(&it.name));
         }
+    }
+}
+
+/// A machine that runs without its seeded bugs.
+struct Mended(Arc<dyn AnyMachine>);
+
+impl AnyMachine for Mended {
+    fn as_any(&self) -> &dyn Any {
+        self.0.as_any()
+    }
+
+    fn unbooted(&self) -> AnyNode {
+        self.0.unbooted()
+    }
+
+    fn byzantine(&self) -> AnyNode {
+        self.0.byzantine()
+    }
+
+    fn step(
+        &self,
+        disk: DiskModel,
+        me: NodeId,
+        before: &AnyNode,
+        input: &NodeInput<'_>,
+        outcomes: Outcomes<'_>,
+        detail: Detail,
+    ) -> Option<Effect> {
+        as_correct(|| self.0.step(disk, me, before, input, outcomes, detail))
+    }
+
+    fn still_holds(&self, before: &AnyNode, after: &AnyNode) -> bool {
+        self.0.still_holds(before, after)
+    }
+
+    fn delay(&self, timer: &AnyValue) -> Range<Duration> {
+        as_correct(|| self.0.delay(timer))
+    }
+
+    fn encoded_machine(&self) -> Arc<dyn EncodedMachine> {
+        self.0.encoded_machine()
     }
 }

@@ -90,6 +90,10 @@ pub struct Adversary {
     /// The number of nodes that have yet to boot for the first time, because the adversary decides
     /// the random choices of that boot. Until it is 0, no property is evaluated.
     pub unstarted: u8,
+    /// The number of calls that new clients have made in a playground.
+    pub new_calls: u8,
+    /// True once the bounds have been lifted in the course of a playground's run.
+    pub has_lifted_bounds: bool,
 }
 
 impl Hash for Adversary {
@@ -103,6 +107,10 @@ impl Hash for Adversary {
         }
         if self.unstarted != 0 {
             (self.resets, self.unstarted).hash(state);
+        }
+        if self.new_calls != 0 || self.has_lifted_bounds {
+            (self.resets, self.unstarted).hash(state);
+            (self.new_calls, self.has_lifted_bounds).hash(state);
         }
     }
 }
@@ -211,6 +219,8 @@ impl fmt::Debug for WorldState {
                     cut,
                     resets,
                     unstarted: _,
+                    new_calls: _,
+                    has_lifted_bounds: _,
                 },
             failure,
         } = &self.environment;

@@ -129,6 +129,8 @@ impl AnyWorld {
                     cut: None,
                     resets: self.faults.network.resets(),
                     unstarted: 0,
+                    new_calls: 0,
+                    has_lifted_bounds: false,
                 },
                 failure: None,
             },
@@ -163,6 +165,7 @@ impl AnyWorld {
                 *at = at.retrying()?;
                 self.make_call(&last, *client, *node, outcomes)
             }
+            Action::NewCall { node, call } => self.make_new_call(last, *node, call, outcomes),
             Action::Deliver(first) if self.faults.network.has_queues() => {
                 self.dequeue(last, first, outcomes)
             }
@@ -186,6 +189,11 @@ impl AnyWorld {
                 Some(next)
             }
             Action::Reset { from, to, kept } => self.reset(last, *from, *to, *kept),
+            Action::LiftBounds => {
+                let mut next = last.clone();
+                next.environment.adversary.has_lifted_bounds = true;
+                Some(next)
+            }
             Action::Heal => {
                 let mut next = last.clone();
                 next.environment.adversary.cut = None;
@@ -322,9 +330,8 @@ impl AnyWorld {
         input: &NodeInput<'_>,
         outcomes: &[usize],
     ) -> Option<WorldState> {
-        let effect = self
-            .memo
-            .busy_effect(self.at(last, node, outcomes)?, input)?;
+        let at = self.at(last, node, outcomes)?;
+        let effect = at.world.memo.busy_effect(at, input)?;
         let before = last.node(node)?;
         let Effect {
             after,
@@ -368,7 +375,7 @@ impl AnyWorld {
         outcomes: &'a [usize],
     ) -> Option<At<'a>> {
         Some(At {
-            world: self,
+            world: self.with_machines_of(state),
             id,
             node: state.node(id)?,
             outcomes,
@@ -378,7 +385,7 @@ impl AnyWorld {
     /// True if the node makes a random choice when it takes the input.
     fn chooses(&self, state: &WorldState, node: NodeId, input: &NodeInput<'_>) -> bool {
         let at = self.at(state, node, &[]);
-        at.is_some_and(|at| self.memo.chooses(at, input))
+        at.is_some_and(|at| at.world.memo.chooses(at, input))
     }
 
     /// Updates the environment when a node emits events.
@@ -410,8 +417,9 @@ impl AnyWorld {
                 // In a quiet suffix, a refused call is always retried, so the client stays at that
                 // call.
                 client.next += u32::from(!(self.is_quiet_suffix && is_refused));
-                let may_retry =
-                    is_refused && !self.is_quiet_suffix && client.attempt == Attempt::First;
+                let may_retry = is_refused
+                    && !self.is_quiet_suffix
+                    && (client.attempt == Attempt::First || self.is_playground);
                 client.attempt = if may_retry {
                     Attempt::Refused
                 } else {
@@ -448,7 +456,8 @@ impl AnyWorld {
         input: &NodeInput<'_>,
         outcomes: &[usize],
     ) -> Option<Arc<Effect>> {
-        self.memo.effect(self.at(last, node, outcomes)?, input)
+        let at = self.at(last, node, outcomes)?;
+        at.world.memo.effect(at, input)
     }
 
     /// The input that an action gives to a node, if it gives one.
@@ -467,6 +476,7 @@ impl AnyWorld {
                 let at = last.environment.clients.get(*client)?.retrying()?;
                 (*node, NodeInput::Call(self.call(*client, at)?))
             }
+            Action::NewCall { node, call } => (*node, NodeInput::Call(call)),
             Action::Deliver(envelope) | Action::Forge(envelope) => {
                 (envelope.to, NodeInput::Message(envelope))
             }
@@ -476,6 +486,7 @@ impl AnyWorld {
             Action::Crash(_)
             | Action::Cut(_)
             | Action::Heal
+            | Action::LiftBounds
             | Action::Reset { .. }
             | Action::Disconnect(..) => return None,
         })
@@ -490,7 +501,8 @@ impl AnyWorld {
         input: &NodeInput<'_>,
         outcomes: &[usize],
     ) -> Option<Effect> {
-        self.step(node, last.node(node)?, input, outcomes, Detail::Quick)
+        self.with_machines_of(last)
+            .step(node, last.node(node)?, input, outcomes, Detail::Quick)
     }
 
     /// Calls `visit` with every action that is possible in `last`, in a fixed order. Some actions
@@ -549,8 +561,9 @@ impl AnyWorld {
         }
     }
 
-    /// The actions that [`Self::branch`] makes of this one.
-    pub(crate) fn branches(&self, last: &WorldState, action: Action) -> Vec<Action> {
+    /// The action itself or, if its handler makes choices, one for each list of their outcomes.
+    #[doc(hidden)]
+    pub fn branches(&self, last: &WorldState, action: Action) -> Vec<Action> {
         let mut actions = Vec::new();
         self.branch(last, action, &mut |action| actions.push(action));
         actions
@@ -585,6 +598,12 @@ impl AnyWorld {
                 contacts
                     .iter()
                     .for_each(|node| visit(Action::Retry { client, node }));
+            }
+        }
+        if self.is_playground {
+            self.offer_new_calls(last, visit);
+            if self.lifted.is_some() && !environment.adversary.has_lifted_bounds {
+                visit(Action::LiftBounds);
             }
         }
         for envelope in last.network.iter() {

@@ -124,11 +124,26 @@ impl AnyWorld {
     /// mark the steps in which the two differ. Does nothing unless both have the same types of nodes.
     #[doc(hidden)]
     pub fn compare_with(&mut self, original: &Arc<Self>) {
+        self.original = self.has_nodes_like(original).then(|| Arc::clone(original));
+    }
+
+    /// True if both worlds have as many nodes, whose machines are of the same types.
+    #[doc(hidden)]
+    pub fn has_nodes_like(&self, other: &Self) -> bool {
         let types = |world: &Self| -> Vec<TypeId> {
             let machines = world.machines.iter();
             machines.map(|it| it.as_any().type_id()).collect()
         };
-        self.original = (types(self) == types(original)).then(|| Arc::clone(original));
+        types(self) == types(other)
+    }
+
+    /// True if the nodes have a seeded [`Modification`], which [`as_correct`] switches off.
+    #[doc(hidden)]
+    pub fn has_seeded_code(&self) -> bool {
+        HAS_MENDED.set(false);
+        // A copy has its own memo table, which the boots of correct machines may fill.
+        as_correct(|| self.clone().booted());
+        HAS_MENDED.get()
     }
 
     /// The effect that an input would have on a correct node: one without its [`Modification`]s or,

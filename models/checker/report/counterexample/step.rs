@@ -106,6 +106,7 @@ fn of_action(world: &AnyWorld, last: &WorldState, action: &Action) -> Step {
             step.client = Some(*client);
             StepKind::Call
         }
+        Action::NewCall { .. } => StepKind::Call,
         Action::Crash(node) => {
             let crashed = last.node(*node).and_then(AnyNode::crashed);
             step.result = crashed.map(|crashed| Outcome {
@@ -120,7 +121,7 @@ fn of_action(world: &AnyWorld, last: &WorldState, action: &Action) -> Step {
         Action::Fire { .. } => StepKind::Timer,
         Action::Restart { .. } => StepKind::Restart,
         Action::Cut(_) => StepKind::Cut,
-        Action::Heal => StepKind::Heal,
+        Action::Heal | Action::LiftBounds => StepKind::Heal,
         Action::Reset { .. } | Action::Disconnect(..) => StepKind::Reset,
         Action::Choosing { .. } => unreachable!("a plain action has no outcomes"),
     };

@@ -85,6 +85,7 @@ impl Past {
         if let NodeInput::Call(call) = input {
             let client = match action.map(Action::plain) {
                 Some(Action::Call { client, .. } | Action::Retry { client, .. }) => *client,
+                Some(Action::NewCall { call, .. }) => world.new_client(before, call),
                 Some(_) | None => world.scripts.len(),
             };
             observe(node, Observation::Call(client, call.clone()));

@@ -1,30 +1,36 @@
-//! Serves the playground: a page on which a person plays any world of a protocol.
+//! Serves the playground: a page on which a person plays a protocol, with or without a seeded bug.
 //!
 //! The page keeps what a world lacks: the time, the flight of each message, and the links that are
 //! cut. A world lets any timer fire at any time, and any message be late or lost, so the page only
 //! chooses among the world's actions. Each step is taken here, by the checked machines.
 //!
-//! In the addresses, `WORLD` is an index into the catalogue. `POSITION` is the number of a state
+//! In the addresses, `WORLD` is a number from the catalogue. `POSITION` is the number of a state
 //! that has been reached in that world, and `KEY` names an action. Earlier positions stay valid, so
-//! the page can undo steps without a request. Only a game that is full drops them, at its next
-//! start, and then gives their numbers to other states.
+//! the page can undo steps without a request. Only a game that is almost full drops them, at its
+//! next start, and then gives their numbers to other states.
 //!
 //! | address | answer |
 //! |---|---|
 //! | `/play` | the page |
-//! | `/play/catalogue` | the protocol's worlds and seeded bugs |
+//! | `/play/catalogue` | the protocol's usual world and its seeded bugs |
 //! | `/play/start/WORLD` | the first position |
+//! | `/play/show/WORLD` | the same, with the steps of a bug's counterexample, or of a prefix |
 //! | `/play/step/WORLD/POSITION/KEY/COIN` | the next position; `COIN` decides the random choices |
 //! | `/play/forgeries/WORLD/POSITION` | the messages that Byzantine nodes can send with an effect |
 //! | `/play/save/WORLD/POSITION` | the path as the text of a saved counterexample |
 //! | `/play/open/WORLD/POSITION` | a page that leads to the path in the Explorer |
 
+mod calls;
 mod game;
+mod recording;
+mod show;
 mod view;
+mod worlds;
 
 use std::net::{IpAddr, TcpListener};
+use std::path::Path;
 use std::str::FromStr;
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, OnceLock, PoisonError};
 use std::thread::Builder;
 
 use quorate_drawing::{html, text};
@@ -32,13 +38,17 @@ use serde_json::{Value, json};
 
 use super::{Answer, Explorer, Session, content, failure};
 use crate::check::{Check, Expected, Suite};
+pub(crate) use calls::with_calls;
 use game::{Game, PlayError};
+use recording::Recording;
+use show::Code;
 
 const PAGE: &str = include_str!("playground/page.html");
 const STYLE: &str = include_str!("playground/page.css");
-const SCRIPTS: [(&str, &str); 4] = [
+const SCRIPTS: [(&str, &str); 5] = [
     ("page.js", include_str!("playground/page.js")),
     ("menus.js", include_str!("playground/menus.js")),
+    ("show.js", include_str!("playground/show.js")),
     ("stage.js", include_str!("playground/stage.js")),
     ("timeline.js", include_str!("playground/timeline.js")),
 ];
@@ -48,30 +58,54 @@ pub(crate) struct Playground<'a> {
     protocol: &'a Suite,
     /// The check with which the page opens.
     first: &'a Check,
+    /// The correct world that stands for the protocol.
+    usual: Option<&'a Check>,
+    /// The folder of stored counterexamples, if the program has one.
+    traces: Option<&'a Path>,
     /// The address at which further Explorers listen.
     host: IpAddr,
     /// A table for each check, in the order of [`Suite::checks`].
-    tables: Vec<Mutex<Table>>,
+    tables: Vec<Table<'a>>,
 }
 
 /// The parts of one check's playground, each made when it is first needed.
-#[derive(Default)]
-struct Table {
-    game: Option<Game>,
+struct Table<'a> {
+    check: &'a Check,
+    recording: OnceLock<Option<Recording>>,
+    /// The seat of the check's own code, and for a seeded bug that of the correct code. Their
+    /// numbers in an address are twice the index of the table, and the next one.
+    seats: [Mutex<Option<Seat>>; 2],
+}
+
+struct Seat {
+    game: Game,
+    /// A sentence that says how this playground differs from the one that a viewer expects.
+    note: Option<String>,
     /// The port of an Explorer for this playground. stateright serves one world on each port.
     port: Option<u16>,
 }
 
 impl<'a> Playground<'a> {
     /// Opens with the check that the user has `named`, or else with one that is good to play.
-    pub(crate) fn new(protocol: &'a Suite, named: Option<&'a Check>, host: IpAddr) -> Option<Self> {
+    pub(crate) fn new(
+        protocol: &'a Suite,
+        named: Option<&'a Check>,
+        traces: Option<&'a Path>,
+        host: IpAddr,
+    ) -> Option<Self> {
+        let usual = worlds::usual(protocol);
+        let tables = protocol.checks().map(|check| Table {
+            check,
+            recording: OnceLock::new(),
+            seats: Default::default(),
+        });
         Some(Self {
             protocol,
-            first: named
-                .or_else(|| usual_world(protocol))
-                .or(protocol.bugs.first())?,
+            first: named.or(usual).or(protocol.bugs.first())?,
+            usual,
+            traces,
             host,
-            tables: protocol.checks().map(|_| Mutex::default()).collect(),
+            tables: tables.collect(),
         })
     }
 
@@ -89,7 +123,10 @@ impl<'a> Playground<'a> {
         };
         answer.unwrap_or_else(|error| {
             let status = match error {
-                PlayError::UnknownAddress | PlayError::UnknownPosition => 404,
+                PlayError::UnknownAddress
+                | PlayError::UnknownPosition
+                | PlayError::NoCounterexample
+                | PlayError::NoCorrectWorld => 404,
                 PlayError::Impossible => 409,
                 PlayError::Full | PlayError::Invalid(_) | PlayError::NoExplorer(_) => 500,
             };
@@ -103,19 +140,29 @@ impl<'a> Playground<'a> {
         question: &str,
         rest: &[&str],
     ) -> Result<Answer, PlayError> {
-        let mut tables = self.protocol.checks().zip(&self.tables);
-        let (check, table) = tables
-            .nth(number(world)?)
+        let world: usize = number(world)?;
+        let table = self
+            .tables
+            .get(world / 2)
             .ok_or(PlayError::UnknownAddress)?;
+        let code = [Code::Recorded, Code::Correct][world % 2];
         // A property that panics leaves the game usable, since each request names its position.
-        let mut table = table.lock().unwrap_or_else(PoisonError::into_inner);
-        let Table { game, port } = &mut *table;
-        let game = match game {
-            Some(game) => game,
-            None => game.insert(Game::new(check.world())?),
+        let seat = table.seats[world % 2].lock();
+        let mut seat = seat.unwrap_or_else(PoisonError::into_inner);
+        let Seat { game, note, port } = match &mut *seat {
+            Some(seat) => seat,
+            empty @ None => empty.insert(self.seat(table, code)?),
+        };
+        let with_note = |mut beginning: Value| {
+            beginning["note"] = json!(note);
+            data(&beginning)
         };
         Ok(match (question, rest) {
-            ("start", []) => data(&game.start()?),
+            ("start", []) => with_note(game.start()?),
+            ("show", []) => {
+                let recording = self.recording(table).ok_or(PlayError::NoCounterexample)?;
+                with_note(game.show(recording, code)?)
+            }
             ("step", [position, key, coin]) => {
                 data(&game.step(number(position)?, key, number(coin)?)?)
             }
@@ -129,25 +176,66 @@ impl<'a> Playground<'a> {
         })
     }
 
+    fn recording<'t>(&self, table: &'t Table<'_>) -> Option<&'t Recording> {
+        let record = || Recording::of(self.protocol.name, table.check, self.traces);
+        table.recording.get_or_init(record).as_ref()
+    }
+
+    fn seat(&self, table: &Table<'_>, code: Code) -> Result<Seat, PlayError> {
+        let world = table.check.world();
+        world.validate()?;
+        let has_choice = world.expects_violation && world.has_other_machines();
+        let recording = has_choice.then(|| self.recording(table)).flatten();
+        let switches = recording.map(|recording| worlds::switches_for(&world, recording));
+        let switches = switches.unwrap_or_default();
+        let (playground, note) = match code {
+            Code::Recorded => {
+                let note =
+                    "The counterexample needs the bounds of its world, so it begins with them.";
+                let note = switches.has_own_machines.then(|| note.to_owned());
+                let world = with_calls(world, &self.protocol.worlds);
+                (world.playground_with(switches), note)
+            }
+            Code::Correct if world.expects_violation => {
+                // The world is built anew, since its properties may remember verdicts on the bug.
+                let correct = worlds::without_bug(self.protocol, &table.check.world(), switches);
+                correct.ok_or(PlayError::NoCorrectWorld)?
+            }
+            Code::Correct => return Err(PlayError::UnknownAddress),
+        };
+        Ok(Seat {
+            game: Game::new(playground),
+            note,
+            port: None,
+        })
+    }
+
     fn catalogue(&self) -> Value {
+        let number = |check: &Check| {
+            let checks = self.protocol.checks();
+            checks.take_while(|it| !std::ptr::eq(*it, check)).count() * 2
+        };
         let entry = |check: &Check| {
             let world = check.world();
-            let violates = match check.expected {
-                Expected::Violates { property, .. } => Some(property),
-                Expected::Unpinned | Expected::Holds(_) => None,
+            let (violates, without) = match check.expected {
+                Expected::Violates { property, .. } => (Some(property), Some(number(check) + 1)),
+                Expected::Unpinned | Expected::Holds(_) => (None, None),
             };
-            json!({ "name": world.name(), "summary": world.summary(), "violates": violates })
-        };
-        let index = |check: &Check| {
-            let mut checks = self.protocol.checks();
-            checks.position(|it| std::ptr::eq(it, check))
+            json!({
+                "name": world.name(),
+                "summary": world.summary(),
+                "violates": violates,
+                "world": number(check),
+                "without": without,
+                "has_prefix": world.has_prefix(),
+            })
         };
         json!({
             "protocol": self.protocol.name,
             "summary": self.protocol.summary,
-            "worlds": self.protocol.checks().map(entry).collect::<Value>(),
-            "first": index(self.first),
-            "usual": usual_world(self.protocol).and_then(index),
+            "first": entry(self.first),
+            "usual": self.usual.map(entry),
+            "bugs": self.protocol.bugs.iter().map(entry).collect::<Value>(),
         })
     }
 
@@ -179,16 +267,6 @@ impl<'a> Playground<'a> {
         Builder::new().spawn(move || explorer.serve(None))?;
         Ok(port)
     }
-}
-
-/// The first world without a bug that has a client and several nodes, or else the very first.
-fn usual_world(protocol: &Suite) -> Option<&Check> {
-    let is_lively = |check: &&Check| {
-        let world = check.world();
-        world.len() > 1 && !world.scripts.is_empty()
-    };
-    let mut worlds = protocol.worlds.iter();
-    worlds.find(is_lively).or(protocol.worlds.first())
 }
 
 fn number<T: FromStr>(text: &str) -> Result<T, PlayError> {

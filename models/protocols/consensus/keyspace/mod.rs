@@ -503,7 +503,8 @@ pub fn protocol() -> Suite {
                     "the same members; the second forwards a transfer and a read, and may become \
                      the leader; the first may crash, also between sending an entry and writing it",
                 )
-            }),
+            })
+            .for_playground(),
             Check::holds(move || {
                 impatient().crashes(1..2, 1).named("giving-up").describe(
                     "two members; the follower gives up a transfer or a read at any time, and may \

@@ -613,7 +613,8 @@ fn option_worlds() -> Vec<Check> {
         Check::holds(|| {
             correct_serving("sessions", THREE, &[&[Increment, Retry]])
                 .describe("three members, two terms; a client sends an increment twice")
-        }),
+        })
+        .for_playground(),
         Check::holds(|| {
             let cluster = Cluster {
                 first_entry: FirstEntry::Client,

@@ -277,7 +277,8 @@ fn worlds() -> Vec<Check> {
         Check::holds(|| {
             correct("three", majority(3, 1))
                 .describe("three nodes, of which a majority stays active; one cut of any shape")
-        }),
+        })
+        .for_playground(),
         Check::holds(|| {
             correct("three-crash", majority(3, 1).crashing()).describe(
                 "three nodes, of which a majority stays active; one cut of any shape, \

@@ -213,7 +213,10 @@ pub(super) fn of_available(world: Store) -> Store {
         .always(STAYS, move |world| {
             replies_are_held(world, |one, holders| {
                 let client = world.ghost.client_of(one.id);
-                client.is_some_and(|client| homes[client].is_subset(holders))
+                // The new client of a playground has no home.
+                let is_held =
+                    |client: usize| homes.get(client).is_none_or(|it| it.is_subset(holders));
+                client.is_some_and(is_held)
             })
         })
         .recovers_with(CONVERGE, PATIENCE, all_are_equal, |suffix| {

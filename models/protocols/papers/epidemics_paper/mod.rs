@@ -40,8 +40,7 @@ fn world(name: &str, count: usize, clients: &[(NodeId, &[Call])]) -> Sites {
     for (site, calls) in clients {
         world = world.client_at(*site, calls.to_vec());
     }
-    let sites = clients.iter().map(|(site, _)| *site);
-    promises(world, sites.collect()).random_calls(|draw| {
+    promises(world).random_calls(|draw| {
         let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
         let key = draw.dice.any_of(keys);
         let write = update(key, &draw.id.to_string());

@@ -36,8 +36,8 @@ struct Answered<'a> {
     is_update: bool,
 }
 
-/// The calls so far, in order. `sites` has the site of each client.
-fn answered<'a>(world: &View<'a>, sites: &[NodeId]) -> Vec<Answered<'a>> {
+/// The calls so far, in order.
+fn answered<'a>(world: &View<'a>) -> Vec<Answered<'a>> {
     let mut operations = world.ghost.operations();
     operations.sort_by_key(|operation| operation.called_at);
     let answered = operations.into_iter().filter_map(|operation| {
@@ -45,9 +45,9 @@ fn answered<'a>(world: &View<'a>, sites: &[NodeId]) -> Vec<Answered<'a>> {
             Call::Update(key, value) => (key, value),
             Call::Read(key) => (key, operation.reply?),
         };
-        let client = world.ghost.client_of(operation.id);
+        let site = world.ghost.node_of(operation.id);
         Some(Answered {
-            site: sites[client.expect("the world records its clients")],
+            site: site.expect("the world records the site of each call"),
             key,
             value: value.as_deref(),
             is_update: matches!(operation.call, Call::Update(..)),
@@ -62,8 +62,8 @@ fn value_of<'a>(database: &'a ValueOf, key: &Key) -> Value<'a> {
 
 /// A site has the value of its client's last update of a key, or one that another site's client has
 /// written to that key.
-fn updates_stay(world: &View<'_>, sites: &[NodeId]) -> bool {
-    let mut updates = answered(world, sites);
+fn updates_stay(world: &View<'_>) -> bool {
+    let mut updates = answered(world);
     updates.retain(|call| call.is_update);
     world.durable_states().all(|(site, database)| {
         updates.iter().all(|update| {
@@ -78,8 +78,8 @@ fn updates_stay(world: &View<'_>, sites: &[NodeId]) -> bool {
 
 /// Once a site's client has seen a value and then something else, the site never has that value
 /// again. No two updates of a world write the same value, but several may delete a key.
-fn no_value_returns(world: &View<'_>, sites: &[NodeId]) -> bool {
-    let calls = answered(world, sites);
+fn no_value_returns(world: &View<'_>) -> bool {
+    let calls = answered(world);
     world.durable_states().all(|(site, database)| {
         let own = || calls.iter().filter(move |call| call.site == site);
         own().all(|call| {
@@ -111,18 +111,15 @@ pub(super) fn informed(world: &View<'_>) -> usize {
     databases.filter(|(_, it)| !it.is_empty()).count()
 }
 
-/// Adds the promises to a world. `sites` has the site of each client.
-pub(super) fn promises(world: WorldOf<Epidemics>, sites: Vec<NodeId>) -> WorldOf<Epidemics> {
+/// Adds the promises to a world.
+pub(super) fn promises(world: WorldOf<Epidemics>) -> WorldOf<Epidemics> {
     let all = NodeSet::first(world.len());
     // The last of two sites has nobody to agree with, or to tell it that its rumor is old.
     let failures = all.len().saturating_sub(2);
-    let same_sites = sites.clone();
     let world = world
-        .with_ghost(Calls::<Epidemics>::record_clients)
-        .always(STAYS, move |world| updates_stay(world, &sites))
-        .always(NEVER_RETURNS, move |world| {
-            no_value_returns(world, &same_sites)
-        });
+        .with_ghost(Calls::<Epidemics>::record_nodes)
+        .always(STAYS, updates_stay)
+        .always(NEVER_RETURNS, no_value_returns);
     let converge: fn(&View<'_>) -> bool = |world| agree(world, |_, _| true);
     let goals = [(CONVERGE, converge), (DIE_OUT, nobody_is_infective)];
     goals.into_iter().fold(world, |world, (name, goal)| {

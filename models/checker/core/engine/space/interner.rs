@@ -292,6 +292,8 @@ impl<'w> Interner<'w> {
             Action::Heal => ActionId::Heal,
             // A client need not retry, so fairness does not apply to a retry.
             Action::Retry { .. }
+            | Action::NewCall { .. }
+            | Action::LiftBounds
             | Action::Crash(_)
             | Action::Cut(_)
             | Action::Forge(_)
@@ -657,6 +659,8 @@ impl<'w> Interner<'w> {
                 cut: None,
                 resets: 0,
                 unstarted: 0,
+                new_calls: 0,
+                has_lifted_bounds: false,
             },
             failure: None,
         }

@@ -3,6 +3,8 @@
 use quorate_drawing::Counterexample;
 use serde_json::{Value, json};
 
+use super::recording::Recording;
+use super::show::{Code, Show, broken_assumption};
 use super::view::{self, key};
 use crate::error::CheckError;
 use crate::report::counterexample::describe;
@@ -32,6 +34,10 @@ pub(super) enum PlayError {
     Impossible,
     #[error("this playground is full: save the path, and start over")]
     Full,
+    #[error("the search has found no counterexample to this seeded bug")]
+    NoCounterexample,
+    #[error("the protocol has no correct world in which this bug could be switched off")]
+    NoCorrectWorld,
     #[error(transparent)]
     Invalid(#[from] CheckError),
     #[error("cannot start the Explorer: {0}")]
@@ -52,34 +58,24 @@ pub(super) struct Game {
     /// The safety properties, even those that a seeded bug has set aside. The bug's own is first,
     /// unless it is promised only within the bounds that the playground lifts.
     safety: Vec<Property>,
-    /// The keys of the steps with which the world begins, if its playground begins before them.
-    prefix: Vec<String>,
     /// The states by their numbers. The initial state has the number 0.
     positions: Vec<Position>,
 }
 
 impl Game {
-    pub(super) fn new(world: AnyWorld) -> Result<Self, CheckError> {
-        world.validate()?;
-        let (_, prefix) = world.begin();
-        let playground = world.playground();
-        let (state, taken) = playground.begin();
+    pub(super) fn new(playground: AnyWorld) -> Self {
         // The run of a seeded bug goes on after it has left the specification.
         let set_aside = playground.set_aside.iter().filter(|it| it.name != REFINES);
         let properties = playground.properties().iter().chain(set_aside);
         let safety = properties.filter(|it| it.kind == Kind::Always);
-        // The cuts of a playground are the page's, and withhold no step of the prefix.
-        let prefix = prefix.iter().skip(taken.len());
-        let prefix = prefix.filter(|it| !matches!(it, Action::Cut(_) | Action::Heal));
-        Ok(Self {
+        Self {
             safety: safety.cloned().collect(),
-            prefix: prefix.map(key).collect(),
             positions: vec![Position {
-                state,
+                state: playground.initial(),
                 origin: None,
             }],
             run: Run::new(playground),
-        })
+        }
     }
 
     pub(super) fn world(&self) -> &AnyWorld {
@@ -88,10 +84,7 @@ impl Game {
 
     /// The first position in which all nodes have booted, with the messages that they have sent.
     pub(super) fn start(&mut self) -> Result<Value, PlayError> {
-        // Another page may still use the positions, so they are dropped only to make room.
-        if self.positions.len() == POSITIONS_MAX {
-            self.positions.truncate(1);
-        }
+        self.make_room();
         let mut position = 0;
         self.resume(position)?;
         // A boot that makes random choices is an action, and no other is possible before it.
@@ -101,12 +94,33 @@ impl Game {
                 position = self.record(position)?;
             }
         }
-        let sent = self.run.state().network.iter();
+        self.beginning(position)
+    }
+
+    /// The initial position, and the steps by which the page plays a recording from there.
+    pub(super) fn show(&mut self, recording: &Recording, code: Code) -> Result<Value, PlayError> {
+        self.make_room();
+        self.resume(0)?;
+        let show = Show::new(recording, &mut self.run, &self.safety, code);
+        let mut answer = self.beginning(0)?;
+        answer["show"] = json!(show);
+        answer["narration"] = json!(recording.run.narration);
+        Ok(answer)
+    }
+
+    /// Another page may still use the positions, so they are dropped only when few are left.
+    fn make_room(&mut self) {
+        if self.positions.len() > POSITIONS_MAX - POSITIONS_MAX / 10 {
+            self.positions.truncate(1);
+        }
+    }
+
+    fn beginning(&mut self, position: usize) -> Result<Value, PlayError> {
+        let sent = self.position(position)?.state.network.iter();
         let sent: Value = sent.map(view::message).collect();
         Ok(json!({
             "view": self.view(position)?,
             "sent": sent,
-            "prefix": self.prefix,
             "network": self.world().chosen_network(),
         }))
     }
@@ -123,6 +137,7 @@ impl Game {
         let action = self.run.possible(is_wanted).into_iter().next();
         let action = action.or_else(|| self.run.forgeries().into_iter().find(is_wanted));
         let action = action.ok_or(PlayError::Impossible)?;
+        let assumed = broken_assumption(self.world(), self.run.state(), &action);
         let outputs = self.run.take(action.clone(), &mut |count| coin % count);
         let position = self.record(from)?;
 
@@ -145,10 +160,14 @@ impl Game {
         let node = action.node();
         let timers = outputs.timers.into_iter();
         let timers = timers.filter_map(|timer| Some(key(&Action::Fire { node: node?, timer })));
+        let mut sentence = sentence_in(world, before, &action);
+        if let Some(words) = assumed.filter(|_| position == from) {
+            sentence = format!("This world assumes that {words}, so it withholds: {sentence}");
+        }
         let mut answer = json!({
-            "sentence": sentence_in(world, before, &action),
+            "sentence": sentence,
             "node": node.map(|it| it.0),
-            "call": view::call(world, before, &action),
+            "call": view::call(world, before, &action).filter(|_| position != from),
             "events": events.collect::<Value>(),
             "sent": sent.iter().map(view::message).collect::<Value>(),
             "lost": lost.iter().map(view::message_key).collect::<Value>(),

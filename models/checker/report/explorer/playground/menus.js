@@ -55,13 +55,14 @@ function choice(act, verb, detail, move, disabled = false) {
 }
 
 // The verb and the detail on the button of an action.
-function words(action, clients) {
-  const client = clients.length > 1 ? ` as client ${action.client}` : "";
+function words(action) {
   switch (action.kind) {
+    case "new_call":
+      return ["Call", action.text];
     case "call":
-      return ["Call", action.text + client];
+      return [`Script of client ${action.client}`, action.text];
     case "retry":
-      return ["Retry", action.text + client];
+      return [`Retry of client ${action.client}`, action.text];
     case "fire":
       return ["Fire", action.text];
     case "crash":
@@ -71,27 +72,28 @@ function words(action, clients) {
   }
 }
 
-function whyNoCall({ clients }) {
-  if (clients.length === 0) return "This world has no client.";
-  const waiting = clients.find(it => it.waits_at !== null);
-  if (waiting) return `A client waits until n${waiting.waits_at} answers or crashes.`;
-  return clients.some(it => it.has_calls)
-    ? "No client with a call left talks to this node."
-    : "The clients have made all their calls.";
+function whyNoCall({ actions, calls_left }) {
+  if (calls_left === 0) return "All the calls of one play are made. Start over, or undo some.";
+  return actions.some(it => it.kind === "new_call") ? "No client calls a node of this kind." : "";
 }
+
+// Faults and timers come first, since the list of calls may be long.
+const ORDER = ["crash", "restart", "fire", "new_call", "call", "retry"];
 
 export async function openNodeMenu(timeline, index, button, act) {
   const { view } = timeline.scene;
   const node = view.nodes[index];
   if (node.status === "byzantine")
     return open(button, `n${index} forges a message`, ...(await forgeries(timeline, index, act)));
-  const actions = view.actions.filter(it => it.node === index);
+  const actions = ORDER.flatMap(kind =>
+    view.actions.filter(it => it.node === index && it.kind === kind),
+  );
   const content = actions.map(action =>
-    choice(act, ...words(action, view.clients), () => timeline.take(action.key)),
+    choice(act, ...words(action), () => timeline.take(action.key)),
   );
   if (view.failure)
     content.push(element("p", { className: "hint" }, "Nothing happens after a node has failed."));
-  else if (node.status === "up" && !actions.some(it => it.kind === "call"))
+  else if (node.status === "up" && !actions.some(it => it.kind === "new_call") && whyNoCall(view))
     content.push(element("p", { className: "hint" }, whyNoCall(view)));
   const parts = [
     ["on disk", node.durable],

@@ -1,6 +1,7 @@
 // The playground's page: its controls, its side panel, and the loop that lets time pass.
 
 import { closeMenu, filter, isMenuOpen, openMessageMenu, openNodeMenu } from "./menus.js";
+import { Show } from "./show.js";
 import { Stage, element, one } from "./stage.js";
 import { Timeline, ask, violations } from "./timeline.js";
 
@@ -9,12 +10,13 @@ const FLIGHT_MS = 1000;
 // A page that was hidden or starved goes on where it was, instead of jumping ahead.
 const FRAME_MS_MAX = 100;
 const ADVICE = "Press Play, or click a node, a link or a message.";
+const TAKE_OVER = "To take over, click a node, a link or a message.";
 
 const catalogue = await ask("catalogue");
 let timeline, stage;
 let isPlaying = false;
-// The world to which the page returns when the seeded bug is switched off.
-let correctWorld = catalogue.usual;
+// The entry of the catalogue that is played: a correct world, or a seeded bug that may be off.
+let entry;
 // Words that replace the sentence of the last move until the next one.
 let notice = "";
 
@@ -23,16 +25,19 @@ let notice = "";
 let queue = Promise.resolve();
 let pending = 0;
 
-// Makes a move after those that are under way, and then draws the page. A new violation pauses it.
+// Makes a move after those that are under way, and then draws the page. A new violation pauses the
+// play. A show goes on to its end, and pauses there.
 function act(move) {
   pending += 1;
   document.body.ariaBusy = true;
   queue = queue.then(async () => {
     const known = timeline ? violations(timeline.scene) : [];
+    const wasShowing = Boolean(timeline?.upcoming);
     notice = "";
     try {
       await move();
-      if (violations(timeline.scene).some(it => !known.includes(it))) isPlaying = false;
+      const isUnsafe = violations(timeline.scene).some(it => !known.includes(it));
+      if (!timeline.upcoming && (isUnsafe || wasShowing)) isPlaying = false;
     } catch (error) {
       notice = `The playground has stopped: ${error.message}`;
       isPlaying = false;
@@ -51,36 +56,56 @@ function pauseAnd(move) {
   act(move);
 }
 
-async function begin(world) {
-  timeline = await Timeline.start(world);
+// Plays an entry of the catalogue on a new timeline.
+function begin(chosen, started) {
+  entry = chosen;
+  timeline = started;
   stage = new Stage(timeline.scene.view.nodes.length, {
     node: (index, button) => act(() => openNodeMenu(timeline, index, button, act)),
     message: (id, button) => act(() => openMessageMenu(timeline, id, button, act)),
     link: (from, to) => act(() => timeline.toggleLink(from, to)),
   });
-  if (!catalogue.worlds[world].violates) correctWorld = world;
   drawWorld();
-}
-
-async function takePrefix() {
-  const taken = await timeline.repeat(timeline.prefix.map(key => ({ type: "take", key, coin: 0 })));
-  if (taken > 0) notice = "This world begins with scripted steps. You can undo them.";
 }
 
 // A world promises its properties only after its prefix, which may fix the order of some calls. A
 // seeded bug promises nothing, and is played from the very start.
-async function beginAsChecked(world) {
-  await begin(world);
-  if (!catalogue.worlds[world].violates) await takePrefix();
+async function beginAsChecked(chosen, world = chosen.world) {
+  if (chosen.violates || !chosen.has_prefix) return begin(chosen, await Timeline.start(world));
+  begin(chosen, await Show.start(world));
+  await timeline.skipTo();
+  if (timeline.at > 0) notice = "This world begins with scripted steps. You can undo them.";
 }
 
-// Goes to another world, and makes the moves so far again there.
-async function switchTo(world) {
+async function showMe(bug, world = bug.world) {
+  one("#sentence").textContent = "Finding the counterexample…";
+  begin(bug, await Show.start(world));
+}
+
+const isShowing = () => Boolean(entry.violates && timeline.isOnScript);
+
+// Switches a seeded bug on or off, and makes the moves so far again.
+async function toggle(bug) {
+  const world = timeline.world === bug.world ? bug.without : bug.world;
+  if (isShowing() && entry.world === bug.world) {
+    const { cue } = timeline.scene;
+    await showMe(bug, world);
+    // The viewer wants to see what the correct code does in place of the mistake.
+    const correction = timeline.steps.findIndex(it => it.is_correction);
+    return timeline.skipTo(correction < 0 ? cue : Math.min(cue, correction + 1));
+  }
   const moves = timeline.moves();
-  if (moves.length === 0) return beginAsChecked(world);
-  await begin(world);
+  const count = timeline.scene.view.nodes.length;
+  begin(bug, await Timeline.start(world));
   const kept = await timeline.repeat(moves);
-  notice = `${kept} of ${moves.length} steps were possible in this world too.`;
+  const { length } = timeline.scene.view.nodes;
+  notice = [
+    length !== count && `This world has ${length} nodes.`,
+    moves.length > 0 && `${kept} of ${moves.length} steps were possible here too.`,
+    world === bug.world && "“Show me” plays a run that goes wrong.",
+  ]
+    .filter(Boolean)
+    .join(" ");
   // A violation that is over by the last step would go unnoticed.
   const unsafe = timeline.frames.findIndex(it => violations(it).length > 0);
   if (unsafe >= 0 && violations(timeline.scene).length === 0) timeline.rewind(unsafe);
@@ -114,37 +139,33 @@ function animate(now) {
 
 // ---- Drawing ----
 
-// A summary, with the parts between backticks as code.
+// A text, with the parts between backticks as code, and without its marks of emphasis.
 const prose = text =>
-  text.split("`").map((part, at) => (at % 2 === 1 ? element("code", {}, part) : part));
+  text
+    .split("`")
+    .map((part, at) => (at % 2 === 1 ? element("code", {}, part) : part.replaceAll("**", "")));
 
 function drawCatalogue() {
   document.title = `${catalogue.protocol} playground`;
   one("#protocol").textContent = catalogue.protocol;
   one("#protocol").title = catalogue.summary;
-  for (const [index, { name, summary, violates }] of catalogue.worlds.entries()) {
-    if (!violates) {
-      one("#worlds").append(element("option", { value: index, title: summary }, name));
-      continue;
-    }
-    const onclick = () =>
-      pauseAnd(() => switchTo(timeline.world === index ? (correctWorld ?? index) : index));
-    const words = element(
-      "span",
-      {},
-      ...prose(summary),
+  for (const bug of catalogue.bugs) {
+    const violates = element("em", {}, `Violates “${bug.violates}”.`);
+    const onOrOff = element(
+      "button",
+      { role: "switch", value: bug.world, onclick: () => pauseAnd(() => toggle(bug)) },
+      element("b", {}, bug.name),
       " ",
-      element("em", {}, `Violates “${violates}”.`),
+      element("span", {}, ...prose(bug.summary), " ", violates),
     );
-    one("#bugs").append(
-      element(
-        "button",
-        { role: "switch", value: index, onclick },
-        element("b", {}, name),
-        " ",
-        words,
-      ),
-    );
+    const onclick = () =>
+      pauseAnd(async () => {
+        await showMe(bug);
+        isPlaying = Boolean(timeline.upcoming);
+      });
+    const ariaLabel = `Show me ${bug.name}`;
+    const show = element("button", { className: "show", ariaLabel, onclick }, "Show me");
+    one("#bugs").append(element("div", {}, onOrOff, show));
   }
   const count = one("#bugs").children.length;
   one("#search").placeholder = `Search ${count}`;
@@ -152,18 +173,22 @@ function drawCatalogue() {
 }
 
 function drawWorld() {
-  const { name, summary, violates } = catalogue.worlds[timeline.world];
-  one("#worlds").value = violates ? "" : timeline.world;
-  one("#worlds").parentElement.hidden = Boolean(violates);
-  one("#summary").replaceChildren(
-    ...(violates ? [element("mark", {}, name), " ", ...prose(summary)] : [catalogue.summary]),
-  );
-  one("#summary").title = summary;
-  one("#prefix").hidden = !violates || timeline.prefix.length === 0;
+  const { name, summary, violates, world } = entry;
+  const isUsual = world === catalogue.usual?.world;
+  const isMended = timeline.world !== world;
+  const className = violates && !isMended ? "" : "correct";
+  const mark = element("mark", { className }, isMended ? `without ${name}` : name);
+  const words = isMended ? (timeline.note ?? "The correct code, on the same cluster") : summary;
+  const summaryParts = isUsual ? [catalogue.summary] : [mark, " ", ...prose(words)];
+  one("#summary").replaceChildren(...summaryParts);
+  one("#summary").title = words;
+  one("#usual").hidden = isUsual || !catalogue.usual;
   one("#save").download = `${name}.txt`;
-  for (const button of one("#bugs").children)
+  for (const button of document.querySelectorAll("#bugs [role=switch]")) {
     button.ariaChecked = Number(button.value) === timeline.world;
-  one("#bugs [aria-checked=true]")?.scrollIntoView({ block: "nearest" });
+    button.parentElement.classList.toggle("current", Number(button.value) === world);
+  }
+  one("#bugs .current")?.scrollIntoView({ block: "nearest" });
 }
 
 // The frame that the stage shows, so that a reply is announced only once.
@@ -171,7 +196,10 @@ let drawnFrame;
 
 function draw() {
   const { scene, frames, at } = timeline;
-  if (drawnFrame !== frames[at]) stage.drawState(scene);
+  if (drawnFrame !== frames[at]) {
+    stage.drawState(scene, verdictOn(timeline.last));
+    drawStory();
+  }
   drawnFrame = frames[at];
   drawMotion();
   drawPanel(scene);
@@ -186,22 +214,55 @@ function draw() {
   one("#factor").textContent = `${speed()}×`;
 }
 
+const verdictOn = step =>
+  step?.is_correction ? "correction" : step?.mistake.length > 0 ? "mistake" : "";
+
+// Tells the present step of a show, and after the last one how it ends.
+function drawStory() {
+  one("#story").hidden = !isShowing();
+  if (!isShowing()) return;
+  const { steps, last, upcoming, ending, narration, note, scene } = timeline;
+  const paragraphs = (className, texts) =>
+    texts.filter(Boolean).map(text => element("p", { className }, ...prose(text)));
+  one("#title").replaceChildren(
+    ...prose(narration?.title ?? entry.name),
+    element("small", {}, ` ${scene.cue} of ${steps.length}`),
+  );
+  const told = last
+    ? [
+        element("p", { className: "sentence" }, element("small", {}, last.id), " ", last.sentence),
+        ...paragraphs("remark", last.remarks),
+        ...(last.is_correction
+          ? paragraphs("correction", ["Here the correct code acts otherwise than the bug."])
+          : paragraphs("mistake", last.mistake)),
+      ]
+    : paragraphs("remark", [note, narration?.why || entry.summary]);
+  one("#told").replaceChildren(...told);
+  one("#told").scrollTop = 0;
+  one("#ending").replaceChildren(...paragraphs("", upcoming ? [] : ending));
+  one("#skip").hidden = !upcoming;
+}
+
 function drawMotion() {
   const { clockMs } = timeline.scene;
   stage.drawMotion(timeline.scene);
-  one("#clock").textContent = `step ${timeline.at} · ${(clockMs / 1000).toFixed(3)} s`;
+  const time = isShowing() ? "" : ` · ${(clockMs / 1000).toFixed(3)} s`;
+  one("#clock").textContent = `step ${timeline.at}${time}`;
 }
 
 function drawPanel({ view, log }) {
   // A protocol's own properties are added after the built-in ones, and matter more here.
-  const properties = view.properties.toReversed().sort((one, other) => one.holds - other.holds);
+  const rank = it => 2 * it.holds + (it.name !== entry.violates);
+  const properties = view.properties.toReversed().sort((one, other) => rank(one) - rank(other));
   const holding = properties.filter(it => it.holds).length;
   one("#safety").textContent = `${holding} of ${properties.length} hold`;
   one("#properties").replaceChildren(
     ...properties.map(it => element("li", { className: it.holds ? "holds" : "violated" }, it.name)),
   );
-  const waits = view.clients.filter(it => it.waits_at !== null).map(it => `n${it.waits_at}`);
-  one("#clients").textContent = waits.length > 0 ? `waiting at ${waits.join(", ")}` : "";
+  const waits = view.waits_at.map(node => `n${node}`).join(", ");
+  const hasCalls = view.calls_left === 0 || view.actions.some(it => it.kind === "new_call");
+  const left = hasCalls ? `${view.calls_left} calls left` : "";
+  one("#clients").textContent = waits ? `waiting at ${waits}` : left;
   const line = ({ node, text, kind }) =>
     element(
       "li",
@@ -211,8 +272,8 @@ function drawPanel({ view, log }) {
       text,
     );
   one("#log").replaceChildren(...log.toReversed().map(line));
-  one("#log").dataset.empty =
-    view.clients.length > 0 ? "Click a node to call it." : "This world has no client.";
+  const isCallable = hasCalls || view.actions.some(it => it.kind === "call");
+  one("#log").dataset.empty = isCallable ? "Click a node to call it." : "No client can call now.";
 }
 
 function drawStatus(scene) {
@@ -230,7 +291,7 @@ function drawStatus(scene) {
     ? `Nothing happens by itself now: click a node. ${scene.sentence && `Last, ${scene.sentence}`}`
     : scene.sentence;
   one("#sentence").textContent = one("#sentence").title =
-    notice || scene.view.failure || sentence || ADVICE;
+    notice || scene.view.failure || (isShowing() ? TAKE_OVER : sentence || ADVICE);
 }
 
 // ---- Controls ----
@@ -238,16 +299,12 @@ function drawStatus(scene) {
 one("#play").onclick = togglePlay;
 one("#undo").onclick = undo;
 one("#step").onclick = step;
-one("#reset").onclick = () => pauseAnd(() => beginAsChecked(timeline.world));
-one("#prefix").onclick = () =>
-  pauseAnd(async () => {
-    await begin(timeline.world);
-    await takePrefix();
-  });
+one("#reset").onclick = () => pauseAnd(() => beginAsChecked(entry, timeline.world));
+one("#usual").onclick = () => pauseAnd(() => beginAsChecked(catalogue.usual));
+one("#skip").onclick = () => pauseAnd(() => timeline.skipTo());
 one("#moment").oninput = ({ target: { valueAsNumber } }) =>
   pauseAnd(() => timeline.rewind(valueAsNumber));
 one("#speed").oninput = () => act(() => {});
-one("#worlds").onchange = ({ target: { value } }) => pauseAnd(() => beginAsChecked(Number(value)));
 one("#search").oninput = ({ target }) => filter(one("#bugs").children, target.value);
 
 addEventListener("pointerdown", ({ target }) => target.closest("#menu") || closeMenu(), {
@@ -259,7 +316,7 @@ addEventListener("keydown", event => {
   if (event.key === "Escape") return closeMenu();
   const command = { " ": togglePlay, ArrowLeft: undo, ArrowRight: step }[event.key];
   const ownsKey = event.target.closest(
-    event.key === " " ? "button, summary, select, [type=search]" : "input, select",
+    event.key === " " ? "button, summary, [type=search]" : "input",
   );
   if (!command || ownsKey || event.altKey || event.ctrlKey || event.metaKey) return;
   event.preventDefault();

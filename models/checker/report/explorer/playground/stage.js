@@ -1,6 +1,6 @@
 // Draws a scene: the nodes on a ring, the links between them, and the messages in flight.
 
-import { linkName } from "./timeline.js";
+import { laneName } from "./timeline.js";
 
 // All lengths are in pixels.
 const NODE_RADIUS = 42;
@@ -11,7 +11,7 @@ const MESSAGE_SPACING = 22;
 const DOT_RADIUS = 5;
 const RING_RADII = [34, 38.5, 43];
 // A longer role does not fit into a node's disc.
-const ROLE_LETTERS_MAX = 9;
+const ROLE_LETTERS_MAX = 11;
 // Hues are handed out in this order, so the first few differ most.
 const HUES = [255, 70, 150, 325, 200, 30, 290, 115];
 
@@ -31,6 +31,9 @@ function palette() {
     return HUES[names.indexOf(name) % HUES.length];
   };
 }
+
+// All stages share these, so that no colour changes when a bug is switched on or off.
+const hues = { role: palette(), message: palette(), timer: palette() };
 
 function place(target, { x, y }) {
   target.style.left = `${x}px`;
@@ -81,7 +84,6 @@ export class Stage {
   // `message(id, button)`.
   constructor(count, on) {
     this.on = on;
-    this.hues = { role: palette(), message: palette(), timer: palette() };
     this.messages = new Map();
     this.nodes = Array.from({ length: count }, (_, index) => this.makeNode(index));
     this.links = this.nodes.flatMap((_, to) =>
@@ -145,8 +147,9 @@ export class Stage {
     return { length, along: { x: x / length, y: y / length } };
   }
 
-  // Draws what changes with a move.
-  drawState(scene) {
+  // Draws what changes with a move. `verdict` marks the node that has acted: as "mistake" or
+  // "correction".
+  drawState(scene, verdict = "") {
     for (const [index, node] of scene.view.nodes.entries()) {
       const { box, button, card, bubble } = this.nodes[index];
       const content = element("div", { className: "picture", innerHTML: node.picture });
@@ -171,8 +174,10 @@ export class Stage {
         .querySelector("em")
         ?.textContent.match(/^[a-z-]{4,}(?=,|$| of | in )/i)?.[0];
       if (node.status === "up")
-        box.style.setProperty("--hue", this.hues.role(role ?? node.kind ?? ""));
-      button.querySelector("small").textContent = role?.length <= ROLE_LETTERS_MAX ? role : "";
+        box.style.setProperty("--hue", hues.role(role ?? node.kind ?? ""));
+      const fits = words => words && words.length <= ROLE_LETTERS_MAX;
+      button.querySelector("small").textContent = [node.kind, role].find(fits) ?? "";
+      box.dataset.verdict = scene.node === index ? verdict : "";
       box.dataset.status = node.status;
       box.classList.toggle("acts", scene.node === index);
       button.ariaLabel = [`n${index}`, node.kind, status, role].filter(Boolean).join(", ");
@@ -185,8 +190,12 @@ export class Stage {
         bubble.animate({ opacity: [0, 1, 1, 0], offset: [0, 0.04, 0.85, 1] }, 3000);
       }
     }
-    for (const { from, to, button } of this.links)
-      button.ariaPressed = scene.cuts.has(linkName(from, to));
+    for (const { from, to, button } of this.links) {
+      const [forth, back] = [laneName(from, to), laneName(to, from)].map(it => scene.cuts.has(it));
+      button.ariaPressed = forth || back;
+      // The arrow points in the direction that still works.
+      button.dataset.sign = forth === back ? "✕" : forth ? "←" : "→";
+    }
   }
 
   timerName(timer) {
@@ -195,7 +204,7 @@ export class Stage {
       { className: "timer", title: `Timer: ${timer.text}` },
       shortLabel(timer.label),
     );
-    name.style.setProperty("--hue", this.hues.timer(timer.label));
+    name.style.setProperty("--hue", hues.timer(timer.label));
     return name;
   }
 
@@ -205,7 +214,7 @@ export class Stage {
       const timers = scene.timers.filter(it => it.node === index);
       for (const [at, circle] of rings.entries()) {
         circle.style.strokeDasharray = `${timers[at]?.left ?? 0} 1`;
-        if (timers[at]) circle.style.setProperty("--hue", this.hues.timer(timers[at].label));
+        if (timers[at]) circle.style.setProperty("--hue", hues.timer(timers[at].label));
       }
     }
     for (const [id, button] of this.messages) {
@@ -213,7 +222,7 @@ export class Stage {
       button.remove();
       this.messages.delete(id);
     }
-    const lanes = Map.groupBy(scene.flights, it => `${it.from}>${it.to}`);
+    const lanes = Map.groupBy(scene.flights, it => laneName(it.from, it.to));
     this.drawLabels([...lanes.values()].flatMap(lane => this.drawLane(lane)));
   }
 
@@ -234,7 +243,8 @@ export class Stage {
       const y = start.y + along.y * distance;
       const button = this.messages.get(flight.id) ?? this.makeMessage(flight, along);
       button.style.translate = `${x}px ${y}px`;
-      return { button, x, y };
+      button.classList.toggle("idle", flight.isIdle === true);
+      return { button, x, y, isIdle: flight.isIdle };
     });
   }
 
@@ -247,10 +257,10 @@ export class Stage {
       bottom: y + radius,
     });
     const taken = [
-      ...messages.map(it => around(it, DOT_RADIUS)),
+      ...messages.filter(it => !it.isIdle).map(it => around(it, DOT_RADIUS)),
       ...this.spots.map(it => around(it, NODE_RADIUS / 2)),
     ];
-    for (const { button, x, y } of messages) {
+    for (const { button, x, y, isIdle } of messages) {
       const { left, top, width, height } = button.label;
       const label = {
         left: x + left,
@@ -265,8 +275,8 @@ export class Stage {
           it.top < label.bottom &&
           label.top < it.bottom,
       );
-      button.classList.toggle("crowded", covers);
-      if (!covers) taken.push(label);
+      button.classList.toggle("crowded", Boolean(covers || isIdle));
+      if (!covers && !isIdle) taken.push(label);
     }
   }
 
@@ -294,7 +304,7 @@ export class Stage {
     );
     // A moving message would be gone from under the pointer before the click ends.
     button.onpointerdown = button.onclick = () => this.on.message(flight.id, button);
-    button.style.setProperty("--hue", this.hues.message(flight.label));
+    button.style.setProperty("--hue", hues.message(flight.label));
     button.style.setProperty("--heading", `${Math.atan2(along.y, along.x)}rad`);
     // The label stands on the outer side of the lane.
     const isLevel = Math.abs(along.y) < 0.35;

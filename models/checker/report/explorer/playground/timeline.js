@@ -23,7 +23,8 @@ export async function ask(path, method = "GET") {
   return response.json();
 }
 
-export const linkName = (one, other) => `${Math.min(one, other)}-${Math.max(one, other)}`;
+// One direction of a link. A counterexample may cut only one.
+export const laneName = (from, to) => `${from}>${to}`;
 export const violations = scene => scene.view.properties.filter(it => !it.holds).map(it => it.name);
 const between = (least, most) => least + Math.random() * (most - least);
 const isAlike = (one, other) =>
@@ -50,9 +51,9 @@ export class Timeline {
     return new Timeline(world, await ask(`start/${world}`, "POST"));
   }
 
-  constructor(world, { view, sent, prefix, network }) {
+  constructor(world, { view, sent, note, network }) {
     this.world = world;
-    this.prefix = prefix;
+    this.note = note;
     this.network = network.kind;
     this.scene = {
       view,
@@ -103,6 +104,7 @@ export class Timeline {
         this.duplicate(flight);
       if (move.type === "link" && Math.max(...move.ends) < this.scene.view.nodes.length)
         this.toggleLink(...move.ends);
+      if (move.type === "network") this.setNetwork(move.blocked, move.loses, move.sentence);
     }
     return this.at - before;
   }
@@ -129,8 +131,7 @@ export class Timeline {
     if (step.call) lines.unshift({ node: step.node, text: step.call, kind: "call" });
     // Once a client waits for replies, other events would only push those out of sight.
     const log = [...scene.log, ...lines];
-    const hasReplies =
-      log.some(it => it.kind === "reply") || scene.view.clients.some(it => it.waits_at !== null);
+    const hasReplies = log.some(it => it.kind === "reply") || scene.view.waits_at.length > 0;
     scene.log = log.filter(it => !hasReplies || it.kind !== "event").slice(-LOG_LINES_MAX);
     this.commit(
       { type: "take", key, coin, message: flight },
@@ -163,12 +164,24 @@ export class Timeline {
 
   toggleLink(one, other) {
     const { cuts } = this.scene;
-    const heals = cuts.delete(linkName(one, other));
-    if (!heals) cuts.add(linkName(one, other));
+    const lanes = [laneName(one, other), laneName(other, one)];
+    const heals = lanes.some(it => cuts.has(it));
+    for (const lane of lanes) {
+      if (heals) cuts.delete(lane);
+      else cuts.add(lane);
+    }
     this.commit(
       { type: "link", ends: [one, other] },
       `the link between n${one} and n${other} ${heals ? "heals" : "is cut"}`,
     );
+  }
+
+  // Cuts just the `blocked` directions, each a sender and a receiver. If it `loses`, the network
+  // also drops all messages in flight.
+  setNetwork(blocked, loses, sentence) {
+    this.scene.cuts = new Set(blocked.map(ends => laneName(...ends)));
+    if (loses && this.network !== "ordered") this.scene.flights = [];
+    this.commit({ type: "network", blocked, loses, sentence }, sentence);
   }
 
   launch(message) {
@@ -201,7 +214,7 @@ export class Timeline {
   // ---- Time ----
 
   isCut(message) {
-    return !message.is_notice && this.scene.cuts.has(linkName(message.from, message.to));
+    return !message.is_notice && this.scene.cuts.has(laneName(message.from, message.to));
   }
 
   // The reason why a message cannot be delivered now, or null.

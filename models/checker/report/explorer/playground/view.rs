@@ -6,6 +6,7 @@ use quorate_drawing::{Node, Painter, name};
 use quorate_machine::NodeId;
 use serde_json::{Value, json};
 
+use super::calls::CALLS_MAX;
 use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::input::NodeInput;
@@ -72,18 +73,13 @@ pub(super) fn state(run: &Run, initial: &WorldState, safety: &[Property]) -> Val
     let nodes = world.print_nodes(state);
     let painter = Painter::new(world.print_nodes(initial).iter().chain(&nodes));
     let nodes: Value = nodes.iter().map(|it| node(it, &painter)).collect();
-    let clients = state.environment.clients.iter().enumerate();
-    let clients = clients.map(|(client, at)| {
-        json!({
-            "waits_at": at.waiting.map(|node| node.0),
-            "has_calls": world.call(client, *at).is_some(),
-        })
-    });
+    let waits = state.environment.clients.iter().filter_map(|it| it.waiting);
     let verdict = |it: &Property| json!({ "name": it.name, "holds": world.satisfies(it, state) });
     let actions = run.possible(|it| !matches!(it, Action::Deliver(_)));
     json!({
         "nodes": nodes,
-        "clients": clients.collect::<Value>(),
+        "waits_at": waits.map(|node| node.0).collect::<Value>(),
+        "calls_left": CALLS_MAX.saturating_sub(state.environment.adversary.new_calls),
         "actions": actions.iter().filter_map(|it| action(run, it)).collect::<Value>(),
         "properties": safety.iter().map(verdict).collect::<Value>(),
         "failure": state.environment.failure.as_deref().map(failure),
@@ -110,6 +106,9 @@ fn action(run: &Run, action: &Action) -> Option<Value> {
             "client": client,
             "text": call(world, run.state(), action),
         }),
+        // Such a call keeps its id, so only a show may make it.
+        Action::NewCall { call, .. } if world.is_call_of_quiet_suffix(call) => return None,
+        Action::NewCall { call, .. } => json!({ "kind": "new_call", "text": format!("{call:?}") }),
         Action::Fire { node, timer } => {
             let delay = run.delay(*node, timer);
             json!({
@@ -131,6 +130,7 @@ fn action(run: &Run, action: &Action) -> Option<Value> {
         // A world has one cut at a time. The page cuts any links, by withholding their messages.
         Action::Cut(_)
         | Action::Heal
+        | Action::LiftBounds
         | Action::Deliver(_)
         | Action::Forge(_)
         | Action::Choosing { .. } => return None,
