@@ -20,6 +20,7 @@ mod witness;
 use std::error::Error;
 use std::fmt;
 use std::ops::ControlFlow;
+use std::sync::Arc;
 
 use serde::Serialize;
 
@@ -151,6 +152,8 @@ pub struct Check {
     make: Box<dyn Fn() -> AnyWorld + Send + Sync>,
     /// True if the world is always searched by subsumption.
     subsumes: bool,
+    /// True if the playground opens with this world.
+    pub(crate) is_for_playground: bool,
     /// Pinned counts that belong to another kind of check. They fail this one.
     misfit: Option<Counts>,
     /// The arguments of [`Suite::explained`].
@@ -359,12 +362,38 @@ impl Check {
         Self::new(Expected::Violates { property, steps }, Box::new(make))
     }
 
+    /// Says that this seeded bug is the world `original` with other settings of the protocol. Its
+    /// traces then mark each step in which a node of `original` would act otherwise. That needs the
+    /// same number of nodes, and the same bounds. A check that is expected to hold stays as it is.
+    #[must_use]
+    pub fn compared_with(self, original: &Arc<AnyWorld>) -> Self {
+        let (make, original) = (self.make, Arc::clone(original));
+        let make = Box::new(move || {
+            let mut world = make();
+            if world.expects_violation {
+                world.compare_with(&original);
+            }
+            world
+        });
+        Self { make, ..self }
+    }
+
     /// Marks the check as too large for an ordinary run. The command line then runs it only with
     /// `--deep` or by name.
     #[must_use]
     pub fn deep(self) -> Self {
         Self {
             depth: Depth::Deep,
+            ..self
+        }
+    }
+
+    /// Lets the playground open with this world. By default it takes the first one that is like a
+    /// deployment: with three nodes or more, with clients, and on the default network.
+    #[must_use]
+    pub fn for_playground(self) -> Self {
+        Self {
+            is_for_playground: true,
             ..self
         }
     }
@@ -394,6 +423,7 @@ impl Check {
         Self {
             make: Box::new(make),
             subsumes: false,
+            is_for_playground: false,
             misfit: None,
             sources: &[],
             narrations: "",

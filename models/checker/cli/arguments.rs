@@ -61,8 +61,8 @@ pub(super) enum Command {
     /// Print the JSON Schema of the output of --format json.
     Schema,
     /// Open the counterexample of a world or seeded bug in stateright's Explorer. A world that
-    /// holds, or a protocol alone, opens as a playground, with crashes and cuts at will. In place
-    /// of the protocol you can name a saved counterexample, FILE.txt.
+    /// holds, or a protocol alone, opens as a playground, with calls, crashes and cuts at will. In
+    /// place of the protocol you can name a saved counterexample, FILE.txt.
     Explore {
         #[command(flatten)]
         target: Target,
@@ -195,7 +195,7 @@ pub(super) enum TraceFormat {
     Story,
     /// Every step with all its effects. Saved as FILE.txt, this text can be replayed.
     Steps,
-    /// The story as a picture.
+    /// The same diagram as a picture.
     Svg,
     /// One JSON value, as the command `schema` describes it.
     Json,
