@@ -23,6 +23,8 @@ LINK = re.compile(r"(`+).*?\1|\]\((?!\w+:)(?P<path>[^)#\s]*)(?P<anchor>#[^)\s]*)
 INCLUSION = re.compile(r'^\[[^]]*\]\((?P<path>\S+) "header: (?P<parts>[^"]*)"\)$', re.M)
 # A paragraph or an item of a header that begins with a label, such as `**Assumes.**`.
 LABELLED = re.compile(r"^(?:- )?(\*\*(?P<name>[^*]+)\.\*\*.*(?:\n(?!- ).+)*)", re.M)
+# To rustdoc, a block of code is Rust unless it names another language.
+DOCTEST = re.compile(r"```(rust|no_run|ignore|should_panic|compile_fail|,)*")
 # A link of rustdoc, to an item or to a page. Again the first alternative consumes code.
 DOC_LINK = re.compile(r"(`+).*?\1|\[(?P<text>[^][]+)\](?P<target>\([^)\s]*\))?", re.S)
 
@@ -55,11 +57,11 @@ def parts_of_header(source):
     lines = re.findall(r"^//! ?(.*)", read(source), re.M)
     for line in lines[1:] if lines and lines[0].startswith("# ") else lines:
         if line.startswith("```"):
-            # To rustdoc, a block without a language is Rust.
-            fence = (line[3:] or "rust") if fence is None else None
+            language = "rust" if DOCTEST.fullmatch(line) else line[3:]
+            fence = language if fence is None else None
             line = "```" + (fence or "")
         elif fence is not None:
-            if fence != "text" and re.match(r"\s*#( |$)", line):
+            if fence == "rust" and re.match(r"\s*#( |$)", line):
                 continue  # A hidden line of a doctest.
         elif line.startswith("# "):
             name = line[2:]
