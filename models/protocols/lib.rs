@@ -128,6 +128,8 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&pbft::SPECIFICATION, &["pbft_paper", "pbft"]),
         of(&pbft::READS, &["pbft"]),
         of(&pbft::REPLIES, &["pbft"]),
+        of(&swim::SPECIFICATION, &["swim"]),
+        of(&lease::SPECIFICATION, &["lease"]),
         of(&service::SPECIFICATION, &["service"]),
         of(&batch::SPECIFICATION, &["batch"]),
         of(&cache::SPECIFICATION, &["cache"]),
