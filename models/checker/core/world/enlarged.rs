@@ -150,7 +150,7 @@ impl AnyWorld {
         Ok(world)
     }
 
-    /// True if the world can make the machines of a larger cluster, and has no prefix to repeat there.
+    /// True if the world can make the machines of a larger cluster, and has no prefix to repeat.
     fn can_grow(&self) -> bool {
         let makes_machines = match &self.sampled {
             Some(sampled) => sampled.can_grow,

@@ -120,8 +120,9 @@ pub fn as_correct<T>(act: impl FnOnce() -> T) -> T {
 }
 
 impl AnyWorld {
-    /// Says that this world is `original` with a mistake in the settings of its machines. Traces then
-    /// mark the steps in which the two differ. Does nothing unless both have the same types of nodes.
+    /// Says that this world is `original` with a mistake in the settings of its machines. Traces
+    /// then mark the steps in which the two differ. Does nothing unless both have the same types of
+    /// nodes.
     #[doc(hidden)]
     pub fn compare_with(&mut self, original: &Arc<Self>) {
         self.original = self.has_nodes_like(original).then(|| Arc::clone(original));
