@@ -70,6 +70,7 @@ pub mod runs;
 #[doc(hidden)]
 pub mod source;
 mod specification;
+pub mod toolkit;
 
 pub use finding::{Finding, Search, SearchOptions, Unfinished};
 pub use prover::Effort;

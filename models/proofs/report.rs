@@ -110,8 +110,7 @@ impl Failure {
     }
 
     /// The failure that a run breaks a promise, or else another invariant.
-    #[doc(hidden)]
-    pub fn of_run(run: Run, breaks_promise: bool) -> Self {
+    pub(crate) fn of_run(run: Run, breaks_promise: bool) -> Self {
         let step = run.steps.last().map_or("init", |it| &it.0).to_owned();
         let formula = run.about.clone();
         let cause = if breaks_promise {
@@ -133,7 +132,6 @@ impl Failure {
     }
 
     /// True if an obligation is false or undecided, so that other invariants might help.
-    #[doc(hidden)]
     pub fn is_about_induction(&self) -> bool {
         let is_open = matches!(self.cause, Cause::Counterexample(_) | Cause::GaveUp(_));
         is_open

@@ -5,14 +5,14 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
-use crate::language;
 use crate::logic::System;
 use crate::prover::{Effort, Prover};
 #[cfg(feature = "refinement")]
 use crate::refinement::program::Program;
-use crate::report::{Failure, GuardReport, Report, Run};
+use crate::report::{GuardReport, Report, Run};
 use crate::runs::Evidence;
 use crate::source::{Source, SpecificationError};
+use crate::toolkit;
 
 /// Embeds the files `NAME.spec` and `NAME.proof` as a [`Specification`]. The files must stand in
 /// the folder of the source file that uses the macro, and the second may be empty.
@@ -246,34 +246,8 @@ impl Specification {
     }
 
     pub(crate) fn system(&self) -> Result<&System, SpecificationError> {
-        let system = self.system.get_or_init(|| self.read_again());
+        let system = self.system.get_or_init(|| toolkit::read(self));
         system.as_ref().map_err(Clone::clone)
-    }
-}
-
-/// The parts that `quorate-inference` builds on. They are no stable interface.
-#[doc(hidden)]
-impl Specification {
-    /// The two texts.
-    pub fn source(&self) -> &Source {
-        &self.source
-    }
-
-    /// The meaning of the text, as a copy that the caller may extend.
-    pub fn read_again(&self) -> Result<System, SpecificationError> {
-        language::read(&self.source).map_err(|it| self.source.error(it))
-    }
-
-    /// As [`Specification::prove_with`], but stops at the first obligation that fails, and does not
-    /// ask why it does.
-    pub fn prove_up_to_failure(&self, effort: Effort) -> Result<Report, SpecificationError> {
-        Ok(self.prover(effort)?.prove_up_to_failure())
-    }
-
-    /// The first obligation of the invariant with this name that fails, in a `system` that was read
-    /// from this text. The invariants and the lemmas that it assumes are not proved.
-    pub fn try_invariant(&self, system: &System, name: &str, effort: Effort) -> Option<Failure> {
-        Prover::new(&self.source, system, effort).try_invariant(name)
     }
 }
 

@@ -47,7 +47,8 @@ impl<'a> Clock<'a> {
         let elapsed = self.started.elapsed();
         if elapsed >= self.next_notice.get() {
             self.next_notice.set(elapsed + NOTICE_PERIOD);
-            let (name, limit) = (self.name, self.options.time.as_secs());
+            let name = self.name;
+            let limit = self.options.time.as_secs();
             let notice = format!(
                 "{name}: searching, {} of {limit} s: {}",
                 elapsed.as_secs(),

@@ -1,24 +1,42 @@
 //! The formulas from which invariants are built. All are read off the text of the specification.
 //!
 //! The atoms and comparisons alone would give only invariants without `exists` and without quorums.
-//! The other features supply those, so that the search itself needs only "for all".
+//! The other features supply those, so that the search itself needs only "for all". A consensus in
+//! which `decide` requires `majority M. vote(M, v)` has these, among others:
+//!
+//! | kind | example |
+//! |---|---|
+//! | comparison | `V = W` |
+//! | atom | `vote(N, V)` |
+//! | quantified part of a guard | `majority M. vote(M, V)` |
+//! | possibility, in `possibility.rs` | `majority M. vote(M, V) \| !voted(M)` |
+//! | projection | `exists V. vote(N, V)` |
+//!
+//! `causes.rs` adds what must have been true for an atom to become true. `traits.rs` judges how
+//! much trouble each feature gives the prover.
 
 mod causes;
 mod possibility;
+mod traits;
 
 use std::collections::{BTreeSet, HashSet};
 
-use quorate_proofs::logic::{
-    Action, Assigned, Binder, Comparison, Definition, Extent, Formula, Kind, NODE, SortId,
-    SymbolId, System, Term, Update, VariableId,
+use quorate_proofs::toolkit::{
+    Action, Assigned, Binder, Comparison, Extent, Formula, Kind, NODE, Predicate, SortId, SymbolId,
+    System, Term, Update, VariableId,
 };
 
 use crate::rewriting::{
-    all, at_most, equal, map_terms, negation, substituted, variable_of, variables_in_order,
+    all, at_most, equal, map_terms, negation, substituted, symbols_of, variable_of,
+    variables_in_order,
 };
+pub(crate) use traits::{Hazard, Traits, functions_of_members};
 
 /// A feature with more parameters would have too many rows.
 const PARAMETERS_MAX: usize = 5;
+
+/// An index into the result of [`derive()`].
+pub(crate) type FeatureId = usize;
 
 /// The side of `->` on which an invariant may have a feature.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -26,34 +44,6 @@ enum Side {
     Premise,
     Conclusion,
     Either,
-}
-
-/// A trait of an invariant that makes the prover ask for many new elements. The worst come first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Hazard {
-    /// Something exists for each member of its own sort, or for each node. The latter is a cycle
-    /// too, since every formula about a quorum asks for nodes.
-    Cycle,
-    /// The result of a function is needed, and no ghost will take its place.
-    Function,
-    /// Something exists for each member of an ordered sort, of which an obligation tends to have
-    /// many.
-    Growth,
-}
-
-/// The properties that a feature gives to an invariant which forbids one of its truths.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Traits {
-    /// True if the invariant says that something exists, apart from quorums and their members. That
-    /// is more often true by accident.
-    pub(crate) is_existential: bool,
-    pub(crate) hazards: Vec<Hazard>,
-}
-
-impl Traits {
-    pub(crate) fn has_any(&self, hazards: &[Hazard]) -> bool {
-        self.hazards.iter().any(|it| hazards.contains(it))
-    }
 }
 
 /// The way in which a proof writes a feature.
@@ -70,10 +60,10 @@ pub(crate) enum Spelling {
 pub(crate) struct Feature {
     pub(crate) parameters: Vec<VariableId>,
     pub(crate) body: Formula,
-    side: Side,
     pub(crate) spelling: Spelling,
-    /// For each truth, false first.
-    traits: [Traits; 2],
+    side: Side,
+    as_premise: Traits,
+    as_conclusion: Traits,
 }
 
 impl Feature {
@@ -87,8 +77,13 @@ impl Feature {
         }
     }
 
+    /// The traits of an invariant that forbids the feature to have this truth.
     pub(crate) fn traits(&self, truth: bool) -> &Traits {
-        &self.traits[usize::from(truth)]
+        if truth {
+            &self.as_premise
+        } else {
+            &self.as_conclusion
+        }
     }
 
     pub(crate) fn is_comparison(&self) -> bool {
@@ -96,19 +91,23 @@ impl Feature {
     }
 }
 
+pub(crate) fn predicates(features: &[Feature]) -> Vec<Predicate<'_>> {
+    let predicates = features.iter().map(|feature| Predicate {
+        parameters: &feature.parameters,
+        body: &feature.body,
+    });
+    predicates.collect()
+}
+
 /// Derives the features, and adds their variables to the vocabulary. Among invariants of one
 /// length, the search prefers that with the earlier features. So they come in the order of their
 /// generality.
 pub(crate) fn derive(system: &mut System) -> Vec<Feature> {
+    let variables = &system.vocabulary.variables;
     let mut builder = Builder {
-        sorts: system
-            .vocabulary
-            .variables
-            .iter()
-            .map(|it| it.sort)
-            .collect(),
-        compared: compared_sorts(system),
         system,
+        sorts: variables.iter().map(|variable| variable.sort).collect(),
+        compared: compared_sorts(system),
         features: Vec::new(),
         known: HashSet::new(),
     };
@@ -120,51 +119,30 @@ pub(crate) fn derive(system: &mut System) -> Vec<Feature> {
     builder.add_causes();
     builder.add_zeros();
     builder.mark_functions();
-    let Builder {
-        sorts, features, ..
-    } = builder;
-    for sort in &sorts[system.vocabulary.variables.len()..] {
-        system.vocabulary.new_variable("X", *sort);
+    let features = builder.features;
+    for sort in builder.sorts.split_off(variables.len()) {
+        system.vocabulary.new_variable("X", sort);
     }
     features
 }
 
-/// The local functions that a formula bounds from above, for a variable that it binds.
-pub(crate) fn functions_of_members(system: &System, formula: &Formula) -> BTreeSet<SymbolId> {
-    let (free, mut functions) = (formula.free_variables(), BTreeSet::new());
-    formula.visit(true, &mut |part, _| {
-        if let Formula::Compare(Comparison::AtMost, Term::Apply(function, row), _) = part
-            && system.vocabulary.symbols[*function].kind == Kind::Local
-            && variable_of(&row[0]).is_some_and(|it| !free.contains(&it))
-        {
-            functions.insert(*function);
-        }
-    });
-    functions
-}
-
+/// The sorts whose order the specification or its proof uses.
 fn compared_sorts(system: &System) -> BTreeSet<SortId> {
     let vocabulary = &system.vocabulary;
-    let columns = vocabulary.symbols.iter().flat_map(|it| &it.columns);
-    let mut sorts: BTreeSet<SortId> = columns
-        .filter(|it| it.extent != Extent::Exact)
-        .map(|it| it.sort)
-        .collect();
-    let mut formulas: Vec<&Formula> = system.axioms.iter().map(|it| &it.body).collect();
+    let mut sorts = BTreeSet::new();
+    for column in vocabulary.symbols.iter().flat_map(|it| &it.columns) {
+        if column.extent != Extent::Exact {
+            sorts.insert(column.sort);
+        }
+    }
+    let mut formulas: Vec<&Formula> = system.axioms.iter().map(|axiom| &axiom.body).collect();
     formulas.extend(system.invariants.iter().map(|it| &it.formula.body));
-    formulas.extend(
-        system
-            .actions
-            .iter()
-            .flat_map(|it| &it.guards)
-            .map(|it| &it.formula),
-    );
-    for update in system
-        .actions
-        .iter()
-        .flat_map(|it| &it.updates)
-        .chain(&system.init)
-    {
+    let mut updates: Vec<&Update> = system.init.iter().collect();
+    for action in &system.actions {
+        formulas.extend(action.guards.iter().map(|guard| &guard.formula));
+        updates.extend(&action.updates);
+    }
+    for update in updates {
         formulas.push(&update.condition);
         if let Assigned::Formula(value) = &update.value {
             formulas.push(value);
@@ -173,25 +151,42 @@ fn compared_sorts(system: &System) -> BTreeSet<SortId> {
     for formula in formulas {
         formula.visit(true, &mut |part, _| {
             if let Formula::Compare(Comparison::AtMost | Comparison::Next, left, right) = part {
-                sorts.extend(
-                    [left, right]
-                        .into_iter()
-                        .filter_map(|it| vocabulary.sort_of_term(it)),
-                );
+                sorts.extend(vocabulary.sort_of_term(left));
+                sorts.extend(vocabulary.sort_of_term(right));
             }
         });
     }
     sorts
 }
 
+/// An update, and the action that makes it.
+#[derive(Clone, Copy)]
+struct Write<'a> {
+    action: &'a Action,
+    update: &'a Update,
+}
+
+impl Write<'_> {
+    /// True if the update writes nothing but this truth.
+    fn always_writes(self, truth: bool) -> bool {
+        let constant = if truth { Formula::TRUE } else { Formula::FALSE };
+        matches!(&self.update.value, Assigned::Formula(value) if *value == constant)
+    }
+}
+
+/// The result of a function, and the variable that takes its place.
+struct Frozen {
+    result: Term,
+    variable: Term,
+}
+
 struct Builder<'a> {
     system: &'a System,
     /// The sort of each variable: those of the system, and then the new ones.
     sorts: Vec<SortId>,
-    /// The sorts whose order the specification or its proof uses.
     compared: BTreeSet<SortId>,
     features: Vec<Feature>,
-    /// The features so far, with their variables numbered in the order of their occurrence.
+    /// The [`Builder::shape`] of each feature so far.
     known: HashSet<String>,
 }
 
@@ -203,11 +198,6 @@ impl<'a> Builder<'a> {
 
     fn kind(&self, symbol: SymbolId) -> Kind {
         self.system.vocabulary.symbols[symbol].kind
-    }
-
-    fn has_zero(&self, sort: SortId) -> bool {
-        let sort = &self.system.vocabulary.sorts[sort];
-        sort.is_ordered && !sort.is_enumeration()
     }
 
     /// True if the order of a sort matters. A sort of values is often ordered only because the
@@ -222,14 +212,16 @@ impl<'a> Builder<'a> {
     }
 
     fn add_spelt(&mut self, body: Formula, side: Side, spelling: Spelling) {
-        let (order, free) = (variables_in_order(&body), body.free_variables());
-        let parameters = order.into_iter().filter(|it| free.contains(it)).collect();
+        let free = body.free_variables();
+        let mut parameters = variables_in_order(&body);
+        parameters.retain(|variable| free.contains(variable));
         self.push(parameters, body, side, spelling);
     }
 
     fn push(&mut self, parameters: Vec<VariableId>, body: Formula, side: Side, spelling: Spelling) {
         let feature = Feature {
-            traits: [false, true].map(|truth| self.existence(&body, !truth)),
+            as_premise: self.traits_of_claim(&body, false),
+            as_conclusion: self.traits_of_claim(&body, true),
             parameters,
             body,
             side,
@@ -240,60 +232,6 @@ impl<'a> Builder<'a> {
         let is_small = feature.parameters.len() <= PARAMETERS_MAX;
         if is_useful && is_small && self.known.insert(self.shape(&feature.body)) {
             self.features.push(feature);
-        }
-    }
-
-    /// The traits that the quantifiers give to the claim that a formula has this truth.
-    fn existence(&self, formula: &Formula, truth: bool) -> Traits {
-        let mut traits = Traits::default();
-        formula.visit(truth, &mut |part, is_positive| {
-            let Formula::Quantified(binder, bound, _) = part else {
-                return;
-            };
-            let sought: BTreeSet<SortId> = bound.iter().map(|it| self.sorts[*it]).collect();
-            let is_existential = match binder {
-                Binder::Exists => is_positive,
-                // "All nodes of this set" is how a quorum is written where quorums are a sort.
-                Binder::Forall => !is_positive && sought != BTreeSet::from([NODE]),
-                Binder::Members(_) | Binder::Shared(_) => false,
-            };
-            if !is_existential {
-                return;
-            }
-            traits.is_existential = true;
-            for given in part.free_variables().into_iter().map(|it| self.sorts[it]) {
-                traits
-                    .hazards
-                    .extend((given == NODE || sought.contains(&given)).then_some(Hazard::Cycle));
-                traits
-                    .hazards
-                    .extend(self.is_ordered(given).then_some(Hazard::Growth));
-            }
-        });
-        traits
-    }
-
-    /// Marks the features that need the result of a function. Which functions can have a ghost is
-    /// known only once all features are.
-    fn mark_functions(&mut self) {
-        let bodies = self.features.iter().map(|it| &it.body);
-        let ghosted: BTreeSet<SymbolId> = bodies
-            .flat_map(|it| functions_of_members(self.system, it))
-            .collect();
-        for feature in &mut self.features {
-            let mut needs_result = false;
-            feature.body.visit(true, &mut |part, _| {
-                let is_bound = matches!(part, Formula::Compare(Comparison::AtMost, ..));
-                needs_result |= part.own_terms().into_iter().any(|term| {
-                    matches!(term, Term::Apply(function, row)
-                        if !(row.is_empty() || is_bound && ghosted.contains(function)))
-                });
-            });
-            for traits in &mut feature.traits {
-                traits
-                    .hazards
-                    .extend(needs_result.then_some(Hazard::Function));
-            }
         }
     }
 
@@ -318,7 +256,7 @@ impl<'a> Builder<'a> {
                 }
             };
         });
-        let sorts: Vec<SortId> = order.iter().map(|it| self.sorts[*it]).collect();
+        let sorts: Vec<SortId> = order.iter().map(|variable| self.sorts[*variable]).collect();
         format!("{shape}{sorts:?}")
     }
 
@@ -329,14 +267,15 @@ impl<'a> Builder<'a> {
             return false;
         };
         let is_parameter_sort = |sort| feature.parameters.iter().any(|it| self.sorts[*it] == sort);
-        let mut sorts = bound.iter().map(|it| self.sorts[*it]);
+        let mut sought = bound.iter().map(|variable| self.sorts[*variable]);
         feature.side == Side::Conclusion
-            && sorts.any(|it| self.is_ordered(it) && is_parameter_sort(it))
+            && sought.any(|sort| self.is_ordered(sort) && is_parameter_sort(sort))
     }
 
     fn add_comparisons(&mut self) {
         for (id, sort) in self.system.vocabulary.sorts.iter().enumerate() {
-            let (one, other) = (self.fresh(id), self.fresh(id));
+            let one = self.fresh(id);
+            let other = self.fresh(id);
             // As a premise, an equation is the same as using one variable twice.
             self.add(equal(&one, &other), Side::Conclusion);
             if self.is_ordered(id) {
@@ -352,28 +291,31 @@ impl<'a> Builder<'a> {
     /// for "is less than", which would say more.
     fn add_zeros(&mut self) {
         let vocabulary = &self.system.vocabulary;
-        let mut terms: Vec<(Term, SortId)> = (0..vocabulary.sorts.len())
-            .map(|it| (self.fresh(it), it))
-            .collect();
+        for sort in 0..vocabulary.sorts.len() {
+            let value = self.fresh(sort);
+            self.add_zero(&value, sort);
+        }
         for (id, symbol) in vocabulary.symbols.iter().enumerate() {
-            if let Some((result, columns)) =
-                symbol.columns.split_last().filter(|_| symbol.is_function)
+            if symbol.is_function
+                && let Some((result, arguments)) = symbol.columns.split_last()
             {
-                let row = columns.iter().map(|it| self.fresh(it.sort)).collect();
-                terms.push((Term::Apply(id, row), result.sort));
+                let row = arguments.iter().map(|it| self.fresh(it.sort)).collect();
+                self.add_zero(&Term::Apply(id, row), result.sort);
             }
         }
-        for (term, sort) in terms {
-            if self.has_zero(sort) {
-                self.add(equal(&term, &Term::Zero), Side::Either);
-            }
+    }
+
+    fn add_zero(&mut self, term: &Term, sort: SortId) {
+        let sort = &self.system.vocabulary.sorts[sort];
+        if sort.is_ordered && !sort.is_enumeration() {
+            self.add(equal(term, &Term::Zero), Side::Either);
         }
     }
 
     fn add_atoms(&mut self) {
         for (id, symbol) in self.system.vocabulary.symbols.iter().enumerate() {
             let columns = symbol.columns.iter();
-            let mut row: Vec<Term> = columns.map(|it| self.fresh(it.sort)).collect();
+            let mut row: Vec<Term> = columns.map(|column| self.fresh(column.sort)).collect();
             match row.pop_if(|_| symbol.is_function) {
                 Some(result) => {
                     let sort = symbol.columns[row.len()].sort;
@@ -385,7 +327,6 @@ impl<'a> Builder<'a> {
     }
 
     fn add_results(&mut self, applied: &Term, result: &Term, sort: SortId) {
-        let values = self.system.vocabulary.sorts[sort].values.len();
         if self.is_ordered(sort) {
             self.add(at_most(applied, result), Side::Either);
             self.add(at_most(result, applied), Side::Either);
@@ -393,7 +334,7 @@ impl<'a> Builder<'a> {
             self.add(equal(applied, result), Side::Premise);
             return;
         }
-        for position in 0..values {
+        for position in 0..self.system.vocabulary.sorts[sort].values.len() {
             self.add(equal(applied, &Term::Value(sort, position)), Side::Either);
         }
         self.add(equal(applied, result), Side::Either);
@@ -413,98 +354,75 @@ impl<'a> Builder<'a> {
     /// If nodes of some kind can emit any row of a fact, while others emit it for a reason, returns
     /// the formula that the speaker of `row` is one of the others.
     fn correctness_of_speaker(&self, symbol: SymbolId, row: &[Term]) -> Option<Formula> {
-        let updates = self.updates(symbol);
-        let (action, update) = updates
-            .iter()
-            .find(|it| updates.len() > 1 && self.is_lie(it.0, it.1))?;
+        let writes = self.writes(symbol);
+        if writes.len() < 2 {
+            return None;
+        }
+        let Write { action, update } = writes.into_iter().find(|it| self.is_forgery(*it))?;
         let actor = Term::Variable(action.parameters[0]);
-        let place = update.arguments.iter().position(|it| *it == actor)?;
-        Some(negation(substituted(
-            &action.guards[0].formula,
-            &actor,
-            &row[place],
-        )))
+        let speaker = &row[update.arguments.iter().position(|it| *it == actor)?];
+        let is_byzantine = substituted(&action.guards[0].formula, &actor, speaker);
+        Some(negation(is_byzantine))
     }
 
     /// True if an update emits any arguments, in an action that changes no state, and whose only
     /// guard is that its node is of some kind, as in `!honest(n)`.
-    fn is_lie(&self, action: &Action, update: &Update) -> bool {
-        let [only] = action.guards.as_slice() else {
+    fn is_forgery(&self, Write { action, update }: Write<'_>) -> bool {
+        let [guard] = action.guards.as_slice() else {
             return false;
         };
-        let mut is_about_kind =
-            only.formula.free_variables() == BTreeSet::from([action.parameters[0]]);
-        only.formula
-            .mentions(&mut |it| is_about_kind &= self.kind(it.symbol) == Kind::Immutable);
-        let chosen: BTreeSet<VariableId> =
-            update.arguments.iter().filter_map(variable_of).collect();
-        let only_emits = action
-            .updates
-            .iter()
-            .all(|it| self.kind(it.symbol) == Kind::Fact);
-        is_about_kind && only_emits && chosen.len() == update.arguments.len()
+        let is_immutable = |symbol: &SymbolId| self.kind(*symbol) == Kind::Immutable;
+        let is_about_kind = guard.formula.free_variables() == [action.parameters[0]].into()
+            && symbols_of(&guard.formula).iter().all(is_immutable);
+        let is_emit = |update: &Update| self.kind(update.symbol) == Kind::Fact;
+        let chosen: BTreeSet<_> = update.arguments.iter().filter_map(variable_of).collect();
+        is_about_kind
+            && action.updates.iter().all(is_emit)
+            && chosen.len() == update.arguments.len()
     }
 
     fn add_definitions(&mut self) {
-        for Definition {
-            name,
-            parameters,
-            body,
-        } in &self.system.definitions
-        {
-            let spelling = Spelling::Defined(name.clone());
-            self.push(parameters.clone(), body.clone(), Side::Either, spelling);
+        for definition in &self.system.definitions {
+            let parameters = definition.parameters.clone();
+            let spelling = Spelling::Defined(definition.name.clone());
+            self.push(parameters, definition.body.clone(), Side::Either, spelling);
         }
     }
 
-    /// The parts of guards and invariants that begin with a quantifier, such as "a quorum has
-    /// voted", and for each "for all" among them, that it may yet become true.
     fn add_quantified_parts(&mut self) {
-        let mut formulas = Vec::new();
         for action in &self.system.actions {
-            formulas.extend(action.guards.iter().map(|it| (&it.formula, Some(action))));
-        }
-        formulas.extend(
-            self.system
-                .invariants
-                .iter()
-                .map(|it| (&it.formula.body, None)),
-        );
-        for (formula, action) in formulas {
-            let mut parts = Vec::new();
-            formula.visit(true, &mut |part, _| {
-                parts.extend(matches!(part, Formula::Quantified(..)).then(|| part.clone()));
-            });
-            for part in parts {
-                let part = self.frozen(&part, &part.free_variables(), &mut Vec::new());
-                if !matches!(part, Formula::Quantified(Binder::Exists, ..)) {
-                    self.add_possibilities(&part, action);
-                    self.add_evidence(&part);
-                }
-                self.add(part, Side::Either);
+            for guard in &action.guards {
+                self.add_quantified_parts_of(&guard.formula, Some(action));
             }
         }
+        for invariant in &self.system.invariants {
+            self.add_quantified_parts_of(&invariant.formula.body, None);
+        }
     }
 
-    /// "For some value of one parameter", of each relation and of each "for all".
+    /// Adds the parts that begin with a quantifier, such as "a quorum has voted", of a guard of
+    /// `action` or else of an invariant. Of a "for all", also adds that it may yet become true.
+    fn add_quantified_parts_of(&mut self, formula: &Formula, action: Option<&Action>) {
+        formula.visit(true, &mut |part, _| {
+            let Formula::Quantified(binder, ..) = part else {
+                return;
+            };
+            let part = self.frozen(part, &part.free_variables(), &mut Vec::new());
+            if *binder != Binder::Exists {
+                self.add_possibilities(&part, action);
+                self.add_evidence(&part);
+            }
+            self.add(part, Side::Either);
+        });
+    }
+
+    /// Adds "for some value of one parameter", of each relation and of each "for all".
     fn add_projections(&mut self) {
         let mut projections = Vec::new();
-        for feature in self.features.iter().filter(|it| it.allows(false)) {
-            let is_wanted = match &feature.body {
-                Formula::Atom(_, row) => row.len() > 1,
-                Formula::Quantified(Binder::Forall, bound, _) => {
-                    bound.iter().all(|it| self.sorts[*it] == NODE)
-                }
-                Formula::Quantified(binder, ..) => *binder != Binder::Exists,
-                Formula::Compare(..) | Formula::Not(_) | Formula::And(_) | Formula::Or(_) => false,
-            };
-            for parameter in feature.parameters.iter().filter(|_| is_wanted) {
-                projections.push(
-                    feature
-                        .body
-                        .clone()
-                        .quantified(Binder::Exists, vec![*parameter]),
-                );
+        for feature in self.features.iter().filter(|it| self.has_projections(it)) {
+            for &parameter in &feature.parameters {
+                let body = feature.body.clone();
+                projections.push(body.quantified(Binder::Exists, vec![parameter]));
             }
         }
         for projection in projections {
@@ -512,43 +430,63 @@ impl<'a> Builder<'a> {
         }
     }
 
+    fn has_projections(&self, feature: &Feature) -> bool {
+        let suits = match &feature.body {
+            Formula::Atom(_, row) => row.len() > 1,
+            Formula::Quantified(Binder::Forall, bound, _) => {
+                bound.iter().all(|variable| self.sorts[*variable] == NODE)
+            }
+            Formula::Quantified(binder, ..) => *binder != Binder::Exists,
+            Formula::Compare(..) | Formula::Not(_) | Formula::And(_) | Formula::Or(_) => false,
+        };
+        suits && feature.side != Side::Premise
+    }
+
     /// Replaces each result of a changing function of `free` variables by a variable, since an
-    /// invariant speaks of the value that it had when the action was taken. `known` holds the
+    /// invariant speaks of the value that it had when the action was taken. So the guard
+    /// `majority M. vote(M, term(n))` becomes `majority M. vote(M, T)`. `known` holds the
     /// replacements so far.
     fn frozen(
         &mut self,
         formula: &Formula,
         free: &BTreeSet<VariableId>,
-        known: &mut Vec<(Term, Term)>,
+        known: &mut Vec<Frozen>,
     ) -> Formula {
         map_terms(formula, &mut |term| {
-            let Term::Apply(symbol, arguments) = term else {
-                return None;
-            };
-            if self.kind(*symbol) == Kind::Immutable || !term.variables().is_subset(free) {
+            if !self.can_change(term) || !term.variables().is_subset(free) {
                 return None;
             }
-            if !known.iter().any(|it| it.0 == *term) {
-                let sort = self.system.vocabulary.symbols[*symbol].columns[arguments.len()].sort;
-                known.push((term.clone(), self.fresh(sort)));
+            if let Some(frozen) = known.iter().find(|frozen| frozen.result == *term) {
+                return Some(frozen.variable.clone());
             }
-            known.iter().find(|it| it.0 == *term).map(|it| it.1.clone())
+            let variable = self.fresh(self.system.vocabulary.sort_of_term(term)?);
+            known.push(Frozen {
+                result: term.clone(),
+                variable: variable.clone(),
+            });
+            Some(variable)
         })
     }
 
-    /// The updates of a symbol, each with its action.
-    fn updates(&self, symbol: SymbolId) -> Vec<(&'a Action, &'a Update)> {
-        let actions = self.system.actions.iter();
-        let updates = actions.flat_map(|action| action.updates.iter().map(move |it| (action, it)));
-        updates.filter(|it| it.1.symbol == symbol).collect()
+    /// True for the result of a function that is not immutable.
+    fn can_change(&self, term: &Term) -> bool {
+        matches!(term, Term::Apply(symbol, _) if self.kind(*symbol) != Kind::Immutable)
+    }
+
+    /// The updates of a symbol.
+    fn writes(&self, symbol: SymbolId) -> Vec<Write<'a>> {
+        let mut writes = Vec::new();
+        for action in &self.system.actions {
+            let updates = action.updates.iter().filter(|it| it.symbol == symbol);
+            writes.extend(updates.map(|update| Write { action, update }));
+        }
+        writes
     }
 
     /// True if an atom or a comparison keeps this truth once it has it.
     fn lasts(&self, leaf: &Formula, truth: bool) -> bool {
-        let kept = if truth { Formula::TRUE } else { Formula::FALSE };
-        let keeps = |update: &Update| matches!(&update.value, Assigned::Formula(it) if *it == kept);
-        let mut lasts = true;
-        leaf.mentions(&mut |it| lasts &= self.updates(it.symbol).iter().all(|it| keeps(it.1)));
-        lasts
+        let symbols = symbols_of(leaf).into_iter();
+        let mut writes = symbols.flat_map(|symbol| self.writes(symbol));
+        writes.all(|write| write.always_writes(truth))
     }
 }

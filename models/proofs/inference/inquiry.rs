@@ -4,13 +4,14 @@ use std::collections::HashSet;
 use std::time::{Duration, Instant};
 
 use quorate_proofs::{
-    Cause, Effort, Failure, Finding, Report, Specification, SpecificationError, Unfinished, Verdict,
+    Cause, Effort, Failure, Finding, Report, SpecificationError, Unfinished, Verdict, toolkit,
 };
 
-use crate::induction::CandidateId;
+use crate::candidates::CandidateId;
 use crate::proof::{self, Draft};
-use crate::search::{Search, Stop};
+use crate::search::Search;
 use crate::sizes::{self, Shape, Sizes};
+use crate::stop::{Stop, unless_too_large};
 
 /// A search that is stuck begins anew, until it has been stuck this often.
 const ATTEMPTS: usize = 8;
@@ -44,27 +45,25 @@ struct Remains<'a> {
     guesses: Vec<String>,
 }
 
+/// The question whether the invariant with this name stays true, with some more text in the proof.
+#[derive(PartialEq, Eq, Hash)]
+struct Question {
+    name: String,
+    addition: String,
+}
+
 pub(crate) struct Inquiry<'a> {
-    specification: &'a Specification,
     effort: Effort,
     search: Search<'a>,
     sizes: Sizes<'a>,
-    /// The names of invariants that the prover has accepted, each with the excerpt that it saw.
-    accepted: HashSet<(String, String)>,
+    accepted: HashSet<Question>,
 }
 
 impl<'a> Inquiry<'a> {
-    pub(crate) fn new(
-        specification: &'a Specification,
-        effort: Effort,
-        search: Search<'a>,
-        sizes: Sizes<'a>,
-    ) -> Self {
-        // A notice of a slow obligation would point into a proof that its reader does not have.
-        let effort = effort.on_slow(|_| {});
+    pub(crate) fn new(effort: Effort, search: Search<'a>, sizes: Sizes<'a>) -> Self {
         Self {
-            specification,
-            effort,
+            // A notice of a slow obligation would point into a proof that its reader does not have.
+            effort: effort.on_slow(|_| {}),
             search,
             sizes,
             accepted: HashSet::new(),
@@ -74,23 +73,21 @@ impl<'a> Inquiry<'a> {
     /// Searches, and words the result. `first` is the prover's report on the proof as it is given.
     pub(crate) fn conclude(mut self, first: Report) -> Result<Finding, SpecificationError> {
         let mut outcome = self.begin().and_then(|()| self.complete());
-        let (mut best, mut attempts) = (None::<Remains<'a>>, 1);
+        let mut best: Option<Remains<'a>> = None;
+        let mut attempts = 1;
         loop {
             let stop = match outcome {
                 Ok(finding) => return Ok(finding),
                 Err(stop) => stop,
             };
-            // The prover's runs are the easier to believe, since their clusters are realistic.
-            let mut failures = self.search.refutation().to_vec();
-            if let (Stop::Refuted(own), []) = (&stop, failures.as_slice()) {
-                failures.clone_from(own);
-            }
-            if !failures.is_empty() {
+            if let Some(failures) = self.runs_that_refute(&stop) {
                 return Ok(Report { failures, ..first }.into());
             }
-            let remains = self.remains()?;
-            let better = best.filter(|it| it.established.len() >= remains.established.len());
-            let remains = better.unwrap_or(remains);
+            let latest = self.remains()?;
+            let remains = match best {
+                Some(best) if best.established.len() >= latest.established.len() => best,
+                _ => latest,
+            };
             let undecided = match stop {
                 Stop::Stuck if attempts < ATTEMPTS => None,
                 Stop::Undecided(id) if attempts < ATTEMPTS => id,
@@ -99,15 +96,22 @@ impl<'a> Inquiry<'a> {
                 | Stop::Refuted(_)
                 | Stop::Lemma
                 | Stop::TooLarge
-                | Stop::OutOfTime => {
-                    return self.give_up(remains, stop.reason(), first);
-                }
+                | Stop::OutOfTime => return self.give_up(remains, stop.reason(), first),
             };
-            (best, attempts) = (Some(remains), attempts + 1);
-            outcome = self
-                .search
-                .restart(undecided)
-                .and_then(|()| self.complete());
+            best = Some(remains);
+            attempts += 1;
+            let restarted = self.search.restart(undecided);
+            outcome = restarted.and_then(|()| self.complete());
+        }
+    }
+
+    /// The runs that break a given invariant, if any are known.
+    fn runs_that_refute(&self, stop: &Stop) -> Option<Vec<Failure>> {
+        // The prover's runs are the easier to believe, since their clusters are realistic.
+        match (self.search.refutation(), stop) {
+            ([], Stop::Refuted(own)) => Some(own.clone()),
+            ([], _) => None,
+            (failures, _) => Some(failures.to_vec()),
         }
     }
 
@@ -143,8 +147,9 @@ impl<'a> Inquiry<'a> {
     /// Gives the search its first instance, and its samples.
     fn begin(&mut self) -> Result<(), Stop> {
         let sizes = &self.sizes;
-        if unless_too_large(self.search.add_instance(&sizes.of_shape(sizes::FIRST)))?.is_none() {
-            self.search.add_instance(&sizes.of_shape(sizes::TINY))?;
+        match self.search.add_instance(&sizes.of_shape(sizes::FIRST)) {
+            Err(Stop::TooLarge) => self.search.add_instance(&sizes.of_shape(sizes::TINY))?,
+            result => result?,
         }
         for shape in sizes::SAMPLED {
             unless_too_large(self.search.sample(&sizes.of_shape(shape)))?;
@@ -158,23 +163,26 @@ impl<'a> Inquiry<'a> {
             self.search.run()?;
             self.search.minimise()?;
             // A mistake in the text that the search has written is no mistake of the author.
-            let draft = Draft::new(self.specification, &self.search, &self.search.needed());
+            let draft = Draft::new(&self.search, &self.search.candidates.needed());
             let mut draft = draft.map_err(|_| Stop::Undecided(None))?;
-            if self.is_accepted(&draft)? {
-                draft.explain(&mut self.search);
-                let finding = self
-                    .finding(&draft, self.effort)
-                    .map_err(|_| Stop::Undecided(None))?;
-                let lemmas = self.search.system.actions.iter().flat_map(|it| &it.lemmas);
-                let lemmas: Vec<&String> = lemmas.map(|it| &it.formula.name).collect();
-                let failures = &finding.report.failures;
-                return match failures.iter().find(|it| it.is_about_induction()) {
-                    Some(failure) if lemmas.contains(&&failure.formula) => Err(Stop::Lemma),
-                    Some(_) => Err(Stop::Undecided(None)),
-                    None => Ok(finding),
-                };
+            if !self.is_accepted(&draft)? {
+                continue;
             }
+            draft.explain(&mut self.search);
+            let finding = self.finding(&draft, self.effort);
+            let finding = finding.map_err(|_| Stop::Undecided(None))?;
+            let mut failures = finding.report.failures.iter();
+            return match failures.find(|failure| failure.is_about_induction()) {
+                Some(failure) if self.is_lemma(&failure.formula) => Err(Stop::Lemma),
+                Some(_) => Err(Stop::Undecided(None)),
+                None => Ok(finding),
+            };
         }
+    }
+
+    fn is_lemma(&self, name: &str) -> bool {
+        let mut lemmas = self.search.system.actions.iter().flat_map(|it| &it.lemmas);
+        lemmas.any(|lemma| lemma.formula.name == name)
     }
 
     /// Shows the candidates to the prover. At the first that it does not accept, gives the search a
@@ -189,16 +197,17 @@ impl<'a> Inquiry<'a> {
                 return Ok(false);
             }
             self.search.tick()?;
-            let hazard = self.search.hazard_in_support(id);
-            let work = hazard.map_or(PATIENT, |_| HASTY);
-            if let Some(cause) = self.objection(draft, id, Assuming::Everything, work) {
-                self.search.tick()?;
-                if !self.grow(id, &cause, &[])? {
-                    self.search
-                        .shun(id, hazard.ok_or(Stop::Undecided(Some(id)))?);
-                }
-                return Ok(false);
+            let hazard = self.search.candidates.hazard_in_support(id);
+            let work = if hazard.is_some() { HASTY } else { PATIENT };
+            let Some(cause) = self.objection(draft, id, Assuming::Everything, work) else {
+                continue;
+            };
+            self.search.tick()?;
+            if !self.grow(id, &cause, &[])? {
+                let hazard = hazard.ok_or(Stop::Undecided(Some(id)))?;
+                self.search.candidates.shun(id, hazard);
             }
+            return Ok(false);
         }
         Ok(true)
     }
@@ -206,10 +215,9 @@ impl<'a> Inquiry<'a> {
     /// Adds the smallest instance in which a candidate fails, among some shapes and the sizes of
     /// the prover's counterexample. Returns false if there is none.
     fn grow(&mut self, id: CandidateId, cause: &Cause, shapes: &[Shape]) -> Result<bool, Stop> {
-        let mut suspects: Vec<Vec<usize>> =
-            shapes.iter().map(|it| self.sizes.of_shape(*it)).collect();
+        let mut suspects: Vec<_> = shapes.iter().map(|it| self.sizes.of_shape(*it)).collect();
         if let Cause::Counterexample(step) = cause {
-            suspects.push(self.sizes.near(step.sizes.iter().map(|it| it.1)));
+            suspects.push(self.sizes.near(step.sizes.iter().map(|(_, size)| *size)));
         }
         suspects.sort_by_key(|sizes| sizes.iter().sum::<usize>());
         suspects.dedup();
@@ -235,121 +243,117 @@ impl<'a> Inquiry<'a> {
     ) -> Option<Cause> {
         let system = self.search.system;
         let has_lemmas = system.actions.iter().any(|it| !it.lemmas.is_empty());
-        let has_uses = system
-            .invariants
-            .get(id)
-            .is_some_and(|it| !it.uses.names.is_empty());
+        let given = system.invariants.get(id);
+        let has_uses = given.is_some_and(|given| !given.uses.names.is_empty());
         // An answer is remembered only for `Everything`, and whatever comes to the same.
         let is_remembered = matches!(assuming, Assuming::Everything) || !(has_lemmas || has_uses);
-        let question = (draft.name(id).to_owned(), draft.excerpt(id));
+        let question = Question {
+            name: draft.name(id).to_owned(),
+            addition: draft.excerpt(id),
+        };
         if is_remembered && self.accepted.contains(&question) {
             return None;
         }
-        let cause = self.try_invariant(draft, &question.0, &question.1, assuming, work);
+        let cause = self.ask(draft, &question, assuming, work);
         if is_remembered && cause.is_none() {
             self.accepted.insert(question);
         }
         cause
     }
 
-    /// The reason why the prover does not accept an invariant, with some `text` of a draft.
-    fn try_invariant(
+    /// The reason why the prover does not accept an invariant of a draft.
+    fn ask(
         &self,
         draft: &Draft<'_>,
-        name: &str,
-        text: &str,
+        question: &Question,
         assuming: Assuming,
         work: u64,
     ) -> Option<Cause> {
-        let specification = self.specification.extended(text);
-        let mut system = match specification.read_again() {
+        let specification = self.search.specification.extended(&question.addition);
+        let mut system = match toolkit::read(&specification) {
             Ok(system) => system,
             // The language refuses a few formulas, such as one that does not show a variable's
             // sort.
             Err(mistake) => return Some(Cause::GaveUp(mistake.message)),
         };
         if matches!(assuming, Assuming::Draft) {
-            system.actions.iter_mut().for_each(|it| it.lemmas.clear());
-            let given = self.search.system.invariants.iter().enumerate();
-            for (_, unproved) in given.filter(|it| !draft.order.contains(&it.0)) {
-                for invariant in &mut system.invariants {
-                    invariant
-                        .uses
-                        .names
-                        .retain(|it| *it != unproved.formula.name);
+            for action in &mut system.actions {
+                action.lemmas.clear();
+            }
+            for id in self.search.candidates.given() {
+                if !draft.order.contains(&id) {
+                    let unproved = &self.search.system.invariants[id].formula.name;
+                    for invariant in &mut system.invariants {
+                        invariant.uses.names.retain(|name| name != unproved);
+                    }
                 }
             }
         }
-        let effort = self
-            .effort
-            .at_most_hundredths(work)
-            .until(self.search.clock.deadline(GRACE));
-        Some(specification.try_invariant(&system, name, effort)?.cause)
+        let deadline = self.search.clock.deadline(GRACE);
+        let effort = self.effort.at_most_hundredths(work).until(deadline);
+        let failure = toolkit::try_invariant(&specification, &system, &question.name, effort)?;
+        Some(failure.cause)
     }
 
     /// Sorts the needed candidates into those that the prover accepts, and mere guesses.
     fn remains(&mut self) -> Result<Remains<'a>, SpecificationError> {
-        let mut ids = self.search.self_supporting(self.search.needed());
+        let mut ids = self.search.candidates.needed();
         // The ghosts depend on the set, so what is left of it is worded and tried again.
         let mut established = loop {
-            let draft = Draft::new(self.specification, &self.search, &ids)?;
-            let text = draft.text(&[]);
+            ids = self.search.candidates.self_supporting(ids);
+            let draft = Draft::new(&self.search, &ids)?;
             // The last ones are the simplest, and should be accepted before the time is used up.
-            let refused = ids.iter().rposition(|id| {
+            let is_refused = |id: &CandidateId| {
                 self.objection(&draft, *id, Assuming::Draft, HASTY)
                     .is_some()
-            });
-            let is_refused = |ghost: &String| {
-                self.try_invariant(&draft, ghost, &text, Assuming::Draft, HASTY)
-                    .is_some()
             };
-            match refused {
-                Some(place) => _ = ids.remove(place),
-                None if draft.ghosts.iter().any(is_refused) => ids.clear(),
-                None => break draft,
+            if let Some(place) = ids.iter().rposition(is_refused) {
+                ids.remove(place);
+            } else if self.are_ghosts_accepted(&draft) {
+                break draft;
+            } else {
+                ids.clear();
             }
-            ids = self.search.self_supporting(ids);
         };
         established.explain(&mut self.search);
-        let open = self
-            .search
-            .needed()
-            .into_iter()
-            .filter(|it| !ids.contains(it));
-        let cubes = open.filter_map(|id| self.search.candidates[id].cube.as_ref());
-        let guesses = proof::formulas(self.specification, &self.search, cubes.take(GUESSES_MAX))?;
+        let mut guesses = self.search.candidates.needed();
+        guesses.retain(|id| !ids.contains(id) && !self.search.candidates.is_given(*id));
+        guesses.truncate(GUESSES_MAX);
         Ok(Remains {
             established,
-            guesses,
+            guesses: proof::formulas(&self.search, &guesses)?,
+        })
+    }
+
+    fn are_ghosts_accepted(&self, draft: &Draft<'_>) -> bool {
+        draft.ghosts.iter().all(|ghost| {
+            let question = Question {
+                name: ghost.clone(),
+                addition: draft.text(&[]),
+            };
+            self.ask(draft, &question, Assuming::Draft, HASTY).is_none()
         })
     }
 
     /// Gives a `using only` to each invariant that is slow without it, and has the prover judge the
     /// proof as a whole.
     fn finding(&self, draft: &Draft<'_>, effort: Effort) -> Result<Finding, SpecificationError> {
-        let plain = draft.text(&[]);
         let is_slow = |id: &CandidateId| {
-            self.try_invariant(draft, draft.name(*id), &plain, Assuming::Everything, QUICK)
+            let question = Question {
+                name: draft.name(*id).to_owned(),
+                addition: draft.text(&[]),
+            };
+            self.ask(draft, &question, Assuming::Everything, QUICK)
                 .is_some()
         };
         let narrowed: Vec<CandidateId> = draft.order.iter().copied().filter(is_slow).collect();
         let addition = draft.text(&narrowed);
-        let report = self
-            .specification
-            .extended(&addition)
-            .prove_up_to_failure(effort)?;
+        let extended = self.search.specification.extended(&addition);
         Ok(Finding {
             addition,
             invariants: draft.len(),
-            report,
+            report: toolkit::prove_up_to_failure(&extended, effort)?,
             unfinished: None,
         })
-    }
-}
-
-fn unless_too_large<T>(result: Result<T, Stop>) -> Result<Option<T>, Stop> {
-    match result {
-        Err(Stop::TooLarge) => Ok(None),
-        result => result.map(Some),
     }
 }

@@ -4,12 +4,26 @@
 //! literals that are true there. Each sample in which a subset is true yields a *difference*: the
 //! literals that tell the two states apart. The answer must have a literal of each difference,
 //! which makes this a hitting set problem whose sets are found as they are needed.
+//!
+//! Suppose that `vote(n0, v0)`, `!voted(n0)` and `!decided(v0)` are true in the given state.
+//!
+//! | chosen | a sample in which they hold | its difference |
+//! |---|---|---|
+//! | nothing | the initial state | `vote(n0, v0)` |
+//! | `vote(n0, v0)` | the state after one vote | `!voted(n0)` |
+//! | `vote(n0, v0)`, `!voted(n0)` | none | |
+//!
+//! So the answer is `vote(N, V) & !voted(N)`. Real differences have many literals, and the search
+//! backtracks over them.
 
-use quorate_proofs::logic::{SortId, System};
-use quorate_proofs::runs::instance::rows;
+mod set;
 
-use crate::features::Feature;
-use crate::samples::{Block, Cube, Literal, Samples, witness};
+use quorate_proofs::toolkit::{Block, SortId, System, rows};
+
+use crate::cube::{Cube, Literal, Variable};
+use crate::features::{Feature, FeatureId};
+use crate::samples::{self, Samples};
+use set::Set;
 
 /// The most literals of an invariant. One with an "exists" counts twice.
 const LENGTH_MAX: usize = 6;
@@ -20,59 +34,63 @@ const LOOSE_LENGTH_MAX: usize = 2;
 const OFFERS_MAX: usize = 3;
 
 // The work is counted in operations on sets of literals.
-const WORK_FOR_FIRST: isize = 50_000_000;
-const WORK_FOR_FURTHER: isize = 1_000_000;
-const WORK_OF_DIFFERENCE: isize = 5_000;
-const WORK_OF_OFFER: isize = 50_000;
+const WORK_FOR_FIRST: usize = 50_000_000;
+const WORK_FOR_FURTHER: usize = 1_000_000;
+const WORK_OF_DIFFERENCE: usize = 5_000;
+const WORK_OF_OFFER: usize = 50_000;
 
-/// A set of indices into [`Learner::literals`].
-#[derive(Clone)]
-struct Set(Vec<u64>);
-
-impl Set {
-    fn of(members: impl Iterator<Item = bool>) -> Self {
-        let mut words = Vec::new();
-        for (index, is_member) in members.enumerate() {
-            words.resize(index / 64 + 1, 0);
-            words[index / 64] |= u64::from(is_member) << (index % 64);
-        }
-        Self(words)
-    }
-
-    fn contains(&self, index: usize) -> bool {
-        self.0[index / 64] >> (index % 64) & 1 == 1
-    }
-
-    fn remove(&mut self, index: usize) {
-        self.0[index / 64] &= !(1 << (index % 64));
-    }
-
-    fn first(&self) -> Option<usize> {
-        let word = self.0.iter().position(|it| *it != 0)?;
-        Some(64 * word + self.0[word].trailing_zeros() as usize)
-    }
-
-    fn count_common(&self, other: &Self) -> u32 {
-        self.0
-            .iter()
-            .zip(&other.0)
-            .map(|(a, b)| (a & b).count_ones())
-            .sum()
-    }
-
-    /// Keeps only the members of `other`. Returns true if any are left.
-    fn intersect(&mut self, other: &Self) -> bool {
-        let mut left = 0;
-        for (word, other) in self.0.iter_mut().zip(&other.0) {
-            *word &= other;
-            left |= *word;
-        }
-        left != 0
-    }
-}
+/// An index into [`Learner::literals`].
+type LiteralId = usize;
+/// An index into [`Learner::demands`].
+type DemandId = usize;
 
 /// Says whether a cube is good enough to end the search for a better one.
 pub(crate) type Accept<'a> = dyn FnMut(&Cube) -> bool + 'a;
+
+/// A state, as the literals that are true in it. Each member of each sort is a variable.
+pub(crate) struct Diagram {
+    /// The sort of each variable.
+    sorts: Vec<SortId>,
+    literals: Vec<Literal>,
+}
+
+impl Diagram {
+    /// Describes the state that a block has in every lane. A feature appears only with a truth for
+    /// which it `is_usable`.
+    pub(crate) fn new(
+        system: &System,
+        features: &[Feature],
+        sizes: &[usize],
+        state: &Block,
+        is_usable: impl Fn(FeatureId, bool) -> bool,
+    ) -> Self {
+        let mut sorts = Vec::new();
+        let mut first_variable = Vec::new();
+        for (sort, &size) in sizes.iter().enumerate() {
+            first_variable.push(sorts.len());
+            sorts.extend(vec![sort; size]);
+        }
+        let mut literals = Vec::new();
+        let mut truths = state.iter().map(|lanes| *lanes != 0);
+        for (id, feature) in features.iter().enumerate() {
+            let sort_of = |parameter: &usize| system.vocabulary.sort_of(*parameter);
+            let columns: Vec<SortId> = feature.parameters.iter().map(sort_of).collect();
+            let rows = rows(columns.iter().map(|sort| sizes[*sort]).collect());
+            for (row, truth) in rows.zip(&mut truths) {
+                if feature.allows(truth) && is_usable(id, truth) {
+                    let members = columns.iter().zip(row);
+                    let arguments = members.map(|(sort, member)| first_variable[*sort] + member);
+                    literals.push(Literal {
+                        feature: id,
+                        truth,
+                        arguments: arguments.collect(),
+                    });
+                }
+            }
+        }
+        Self { sorts, literals }
+    }
+}
 
 pub(crate) struct Learner<'a> {
     features: &'a [Feature],
@@ -82,81 +100,37 @@ pub(crate) struct Learner<'a> {
     /// All that is true in the given state.
     literals: Vec<Literal>,
     /// For each variable, the literals that mention it.
-    mentions: Vec<Vec<usize>>,
-    /// For each variable, the literals that may bind it. Then, for each variable, the literals that
-    /// mention it. Then the differences.
+    mentions: Vec<Vec<LiteralId>>,
+    /// Sets of literals, of which the answer needs one each. The first ones are the [`Company`] of
+    /// each variable, which counts only once a literal asks for it. The differences follow.
     demands: Vec<Set>,
-    /// The literals of weight 1, and the others.
+    /// The literals without an "exists".
     light: Set,
-    heavy: Set,
-    chosen: Vec<usize>,
+    chosen: Vec<LiteralId>,
+    /// True while the cubes are no longer than [`LOOSE_LENGTH_MAX`].
     is_loose: bool,
     offered: Vec<Cube>,
-    work_left: isize,
+    work: usize,
+    work_max: usize,
 }
 
 impl<'a> Learner<'a> {
-    /// `state` is a block of the instance with this index, and has the given state in every lane.
-    /// The answer has a feature only with a truth for which it `is_usable`.
-    pub(crate) fn new(
-        system: &System,
-        features: &'a [Feature],
-        is_usable: &dyn Fn(usize, bool) -> bool,
-        samples: &'a mut [Samples],
-        instance: usize,
-        state: &Block,
-    ) -> Self {
-        let sizes = &samples[instance].layout.sizes;
-        let sorts: Vec<SortId> = (0..sizes.len())
-            .flat_map(|it| vec![it; sizes[it]])
-            .collect();
-        let variable = |sort: SortId, member: usize| sizes[..sort].iter().sum::<usize>() + member;
-        let (mut literals, mut truths) = (Vec::new(), state.iter().map(|it| *it != 0));
-        for (feature, it) in features.iter().enumerate() {
-            let columns = it
-                .parameters
-                .iter()
-                .map(|it| system.vocabulary.sort_of(*it));
-            let rows = rows(columns.clone().map(|sort| sizes[sort]).collect());
-            let is_allowed =
-                |(_, truth): &(_, bool)| it.allows(*truth) && is_usable(feature, *truth);
-            for (row, truth) in rows.zip(&mut truths).filter(is_allowed) {
-                let arguments = columns
-                    .clone()
-                    .zip(row)
-                    .map(|(sort, it)| variable(sort, it));
-                literals.push(Literal {
-                    feature,
-                    truth,
-                    arguments: arguments.collect(),
-                });
+    pub(crate) fn new(features: &'a [Feature], samples: &'a mut [Samples], state: Diagram) -> Self {
+        let Diagram { sorts, literals } = state;
+        let mut mentions = vec![Vec::new(); sorts.len()];
+        for (variable, mentions) in mentions.iter_mut().enumerate() {
+            mentions.extend((0..literals.len()).filter(|id| literals[*id].mentions(variable)));
+        }
+        let mut demands = Vec::new();
+        for company in Company::ALL {
+            for variable in 0..sorts.len() {
+                demands.push(Set::of(&literals, |literal| {
+                    company.is_kept_by(features, literal, variable)
+                }));
             }
         }
-        let (mut mentions, mut demands) = (Vec::new(), Vec::new());
-        for variable in 0..sorts.len() {
-            let has_it = |literal: &Literal| literal.arguments.contains(&variable);
-            mentions.push(
-                (0..literals.len())
-                    .filter(|it| has_it(&literals[*it]))
-                    .collect(),
-            );
-            demands.push(Set::of(
-                literals.iter().map(|it| has_it(it) && binds(features, it)),
-            ));
-        }
-        for variable in 0..sorts.len() {
-            demands.push(Set::of(
-                literals.iter().map(|it| it.arguments.contains(&variable)),
-            ));
-        }
-        let is_light = || {
-            literals
-                .iter()
-                .map(|it| !it.traits(features).is_existential)
-        };
         Self {
-            light: Set::of(is_light()),
-            heavy: Set::of(is_light().map(|it| !it)),
+            light: Set::of(&literals, |it| !it.traits(features).is_existential),
             features,
             samples,
             sorts,
@@ -166,35 +140,41 @@ impl<'a> Learner<'a> {
             chosen: Vec::new(),
             is_loose: true,
             offered: Vec::new(),
-            work_left: WORK_FOR_FIRST,
+            work: 0,
+            work_max: WORK_FOR_FIRST,
         }
+    }
+
+    fn demand_for(&self, company: Company, variable: Variable) -> DemandId {
+        company as usize * self.sorts.len() + variable
     }
 
     /// The first cube that is accepted or, if none of a few is, the first of all.
-    pub(crate) fn learn(mut self, accept: &mut Accept<'_>) -> Option<Cube> {
+    pub(crate) fn learn(&mut self, accept: &mut Accept<'_>) -> Option<Cube> {
+        let first_difference = Company::ALL.len() * self.sorts.len();
         for length in 1..=LENGTH_MAX {
             // An accepted cube may be one literal longer than the shortest.
-            let is_last = !self.offered.is_empty();
+            let is_last_length = !self.offered.is_empty();
             self.is_loose = length <= LOOSE_LENGTH_MAX;
-            let everything = Set::of(self.literals.iter().map(|_| true));
-            let differences = (2 * self.sorts.len()..self.demands.len()).collect();
+            let everything = Set::of(&self.literals, |_| true);
+            let differences = (first_difference..self.demands.len()).collect();
             if self.extend(length, everything, differences, accept) {
                 return self.offered.pop();
             }
-            if is_last {
+            if is_last_length {
                 break;
             }
         }
-        self.offered.into_iter().next()
+        self.offered.first().cloned()
     }
 
-    /// Adds up to `room` of the `allowed` literals to the chosen ones, until a cube is accepted.
-    /// `unmet` are the demands of which no literal is chosen.
+    /// Adds up to `room` of the `allowed` literals to the chosen ones. Returns true as soon as a
+    /// cube is accepted. `unmet` are the demands of which no literal is chosen.
     fn extend(
         &mut self,
         room: usize,
         mut allowed: Set,
-        mut unmet: Vec<usize>,
+        mut unmet: Vec<DemandId>,
         accept: &mut Accept<'_>,
     ) -> bool {
         if unmet.is_empty() {
@@ -207,34 +187,34 @@ impl<'a> Learner<'a> {
         let Some(mut choices) = self.choices(room, &allowed, &unmet) else {
             return false;
         };
-        while let Some(choice) = choices.first().filter(|_| self.work_left > 0) {
+        while self.work < self.work_max
+            && let Some(choice) = choices.first()
+        {
             choices.remove(choice);
             // Every subset with this literal is tried now, so the later choices can do without it.
             allowed.remove(choice);
-            self.chosen.push(choice);
             let known = self.demands.len();
-            let rest = self.still_unmet(&unmet, choice);
-            if self.extend(
-                room - 1 - usize::from(self.heavy.contains(choice)),
-                allowed.clone(),
-                rest,
-                accept,
-            ) {
+            let still_unmet = self.unmet_after(choice, &unmet);
+            let weight = if self.light.contains(choice) { 1 } else { 2 };
+            self.chosen.push(choice);
+            if self.extend(room - weight, allowed.clone(), still_unmet, accept) {
                 return true;
             }
             self.chosen.pop();
             // The new differences came from supersets of the chosen literals, so they have none.
             unmet.extend(known..self.demands.len());
-            for demand in self.demands[known..].iter().filter(|_| room == 1) {
-                choices.intersect(demand);
+            if room == 1 {
+                for difference in &self.demands[known..] {
+                    choices.intersect(difference);
+                }
             }
         }
         false
     }
 
-    /// The literals of which one has to be chosen next.
-    fn choices(&mut self, room: usize, allowed: &Set, unmet: &[usize]) -> Option<Set> {
-        let mut demands = unmet.iter().map(|it| &self.demands[*it]);
+    /// The literals of which one has to be chosen next, or `None` if no choice can succeed.
+    fn choices(&mut self, room: usize, allowed: &Set, unmet: &[DemandId]) -> Option<Set> {
+        let mut demands = unmet.iter().map(|id| &self.demands[*id]);
         let mut choices = allowed.clone();
         let has_any = match room {
             0 => false,
@@ -242,90 +222,79 @@ impl<'a> Learner<'a> {
             1 => {
                 choices.intersect(&self.light)
                     && demands.all(|demand| {
-                        self.work_left -= 1;
+                        self.work += 1;
                         choices.intersect(demand)
                     })
             }
+            // Any demand would do, and the smallest has the fewest branches.
             _ => {
-                self.work_left -= unmet.len().cast_signed();
-                choices.intersect(demands.min_by_key(|it| it.count_common(allowed))?)
+                self.work += unmet.len();
+                let smallest = demands.min_by_key(|demand| demand.count_common(allowed))?;
+                choices.intersect(smallest)
             }
         };
         has_any.then_some(choices)
     }
 
-    /// The demands that are unmet once a literal is chosen, with those for its new variables.
-    fn still_unmet(&mut self, unmet: &[usize], choice: usize) -> Vec<usize> {
-        self.work_left -= unmet.len().cast_signed() / 4;
-        let rest = unmet
-            .iter()
-            .filter(|it| !self.demands[**it].contains(choice));
-        let (literal, earlier) = (
-            &self.literals[choice],
-            &self.chosen[..self.chosen.len() - 1],
-        );
-        let needs = literal.arguments.iter().filter_map(|variable| {
-            Some(match company(self.features, literal, self.is_loose)? {
-                Company::Binder => *variable,
-                Company::Any => self.sorts.len() + variable,
-            })
-        });
-        let is_met = |demand: &usize| earlier.iter().any(|it| self.demands[*demand].contains(*it));
-        rest.copied()
-            .chain(needs.filter(|it| !is_met(it)))
-            .collect()
+    /// The demands that are unmet once one more literal is chosen, with those for its variables.
+    fn unmet_after(&mut self, choice: LiteralId, unmet: &[DemandId]) -> Vec<DemandId> {
+        self.work += unmet.len() / 4;
+        let is_unmet = |id: &DemandId| !self.demands[*id].contains(choice);
+        let mut still_unmet: Vec<DemandId> = unmet.iter().copied().filter(is_unmet).collect();
+        let literal = &self.literals[choice];
+        if let Some(company) = Company::needed_by(self.features, literal, self.is_loose) {
+            for &variable in &literal.arguments {
+                let id = self.demand_for(company, variable);
+                if !self.chosen.iter().any(|it| self.demands[id].contains(*it)) {
+                    still_unmet.push(id);
+                }
+            }
+        }
+        still_unmet
     }
 
     /// The literals that are false in some sample in which the chosen ones hold, if there is one.
     fn difference(&mut self) -> Option<Set> {
-        self.work_left -= WORK_OF_DIFFERENCE;
-        let chosen: Vec<&Literal> = self.chosen.iter().map(|it| &self.literals[*it]).collect();
+        self.work += WORK_OF_DIFFERENCE;
+        let chosen: Vec<&Literal> = self.chosen.iter().map(|id| &self.literals[*id]).collect();
         let mut values = vec![0; self.sorts.len()];
-        let found = witness(self.samples, &self.sorts, &chosen, &mut values)?;
-        let samples = &self.samples[found.instance];
-        let is_false = |literal: &Literal, values: &[usize]| {
-            samples
-                .layout
-                .holds(&samples.useful[found.block], literal, values)
-                >> found.lane
-                & 1
-                == 0
-        };
+        let sample = samples::witness(self.samples, &self.sorts, &chosen, &mut values)?;
         // The other variables may have any values. A small difference rules out more, so each gets
         // the value for which the sample is most like the given state.
-        let is_used = |variable| chosen.iter().any(|it| it.arguments.contains(&variable));
+        let is_used = |variable| chosen.iter().any(|literal| literal.mentions(variable));
         let mut has_value: Vec<bool> = (0..self.sorts.len()).map(is_used).collect();
-        for variable in (0..self.sorts.len()).filter(|it| !is_used(*it)) {
+        for variable in (0..self.sorts.len()).filter(|variable| !is_used(*variable)) {
             has_value[variable] = true;
-            let mentions = self.mentions[variable].iter().map(|it| &self.literals[*it]);
-            let decided = mentions.filter(|it| it.arguments.iter().all(|it| has_value[*it]));
-            let decided: Vec<&Literal> = decided.collect();
-            let best = (0..samples.layout.sizes[self.sorts[variable]]).min_by_key(|value| {
+            let decided: Vec<&Literal> = self.mentions[variable]
+                .iter()
+                .map(|id| &self.literals[*id])
+                .filter(|literal| literal.arguments.iter().all(|other| has_value[*other]))
+                .collect();
+            let best = (0..sample.size_of(self.sorts[variable])).min_by_key(|value| {
                 values[variable] = *value;
-                decided.iter().filter(|it| is_false(it, &values)).count()
+                let is_false = |literal: &&&Literal| !sample.satisfies(literal, &values);
+                decided.iter().filter(is_false).count()
             });
             values[variable] = best?;
         }
-        Some(Set::of(
-            self.literals.iter().map(|it| is_false(it, &values)),
-        ))
+        Some(Set::of(&self.literals, |it| !sample.satisfies(it, &values)))
     }
 
-    /// Offers the chosen literals to the caller, who may accept them.
+    /// Offers the chosen literals to the caller. Returns true if it accepts them.
     fn offer(&mut self, accept: &mut Accept<'_>) -> bool {
         let cube = self.generalised();
         if self.offered.is_empty() {
-            let spent = WORK_FOR_FIRST - self.work_left;
-            self.work_left = self.work_left.min(spent + WORK_FOR_FURTHER);
+            // A better cube is worth about as much work again as the first one took.
+            self.work_max = self.work_max.min(2 * self.work + WORK_FOR_FURTHER);
         }
-        self.work_left -= WORK_OF_OFFER;
+        self.work += WORK_OF_OFFER;
         if self.offered.contains(&cube) {
             return false;
         }
         let is_accepted = accept(&cube);
         self.offered.push(cube);
         if self.offered.len() == OFFERS_MAX {
-            self.work_left = 0;
+            self.work_max = 0;
         }
         is_accepted
     }
@@ -335,84 +304,70 @@ impl<'a> Learner<'a> {
     fn generalised(&mut self) -> Cube {
         let mut chosen = self.chosen.clone();
         chosen.sort_unstable();
-        let literals = chosen.iter().map(|it| self.literals[*it].clone()).collect();
         let mut cube = Cube {
             sorts: self.sorts.clone(),
-            literals,
+            literals: chosen.iter().map(|id| self.literals[*id].clone()).collect(),
         };
-        let (features, is_loose) = (self.features, self.is_loose);
-        let mut is_valid =
-            |it: &Cube| is_connected(features, it, is_loose) && !it.is_refuted(self.samples);
-        while let Some(wider) = splits(&cube).into_iter().find(&mut is_valid) {
-            cube = wider;
+        let mut is_valid = |split: &Cube| {
+            has_company(self.features, split, self.is_loose)
+                && !samples::refute(self.samples, split)
+        };
+        while let Some(split) = cube.splits().into_iter().find(&mut is_valid) {
+            cube = split;
         }
-        // Equal cubes become identical if the variables are numbered in the order of their use.
-        let mut used = Vec::new();
-        for variable in cube.literals.iter_mut().flat_map(|it| &mut it.arguments) {
-            if !used.contains(variable) {
-                used.push(*variable);
-            }
-            *variable = used.iter().take_while(|it| *it != variable).count();
-        }
-        cube.sorts = used.iter().map(|it| cube.sorts[*it]).collect();
+        cube.renumber();
         cube
     }
 }
 
-/// The kind of literal that must mention a variable too.
+/// The kind of literal that must mention the variables of another literal too. This rules out cubes
+/// that are short but nearly always false.
+#[derive(Clone, Copy)]
 enum Company {
     /// A premise or a comparison.
     Binder,
     Any,
 }
 
-/// The company that the variables of a literal need. A variable that stands alone in a comparison
-/// is mostly a roundabout way to say 0, as `N` is in `V <= view(N)`.
-fn company(features: &[Feature], literal: &Literal, is_loose: bool) -> Option<Company> {
-    let feature = &features[literal.feature];
-    if feature.is_comparison() && feature.parameters.len() > 1 {
-        return Some(Company::Any);
+impl Company {
+    const ALL: [Self; 2] = [Self::Binder, Self::Any];
+
+    fn needed_by(features: &[Feature], literal: &Literal, is_loose: bool) -> Option<Self> {
+        let feature = &features[literal.feature];
+        if feature.is_comparison() && feature.parameters.len() > 1 {
+            // A variable that stands alone in a comparison is mostly a roundabout way to say 0, as
+            // `N` is in `V <= view(N)`.
+            Some(Self::Any)
+        } else if is_loose || is_binder(features, literal) {
+            None
+        } else {
+            Some(Self::Binder)
+        }
     }
-    (!binds(features, literal) && !is_loose).then_some(Company::Binder)
+
+    /// True if a literal is such company for a variable.
+    fn is_kept_by(self, features: &[Feature], literal: &Literal, variable: Variable) -> bool {
+        literal.mentions(variable)
+            && match self {
+                Self::Binder => is_binder(features, literal),
+                Self::Any => true,
+            }
+    }
 }
 
-fn binds(features: &[Feature], literal: &Literal) -> bool {
+fn is_binder(features: &[Feature], literal: &Literal) -> bool {
     literal.truth || features[literal.feature].is_comparison()
 }
 
 /// True if each variable of each literal has the company that it needs.
-fn is_connected(features: &[Feature], cube: &Cube, is_loose: bool) -> bool {
+fn has_company(features: &[Feature], cube: &Cube, is_loose: bool) -> bool {
     cube.literals.iter().all(|literal| {
-        literal.arguments.iter().all(|variable| {
-            let others = cube.literals.iter().filter(|it| *it != literal);
-            let mut others = others.filter(|it| it.arguments.contains(variable));
-            match company(features, literal, is_loose) {
-                Some(Company::Binder) => others.any(|it| binds(features, it)),
-                Some(Company::Any) => others.next().is_some(),
-                None => true,
-            }
+        let Some(company) = Company::needed_by(features, literal, is_loose) else {
+            return true;
+        };
+        literal.arguments.iter().all(|&variable| {
+            let mut others = cube.literals.iter().filter(|other| *other != literal);
+            others.any(|other| company.is_kept_by(features, other, variable))
         })
     })
-}
-
-/// The cubes in which some of the uses of one variable are a new variable.
-fn splits(cube: &Cube) -> Vec<Cube> {
-    let mut splits = Vec::new();
-    for (variable, sort) in cube.sorts.iter().enumerate() {
-        let uses = cube.literals.iter().flat_map(|it| &it.arguments);
-        let count = uses.filter(|it| **it == variable).count();
-        // The last use keeps the old variable, so that no split is made twice.
-        for subset in 1..1_usize << count.saturating_sub(1) {
-            let mut wider = cube.clone();
-            let uses = wider.literals.iter_mut().flat_map(|it| &mut it.arguments);
-            for (place, used) in uses.filter(|it| **it == variable).enumerate() {
-                if subset >> place & 1 == 1 {
-                    *used = cube.sorts.len();
-                }
-            }
-            wider.sorts.push(*sort);
-            splits.push(wider);
-        }
-    }
-    splits
 }

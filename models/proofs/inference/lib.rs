@@ -20,45 +20,63 @@
 //!
 //! let unproved = Specification::new("consensus", CONSENSUS, "");
 //! let finding = quorate_inference::search(&unproved, &SearchOptions::default())?;
-//! assert!(finding.addition.contains("invariant [one_vote] vote(N, V) & vote(N, W) -> V = W"));
+//! assert_eq!(finding.invariants, 3);
+//! assert!(finding.addition.contains("decided(V) -> majority M. vote(M, V)"));
+//! assert!(finding.addition.contains("vote(N, V) & vote(N, W) -> V = W"));
+//! assert!(finding.addition.contains("vote(N, V) -> voted(N)"));
 //! assert_eq!(unproved.extended(&finding.addition).prove()?.verdict(), Verdict::Proved);
 //! # Ok::<(), quorate_proofs::SpecificationError>(())
 //! ```
 //!
-//! # The method
+//! # The method, on that example
 //!
 //! An invariant is a clause over *features*, which are formulas that `features.rs` reads off the
-//! text. The search works with the clause's negation, a *cube*, as IC3 does (Bradley, "SAT-Based
+//! text: here `voted(N)`, `vote(N, V)`, `decided(V)`, `V = W`, `majority M. vote(M, V)`, and a few
+//! more. The search works with the clause's negation, a *cube*, as IC3 does (Bradley, "SAT-Based
 //! Model Checking without Unrolling", VMCAI 2011).
 //!
-//! 1. `sampler.rs` runs small instances at random. No invariant may rule out these *samples*.
-//! 2. `induction.rs` asks the SAT solver for a smallest step that breaks a promise.
-//! 3. `learner.rs` finds a shortest cube that is true before that step, and in no sample.
-//! 4. `search.rs` repeats the last two, for the promises and then for the invariants that they rest
-//!    on, until all are inductive in the instance.
-//! 5. `inquiry.rs` shows each invariant to the prover, in the words of `proof.rs`. If the prover
-//!    objects, the search goes on in a larger instance, or looks for a proof that is easier to
-//!    decide.
+//! It first runs some small instances at random. Their states are the *samples*, and no invariant
+//! may rule out any of them. It then takes an instance with two nodes and two values, and asks the
+//! SAT solver for a smallest step that breaks `agreement` (`induction.rs`):
+//!
+//! 1. `v0` is decided although nobody has voted for it, and now `decide` emits `decided(v1)`. The
+//!    learner looks for a shortest cube that is true before this step, and in no sample
+//!    (`learner.rs`). It finds `decided(V) & !majority M. vote(M, V)`. So the first *candidate* is
+//!    `decided(V) -> majority M. vote(M, V)`.
+//! 2. The solver assumes that, and finds another step: both values have a majority, since one node
+//!    has voted for both. That gives `vote(N, V) & vote(N, W) -> V = W`. Now no step breaks
+//!    `agreement`, and these two candidates are its *support* (`candidates.rs`).
+//! 3. They have to stay true as well. `cast` breaks the second, from a state in which a node has
+//!    sent a vote, but `voted` is false. That gives `vote(N, V) -> voted(N)`, which no step breaks.
+//!
+//! This loop is `search.rs`. Its result holds for two nodes and two values. So `inquiry.rs` shows it
+//! to the prover, in the words of `proof.rs`, and here the prover accepts it for any size. If the
+//! prover objects, the search goes on in a larger instance, or looks for a proof that is easier to
+//! decide.
 //!
 //! Clauses from samples are an idea of Yao et al., "Data-Driven Automated Invariant Learning for
 //! Distributed Protocols", OSDI 2021. Clauses that separate a counterexample from known states are
 //! one of Koenig et al., "First-Order Quantified Separators", PLDI 2020. The search invents no
 //! lemma, and no ghost that records the past.
+//!
+//! All that the search needs from the prover is in [`quorate_proofs::toolkit`].
 
+mod candidates;
 mod clock;
+mod cube;
 mod features;
 mod induction;
 mod inquiry;
 mod learner;
 mod proof;
 mod rewriting;
-mod sampler;
 mod samples;
 mod search;
 mod sizes;
+mod stop;
 
 use quorate_proofs::{
-    Failure, Finding, SearchOptions, Specification, SpecificationError, Unfinished,
+    Failure, Finding, SearchOptions, Specification, SpecificationError, Unfinished, toolkit,
 };
 
 use clock::Clock;
@@ -77,33 +95,23 @@ pub fn search(
     options: &SearchOptions,
 ) -> Result<Finding, SpecificationError> {
     let clock = Clock::start(specification.name(), options);
-    let first = specification.prove_up_to_failure(options.effort)?;
-    if !first
-        .failures
-        .first()
-        .is_some_and(Failure::is_about_induction)
-    {
+    let first = toolkit::prove_up_to_failure(specification, options.effort)?;
+    let failure = first.failures.first();
+    if !failure.is_some_and(Failure::is_about_induction) {
         return Ok(first.into());
     }
-    let mut system = specification.read_again()?;
+    let mut system = toolkit::read(specification)?;
     let features = features::derive(&mut system);
-    let search = Search::new(
-        specification.source(),
-        &system,
-        &features,
-        &clock,
-        options.seed,
-    );
     let Some(sizes) = Sizes::new(&system) else {
-        let (reason, guesses) = (
-            "no cluster that the axioms allow is small enough for it",
-            Vec::new(),
-        );
-        let unfinished = Some(Unfinished { reason, guesses });
+        let unfinished = Unfinished {
+            reason: "no cluster that the axioms allow is small enough for it",
+            guesses: Vec::new(),
+        };
         return Ok(Finding {
-            unfinished,
+            unfinished: Some(unfinished),
             ..first.into()
         });
     };
-    Inquiry::new(specification, options.effort, search, sizes).conclude(first)
+    let search = Search::new(specification, &system, &features, &clock, options.seed);
+    Inquiry::new(options.effort, search, sizes).conclude(first)
 }

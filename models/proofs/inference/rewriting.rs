@@ -1,6 +1,6 @@
 //! Small rewritings of formulas, from which the features are derived.
 
-use quorate_proofs::logic::{Binder, Comparison, Formula, Term, VariableId};
+use quorate_proofs::toolkit::{Binder, Comparison, Formula, SymbolId, Term, VariableId};
 
 /// Replaces each term for which `change` has a replacement. Terms within such a term are not asked.
 pub(crate) fn map_terms(
@@ -167,10 +167,24 @@ pub(crate) fn variable_of(term: &Term) -> Option<VariableId> {
 pub(crate) fn variables_in_order(formula: &Formula) -> Vec<VariableId> {
     let mut order = Vec::new();
     map_terms(formula, &mut |term| {
-        order.extend(variable_of(term).filter(|it| !order.contains(it)));
+        order.extend(variable_of(term).filter(|variable| !order.contains(variable)));
         None
     });
     order
+}
+
+/// The symbols that a formula mentions, in the order of the text.
+pub(crate) fn symbols_of(formula: &Formula) -> Vec<SymbolId> {
+    let mut symbols = Vec::new();
+    formula.mentions(&mut |mention| symbols.push(mention.symbol));
+    symbols
+}
+
+/// True if a formula, or some formula within it, passes a test.
+pub(crate) fn has_part(formula: &Formula, is_wanted: impl Fn(&Formula) -> bool) -> bool {
+    let mut is_found = false;
+    formula.visit(true, &mut |part, _| is_found |= is_wanted(part));
+    is_found
 }
 
 /// The parts of a conjunction. Any other formula is its only part.

@@ -1,164 +1,177 @@
-//! Reachable states of small instances, and the conjunctions that are false in all of them.
+//! States of small instances that no invariant may rule out, and the search for a cube in them.
+//!
+//! A sample is known only by the truths of the features in it. 64 samples form a block, with one
+//! machine word for each feature and each row of arguments. So one `&` tests a literal in all 64.
 
-use quorate_proofs::logic::{SortId, System};
-use quorate_proofs::runs::circuit::{LANES, Lanes};
+use quorate_proofs::toolkit::{Block, LANES, Lanes, SortId, System};
 
-use crate::features::{Feature, Hazard, Traits};
+use crate::cube::{Cube, Literal, Variable};
+use crate::features::Feature;
 
-/// The claim that a feature has some truth for some variables of a [`Cube`].
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Literal {
-    pub(crate) feature: usize,
-    pub(crate) truth: bool,
-    pub(crate) arguments: Vec<usize>,
+/// The position of one sample in a list of blocks.
+#[derive(Clone, Copy)]
+pub(crate) struct Position {
+    pub(crate) block: usize,
+    pub(crate) lane: usize,
 }
 
-impl Literal {
-    pub(crate) fn traits<'f>(&self, features: &'f [Feature]) -> &'f Traits {
-        features[self.feature].traits(self.truth)
-    }
+/// The places of one feature in a block.
+struct Places {
+    /// The place at which all arguments are 0.
+    first: usize,
+    /// For each argument, how far the place moves if that argument grows by 1.
+    strides: Vec<usize>,
 }
-
-/// "For some values of the variables, all literals hold". An invariant is the negation of a cube:
-/// its true literals are the premises, and its false ones the conclusions.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Cube {
-    /// The sort of each variable.
-    pub(crate) sorts: Vec<SortId>,
-    pub(crate) literals: Vec<Literal>,
-}
-
-/// The truth of each feature for each row of its arguments, in 64 states.
-pub(crate) type Block = Vec<Lanes>;
 
 /// Where a block has the truths of each feature, for sorts of some sizes.
 pub(crate) struct Layout {
     pub(crate) sizes: Vec<usize>,
-    /// For each feature, the place of its first row, and how far each argument moves from there.
-    places: Vec<(usize, Vec<usize>)>,
+    features: Vec<Places>,
+}
+
+/// An order in which to try values for the variables of some literals.
+struct Plan<'l> {
+    without_variables: Vec<&'l Literal>,
+    stages: Vec<Stage<'l>>,
+}
+
+/// One variable, and the literals that can be tested once it has a value.
+struct Stage<'l> {
+    variable: Variable,
+    size: usize,
+    literals: Vec<&'l Literal>,
 }
 
 impl Layout {
     pub(crate) fn new(system: &System, features: &[Feature], sizes: &[usize]) -> Self {
-        let (mut places, mut first) = (Vec::new(), 0);
+        let mut places = Vec::new();
+        let mut first = 0;
         for feature in features {
-            let (mut strides, mut rows) = (vec![0; feature.parameters.len()], 1);
+            let mut strides = vec![0; feature.parameters.len()];
+            let mut rows = 1;
             for (stride, parameter) in strides.iter_mut().zip(&feature.parameters).rev() {
                 *stride = rows;
                 rows *= sizes[system.vocabulary.sort_of(*parameter)];
             }
-            places.push((first, strides));
+            places.push(Places { first, strides });
             first += rows;
         }
-        let sizes = sizes.to_vec();
-        Self { sizes, places }
+        Self {
+            sizes: sizes.to_vec(),
+            features: places,
+        }
     }
 
     /// The place of a literal's feature, if the variables have these values.
     pub(crate) fn place(&self, literal: &Literal, values: &[usize]) -> usize {
-        let (first, strides) = &self.places[literal.feature];
-        let offsets = strides.iter().zip(&literal.arguments);
-        offsets.fold(*first, |place, (stride, it)| place + stride * values[*it])
+        let Places { first, strides } = &self.features[literal.feature];
+        let mut place = *first;
+        for (stride, variable) in strides.iter().zip(&literal.arguments) {
+            place += stride * values[*variable];
+        }
+        place
     }
 
-    /// The states of a block in which a literal holds.
-    pub(crate) fn holds(&self, block: &[Lanes], literal: &Literal, values: &[usize]) -> Lanes {
-        block[self.place(literal, values)] ^ Lanes::from(!literal.truth).wrapping_neg()
+    /// Those of some lanes of a block in which all literals hold.
+    fn holding(
+        &self,
+        block: &[Lanes],
+        mut lanes: Lanes,
+        literals: &[&Literal],
+        values: &[usize],
+    ) -> Lanes {
+        for literal in literals {
+            let is_true = block[self.place(literal, values)];
+            lanes &= if literal.truth { is_true } else { !is_true };
+        }
+        lanes
     }
 
-    /// The first block, and a lane in it, in which the literals hold for some `values`.
-    pub(crate) fn find(
+    /// The first sample in which a cube is true.
+    pub(crate) fn find_cube(&self, blocks: &[Block], cube: &Cube) -> Option<Position> {
+        let literals: Vec<&Literal> = cube.literals.iter().collect();
+        let mut values = vec![0; cube.sorts.len()];
+        self.find(blocks, &cube.sorts, &literals, &mut values)
+    }
+
+    /// The first sample in which the literals hold for some values, which it leaves in `values`.
+    fn find(
         &self,
         blocks: &[Block],
         sorts: &[SortId],
         literals: &[&Literal],
         values: &mut [usize],
-    ) -> Option<(usize, usize)> {
-        let (closed, stages) = self.plan(sorts, literals);
+    ) -> Option<Position> {
+        let plan = self.plan(sorts, literals);
         blocks.iter().enumerate().find_map(|(index, block)| {
-            let lanes = closed
-                .iter()
-                .fold(Lanes::MAX, |all, it| all & self.holds(block, it, values));
-            Some((index, self.extend(block, &stages, values, lanes)?))
+            let lanes = self.holding(block, Lanes::MAX, &plan.without_variables, values);
+            let lane = self.find_lane(block, lanes, &plan.stages, values)?;
+            Some(Position { block: index, lane })
         })
     }
 
-    /// An order in which to bind the variables, such that the rarest literals are tested first.
-    /// Those without variables are returned apart.
-    fn plan<'l>(
-        &self,
-        sorts: &[SortId],
-        literals: &[&'l Literal],
-    ) -> (Vec<&'l Literal>, Vec<Stage<'l>>) {
-        let (mut closed, mut stages) = (Vec::new(), Vec::<Stage<'l>>::new());
+    /// Orders the variables such that the rarest literals are tested first.
+    fn plan<'l>(&self, sorts: &[SortId], literals: &[&'l Literal]) -> Plan<'l> {
+        let mut without_variables = Vec::new();
+        let mut stages: Vec<Stage<'l>> = Vec::new();
         let mut rest = literals.to_vec();
         while !rest.is_empty() {
-            let is_bound = |variable: &usize| stages.iter().any(|it| it.variable == *variable);
-            // Most atoms are false, and the atoms are the first features.
-            rest.sort_by_key(|it| (!it.arguments.iter().all(is_bound), !it.truth, it.feature));
+            let has_value = |variable: &Variable| stages.iter().any(|it| it.variable == *variable);
+            rest.sort_by_key(|literal| {
+                let needs_value = !literal.arguments.iter().all(has_value);
+                // Most atoms are false, and the atoms are the first features.
+                (needs_value, !literal.truth, literal.feature)
+            });
             let literal = rest.remove(0);
             for &variable in &literal.arguments {
-                if stages.iter().all(|it| it.variable != variable) {
-                    let (size, literals) = (self.sizes[sorts[variable]], Vec::new());
+                if stages.iter().all(|stage| stage.variable != variable) {
                     stages.push(Stage {
                         variable,
-                        size,
-                        literals,
+                        size: self.sizes[sorts[variable]],
+                        literals: Vec::new(),
                     });
                 }
             }
-            stages
-                .last_mut()
-                .map_or(&mut closed, |it| &mut it.literals)
-                .push(literal);
+            match stages.last_mut() {
+                Some(stage) => stage.literals.push(literal),
+                None => without_variables.push(literal),
+            }
         }
-        (closed, stages)
+        Plan {
+            without_variables,
+            stages,
+        }
     }
 
-    fn extend(
+    /// One of some lanes in which the literals of the stages hold, by backtracking over `values`.
+    fn find_lane(
         &self,
         block: &[Lanes],
+        lanes: Lanes,
         stages: &[Stage<'_>],
         values: &mut [usize],
-        lanes: Lanes,
     ) -> Option<usize> {
-        let Some((stage, rest)) = stages.split_first() else {
+        let Some((stage, later)) = stages.split_first() else {
             return (lanes != 0).then(|| lanes.trailing_zeros() as usize);
         };
         (0..stage.size).find_map(|value| {
             values[stage.variable] = value;
-            let literals = stage.literals.iter();
-            match literals.fold(lanes, |all, it| all & self.holds(block, it, values)) {
+            match self.holding(block, lanes, &stage.literals, values) {
                 0 => None,
-                lanes => self.extend(block, rest, values, lanes),
+                lanes => self.find_lane(block, lanes, later, values),
             }
         })
     }
 }
 
-/// One variable, and the literals that can be tested once it is bound.
-struct Stage<'l> {
-    variable: usize,
-    size: usize,
-    literals: Vec<&'l Literal>,
-}
-
-/// States of one instance that no invariant may rule out.
+/// The samples of one instance.
 pub(crate) struct Samples {
     pub(crate) layout: Layout,
     pub(crate) blocks: Vec<Block>,
     /// The states that have refuted some cube. They are likely to refute others, and are tried
     /// first.
-    pub(crate) useful: Vec<Block>,
+    useful: Vec<Block>,
     useful_count: usize,
-}
-
-/// One of the useful samples.
-#[derive(Clone, Copy)]
-pub(crate) struct Witness {
-    pub(crate) instance: usize,
-    pub(crate) block: usize,
-    pub(crate) lane: usize,
 }
 
 impl Samples {
@@ -177,76 +190,79 @@ impl Samples {
         self.useful_count = 0;
     }
 
-    /// Adds a state to the useful ones, and returns its block and its lane there.
-    pub(crate) fn keep(&mut self, block: &[Lanes], lane: usize) -> (usize, usize) {
-        let (index, own_lane) = (self.useful_count / LANES, self.useful_count % LANES);
+    /// Adds the state in one lane of a block to the useful ones, and returns its position there.
+    pub(crate) fn keep(&mut self, block: &[Lanes], lane: usize) -> Position {
+        let position = Position {
+            block: self.useful_count / LANES,
+            lane: self.useful_count % LANES,
+        };
         self.useful_count += 1;
-        let spread = block.iter().map(|it| (it >> lane & 1).wrapping_neg());
-        match self.useful.get_mut(index) {
+        let in_all_lanes = block.iter().map(|word| (word >> lane & 1).wrapping_neg());
+        match self.useful.get_mut(position.block) {
             // The lanes that are not yet used hold copies of the block's first state.
-            None => self.useful.push(spread.collect()),
-            Some(old) => {
-                for (old, new) in old.iter_mut().zip(spread) {
-                    *old ^= (*old ^ new) & 1 << own_lane;
+            None => self.useful.push(in_all_lanes.collect()),
+            Some(words) => {
+                let own_lane: Lanes = 1 << position.lane;
+                for (word, truth) in words.iter_mut().zip(in_all_lanes) {
+                    *word = *word & !own_lane | truth & own_lane;
                 }
             }
         }
-        (index, own_lane)
+        position
     }
 }
 
-/// A sample in which the literals hold, for the `values` that it leaves.
-pub(crate) fn witness(
-    all: &mut [Samples],
+/// One of the useful samples.
+pub(crate) struct Witness<'s> {
+    samples: &'s Samples,
+    position: Position,
+}
+
+impl Witness<'_> {
+    pub(crate) fn size_of(&self, sort: SortId) -> usize {
+        self.samples.layout.sizes[sort]
+    }
+
+    pub(crate) fn satisfies(&self, literal: &Literal, values: &[usize]) -> bool {
+        let block = &self.samples.useful[self.position.block];
+        let word = block[self.samples.layout.place(literal, values)];
+        (word >> self.position.lane & 1 == 1) == literal.truth
+    }
+}
+
+/// A sample of any instance in which the literals hold, for the `values` that it leaves.
+pub(crate) fn witness<'s>(
+    instances: &'s mut [Samples],
     sorts: &[SortId],
     literals: &[&Literal],
     values: &mut [usize],
-) -> Option<Witness> {
-    for (instance, samples) in all.iter().enumerate() {
-        if let Some((block, lane)) = samples
+) -> Option<Witness<'s>> {
+    let among_useful = instances.iter().enumerate().find_map(|(index, samples)| {
+        let position = samples
             .layout
-            .find(&samples.useful, sorts, literals, values)
-        {
-            return Some(Witness {
-                instance,
-                block,
-                lane,
-            });
-        }
+            .find(&samples.useful, sorts, literals, values)?;
+        Some((index, position))
+    });
+    if let Some((index, position)) = among_useful {
+        let samples = &instances[index];
+        return Some(Witness { samples, position });
     }
-    for (instance, samples) in all.iter_mut().enumerate() {
-        if let Some((block, lane)) = samples
+    for samples in instances {
+        if let Some(found) = samples
             .layout
             .find(&samples.blocks, sorts, literals, values)
         {
-            let (block, lane) = samples.keep(&samples.blocks[block].clone(), lane);
-            return Some(Witness {
-                instance,
-                block,
-                lane,
-            });
+            let block = samples.blocks[found.block].clone();
+            let position = samples.keep(&block, found.lane);
+            return Some(Witness { samples, position });
         }
     }
     None
 }
 
-impl Cube {
-    /// True if the cube's negation has one of these hazards.
-    pub(crate) fn has_any(&self, features: &[Feature], hazards: &[Hazard]) -> bool {
-        self.literals
-            .iter()
-            .any(|it| it.traits(features).has_any(hazards))
-    }
-
-    /// True if the cube holds in some sample, so that its negation is no invariant.
-    pub(crate) fn is_refuted(&self, samples: &mut [Samples]) -> bool {
-        let literals: Vec<&Literal> = self.literals.iter().collect();
-        witness(
-            samples,
-            &self.sorts,
-            &literals,
-            &mut vec![0; self.sorts.len()],
-        )
-        .is_some()
-    }
+/// True if a cube holds in some sample, so that its negation is no invariant.
+pub(crate) fn refute(instances: &mut [Samples], cube: &Cube) -> bool {
+    let literals: Vec<&Literal> = cube.literals.iter().collect();
+    let mut values = vec![0; cube.sorts.len()];
+    witness(instances, &cube.sorts, &literals, &mut values).is_some()
 }

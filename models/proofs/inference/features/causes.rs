@@ -1,25 +1,43 @@
 //! Features that say why an atom is true: what still holds of the step that made it so.
 //!
+//! Suppose that `decide(n, b, v)` requires `majority M. vote(M, b, v)`, and emits `decided(v)`. The
+//! votes last, but the atom has forgotten their ballot. So the cause of `decided(V)` is
+//! `exists B. majority M. vote(M, B, V)`.
+//!
 //! Zhang et al. call these provenance invariants, in "Basilisk", OSDI 2025.
 
 use std::collections::BTreeSet;
 
-use quorate_proofs::logic::{
-    Action, Assigned, Binder, Extent, Formula, Kind, Term, Update, VariableId,
-};
+use quorate_proofs::toolkit::{Assigned, Binder, Extent, Formula, Kind, VariableId};
 
-use super::{Builder, Side};
-use crate::rewriting::{all, at_most, conjuncts, kept_if, weakened, with_truth};
+use super::{Builder, Side, Write};
+use crate::rewriting::{
+    all, at_most, conjuncts, has_part, kept_if, symbols_of, weakened, with_truth,
+};
 
 /// A cause forgets at most this many parameters of its action.
 const FORGOTTEN_MAX: usize = 2;
+
+/// The step that has made an atom true.
+struct Origin {
+    atom: Formula,
+    /// All that is known of the step: its guards, and the other facts that it emits.
+    known: Formula,
+}
+
+/// Parts of a conjunction that are linked by variables which an atom has forgotten.
+struct Group {
+    forgotten: BTreeSet<VariableId>,
+    parts: Vec<Formula>,
+}
 
 impl Builder<'_> {
     pub(super) fn add_causes(&mut self) {
         for action in &self.system.actions {
             for update in &action.updates {
-                if !matches!(&update.value, Assigned::Formula(it) if *it == Formula::FALSE) {
-                    self.add_causes_of(action, update);
+                let write = Write { action, update };
+                if !write.always_writes(false) {
+                    self.add_causes_of(write);
                 }
             }
         }
@@ -53,40 +71,35 @@ impl Builder<'_> {
         matches!(leaf, Formula::Atom(symbol, _) if self.kind(*symbol) == Kind::Fact)
     }
 
-    fn add_causes_of(&mut self, action: &Action, update: &Update) {
-        let (row, step) = self.step_of(action, update);
-        let (parameters, frozen) = (action.parameters.iter().copied().collect(), &mut Vec::new());
-        let remembered = self.frozen(&Formula::Atom(update.symbol, row), &parameters, frozen);
-        let remembered = remembered.free_variables();
-        let step = self.frozen(&step, &parameters, frozen);
-        let lasting = kept_if(&step, |leaf, truth| self.lasts(leaf, truth));
-        for (forgotten, parts) in groups(lasting, &remembered) {
+    fn add_causes_of(&mut self, write: Write<'_>) {
+        let Origin { atom, known } = self.origin(write);
+        let parameters = write.action.parameters.iter().copied().collect();
+        let mut frozen = Vec::new();
+        let atom = self.frozen(&atom, &parameters, &mut frozen);
+        let known = self.frozen(&known, &parameters, &mut frozen);
+        let lasting = kept_if(&known, |leaf, truth| self.lasts(leaf, truth));
+        for Group { forgotten, parts } in groups(lasting, &atom.free_variables()) {
             let body = all(parts);
-            let mut has_atom = false;
-            body.visit(true, &mut |it, _| {
-                has_atom |= matches!(it, Formula::Atom(..));
-            });
+            let has_atom = has_part(&body, |part| matches!(part, Formula::Atom(..)));
             // A single atom without `exists` is a feature already.
             let is_new = !forgotten.is_empty() || matches!(body, Formula::Or(_));
-            let cause = body.quantified(Binder::Exists, forgotten.iter().copied().collect());
-            let is_recursive = is_recursive(&cause, update);
+            // "A proposal repeats some earlier proposal" proves much in every finite instance,
+            // since a chain of causes must end there. But the prover would follow it forever.
+            let is_recursive = symbols_of(&body).contains(&write.update.symbol);
             if has_atom && is_new && forgotten.len() <= FORGOTTEN_MAX && !is_recursive {
+                let cause = body.quantified(Binder::Exists, Vec::from_iter(forgotten));
                 self.add(cause, Side::Conclusion);
             }
         }
     }
 
-    /// The row that an update writes, and all that is known of its step: the guards, and the other
-    /// facts that it emits.
-    fn step_of(&mut self, action: &Action, update: &Update) -> (Vec<Term>, Formula) {
-        let mut parts: Vec<Formula> = action.guards.iter().map(|it| it.formula.clone()).collect();
-        for other in action
-            .updates
-            .iter()
-            .filter(|it| it.symbol != update.symbol)
-        {
-            if self.kind(other.symbol) == Kind::Fact && other.condition == Formula::TRUE {
-                parts.push(Formula::Atom(other.symbol, other.arguments.clone()));
+    fn origin(&mut self, Write { action, update }: Write<'_>) -> Origin {
+        let mut known: Vec<Formula> = action.guards.iter().map(|it| it.formula.clone()).collect();
+        for other in &action.updates {
+            let is_emitted =
+                self.kind(other.symbol) == Kind::Fact && other.condition == Formula::TRUE;
+            if is_emitted && other.symbol != update.symbol {
+                known.push(Formula::Atom(other.symbol, other.arguments.clone()));
             }
         }
         let mut row = update.arguments.clone();
@@ -98,40 +111,34 @@ impl Builder<'_> {
         for (term, column) in row.iter_mut().zip(columns) {
             if column.extent != Extent::Exact {
                 let emitted = std::mem::replace(term, self.fresh(column.sort));
-                parts.push(match column.extent {
+                known.push(match column.extent {
                     Extent::UpTo => at_most(term, &emitted),
                     Extent::From | Extent::Exact => at_most(&emitted, term),
                 });
             }
         }
-        (row, Formula::And(parts))
+        Origin {
+            atom: Formula::Atom(update.symbol, row),
+            known: Formula::And(known),
+        }
     }
 }
 
-/// True for a cause such as "a proposal repeats some earlier proposal". That proves much in every
-/// finite instance, since a chain of causes must end there. But the prover would follow the chain
-/// forever.
-fn is_recursive(cause: &Formula, update: &Update) -> bool {
-    let mut is_recursive = false;
-    cause.mentions(&mut |it| is_recursive |= it.symbol == update.symbol);
-    is_recursive
-}
-
-/// Splits a conjunction into groups that share no forgotten variable, each with those variables.
-fn groups(
-    conjunction: Formula,
-    remembered: &BTreeSet<VariableId>,
-) -> Vec<(BTreeSet<VariableId>, Vec<Formula>)> {
-    let mut groups: Vec<(BTreeSet<VariableId>, Vec<Formula>)> = Vec::new();
+/// Splits a conjunction into groups that share no variables but `remembered` ones.
+fn groups(conjunction: Formula, remembered: &BTreeSet<VariableId>) -> Vec<Group> {
+    let mut groups: Vec<Group> = Vec::new();
     for part in conjuncts(conjunction) {
         let forgotten = &part.free_variables() - remembered;
-        let (mut variables, mut members) = (forgotten.clone(), Vec::new());
-        for (more, parts) in groups.extract_if(.., |it| !it.0.is_disjoint(&forgotten)) {
-            variables.extend(more);
-            members.extend(parts);
+        let mut joined = Group {
+            forgotten: forgotten.clone(),
+            parts: Vec::new(),
+        };
+        for linked in groups.extract_if(.., |group| !group.forgotten.is_disjoint(&forgotten)) {
+            joined.forgotten.extend(linked.forgotten);
+            joined.parts.extend(linked.parts);
         }
-        members.push(part);
-        groups.push((variables, members));
+        joined.parts.push(part);
+        groups.push(joined);
     }
     groups
 }

@@ -4,17 +4,35 @@
 //! a quorum has voted for it, or has not yet left its ballot. That formula follows from the guard
 //! "a quorum has voted", if each vote is replaced by the conditions under which it can be cast.
 
-use quorate_proofs::logic::{
-    Action, Assigned, Comparison, Extent, Formula, Kind, SymbolId, Term, Update,
+use quorate_proofs::toolkit::{
+    Action, Assigned, Comparison, Extent, Formula, Kind, SymbolId, Term,
 };
 
-use super::{Builder, Side, Spelling};
+use super::{Builder, Side, Spelling, Write};
 use crate::rewriting::{
-    all, any, at_most, equal, kept_if, map_term, map_terms, weakened, with_truth,
+    all, any, at_most, equal, kept_if, map_term, map_terms, variable_of, weakened, with_truth,
 };
 
 /// The longest chain of actions that is followed back from a guard.
 const DEPTH_MAX: usize = 3;
+
+/// Rewrites the claim that an atom or a comparison has some truth, as something that follows.
+type Weaken<'a> = dyn Fn(&Formula, bool) -> Formula + 'a;
+
+/// One column of an atom: what an action writes there, and what a guard asks for.
+struct Cell<'a> {
+    written: &'a Term,
+    asked: &'a Term,
+    extent: Extent,
+}
+
+/// The value that a parameter of an action must have, if the action is to make an atom true. For
+/// `emit vote(n, b, v)` and the question `vote(N, 0, V)`, the parameter `b` must be 0.
+fn required(cells: &[Cell<'_>], parameter: &Term) -> Option<Term> {
+    variable_of(parameter)?;
+    let fixes_it = |cell: &&Cell<'_>| cell.extent == Extent::Exact && cell.written == parameter;
+    Some(cells.iter().find(fixes_it)?.asked.clone())
+}
 
 impl Builder<'_> {
     /// Adds the features for a part of a guard of `action`, or else of an invariant.
@@ -22,9 +40,10 @@ impl Builder<'_> {
         let still = weakened(guard, true, &mut |leaf, truth| {
             self.holds_or_still_can(leaf, truth)
         });
-        let spelling = action.map_or(Spelling::InFull, |it| {
-            Spelling::Possibility(it.name.clone())
-        });
+        let spelling = match action {
+            Some(action) => Spelling::Possibility(action.name.clone()),
+            None => Spelling::InFull,
+        };
         if still != kept_if(guard, |_, _| true) {
             self.add_spelt(still, Side::Premise, spelling);
         }
@@ -55,18 +74,22 @@ impl Builder<'_> {
         let Formula::Compare(by, left, right) = leaf else {
             return Formula::TRUE;
         };
-        match (by, truth, self.grows(left), self.grows(right)) {
-            (Comparison::AtMost, true, true, false) | (Comparison::AtMost, false, false, true) => {
-                with_truth(leaf, truth)
-            }
-            (Comparison::Equal, true, true, false) => at_most(left, right),
-            (Comparison::Equal, true, false, true) => at_most(right, left),
-            _ => Formula::TRUE,
+        // A side that grows can still catch up with the other, but can never fall behind it again.
+        let (growing, fixed) = match (self.grows(left), self.grows(right)) {
+            (true, false) => (left, right),
+            (false, true) => (right, left),
+            (true, true) | (false, false) => return Formula::TRUE,
+        };
+        let is_to_stay_behind = if truth {
+            growing == left
+        } else {
+            growing == right
+        };
+        match by {
+            Comparison::AtMost if is_to_stay_behind => with_truth(leaf, truth),
+            Comparison::Equal if truth => at_most(growing, fixed),
+            Comparison::AtMost | Comparison::Equal | Comparison::Next => Formula::TRUE,
         }
-    }
-
-    fn can_change(&self, term: &Term) -> bool {
-        matches!(term, Term::Apply(symbol, _) if self.kind(*symbol) != Kind::Immutable)
     }
 
     /// A guess that is true of terms, ballots and views. Where it is wrong, the feature is useless,
@@ -101,64 +124,71 @@ impl Builder<'_> {
     }
 
     /// The condition under which some action makes an atom true. `weaken` rewrites its guards.
-    pub(super) fn ways(
-        &self,
-        symbol: SymbolId,
-        asked: &[Term],
-        weaken: &dyn Fn(&Formula, bool) -> Formula,
-    ) -> Formula {
-        let updates = self.updates(symbol).into_iter();
-        let setting = updates
-            .filter(|it| !matches!(&it.1.value, Assigned::Formula(it) if *it == Formula::FALSE));
-        any(setting.map(|(action, update)| self.way(action, update, asked, weaken)))
+    pub(super) fn ways(&self, symbol: SymbolId, asked: &[Term], weaken: &Weaken<'_>) -> Formula {
+        let mut writes = self.writes(symbol);
+        writes.retain(|write| !write.always_writes(false));
+        any(writes.into_iter().map(|it| self.way(it, asked, weaken)))
     }
 
+    /// The condition under which one update makes an atom true.
     fn way(
         &self,
-        action: &Action,
-        update: &Update,
+        Write { action, update }: Write<'_>,
         asked: &[Term],
-        weaken: &dyn Fn(&Formula, bool) -> Formula,
+        weaken: &Weaken<'_>,
     ) -> Formula {
         let columns = &self.system.vocabulary.symbols[update.symbol].columns;
-        let pairs = update.arguments.iter().zip(asked);
-        let pairs: Vec<_> = pairs.zip(columns.iter().map(|it| it.extent)).collect();
+        let cells: Vec<Cell<'_>> = (0..update.arguments.len())
+            .map(|place| Cell {
+                written: &update.arguments[place],
+                asked: &asked[place],
+                extent: columns[place].extent,
+            })
+            .collect();
         // The atom fixes some parameters of the action. Nothing is asked about the others.
-        let value_of = |term: &Term| {
-            let mut exact = pairs
-                .iter()
-                .filter(|it| it.1 == Extent::Exact)
-                .map(|it| it.0);
-            let pair = exact.find(|it| it.0 == term && matches!(term, Term::Variable(_)));
-            pair.map(|it| it.1.clone())
-        };
-        let is_fixed = |variable: &usize| value_of(&Term::Variable(*variable)).is_some();
-        let mut needs: Vec<Formula> = action.guards.iter().map(|it| it.formula.clone()).collect();
-        needs.push(update.condition.clone());
+        let is_fixed = |variable: &usize| required(&cells, &Term::Variable(*variable)).is_some();
+
+        let mut guards: Vec<Formula> = action.guards.iter().map(|it| it.formula.clone()).collect();
+        guards.push(update.condition.clone());
         if let Assigned::Formula(value) = &update.value {
-            needs.push(value.clone());
+            guards.push(value.clone());
         }
-        let needs = weakened(&Formula::And(needs), true, &mut |leaf, truth| {
+        let guards = weakened(&Formula::And(guards), true, &mut |leaf, truth| {
             if !leaf.free_variables().iter().all(is_fixed) {
                 return Formula::TRUE;
             }
-            weaken(&map_terms(leaf, &mut |it| value_of(it)), truth)
+            weaken(&map_terms(leaf, &mut |term| required(&cells, term)), truth)
         });
-        let fixed = pairs
-            .iter()
-            .filter(|((given, _), _)| given.variables().iter().all(is_fixed));
-        let arguments = fixed.map(|((given, asked), extent)| {
-            let given = map_term(given, &mut |it| value_of(it));
-            match (extent, self.grows(&given)) {
-                _ if given == **asked => Formula::TRUE,
-                // The result may be any, if the function is a node's and does not grow.
-                (_, false) if self.can_change(&given) => Formula::TRUE,
-                (Extent::Exact, false) => equal(&given, asked),
-                (Extent::Exact, true) | (Extent::From, _) => at_most(&given, asked),
-                (Extent::UpTo, false) => at_most(asked, &given),
-                (Extent::UpTo, true) => Formula::TRUE,
+
+        let mut conditions = vec![guards];
+        for cell in &cells {
+            if cell.written.variables().iter().all(is_fixed) {
+                let written = map_term(cell.written, &mut |term| required(&cells, term));
+                conditions.push(self.can_cover(&written, cell));
             }
-        });
-        all([needs].into_iter().chain(arguments))
+        }
+        all(conditions)
+    }
+
+    /// The condition that must hold now, for a term to cover what a cell asks for at a later time.
+    fn can_cover(&self, written: &Term, cell: &Cell<'_>) -> Formula {
+        if written == cell.asked {
+            return Formula::TRUE;
+        }
+        if self.grows(written) {
+            return match cell.extent {
+                Extent::Exact | Extent::From => at_most(written, cell.asked),
+                Extent::UpTo => Formula::TRUE,
+            };
+        }
+        // A function that changes, and does not only grow, may come to have any result.
+        if self.can_change(written) {
+            return Formula::TRUE;
+        }
+        match cell.extent {
+            Extent::Exact => equal(written, cell.asked),
+            Extent::From => at_most(written, cell.asked),
+            Extent::UpTo => at_most(cell.asked, written),
+        }
     }
 }

@@ -5,12 +5,12 @@
 //! `view_above(M, V)` says the same, and asks for no new element (Padon, Losa, Sagiv and Shoham,
 //! *Paxos Made EPR*, OOPSLA 2017, §4).
 
-use quorate_proofs::logic::{
+use quorate_proofs::toolkit::{
     Assigned, Comparison, Formula, Kind, SymbolId, System, Term, Update, VariableId,
 };
 
 use super::words::{Letters, Names, comment, declaration, list};
-use crate::rewriting::map_leaves;
+use crate::rewriting::{at_most, map_leaves};
 
 /// The relation that a function is above a value.
 pub(super) struct Ghost {
@@ -22,7 +22,8 @@ impl Ghost {
     pub(super) fn new(system: &mut System, function: SymbolId, names: &mut Names) -> Self {
         let mut symbol = system.vocabulary.symbols[function].clone();
         symbol.name = names.fresh(&format!("{}_above", symbol.name));
-        (symbol.kind, symbol.is_function) = (Kind::Ghost, false);
+        symbol.kind = Kind::Ghost;
+        symbol.is_function = false;
         system.vocabulary.symbols.push(symbol);
         Self {
             function,
@@ -66,13 +67,15 @@ impl Ghost {
 
     /// The declaration, the updates, and the invariant that says what the ghost means.
     pub(super) fn text(&self, system: &System) -> String {
-        let (name, function) = (self.name(system), &system.vocabulary.symbols[self.function]);
-        let (sorts, mut letters) = (
-            function.columns.iter().map(|it| it.sort),
-            Letters::new(system),
-        );
-        let mut row: Vec<String> = sorts.clone().map(|it| letters.next(it)).collect();
-        let sorts: Vec<&str> = sorts.map(|it| &*system.vocabulary.sorts[it].name).collect();
+        let name = self.name(system);
+        let function = &system.vocabulary.symbols[self.function];
+        let mut letters = Letters::new(system);
+        let mut sorts = Vec::new();
+        let mut row = Vec::new();
+        for column in &function.columns {
+            sorts.push(system.vocabulary.sorts[column.sort].name.as_str());
+            row.push(letters.next(column.sort));
+        }
         let function = &function.name;
         let mut text = comment(&format!(
             "The prover copes badly with `{function}` of a quorum's members, so this stands for it."
@@ -82,47 +85,45 @@ impl Ghost {
         for action in &system.actions {
             text.extend(self.block(system, &format!("before {}", action.name), &action.updates));
         }
-        let (atom, bound) = (row.join(", "), row.pop().unwrap_or_default());
-        let applied = row.join(", ");
-        let meaning = format!("{name}({atom}) <-> {bound} < {function}({applied})");
-        text + &declaration(&format!("invariant [{name}]"), &meaning)
-            + &list("    using only", &[name])
+        let atom = format!("{name}({})", row.join(", "));
+        let bound = row.pop().unwrap_or_default();
+        let meaning = format!("{atom} <-> {bound} < {function}({})", row.join(", "));
+        text += &declaration(&format!("invariant [{name}]"), &meaning);
+        text + &list("    using only", &[name])
     }
 
     /// A block that does to the ghost what some updates do to its function, if they do anything.
     fn block(&self, system: &System, head: &str, updates: &[Update]) -> Option<String> {
-        let updates = updates.iter().filter(|it| it.symbol == self.function);
-        let statements = updates.filter_map(|update| {
-            let Assigned::Term(result) = &update.value else {
-                return None;
-            };
-            let variables = &system.vocabulary.variables;
-            let is_taken = |name: &String| {
-                update
-                    .patterns
-                    .iter()
-                    .any(|it| variables[*it].name == *name)
-            };
-            let mut bounds = (1..).map(|count| "X".repeat(count));
-            let bound = bounds.find(|it| !is_taken(it))?;
-            // No variable of the system has this number, so it can stand for the bound.
-            let unused: VariableId = variables.len();
-            let name = |it: VariableId| variables.get(it).map_or(&bound, |it| &it.name).clone();
-            let (applied, bound) = (
-                Term::Apply(self.function, update.arguments.clone()),
-                Term::Variable(unused),
-            );
-            let target = system.text_with(&self.above(&applied, &bound), &name);
-            let value = Formula::Compare(Comparison::AtMost, result.clone(), bound).negated();
-            let assignment = format!("{target} := {}", system.text_with(&value, &name));
-            Some(if update.condition == Formula::TRUE {
-                assignment
-            } else {
-                format!("if {} {{ {assignment} }}", system.text(&update.condition))
-            })
-        });
+        let own = updates.iter().filter(|it| it.symbol == self.function);
+        let statements: Vec<String> = own.filter_map(|it| self.statement(system, it)).collect();
         // Several updates of one function stand in branches that exclude each other.
-        let statements = statements.collect::<Vec<_>>().join("\n    else ");
+        let statements = statements.join("\n    else ");
         (!statements.is_empty()).then(|| format!("{head} {{ {statements} }}\n"))
+    }
+
+    /// For the update `view(n) := v`, the statement `view_above(n, X) := X < v`.
+    fn statement(&self, system: &System, update: &Update) -> Option<String> {
+        let Assigned::Term(result) = &update.value else {
+            return None;
+        };
+        let variables = &system.vocabulary.variables;
+        let is_taken = |name: &str| update.patterns.iter().any(|it| variables[*it].name == name);
+        let mut names = (1..).map(|count| "X".repeat(count));
+        let name_of_bound = names.find(|name| !is_taken(name))?;
+        // No variable of the system has this number, so it can stand for the bound.
+        let bound = Term::Variable(variables.len());
+        let name = |id: VariableId| match variables.get(id) {
+            Some(variable) => variable.name.clone(),
+            None => name_of_bound.clone(),
+        };
+        let applied = Term::Apply(self.function, update.arguments.clone());
+        let target = system.text_with(&self.above(&applied, &bound), &name);
+        let value = system.text_with(&at_most(result, &bound).negated(), &name);
+        Some(if update.condition == Formula::TRUE {
+            format!("{target} := {value}")
+        } else {
+            let condition = system.text(&update.condition);
+            format!("if {condition} {{ {target} := {value} }}")
+        })
     }
 }

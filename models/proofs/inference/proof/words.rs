@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_proofs::logic::{SortId, System};
-use quorate_proofs::source::Source;
+use quorate_proofs::Specification;
+use quorate_proofs::toolkit::{SortId, System};
 
 /// The width at which a formula or a comment is wrapped.
 const WIDTH: usize = 100;
@@ -17,10 +17,14 @@ pub(super) struct Names(BTreeSet<String>);
 
 impl Names {
     /// Takes every word of a specification and of its proof, apart from the comments.
-    pub(super) fn of(source: &Source) -> Self {
-        let lines = source.specification.lines().chain(source.proof.lines());
+    pub(super) fn of(specification: &Specification) -> Self {
+        let lines = specification
+            .text()
+            .lines()
+            .chain(specification.proof().lines());
         let code = lines.filter_map(|line| line.split('#').next());
-        let words = code.flat_map(|it| it.split(|it: char| !it.is_alphanumeric() && it != '_'));
+        let is_separator = |letter: char| !letter.is_alphanumeric() && letter != '_';
+        let words = code.flat_map(|line| line.split(is_separator));
         Self(words.map(str::to_owned).collect())
     }
 
@@ -40,17 +44,20 @@ pub(super) fn is_defined(system: &System, name: &str) -> bool {
     let values = system.vocabulary.sorts.iter().flat_map(|it| &it.values);
     let quorums = system.quorums.iter().map(|it| &it.name);
     let definitions = system.definitions.iter().map(|it| &it.name);
-    symbols
-        .chain(values)
-        .chain(quorums)
-        .chain(definitions)
-        .any(|it| it == name)
+    let mut names = symbols.chain(values).chain(quorums).chain(definitions);
+    names.any(|known| known == name)
 }
 
 /// Names for the variables of one formula. A letter stands for the same sort in the whole proof.
 pub(super) struct Letters {
-    /// For each sort, its letters, and the number of its variables so far.
-    sorts: Vec<(Vec<char>, usize)>,
+    sorts: Vec<Supply>,
+}
+
+/// The letters of one sort.
+struct Supply {
+    letters: Vec<char>,
+    /// The number of variables that have a name so far.
+    used: usize,
 }
 
 impl Letters {
@@ -58,27 +65,33 @@ impl Letters {
     /// letter after that one, if it is free.
     pub(super) fn new(system: &System) -> Self {
         let mut taken = BTreeSet::from(OF_NODES);
-        let mut sorts = vec![(OF_NODES.to_vec(), 0)];
+        let mut sorts = vec![OF_NODES.to_vec()];
         for sort in &system.vocabulary.sorts[1..] {
             let name = sort.name.to_ascii_uppercase();
             let mut wishes = name.chars().take(1).chain("IXYZ".chars()).chain('A'..='Z');
-            let first = wishes.find(|it| it.is_ascii_uppercase() && taken.insert(*it));
-            sorts.push((Vec::from_iter(first), 0));
+            let first = wishes.find(|wish| wish.is_ascii_uppercase() && taken.insert(*wish));
+            sorts.push(Vec::from_iter(first));
         }
-        for (letters, _) in &mut sorts[1..] {
-            let next = letters.first().and_then(|it| (*it..='Z').nth(1));
-            letters.extend(next.filter(|it| taken.insert(*it)));
+        for letters in &mut sorts[1..] {
+            let second = letters.first().and_then(|first| (*first..='Z').nth(1));
+            letters.extend(second.filter(|second| taken.insert(*second)));
         }
-        Self { sorts }
+        let sorts = sorts.into_iter().map(|letters| Supply { letters, used: 0 });
+        Self {
+            sorts: sorts.collect(),
+        }
     }
 
+    /// The next name for a variable of this sort: `V`, `W`, `V2`, `V3`, and so on.
     pub(super) fn next(&mut self, sort: SortId) -> String {
-        let (letters, count) = &mut self.sorts[sort];
-        *count += 1;
-        match (letters.get(*count - 1), letters.first()) {
-            (Some(letter), _) => letter.to_string(),
-            (None, Some(first)) => format!("{first}{}", *count + 1 - letters.len()),
-            (None, None) => format!("S{sort}_{count}"),
+        let Supply { letters, used } = &mut self.sorts[sort];
+        *used += 1;
+        if let Some(letter) = letters.get(*used - 1) {
+            return letter.to_string();
+        }
+        match letters.first() {
+            Some(first) => format!("{first}{}", *used + 1 - letters.len()),
+            None => format!("S{sort}_{used}"),
         }
     }
 }
@@ -92,24 +105,31 @@ pub(super) fn comment(text: &str) -> String {
 /// before the formula, or else before any connective.
 pub(super) fn declaration(head: &str, formula: &str) -> String {
     let whole = format!("{head} {formula}");
-    let is_outermost = |place: &usize| {
-        whole[..*place].matches('(').count() == whole[..*place].matches(')').count()
-    };
-    let arrow = whole
-        .match_indices(" -> ")
-        .map(|it| it.0)
-        .find(is_outermost);
-    let halves = arrow.map(|place| [&whole[..place], &whole[place + 1..]]);
-    let texts = halves.into_iter().chain([[head, formula]]);
-    let mut texts = texts.map(|halves| wrap(halves.into_iter(), "    "));
-    texts
-        .find(|text| text.lines().all(|it| it.len() <= WIDTH))
-        .unwrap_or_else(|| {
-            let marked = ["->", "&", "|"].iter().fold(whole.clone(), |text, sign| {
-                text.replace(&format!(" {sign} "), &format!("\n{sign} "))
-            });
-            wrap(marked.lines(), "    ")
-        })
+    let mut layouts = Vec::new();
+    if let Some(arrow) = outermost_arrow(&whole) {
+        layouts.push([&whole[..arrow], &whole[arrow + 1..]]);
+    }
+    layouts.push([head, formula]);
+    for halves in layouts {
+        let text = wrap(halves.into_iter(), "    ");
+        if text.lines().all(|line| line.len() <= WIDTH) {
+            return text;
+        }
+    }
+    let mut pieces = whole.clone();
+    for sign in ["->", "&", "|"] {
+        pieces = pieces.replace(&format!(" {sign} "), &format!("\n{sign} "));
+    }
+    wrap(pieces.lines(), "    ")
+}
+
+/// The place of the blank before the first `->` that stands in no brackets.
+fn outermost_arrow(text: &str) -> Option<usize> {
+    let mut places = text.match_indices(" -> ").map(|(place, _)| place);
+    places.find(|place| {
+        let before = &text[..*place];
+        before.matches('(').count() == before.matches(')').count()
+    })
 }
 
 /// The lines of a list of names after some words.

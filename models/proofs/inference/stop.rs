@@ -1,0 +1,56 @@
+//! The ways in which an attempt ends without a proof.
+
+use quorate_proofs::Failure;
+use quorate_proofs::toolkit::TooLarge;
+
+use crate::candidates::CandidateId;
+
+/// The reason why a search ends without a proof.
+pub(crate) enum Stop {
+    /// Runs break a promise, or an invariant of the author.
+    Refuted(Vec<Failure>),
+    /// No short invariant rules out some step that breaks a given one, or only ever more false
+    /// ones.
+    Stuck,
+    /// The prover cannot decide whether this candidate stays true, or else the proof as a whole.
+    Undecided(Option<CandidateId>),
+    /// All invariants are accepted, but a lemma of the author is not.
+    Lemma,
+    /// An instance is too large to build, or a question about it is too hard for the solver.
+    TooLarge,
+    OutOfTime,
+}
+
+impl Stop {
+    /// The reason in words, as a clause.
+    pub(crate) fn reason(&self) -> &'static str {
+        match self {
+            Self::Refuted(_) => "a run breaks what was to be proved",
+            Self::Stuck => "it found no short invariants that rule out all bad steps",
+            Self::Undecided(_) => "the prover could not decide what holds in small clusters",
+            Self::Lemma => "a lemma fails, and the search seeks no invariants for lemmas",
+            Self::TooLarge => "even small clusters are too much for the SAT solver",
+            Self::OutOfTime => "it ran out of time (see `--seconds`)",
+        }
+    }
+}
+
+impl From<TooLarge> for Stop {
+    fn from(_: TooLarge) -> Self {
+        Self::TooLarge
+    }
+}
+
+impl From<Box<Failure>> for Stop {
+    fn from(failure: Box<Failure>) -> Self {
+        Self::Refuted(vec![*failure])
+    }
+}
+
+/// Turns the answer that an instance is too large into `None`, for one that can be done without.
+pub(crate) fn unless_too_large<T>(result: Result<T, Stop>) -> Result<Option<T>, Stop> {
+    match result {
+        Err(Stop::TooLarge) => Ok(None),
+        result => result.map(Some),
+    }
+}
