@@ -4,7 +4,7 @@ use std::fs::OpenOptions;
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use crate::finding::{Finding, Search, SearchOptions};
 use crate::prover::Effort;
@@ -47,10 +47,10 @@ pub struct Prove {
 #[derive(clap::Args, Debug)]
 #[command(next_help_heading = "The search for invariants")]
 struct Searching {
-    /// Search for missing invariants for this long, for each specification. With 0, only check the
-    /// proof as it is.
-    #[arg(long, default_value_t = SearchOptions::DEFAULT_SECONDS)]
-    seconds: u64,
+    /// Search for missing invariants with this much work, for each specification. The units are
+    /// those of `--limit`. With 0, only check the proof as it is.
+    #[arg(long, value_name = "UNITS", default_value_t = SearchOptions::DEFAULT_LIMIT)]
+    search_limit: u32,
     /// Add the invariants that the search has proved to the end of NAME.proof. The file NAME.spec
     /// is never changed.
     #[arg(long, conflicts_with = "smtlib")]
@@ -186,12 +186,12 @@ impl Prove {
         search: Option<Search>,
     ) -> Result<Finding, SpecificationError> {
         let options = SearchOptions {
-            time: Duration::from_secs(self.searching.seconds),
+            limit: self.searching.search_limit,
             seed: self.searching.seed,
             effort: self.effort(),
             on_progress: notify,
         };
-        match search.filter(|_| self.searching.seconds > 0) {
+        match search.filter(|_| self.searching.search_limit > 0) {
             Some(search) => search(specification, &options),
             None => specification.prove_with(options.effort).map(Finding::from),
         }

@@ -4,7 +4,6 @@
 //! it.
 
 use std::fmt;
-use std::time::Duration;
 
 use crate::prover::Effort;
 use crate::report::Report;
@@ -17,26 +16,27 @@ pub type Search = fn(&Specification, &SearchOptions) -> Result<Finding, Specific
 /// The limits of a search for invariants.
 #[derive(Clone, Copy, Debug)]
 pub struct SearchOptions {
-    /// The time after which the search begins nothing new. It then takes some seconds to prove what
-    /// it has found. The checks of the given proof and of a complete one are not cut short.
-    pub time: Duration,
-    /// The seed of the random runs. The same seed gives the same proof, if the time suffices.
+    /// The units of work after which the search begins nothing new. A unit takes about a second,
+    /// but counts steps, so a finding does not depend on the machine. The search then takes a few
+    /// more units to prove what it has found. Only `effort` limits the check of a whole proof.
+    pub limit: u32,
+    /// The seed of the random runs. The same seed and limits give the same finding.
     pub seed: u64,
     /// The prover's limit for the resulting proof.
     pub effort: Effort,
-    /// Is called with a line that says how far the search has come, at most every few seconds.
+    /// Is called with a line that says how far the search has come, every few units of work.
     pub on_progress: fn(&str),
 }
 
 impl SearchOptions {
-    /// The time of a search unless another is set, in seconds.
-    pub const DEFAULT_SECONDS: u64 = 60;
+    /// The limit of a search unless another is set.
+    pub const DEFAULT_LIMIT: u32 = 50;
 }
 
 impl Default for SearchOptions {
     fn default() -> Self {
         Self {
-            time: Duration::from_secs(Self::DEFAULT_SECONDS),
+            limit: Self::DEFAULT_LIMIT,
             seed: 1,
             effort: Effort::default(),
             on_progress: |_| {},
@@ -61,7 +61,7 @@ pub struct Finding {
 /// The state in which a search for invariants has given up.
 #[derive(Clone, Debug)]
 pub struct Unfinished {
-    /// The reason, as a clause: "it ran out of time".
+    /// The reason, as a clause: "it reached its limit of work".
     pub reason: &'static str,
     /// Formulas that would help, and were true in every run, but that the search could not prove.
     pub guesses: Vec<String>,

@@ -34,12 +34,17 @@ use crate::logic::System;
 use crate::report::{Cause, Counterexample, Failure, GuardReport, Report};
 use crate::runs::{self, Evidence};
 use crate::source::Source;
+use crate::toolkit::Meter;
 use lowering::Theory;
 use obligations::Obligation;
 use solver::Answer;
 pub use solver::Effort;
 use structure::Structure;
 use vacuity::Vacuity;
+pub(crate) use work::UNIT;
+
+/// The rough cost of stating one obligation, in steps of work.
+const STEPS_PER_OBLIGATION: u64 = 500;
 
 /// The obligations of a specification, and the means to try them.
 pub(crate) struct Prover<'a> {
@@ -47,6 +52,8 @@ pub(crate) struct Prover<'a> {
     system: &'a System,
     theory: Theory,
     effort: Effort,
+    /// The work on all obligations together.
+    meter: Meter,
 }
 
 impl<'a> Prover<'a> {
@@ -57,7 +64,14 @@ impl<'a> Prover<'a> {
             system,
             theory,
             effort,
+            meter: Meter::default(),
         }
+    }
+
+    /// Adds the work on the obligations to a meter.
+    pub(crate) fn metered(self, meter: &Meter) -> Self {
+        let meter = meter.clone();
+        Self { meter, ..self }
     }
 
     /// Tries the induction, and then either shows that it says something, or looks for a run that
@@ -105,6 +119,8 @@ impl<'a> Prover<'a> {
     /// The first obligation of one invariant that fails.
     pub(crate) fn try_invariant(mut self, name: &str) -> Option<Failure> {
         let obligations = obligations::all(self.system, &mut self.theory);
+        self.meter
+            .add(obligations.len() as u64 * STEPS_PER_OBLIGATION);
         let mut own = obligations.iter().filter(|it| it.formula.name == name);
         own.find_map(|it| self.attempt_and_shrink(it))
     }
@@ -202,8 +218,13 @@ impl<'a> Prover<'a> {
     }
 
     fn attempt_and_shrink(&self, obligation: &Obligation<'_>) -> Option<Failure> {
-        let shrink = |model| solver::shrink(&self.theory, &obligation.formulas, model, self.effort);
-        self.attempt(obligation, shrink)
+        self.attempt(obligation, |model| {
+            let work = self.effort.work(None);
+            let formulas = &obligation.formulas;
+            let smaller = solver::shrink(&self.theory, formulas, model, self.effort, &work);
+            self.meter.add(work.steps());
+            smaller
+        })
     }
 
     /// Tries one obligation. `prepare` may replace a counterexample by one that is easier to read.
@@ -223,6 +244,7 @@ impl<'a> Prover<'a> {
         let work = self.effort.work(Some(&on_slow));
         let answer =
             solver::decide_counting(&self.theory, &obligation.formulas, self.effort, &work);
+        self.meter.add(work.steps());
         let cause = match answer {
             Answer::Contradiction => return None,
             Answer::Model(model) => {

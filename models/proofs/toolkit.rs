@@ -7,12 +7,14 @@
 //! | reachable states, for such sizes | [`RandomRuns`] |
 //! | a step that breaks a formula, for such sizes | [`SymbolicStep`] |
 //! | a verdict for any size | [`try_invariant`], [`prove_up_to_failure`] and [`refute`] |
+//! | the work that all this has taken | [`Meter`] |
 //!
 //! A specification whose sorts have fixed sizes is an *instance*. A search never sees how the
 //! states of an instance are encoded. It names some [`Predicate`]s, and is told their truths.
 //!
 //! The types follow the language of specifications, so they change whenever that does.
 
+mod meter;
 mod random_runs;
 mod symbolic_step;
 
@@ -22,6 +24,7 @@ pub use crate::logic::{
 };
 pub use crate::runs::circuit::{LANES, Lanes};
 pub use crate::runs::instance::{TooLarge, rows};
+pub use meter::Meter;
 pub use random_runs::{Block, RandomRuns};
 pub use symbolic_step::{BeforeAndAfter, Lit, Step, SymbolicStep};
 
@@ -33,6 +36,9 @@ use crate::runs::instance::Instance;
 use crate::source::SpecificationError;
 use crate::specification::Specification;
 use crate::{language, runs};
+
+/// The rough cost of building one wire of a circuit, in steps of work.
+const STEPS_PER_WIRE: u64 = 5;
 
 /// The meaning of a specification and its proof, as a copy that the caller may change.
 ///
@@ -53,9 +59,10 @@ pub fn read(specification: &Specification) -> Result<System, SpecificationError>
 pub fn prove_up_to_failure(
     specification: &Specification,
     effort: Effort,
+    meter: &Meter,
 ) -> Result<Report, SpecificationError> {
     let prover = Prover::new(&specification.source, specification.system()?, effort);
-    Ok(prover.prove_up_to_failure())
+    Ok(prover.metered(meter).prove_up_to_failure())
 }
 
 /// The first obligation of the invariant with this name that fails, in a `system` that was [`read`]
@@ -65,8 +72,10 @@ pub fn try_invariant(
     system: &System,
     name: &str,
     effort: Effort,
+    meter: &Meter,
 ) -> Option<Failure> {
-    Prover::new(&specification.source, system, effort).try_invariant(name)
+    let prover = Prover::new(&specification.source, system, effort);
+    prover.metered(meter).try_invariant(name)
 }
 
 /// Looks for runs that break a promise or, failing that, another invariant, as

@@ -68,10 +68,14 @@ fn the_exit_status_tells_the_verdicts_apart() {
         ("polite --guards", 1, "before win { unneeded \"voted(n)\""),
         ("unproved", 0, "`prove unproved.spec --write` adds"),
         ("unproved --guards", 0, "without it, `grant` breaks"),
-        ("unproved --seconds 0", 1, "NOT PROVED"),
-        ("unproved --seconds soon", 2, "invalid value"),
-        ("unproved --seconds 18446744073709551615", 0, "PROVED"),
-        ("unproved election --seconds 0", 1, "PROVED for any size"),
+        ("unproved --search-limit 0", 1, "NOT PROVED"),
+        ("unproved --search-limit soon", 2, "invalid value"),
+        ("unproved --search-limit 4294967295", 0, "PROVED"),
+        (
+            "unproved election --search-limit 0",
+            1,
+            "PROVED for any size",
+        ),
         ("wrong", 2, "--> wrong.spec:2:6"),
         ("wrong --smtlib", 2, "--> wrong.spec:2:6"),
         ("missing", 2, "cannot read missing.spec"),
@@ -90,7 +94,10 @@ fn the_exit_status_tells_the_verdicts_apart() {
 
 #[test]
 fn only_the_first_counterexample_is_printed() {
-    assert_eq!(run("half --seconds 0").1.matches(") is false").count(), 1);
+    assert_eq!(
+        run("half --search-limit 0").1.matches(") is false").count(),
+        1
+    );
 }
 
 #[test]
@@ -105,7 +112,7 @@ fn a_proof_is_written_only_on_request_and_then_only_checked() {
 
     assert_eq!(run("unproved.spec unproved.proof ./unproved --write").0, 0);
     let written = read("unproved.proof").unwrap();
-    assert_eq!(run("unproved.spec --seconds 0").0, 0);
+    assert_eq!(run("unproved.spec --search-limit 0").0, 0);
     let (status, printed) = run("unproved.spec --write");
     assert_eq!((status, printed.lines().count()), (0, 1), "{printed}");
     assert_eq!(read("unproved.proof").unwrap(), written);
@@ -119,7 +126,7 @@ fn writing_keeps_what_the_author_wrote() {
     let half = read("half.proof");
     assert_eq!(run_in(folder.path(), "half careless --write").0, 1);
     assert!(read("half.proof").starts_with(&format!("{half}\n\n#")));
-    assert_eq!(run_in(folder.path(), "half --seconds 0").0, 0);
+    assert_eq!(run_in(folder.path(), "half --search-limit 0").0, 0);
     assert_eq!(read("careless.proof"), ELECTION_PROOF);
 }
 

@@ -70,7 +70,7 @@ const CHAIN: &str = "
 #[test]
 fn a_search_that_gives_up_shows_a_step_and_keeps_what_is_proved() {
     let text = text_of("ben-or");
-    let (finding, extended) = search(text, "", 3);
+    let (finding, extended) = search(text, "", 1);
     assert!(finding.unfinished.is_some());
     assert!(matches!(
         finding.report.failures[0].cause,
@@ -86,7 +86,7 @@ fn a_search_that_gives_up_shows_a_step_and_keeps_what_is_proved() {
 
 #[test]
 fn what_needs_a_lemma_is_proved_only_with_one() {
-    let (finding, _) = search(CHAIN, "", 2);
+    let (finding, _) = search(CHAIN, "", 1);
     assert_ne!(finding.report.verdict(), Verdict::Proved);
     assert!(finding.unfinished.is_some());
     assert_completed(
@@ -137,7 +137,7 @@ fn nothing_is_called_proved_that_rests_on_an_unproved_hint() {
     );
     let proof =
         "invariant [never_first] !first(N)  invariant [no_second] !second(N) using never_first";
-    assert_eq!(search(&text, proof, 2).0.invariants, 0);
+    assert_eq!(search(&text, proof, 1).0.invariants, 0);
 }
 
 #[test]

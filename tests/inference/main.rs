@@ -15,26 +15,23 @@ mod suite;
 #[path = "../prover/texts.rs"]
 mod texts;
 
-use std::time::Duration;
-
 use quorate_proofs::{Finding, SearchOptions, Specification};
 
 use texts::{ELECTION, ELECTION_PROOF, ENDLESS, edited};
 
-/// The limit of a search that is to succeed. Time decides nothing else, so a busy machine finds the
-/// same proofs.
-const NO_HURRY: u64 = 600;
+/// The limit of a search that is to succeed: the one that a user gets.
+const NO_HURRY: u32 = SearchOptions::DEFAULT_LIMIT;
 
 fn text_of(name: &str) -> &'static str {
     suite::all().find(|it| it.name == name).expect(name).text
 }
 
-/// Searches for some seconds. Returns the finding, and the specification with its addition.
+/// Searches with some units of work. Returns the finding, and the specification with its addition.
 #[track_caller]
-fn search(text: &str, proof: &str, seconds: u64) -> (Finding, Specification) {
+fn search(text: &str, proof: &str, limit: u32) -> (Finding, Specification) {
     let given = Specification::from_text("test", text, proof);
     let options = SearchOptions {
-        time: Duration::from_secs(seconds),
+        limit,
         ..SearchOptions::default()
     };
     let finding = quorate_inference::search(&given, &options).unwrap();

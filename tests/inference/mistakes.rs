@@ -80,9 +80,9 @@ const DEEP: &[Mistake] = &[
     ("tendermint", " & (locked(n, R, V) -> R <= p | V = v)", ""),
 ];
 
-fn verdict((name, part, mistake): Mistake, seconds: u64) -> Verdict {
+fn verdict((name, part, mistake): Mistake, limit: u32) -> Verdict {
     let text = edited(text_of(name), part, mistake);
-    search(&text, "", seconds).0.report.verdict()
+    search(&text, "", limit).0.report.verdict()
 }
 
 #[test]
@@ -95,7 +95,7 @@ fn a_shallow_mistake_ends_with_a_run() {
 #[test]
 fn a_deep_mistake_is_not_proved() {
     for mistake in DEEP {
-        assert_ne!(verdict(*mistake, 3), Verdict::Proved, "{mistake:?}");
+        assert_ne!(verdict(*mistake, 1), Verdict::Proved, "{mistake:?}");
     }
 }
 

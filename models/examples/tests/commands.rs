@@ -224,7 +224,7 @@ fn each_invariant_of_the_election_answers_one_counterexample() {
     ];
     for (count, (status, words)) in verdicts.into_iter().enumerate() {
         write("mine.proof", &invariants[..count].join("\n"));
-        election.expect("prove mine.spec --seconds 0", status, words);
+        election.expect("prove mine.spec --search-limit 0", status, words);
     }
     // A program without a specification of its own has the command too.
     Shell::new(LOCK).expect("prove", 2, "name a file");

@@ -4,9 +4,8 @@
 //! candidate has two switches there, and a question is the list of the switches that are on.
 
 use std::collections::BTreeMap;
-use std::time::Instant;
 
-use quorate_proofs::toolkit::{Lit, Step, SymbolicStep, System, TooLarge, rows};
+use quorate_proofs::toolkit::{Lit, Meter, Step, SymbolicStep, System, TooLarge, rows};
 
 use crate::candidates::CandidateId;
 use crate::cube::Cube;
@@ -41,8 +40,9 @@ impl Induction {
         system: &System,
         features: &[Feature],
         sizes: &[usize],
+        meter: &Meter,
     ) -> Result<Self, TooLarge> {
-        let mut solver = SymbolicStep::new(system, &predicates(features), sizes)?;
+        let mut solver = SymbolicStep::new(system, &predicates(features), sizes, meter)?;
         let mut switches = BTreeMap::new();
         for id in 0..system.invariants.len() {
             let holds = solver.invariant(id);
@@ -55,13 +55,9 @@ impl Induction {
         }
         Ok(Self {
             solver,
-            layout: Layout::new(system, features, sizes),
+            layout: Layout::new(system, features, sizes, meter),
             switches,
         })
-    }
-
-    pub(crate) fn set_deadline(&mut self, deadline: Option<Instant>) {
-        self.solver.set_deadline(deadline);
     }
 
     /// Adds the candidate that a cube is false.

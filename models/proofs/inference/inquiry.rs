@@ -1,7 +1,6 @@
 //! Leads a search from the small instances to a proof that the prover accepts.
 
 use std::collections::HashSet;
-use std::time::{Duration, Instant};
 
 use quorate_proofs::{
     Cause, Effort, Failure, Finding, Report, SpecificationError, Unfinished, Verdict, toolkit,
@@ -24,10 +23,6 @@ const GUESSES_MAX: usize = 5;
 const QUICK: u64 = 3;
 const HASTY: u64 = 40;
 const PATIENT: u64 = 300;
-
-/// The time for the prover to sort out the candidates after the search has ended, and again to find
-/// a step that is left.
-const GRACE: Duration = Duration::from_secs(3);
 
 /// The parts of the author's proof that the proof of a candidate may assume.
 #[derive(Clone, Copy)]
@@ -96,7 +91,7 @@ impl<'a> Inquiry<'a> {
                 | Stop::Refuted(_)
                 | Stop::Lemma
                 | Stop::TooLarge
-                | Stop::OutOfTime => return self.give_up(remains, stop.reason(), first),
+                | Stop::OutOfWork => return self.give_up(remains, stop.reason(), first),
             };
             best = Some(remains);
             attempts += 1;
@@ -128,15 +123,15 @@ impl<'a> Inquiry<'a> {
         } = remains;
         let mut finding = Finding::from(first.clone());
         if !established.order.is_empty() {
-            let effort = self.effort.until(Some(Instant::now() + GRACE));
+            let effort = self.effort.at_most_hundredths(PATIENT);
             finding = self.finding(&established, effort)?;
         }
         let failures = &finding.report.failures;
-        // What is established may be enough after all. That verdict must not depend on a deadline.
+        // What is established may be enough after all. That verdict gets the full effort.
         if !failures.iter().any(Failure::is_about_induction) {
             return self.finding(&established, self.effort);
         }
-        // If the prover finds no step in time, that of the given proof is still one to think about.
+        // If the prover finds no step that soon, that of the given proof is still one to think about.
         if finding.report.verdict() == Verdict::GaveUp {
             finding.report = first;
         }
@@ -254,6 +249,9 @@ impl<'a> Inquiry<'a> {
         if is_remembered && self.accepted.contains(&question) {
             return None;
         }
+        if self.search.budget.is_grace_spent() {
+            return Some(Cause::GaveUp(Stop::OutOfWork.reason().into()));
+        }
         let cause = self.ask(draft, &question, assuming, work);
         if is_remembered && cause.is_none() {
             self.accepted.insert(question);
@@ -289,9 +287,10 @@ impl<'a> Inquiry<'a> {
                 }
             }
         }
-        let deadline = self.search.clock.deadline(GRACE);
-        let effort = self.effort.at_most_hundredths(work).until(deadline);
-        let failure = toolkit::try_invariant(&specification, &system, &question.name, effort)?;
+        let effort = self.effort.at_most_hundredths(work);
+        let meter = &self.search.budget.meter;
+        let name = &question.name;
+        let failure = toolkit::try_invariant(&specification, &system, name, effort, meter)?;
         Some(failure.cause)
     }
 
@@ -302,7 +301,7 @@ impl<'a> Inquiry<'a> {
         let mut established = loop {
             ids = self.search.candidates.self_supporting(ids);
             let draft = Draft::new(&self.search, &ids)?;
-            // The last ones are the simplest, and should be accepted before the time is used up.
+            // The last ones are the simplest, and should be accepted before the grace is spent.
             let is_refused = |id: &CandidateId| {
                 self.objection(&draft, *id, Assuming::Draft, HASTY)
                     .is_some()
@@ -352,7 +351,7 @@ impl<'a> Inquiry<'a> {
         Ok(Finding {
             addition,
             invariants: draft.len(),
-            report: toolkit::prove_up_to_failure(&extended, effort)?,
+            report: toolkit::prove_up_to_failure(&extended, effort, &self.search.budget.meter)?,
             unfinished: None,
         })
     }

@@ -18,7 +18,7 @@
 
 mod set;
 
-use quorate_proofs::toolkit::{Block, SortId, System, rows};
+use quorate_proofs::toolkit::{Block, Meter, SortId, System, rows};
 
 use crate::cube::{Cube, Literal, Variable};
 use crate::features::{Feature, FeatureId};
@@ -38,6 +38,8 @@ const WORK_FOR_FIRST: usize = 50_000_000;
 const WORK_FOR_FURTHER: usize = 1_000_000;
 const WORK_OF_DIFFERENCE: usize = 5_000;
 const WORK_OF_OFFER: usize = 50_000;
+/// So many such operations are one step on the meter of the search.
+const WORK_PER_STEP: usize = 5;
 
 /// An index into [`Learner::literals`].
 type LiteralId = usize;
@@ -150,7 +152,13 @@ impl<'a> Learner<'a> {
     }
 
     /// The first cube that is accepted or, if none of a few is, the first of all.
-    pub(crate) fn learn(&mut self, accept: &mut Accept<'_>) -> Option<Cube> {
+    pub(crate) fn learn(&mut self, meter: &Meter, accept: &mut Accept<'_>) -> Option<Cube> {
+        let cube = self.shortest(accept);
+        meter.add((self.work / WORK_PER_STEP) as u64);
+        cube
+    }
+
+    fn shortest(&mut self, accept: &mut Accept<'_>) -> Option<Cube> {
         let first_difference = Company::ALL.len() * self.sorts.len();
         for length in 1..=LENGTH_MAX {
             // An accepted cube may be one literal longer than the shortest.

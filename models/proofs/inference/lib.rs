@@ -61,8 +61,8 @@
 //!
 //! All that the search needs from the prover is in [`quorate_proofs::toolkit`].
 
+mod budget;
 mod candidates;
-mod clock;
 mod cube;
 mod features;
 mod induction;
@@ -75,11 +75,12 @@ mod search;
 mod sizes;
 mod stop;
 
+use quorate_proofs::toolkit::{self, Meter};
 use quorate_proofs::{
-    Failure, Finding, SearchOptions, Specification, SpecificationError, Unfinished, toolkit,
+    Failure, Finding, SearchOptions, Specification, SpecificationError, Unfinished,
 };
 
-use clock::Clock;
+use budget::Budget;
 use inquiry::Inquiry;
 use search::Search;
 use sizes::Sizes;
@@ -94,8 +95,8 @@ pub fn search(
     specification: &Specification,
     options: &SearchOptions,
 ) -> Result<Finding, SpecificationError> {
-    let clock = Clock::start(specification.name(), options);
-    let first = toolkit::prove_up_to_failure(specification, options.effort)?;
+    // The check of the given proof is no part of the search, so it has a meter of its own.
+    let first = toolkit::prove_up_to_failure(specification, options.effort, &Meter::default())?;
     let failure = first.failures.first();
     if !failure.is_some_and(Failure::is_about_induction) {
         return Ok(first.into());
@@ -112,6 +113,7 @@ pub fn search(
             ..first.into()
         });
     };
-    let search = Search::new(specification, &system, &features, &clock, options.seed);
+    let budget = Budget::new(specification.name(), options);
+    let search = Search::new(specification, &system, &features, &budget, options.seed);
     Inquiry::new(options.effort, search, sizes).conclude(first)
 }

@@ -3,10 +3,13 @@
 //! A sample is known only by the truths of the features in it. 64 samples form a block, with one
 //! machine word for each feature and each row of arguments. So one `&` tests a literal in all 64.
 
-use quorate_proofs::toolkit::{Block, LANES, Lanes, SortId, System};
+use quorate_proofs::toolkit::{Block, LANES, Lanes, Meter, SortId, System};
 
 use crate::cube::{Cube, Literal, Variable};
 use crate::features::Feature;
+
+/// So many values of a variable are tried in one step of work.
+const TESTS_PER_STEP: u64 = 10;
 
 /// The position of one sample in a list of blocks.
 #[derive(Clone, Copy)]
@@ -27,6 +30,7 @@ struct Places {
 pub(crate) struct Layout {
     pub(crate) sizes: Vec<usize>,
     features: Vec<Places>,
+    meter: Meter,
 }
 
 /// An order in which to try values for the variables of some literals.
@@ -43,7 +47,12 @@ struct Stage<'l> {
 }
 
 impl Layout {
-    pub(crate) fn new(system: &System, features: &[Feature], sizes: &[usize]) -> Self {
+    pub(crate) fn new(
+        system: &System,
+        features: &[Feature],
+        sizes: &[usize],
+        meter: &Meter,
+    ) -> Self {
         let mut places = Vec::new();
         let mut first = 0;
         for feature in features {
@@ -59,6 +68,7 @@ impl Layout {
         Self {
             sizes: sizes.to_vec(),
             features: places,
+            meter: meter.clone(),
         }
     }
 
@@ -103,11 +113,14 @@ impl Layout {
         values: &mut [usize],
     ) -> Option<Position> {
         let plan = self.plan(sorts, literals);
-        blocks.iter().enumerate().find_map(|(index, block)| {
+        let mut tests = 0;
+        let found = blocks.iter().enumerate().find_map(|(index, block)| {
             let lanes = self.holding(block, Lanes::MAX, &plan.without_variables, values);
-            let lane = self.find_lane(block, lanes, &plan.stages, values)?;
+            let lane = self.find_lane(block, lanes, &plan.stages, values, &mut tests)?;
             Some(Position { block: index, lane })
-        })
+        });
+        self.meter.add(tests / TESTS_PER_STEP);
+        found
     }
 
     /// Orders the variables such that the rarest literals are tested first.
@@ -144,21 +157,24 @@ impl Layout {
     }
 
     /// One of some lanes in which the literals of the stages hold, by backtracking over `values`.
+    /// Adds the number of values that it has tried to `tests`.
     fn find_lane(
         &self,
         block: &[Lanes],
         lanes: Lanes,
         stages: &[Stage<'_>],
         values: &mut [usize],
+        tests: &mut u64,
     ) -> Option<usize> {
         let Some((stage, later)) = stages.split_first() else {
             return (lanes != 0).then(|| lanes.trailing_zeros() as usize);
         };
         (0..stage.size).find_map(|value| {
             values[stage.variable] = value;
+            *tests += 1;
             match self.holding(block, lanes, &stage.literals, values) {
                 0 => None,
-                lanes => self.find_lane(block, lanes, later, values),
+                lanes => self.find_lane(block, lanes, later, values, tests),
             }
         })
     }

@@ -6,14 +6,13 @@
 //! that it refutes are dropped.
 
 use std::cell::OnceCell;
-use std::time::Duration;
 
 use fastrand::Rng;
 use quorate_proofs::toolkit::{self, Block, Formula, RandomRuns, Step, System, TooLarge};
 use quorate_proofs::{Failure, Specification};
 
+use crate::budget::Budget;
 use crate::candidates::{CandidateId, Candidates};
-use crate::clock::Clock;
 use crate::cube::Cube;
 use crate::features::{Feature, FeatureId, predicates};
 use crate::induction::{Induction, Steps};
@@ -45,7 +44,7 @@ pub(crate) struct Search<'a> {
     pub(crate) specification: &'a Specification,
     pub(crate) system: &'a System,
     pub(crate) features: &'a [Feature],
-    pub(crate) clock: &'a Clock<'a>,
+    pub(crate) budget: &'a Budget<'a>,
     pub(crate) candidates: Candidates<'a>,
     rng: Rng,
     /// The samples for each choice of sizes so far, and the runs that make more of them.
@@ -64,14 +63,14 @@ impl<'a> Search<'a> {
         specification: &'a Specification,
         system: &'a System,
         features: &'a [Feature],
-        clock: &'a Clock<'a>,
+        budget: &'a Budget<'a>,
         seed: u64,
     ) -> Self {
         Self {
             specification,
             system,
             features,
-            clock,
+            budget,
             candidates: Candidates::new(features, system.invariants.len()),
             rng: Rng::with_seed(seed),
             samples: Vec::new(),
@@ -85,13 +84,13 @@ impl<'a> Search<'a> {
 
     /// Shows the progress, and fails if the search has to end.
     pub(crate) fn tick(&self) -> Result<(), Stop> {
-        if self.clock.is_slow() && !self.refutation().is_empty() {
+        if self.budget.is_slow() && !self.refutation().is_empty() {
             return Err(Stop::Refuted(self.refutation().to_vec()));
         }
-        if self.clock.is_up() {
-            return Err(Stop::OutOfTime);
+        if self.budget.is_spent() {
+            return Err(Stop::OutOfWork);
         }
-        self.clock.tell(|| self.progress());
+        self.budget.tell(|| self.progress());
         Ok(())
     }
 
@@ -122,10 +121,12 @@ impl<'a> Search<'a> {
         self.tick()?;
         let predicates = predicates(self.features);
         let seed = self.rng.u64(..);
-        let mut runs = RandomRuns::new(self.specification, self.system, &predicates, sizes, seed)?;
+        let meter = &self.budget.meter;
+        let system = self.system;
+        let mut runs = RandomRuns::new(self.specification, system, &predicates, sizes, seed, meter)?;
         let blocks = runs.sample()?;
         let sampled = self.samples.len();
-        let layout = Layout::new(self.system, self.features, sizes);
+        let layout = Layout::new(system, self.features, sizes, meter);
         self.samples.push(Samples::new(layout));
         self.runs.push(runs);
         self.add_samples(sampled, blocks);
@@ -188,8 +189,8 @@ impl<'a> Search<'a> {
 
     /// A solver that knows all candidates.
     fn new_induction(&self, sizes: &[usize]) -> Result<Induction, TooLarge> {
-        let mut induction = Induction::new(self.system, self.features, sizes)?;
-        induction.set_deadline(self.clock.deadline(Duration::ZERO));
+        let meter = &self.budget.meter;
+        let mut induction = Induction::new(self.system, self.features, sizes, meter)?;
         for (id, cube) in self.candidates.found() {
             induction.add(id, cube);
         }
@@ -243,11 +244,7 @@ impl<'a> Search<'a> {
         }
         if !self.choose_support(id, self.candidates.ids(), instance)? {
             // There is no step and yet no support only if the solver has left a question open.
-            return Err(if self.clock.is_up() {
-                Stop::OutOfTime
-            } else {
-                Stop::TooLarge
-            });
+            return Err(Stop::TooLarge);
         }
         self.candidates[id].checked = instance + 1;
         Ok(())
@@ -267,7 +264,7 @@ impl<'a> Search<'a> {
         for instance in (0..=last).rev() {
             self.tick()?;
             let induction = &mut self.instances[instance].induction;
-            let Some(further) = least_addition(induction, id, &support, &among) else {
+            let Some(further) = least_addition(induction, id, &support, &among, self.budget) else {
                 return Ok(false);
             };
             support.extend(further);
@@ -322,7 +319,8 @@ impl<'a> Search<'a> {
         let state = Diagram::new(self.system, self.features, sizes, &before, is_usable);
         let all = self.candidates.simplest_first(self.candidates.ids());
         // A cube that the others keep false already is the best, since it asks for no further one.
-        Learner::new(self.features, &mut self.samples, state).learn(&mut |cube| {
+        let mut learner = Learner::new(self.features, &mut self.samples, state);
+        learner.learn(&self.budget.meter, &mut |cube| {
             induction.add(ON_TRIAL, cube);
             let is_kept = induction.keeps(ON_TRIAL, Steps::AnyAction, &all);
             induction.remove(ON_TRIAL);
@@ -428,11 +426,8 @@ impl<'a> Search<'a> {
         let mut others = self.candidates[user].support.clone();
         others.retain(|other| *other != id);
         for Instance { induction, .. } in &mut self.instances {
-            // A question that is left open would blame the wrong action.
-            induction.set_deadline(None);
             let breaks = |action: &usize| !induction.keeps(user, Steps::Action(*action), &others);
             let action = (0..self.system.actions.len()).find(breaks);
-            induction.set_deadline(self.clock.deadline(Duration::ZERO));
             if action.is_some() {
                 return action;
             }
@@ -442,12 +437,13 @@ impl<'a> Search<'a> {
 }
 
 /// Some candidates from `among` that keep `id` true together with `support`, and of which none can
-/// be left out. Returns `None` if all of them do not suffice.
+/// be left out, as far as the budget lasts. Returns `None` if all of them do not suffice.
 fn least_addition(
     induction: &mut Induction,
     id: CandidateId,
     support: &[CandidateId],
     among: &[CandidateId],
+    budget: &Budget<'_>,
 ) -> Option<Vec<CandidateId>> {
     // The solver names the assumptions that it has used, which are often far fewer than it had.
     let mut used_of = |addition: &[CandidateId]| {
@@ -457,7 +453,7 @@ fn least_addition(
     };
     let mut addition = used_of(&[]).or_else(|| used_of(among))?;
     for doubtful in addition.clone().into_iter().rev() {
-        if addition.contains(&doubtful) {
+        if addition.contains(&doubtful) && !budget.is_spent() {
             let mut fewer = addition.clone();
             fewer.retain(|other| *other != doubtful);
             addition = used_of(&fewer).unwrap_or(addition);

@@ -18,7 +18,8 @@ pub(crate) enum Stop {
     Lemma,
     /// An instance is too large to build, or a question about it is too hard for the solver.
     TooLarge,
-    OutOfTime,
+    /// The budget is spent.
+    OutOfWork,
 }
 
 impl Stop {
@@ -30,7 +31,7 @@ impl Stop {
             Self::Undecided(_) => "the prover could not decide what holds in small clusters",
             Self::Lemma => "a lemma fails, and the search seeks no invariants for lemmas",
             Self::TooLarge => "even small clusters are too much for the SAT solver",
-            Self::OutOfTime => "it ran out of time (see `--seconds`)",
+            Self::OutOfWork => "it reached its limit of work (see `--search-limit`)",
         }
     }
 }

@@ -7,7 +7,6 @@
 
 use std::collections::HashSet;
 use std::rc::Rc;
-use std::time::Instant;
 
 use foldhash::fast::FixedState;
 
@@ -42,7 +41,6 @@ const CLAUSES_MAX: u64 = 500_000;
 #[derive(Clone, Copy, Debug)]
 pub struct Effort {
     steps_max: u64,
-    deadline: Option<Instant>,
     pub(super) on_slow: fn(&str),
     /// A search gives up once it has more elements than this.
     elements_max: usize,
@@ -56,7 +54,6 @@ impl Effort {
 
     pub(crate) const FULL: Self = Self {
         steps_max: Self::DEFAULT_LIMIT as u64 * UNIT,
-        deadline: None,
         on_slow: |_| {},
         elements_max: ELEMENTS_MAX,
         small: 5,
@@ -76,22 +73,14 @@ impl Effort {
     }
 
     /// Lowers the limit to some hundredths of a unit, unless it is lower already.
-    #[doc(hidden)]
     #[must_use]
     pub fn at_most_hundredths(self, hundredths: u64) -> Self {
         let steps_max = self.steps_max.min(hundredths * UNIT / 100);
         Self { steps_max, ..self }
     }
 
-    /// Also gives up at this time, if there is one. The verdict then depends on the machine.
-    #[doc(hidden)]
-    #[must_use]
-    pub const fn until(self, deadline: Option<Instant>) -> Self {
-        Self { deadline, ..self }
-    }
-
     pub(super) fn work(self, on_slow: Option<&dyn Fn()>) -> Work<'_> {
-        Work::new(self.steps_max, on_slow).until(self.deadline)
+        Work::new(self.steps_max, on_slow)
     }
 
     pub(super) fn units(self) -> u64 {
@@ -193,8 +182,8 @@ pub(super) fn shrink(
     formulas: &[Rc<Flat>],
     mut model: Structure,
     effort: Effort,
+    work: &Work<'_>,
 ) -> Structure {
-    let work = effort.work(None);
     for sort in 0..model.sizes.len() {
         if theory.vocabulary.sorts[sort].is_enumeration() {
             continue;
@@ -203,7 +192,7 @@ pub(super) fn shrink(
             // The other sorts may not grow, so a sort that was made small stays small.
             let mut sizes = model.sizes.clone();
             sizes[sort] = size;
-            within(theory, formulas, &sizes, effort, &work)
+            within(theory, formulas, &sizes, effort, work)
         });
         model = smaller.unwrap_or(model);
     }

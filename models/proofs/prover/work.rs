@@ -2,18 +2,13 @@
 //! when to give up.
 //!
 //! The limit is one of work and not of time, so that a verdict is the same on every machine,
-//! however busy it is. Only the search for invariants sets a deadline too, for proofs that it tries
-//! out.
+//! however busy it is.
 
 use std::cell::Cell;
-use std::time::Instant;
 
 /// The steps in one unit of work. A step is about as long as giving one value to a variable, and a
 /// unit takes about a second.
-pub(super) const UNIT: u64 = 10_000_000;
-
-/// The clock is read once in this many steps.
-const STEPS_PER_READING: u64 = 10_000;
+pub(crate) const UNIT: u64 = 10_000_000;
 
 /// The work that has been done for one obligation, by all of its searches.
 pub(super) struct Work<'a> {
@@ -22,7 +17,6 @@ pub(super) struct Work<'a> {
     /// The count of steps at which the current search has to stop.
     share_ends: Cell<u64>,
     was_cut_short: Cell<bool>,
-    deadline: Option<Instant>,
     on_slow: Option<&'a dyn Fn()>,
 }
 
@@ -34,14 +28,12 @@ impl<'a> Work<'a> {
             steps_max,
             share_ends: Cell::new(steps_max),
             was_cut_short: Cell::new(false),
-            deadline: None,
             on_slow,
         }
     }
 
-    /// Counts all steps as spent once this time has passed.
-    pub(super) fn until(self, deadline: Option<Instant>) -> Self {
-        Self { deadline, ..self }
+    pub(super) fn steps(&self) -> u64 {
+        self.steps.get()
     }
 
     /// Gives the next search half of the steps that are left. So a search that never ends still
@@ -58,12 +50,6 @@ impl<'a> Work<'a> {
             && let Some(on_slow) = self.on_slow
         {
             on_slow();
-        }
-        if let Some(deadline) = self.deadline
-            && before / STEPS_PER_READING != self.steps.get() / STEPS_PER_READING
-            && Instant::now() > deadline
-        {
-            self.steps.set(self.steps.get().max(self.steps_max));
         }
     }
 

@@ -1,16 +1,18 @@
 //! Asks the SAT solver about the bits of a circuit.
 
-use std::time::Instant;
-
 use batsat::{Callbacks, ClauseKind, Lit, Solver, SolverInterface, SolverOpts, lbool};
 
 use super::circuit::{Bit, Circuit};
+use crate::toolkit::Meter;
+
+// Rough costs of the solver's operations, in steps of work.
+const STEPS_PER_PROPAGATION: u64 = 1;
+const STEPS_PER_CONFLICT: u64 = 100;
 
 /// The conflicts of the present question.
 struct Conflicts {
     count: u64,
     max: u64,
-    deadline: Option<Instant>,
 }
 
 impl Callbacks for Conflicts {
@@ -20,7 +22,6 @@ impl Callbacks for Conflicts {
 
     fn stop(&self) -> bool {
         self.count > self.max
-            || self.count > 0 && self.deadline.is_some_and(|it| Instant::now() > it)
     }
 }
 
@@ -33,6 +34,8 @@ pub struct Sat {
     truth: Lit,
     /// The literal of each wire, in the present copy of the circuit.
     literals: Vec<Option<Lit>>,
+    /// Counts the work on all questions.
+    pub meter: Meter,
 }
 
 impl Sat {
@@ -41,7 +44,6 @@ impl Sat {
         let conflicts = Conflicts {
             count: 0,
             max: conflicts_max,
-            deadline: None,
         };
         let mut solver = Solver::new(SolverOpts::default(), conflicts);
         let truth = Lit::new(solver.new_var_default(), true);
@@ -50,12 +52,8 @@ impl Sat {
             solver,
             truth,
             literals: vec![Some(truth)],
+            meter: Meter::default(),
         }
-    }
-
-    /// From this time on, the solver leaves every question open that has a conflict.
-    pub fn set_deadline(&mut self, deadline: Option<Instant>) {
-        self.solver.cb_mut().deadline = deadline;
     }
 
     pub fn fresh(&mut self) -> Lit {
@@ -138,7 +136,11 @@ impl Sat {
     /// Whether all these literals can be true, or `None` if that is too hard to tell.
     pub fn solve(&mut self, assumed: &[Lit]) -> Option<bool> {
         self.solver.cb_mut().count = 0;
+        let before = self.solver.num_propagations();
         let answer = self.solver.solve_limited(assumed);
+        let propagations = self.solver.num_propagations() - before;
+        self.meter.add(propagations * STEPS_PER_PROPAGATION);
+        self.meter.add(self.solver.cb().count * STEPS_PER_CONFLICT);
         (answer != lbool::UNDEF).then_some(answer == lbool::TRUE)
     }
 

@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 
-use super::{Predicate, State, bits};
+use super::{Meter, Predicate, STEPS_PER_WIRE, State, bits};
 use crate::logic::{Kind, System};
 use crate::report::Failure;
 use crate::runs::axioms::Axioms;
@@ -10,7 +10,7 @@ use crate::runs::circuit::{Bit, Lanes, in_all_lanes};
 use crate::runs::goals::Goal;
 use crate::runs::instance::{Instance, TooLarge};
 use crate::runs::search::Model;
-use crate::runs::simulation::{Heading, Simulation};
+use crate::runs::simulation::{Heading, STEPS, Simulation};
 use crate::runs::transitions::Trace;
 use crate::runs::wording;
 use crate::source::Source;
@@ -20,6 +20,10 @@ use crate::specification::Specification;
 const BATCHES: usize = 12;
 /// Before each batch, so many further choices of quorums and immutable symbols are drawn.
 const DRAWS_PER_BATCH: usize = 16;
+
+// Rough costs of a batch: so many wires or moves of one state are a step of work.
+const WIRES_PER_STEP: usize = 40;
+const MOVES_PER_STEP: usize = 5;
 
 /// For each [place](Predicate), its truth in 64 states.
 pub type Block = Vec<Lanes>;
@@ -59,10 +63,12 @@ pub struct RandomRuns<'a> {
     simulation: Simulation,
     observer: Observer<'a>,
     rng: Rng,
+    meter: Meter,
 }
 
 impl<'a> RandomRuns<'a> {
-    /// Prepares the runs of a `system` that was [read](super::read) from the specification.
+    /// Prepares the runs of a `system` that was [read](super::read) from the specification. Their
+    /// work counts on the `meter`.
     ///
     /// # Errors
     ///
@@ -73,6 +79,7 @@ impl<'a> RandomRuns<'a> {
         predicates: &[Predicate<'_>],
         sizes: &[usize],
         seed: u64,
+        meter: &Meter,
     ) -> Result<Self, TooLarge> {
         let mut observed = Instance::new(system, sizes)?;
         let observer = Observer {
@@ -81,7 +88,10 @@ impl<'a> RandomRuns<'a> {
             wires: Vec::new(),
         };
         let goals: Vec<Goal> = (0..system.invariants.len()).map(Goal::Broken).collect();
-        let (model, axioms) = Model::new(system, sizes, &goals)?;
+        let (model, mut axioms) = Model::new(system, sizes, &goals)?;
+        axioms.sat.meter = meter.clone();
+        let wires = model.instance.circuit.wires() + observer.instance.circuit.wires();
+        meter.add(wires as u64 * STEPS_PER_WIRE);
         let mut rng = Rng::with_seed(seed);
         let simulation =
             Simulation::new(&model.instance, &model.transitions, goals.len(), rng.fork());
@@ -92,6 +102,7 @@ impl<'a> RandomRuns<'a> {
             simulation,
             observer,
             rng,
+            meter: meter.clone(),
         })
     }
 
@@ -178,6 +189,11 @@ impl<'a> RandomRuns<'a> {
                 }
             },
         );
+        let wires = STEPS * model.instance.circuit.wires()
+            + observations.len() * self.observer.instance.circuit.wires();
+        let moves = STEPS * model.transitions.moves.len();
+        self.meter.add((wires / WIRES_PER_STEP) as u64);
+        self.meter.add((moves / MOVES_PER_STEP) as u64);
         match violation {
             Some(violation) => Err(self.failure(violation).into()),
             None => Ok(observations),

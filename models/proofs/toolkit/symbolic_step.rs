@@ -1,11 +1,9 @@
 //! All steps of one instance at once, in a SAT solver.
 
-use std::time::Instant;
-
 /// A variable of the SAT solver, or its negation.
 pub use batsat::Lit;
 
-use super::{Predicate, State, bits};
+use super::{Meter, Predicate, STEPS_PER_WIRE, State, bits};
 use crate::logic::{Kind, System};
 use crate::runs::circuit::{Bit, Circuit};
 use crate::runs::instance::{Instance, Table, TooLarge, implied_atoms};
@@ -54,7 +52,7 @@ pub struct SymbolicStep {
 }
 
 impl SymbolicStep {
-    /// Encodes the instance with these sizes.
+    /// Encodes the instance with these sizes. That, and each question, counts on the `meter`.
     ///
     /// # Errors
     ///
@@ -63,6 +61,7 @@ impl SymbolicStep {
         system: &System,
         predicates: &[Predicate<'_>],
         sizes: &[usize],
+        meter: &Meter,
     ) -> Result<Self, TooLarge> {
         let mut instance = Instance::new(system, sizes)?;
         let transitions = Transitions::new(&mut instance)?;
@@ -76,6 +75,8 @@ impl SymbolicStep {
 
         let circuit = &instance.circuit;
         let mut sat = Sat::new(CONFLICTS_MAX);
+        sat.meter = meter.clone();
+        meter.add(circuit.wires() as u64 * STEPS_PER_WIRE);
         let is_well_formed = sat.literal(circuit, is_well_formed);
         sat.add_clause([is_well_formed]);
         let atoms_before = literals(&mut sat, circuit, &inputs);
@@ -123,11 +124,6 @@ impl SymbolicStep {
             is_init,
             choices,
         })
-    }
-
-    /// From this time on, the solver leaves every question open that has a conflict.
-    pub fn set_deadline(&mut self, deadline: Option<Instant>) {
-        self.sat.set_deadline(deadline);
     }
 
     /// The truth of the promise or invariant with this index into [`System::invariants`].
