@@ -40,6 +40,41 @@ fn the_authors_using_and_hidden_do_not_keep_a_needed_invariant_out() {
     }
 }
 
+/// The prover accepts most invariants of such a proof as they are, and those are left alone.
+#[test]
+fn one_missing_line_of_raft_is_found() {
+    let text = include_str!("../../models/protocols/consensus/raft/raft.spec");
+    let proof = include_str!("../../models/protocols/consensus/raft/raft.proof");
+    for (name, formula) in [
+        ("vote_is_kept", "vote(N, term(N), M) -> voted(N, M)"),
+        ("leader", "leader(N) -> elected(term(N), N)"),
+    ] {
+        let head = format!("invariant [{name}]");
+        let (finding, _) = search(text, &edited(proof, &head, "#"), 8);
+        assert_eq!(finding.report.verdict(), Verdict::Proved, "{finding}");
+        assert_eq!(finding.invariants, 1, "{finding}");
+        assert!(finding.addition.contains(formula), "{finding}");
+        assert!(!finding.addition.contains("using"), "{finding}");
+    }
+}
+
+/// Each of these searches reaches its limit when it has nearly all of a proof, or all of it.
+#[test]
+fn guesses_that_suffice_are_a_proof() {
+    for name in ["ticket-lock", "multi-paxos"] {
+        let (finding, mut pasted) = search(text_of(name), "", 1);
+        let Some(unfinished) = &finding.unfinished else {
+            assert_eq!(finding.report.verdict(), Verdict::Proved, "{finding}");
+            continue;
+        };
+        for (number, guess) in unfinished.guesses.iter().enumerate() {
+            pasted = pasted.extended(&format!("invariant [guess_{number}] {guess}"));
+        }
+        let report = pasted.prove_with(Effort::default().limit(1)).unwrap();
+        assert_ne!(report.verdict(), Verdict::Proved, "{finding}");
+    }
+}
+
 #[test]
 fn a_false_hint_gets_a_run() {
     let (finding, _) = search(ELECTION, "invariant [modest] !vote(N, N)", NO_HURRY);

@@ -18,6 +18,9 @@ pub(crate) struct Candidate {
     /// The cube that a found candidate forbids, and `None` for a given one.
     pub(crate) cube: Option<Cube>,
     pub(crate) is_dropped: bool,
+    /// True for a given candidate that the prover accepts as the author has written it. The search
+    /// may assume it, and need not find a support for it.
+    pub(crate) is_settled: bool,
     pub(crate) support: Vec<CandidateId>,
     /// The number of instances, from the first on, in which the support is known to suffice.
     pub(crate) checked: usize,
@@ -111,7 +114,11 @@ impl<'a> Candidates<'a> {
 
     /// The given candidates and all that they rest on, the nearest first.
     pub(crate) fn needed(&self) -> Vec<CandidateId> {
-        let mut needed: Vec<CandidateId> = self.given().collect();
+        self.with_supports(self.given().collect())
+    }
+
+    /// Some candidates and all that they rest on, the nearest first.
+    pub(crate) fn with_supports(&self, mut needed: Vec<CandidateId>) -> Vec<CandidateId> {
         let mut next = 0;
         while let Some(&id) = needed.get(next) {
             for other in &self[id].support {
@@ -122,6 +129,12 @@ impl<'a> Candidates<'a> {
             next += 1;
         }
         needed
+    }
+
+    /// Those among some candidates that are not settled.
+    pub(crate) fn unsettled(&self, among: &[CandidateId]) -> Vec<CandidateId> {
+        let ids = among.iter().copied();
+        ids.filter(|id| !self[*id].is_settled).collect()
     }
 
     /// Those among some candidates whose support has the candidate `id`.

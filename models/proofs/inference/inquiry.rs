@@ -1,4 +1,15 @@
 //! Leads a search from the small instances to a proof that the prover accepts.
+//!
+//! The solver knows only small instances, so the prover has the first word and the last:
+//!
+//! 1. It names the promises and invariants that the author's proof fails to keep. The others are
+//!    *settled*. If Raft's proof lacks one line, the search thus looks at a few invariants, not at 38.
+//! 2. The search finds candidates that keep those true. With the author's proof they are the
+//!    *draft*, and the prover sees it whenever it has grown and each member has a support.
+//! 3. If the prover refuses a draft that is inductive in all instances, the search gets a larger
+//!    instance, or has to avoid a kind of formula that is hard to decide.
+//! 4. A search that is stuck begins anew. Before it gives up, the prover sees the draft once more,
+//!    with all its guesses.
 
 use std::collections::HashSet;
 
@@ -38,6 +49,8 @@ struct Remains<'a> {
     /// The invariants that hold for any size, whatever becomes of the others.
     established: Draft<'a>,
     guesses: Vec<String>,
+    /// All needed candidates, whether they are established or not.
+    whole: Draft<'a>,
 }
 
 /// The question whether the invariant with this name stays true, with some more text in the proof.
@@ -45,6 +58,22 @@ struct Remains<'a> {
 struct Question {
     name: String,
     addition: String,
+}
+
+impl Question {
+    /// The question whether the support of a candidate keeps it true.
+    fn with_support(draft: &Draft<'_>, id: CandidateId) -> Self {
+        Self {
+            name: draft.name(id).to_owned(),
+            addition: draft.excerpt(id),
+        }
+    }
+}
+
+/// The first obligation of a whole proof that is false or undecided.
+fn objection_in(finding: &Finding) -> Option<&Failure> {
+    let mut failures = finding.report.failures.iter();
+    failures.find(|failure| failure.is_about_induction())
 }
 
 pub(crate) struct Inquiry<'a> {
@@ -112,7 +141,7 @@ impl<'a> Inquiry<'a> {
 
     /// Words what is established, with a step that it does not rule out.
     fn give_up(
-        &self,
+        &mut self,
         remains: Remains<'_>,
         reason: &'static str,
         first: Report,
@@ -120,15 +149,23 @@ impl<'a> Inquiry<'a> {
         let Remains {
             established,
             guesses,
+            mut whole,
         } = remains;
+        // The guesses may suffice, although the solver has not got round to showing it.
+        if !guesses.is_empty() && !self.has_plain_counterexample(&whole) {
+            let finding = self.finding(&whole, self.effort);
+            if finding.is_ok_and(|finding| objection_in(&finding).is_none()) {
+                whole.explain(&mut self.search);
+                return self.finding(&whole, self.effort);
+            }
+        }
         let mut finding = Finding::from(first.clone());
         if !established.order.is_empty() {
             let effort = self.effort.at_most_hundredths(PATIENT);
             finding = self.finding(&established, effort)?;
         }
-        let failures = &finding.report.failures;
         // What is established may be enough after all. That verdict gets the full effort.
-        if !failures.iter().any(Failure::is_about_induction) {
+        if objection_in(&finding).is_none() {
             return self.finding(&established, self.effort);
         }
         // If the prover finds no step that soon, that of the given proof is still one to think about.
@@ -139,8 +176,32 @@ impl<'a> Inquiry<'a> {
         Ok(finding)
     }
 
-    /// Gives the search its first instance, and its samples.
+    /// True if the prover soon finds a step that breaks some member of a draft.
+    fn has_plain_counterexample(&self, draft: &Draft<'_>) -> bool {
+        let unsettled = self.search.candidates.unsettled(&draft.order);
+        // The last ones have had the least attention.
+        unsettled.into_iter().rev().any(|id| {
+            let cause = self.objection_to_whole(draft, id);
+            matches!(cause, Some(Cause::Counterexample(_)))
+        })
+    }
+
+    /// Settles what the prover accepts, and gives the search its first instance and its samples.
     fn begin(&mut self) -> Result<(), Stop> {
+        let effort = self.effort.at_most_hundredths(HASTY);
+        let Search {
+            specification,
+            system,
+            budget,
+            ..
+        } = self.search;
+        for (id, given) in system.invariants.iter().enumerate() {
+            self.search.tick()?;
+            let name = &given.formula.name;
+            let failure =
+                toolkit::try_invariant(specification, system, name, effort, &budget.meter);
+            self.search.candidates[id].is_settled = failure.is_none();
+        }
         let sizes = &self.sizes;
         match self.search.add_instance(&sizes.of_shape(sizes::FIRST)) {
             Err(Stop::TooLarge) => self.search.add_instance(&sizes.of_shape(sizes::TINY))?,
@@ -155,24 +216,84 @@ impl<'a> Inquiry<'a> {
     /// Searches until the prover accepts each needed candidate, and then the proof as a whole.
     fn complete(&mut self) -> Result<Finding, Stop> {
         loop {
-            self.search.run()?;
-            self.search.minimise()?;
-            // A mistake in the text that the search has written is no mistake of the author.
-            let draft = Draft::new(&self.search, &self.search.candidates.needed());
-            let mut draft = draft.map_err(|_| Stop::Undecided(None))?;
-            if !self.is_accepted(&draft)? {
-                continue;
-            }
+            let mut draft = self.next_draft()?;
             draft.explain(&mut self.search);
             let finding = self.finding(&draft, self.effort);
             let finding = finding.map_err(|_| Stop::Undecided(None))?;
-            let mut failures = finding.report.failures.iter();
-            return match failures.find(|failure| failure.is_about_induction()) {
-                Some(failure) if self.is_lemma(&failure.formula) => Err(Stop::Lemma),
-                Some(_) => Err(Stop::Undecided(None)),
-                None => Ok(finding),
+            let Some(failure) = objection_in(&finding) else {
+                return Ok(finding);
             };
+            if !self.unsettle(&failure.formula) {
+                return Err(if self.is_lemma(&failure.formula) {
+                    Stop::Lemma
+                } else {
+                    Stop::Undecided(None)
+                });
+            }
         }
+    }
+
+    /// Searches until the prover accepts each member of the draft that is not settled.
+    fn next_draft(&mut self) -> Result<Draft<'a>, Stop> {
+        let mut shown = self.search.candidates.needed();
+        loop {
+            let Some(open) = self.search.next_open() else {
+                self.search.minimise()?;
+                let draft = self.draft()?;
+                if self.is_accepted(&draft)? {
+                    return Ok(draft);
+                }
+                shown = draft.order;
+                continue;
+            };
+            let needed = self.search.candidates.needed();
+            let has_grown = needed.iter().any(|id| !shown.contains(id));
+            if has_grown && self.is_worth_showing(open) {
+                let draft = self.draft()?;
+                let mut unsettled = self.search.candidates.unsettled(&needed).into_iter();
+                if unsettled.all(|id| self.quick_objection(&draft, id).is_none()) {
+                    return Ok(draft);
+                }
+                shown = needed;
+            }
+            self.search.establish(open)?;
+        }
+    }
+
+    /// True if the prover should see a draft before the solver has tried the candidate `open` in
+    /// its next instance. That may take long, although there is nothing left to find.
+    fn is_worth_showing(&self, open: CandidateId) -> bool {
+        // A candidate without any support is mostly false, which the solver sees sooner.
+        let has_supports = self.search.candidates[open].checked > 0;
+        // A quick search from nothing had better go on. Only a draft that is inductive in all
+        // instances can be minimised, and that often saves a third of its lines.
+        has_supports && (self.has_partial_proof() || self.search.budget.is_slow())
+    }
+
+    /// The needed candidates in words.
+    fn draft(&self) -> Result<Draft<'a>, Stop> {
+        // A mistake in the text that the search has written is no mistake of the author.
+        let draft = Draft::new(&self.search, &self.search.candidates.needed());
+        draft.map_err(|_| Stop::Undecided(None))
+    }
+
+    /// Has the search find a support for the given invariant with this name, whose proof the new
+    /// invariants have slowed down. For a lemma it does so for all, since what they need without the
+    /// lemma is often what the lemma lacks. Returns false if none of these was settled.
+    fn unsettle(&mut self, name: &str) -> bool {
+        let is_lemma = self.is_lemma(name);
+        let mut was_settled = false;
+        for (id, given) in self.search.system.invariants.iter().enumerate() {
+            if is_lemma || given.formula.name == name {
+                was_settled |= std::mem::take(&mut self.search.candidates[id].is_settled);
+            }
+        }
+        was_settled
+    }
+
+    /// True if the author has written some invariants.
+    fn has_partial_proof(&self) -> bool {
+        self.search.system.invariants.iter().any(|it| !it.is_safety)
     }
 
     fn is_lemma(&self, name: &str) -> bool {
@@ -183,9 +304,9 @@ impl<'a> Inquiry<'a> {
     /// Shows the candidates to the prover. At the first that it does not accept, gives the search a
     /// larger instance or a hazard to shun, and returns false.
     fn is_accepted(&mut self, draft: &Draft<'_>) -> Result<bool, Stop> {
-        for &id in &draft.order {
+        for id in self.search.candidates.unsettled(&draft.order) {
             self.search.tick()?;
-            let Some(cause) = self.objection(draft, id, Assuming::Everything, QUICK) else {
+            let Some(cause) = self.quick_objection(draft, id) else {
                 continue;
             };
             if self.grow(id, &cause, &sizes::SUSPECTED)? {
@@ -228,6 +349,27 @@ impl<'a> Inquiry<'a> {
         Ok(false)
     }
 
+    /// The reason why the prover does not soon accept a candidate, given its support or else the
+    /// whole draft.
+    fn quick_objection(&mut self, draft: &Draft<'_>, id: CandidateId) -> Option<Cause> {
+        let cause = self.objection(draft, id, Assuming::Everything, QUICK)?;
+        // A support that suffices in the instances may lack a member that the draft already has.
+        self.objection_to_whole(draft, id)?;
+        Some(cause)
+    }
+
+    /// The reason why the prover does not accept a candidate soon, given the whole draft.
+    fn objection_to_whole(&self, draft: &Draft<'_>, id: CandidateId) -> Option<Cause> {
+        // An author's proof was written to be checked as a whole, so that may well take longer.
+        let is_authors = self.has_partial_proof() && self.search.candidates.is_given(id);
+        let work = if is_authors { HASTY } else { QUICK };
+        let question = Question {
+            name: draft.name(id).to_owned(),
+            addition: draft.text(&[]),
+        };
+        self.ask(draft, &question, Assuming::Everything, work)
+    }
+
     /// The reason why the prover does not accept a candidate, given its support and some `work`.
     fn objection(
         &mut self,
@@ -240,20 +382,17 @@ impl<'a> Inquiry<'a> {
         let has_lemmas = system.actions.iter().any(|it| !it.lemmas.is_empty());
         let given = system.invariants.get(id);
         let has_uses = given.is_some_and(|given| !given.uses.names.is_empty());
-        // An answer is remembered only for `Everything`, and whatever comes to the same.
-        let is_remembered = matches!(assuming, Assuming::Everything) || !(has_lemmas || has_uses);
-        let question = Question {
-            name: draft.name(id).to_owned(),
-            addition: draft.excerpt(id),
-        };
-        if is_remembered && self.accepted.contains(&question) {
+        // What is accepted for `Draft` is accepted for `Everything` too, but not the reverse.
+        let may_recall = matches!(assuming, Assuming::Everything) || !(has_lemmas || has_uses);
+        let question = Question::with_support(draft, id);
+        if may_recall && self.accepted.contains(&question) {
             return None;
         }
         if self.search.budget.is_grace_spent() {
             return Some(Cause::GaveUp(Stop::OutOfWork.reason().into()));
         }
         let cause = self.ask(draft, &question, assuming, work);
-        if is_remembered && cause.is_none() {
+        if cause.is_none() {
             self.accepted.insert(question);
         }
         cause
@@ -296,6 +435,7 @@ impl<'a> Inquiry<'a> {
 
     /// Sorts the needed candidates into those that the prover accepts, and mere guesses.
     fn remains(&mut self) -> Result<Remains<'a>, SpecificationError> {
+        self.search.support_settled();
         let mut ids = self.search.candidates.needed();
         // The ghosts depend on the set, so what is left of it is worded and tried again.
         let mut established = loop {
@@ -319,6 +459,7 @@ impl<'a> Inquiry<'a> {
         guesses.retain(|id| !ids.contains(id) && !self.search.candidates.is_given(*id));
         guesses.truncate(GUESSES_MAX);
         Ok(Remains {
+            whole: Draft::new(&self.search, &self.search.candidates.needed())?,
             established,
             guesses: proof::formulas(&self.search, &guesses)?,
         })
@@ -337,15 +478,11 @@ impl<'a> Inquiry<'a> {
     /// Gives a `using only` to each invariant that is slow without it, and has the prover judge the
     /// proof as a whole.
     fn finding(&self, draft: &Draft<'_>, effort: Effort) -> Result<Finding, SpecificationError> {
-        let is_slow = |id: &CandidateId| {
-            let question = Question {
-                name: draft.name(*id).to_owned(),
-                addition: draft.text(&[]),
-            };
-            self.ask(draft, &question, Assuming::Everything, QUICK)
-                .is_some()
-        };
-        let narrowed: Vec<CandidateId> = draft.order.iter().copied().filter(is_slow).collect();
+        let mut narrowed = self.search.candidates.unsettled(&draft.order);
+        narrowed.retain(|id| {
+            self.accepted.contains(&Question::with_support(draft, *id))
+                && self.objection_to_whole(draft, *id).is_some()
+        });
         let addition = draft.text(&narrowed);
         let extended = self.search.specification.extended(&addition);
         Ok(Finding {

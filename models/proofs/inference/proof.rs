@@ -55,6 +55,12 @@ impl Entry {
     }
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Comments {
+    With,
+    Without,
+}
+
 /// Some candidates in words, with the ghosts and the definitions that they need.
 pub(crate) struct Draft<'a> {
     system: &'a System,
@@ -137,20 +143,21 @@ impl<'a> Draft<'a> {
     /// The lines to add to the proof. The proofs of the candidates that are `narrowed` assume only
     /// their supports. That is harder to read, but keeps the prover's searches small.
     pub(crate) fn text(&self, narrowed: &[CandidateId]) -> String {
-        self.text_of(&self.order, narrowed)
+        self.text_of(&self.order, narrowed, Comments::With)
     }
 
-    /// The lines that the proof of one candidate needs.
+    /// The lines that the proof of one candidate needs. They have no comments, so they are the same
+    /// before and after [`Draft::explain`].
     pub(crate) fn excerpt(&self, id: CandidateId) -> String {
         // The prover's luck depends on the order of the invariants, so it is that of the whole
         // text.
         let support = &self.entries[&id].support;
         let mut ids = self.order.clone();
         ids.retain(|other| *other == id || support.contains(other));
-        self.text_of(&ids, &[id])
+        self.text_of(&ids, &[id], Comments::Without)
     }
 
-    fn text_of(&self, ids: &[CandidateId], narrowed: &[CandidateId]) -> String {
+    fn text_of(&self, ids: &[CandidateId], narrowed: &[CandidateId], comments: Comments) -> String {
         let mut invariants = String::new();
         let mut further_uses = String::new();
         for &id in ids {
@@ -164,7 +171,9 @@ impl<'a> Draft<'a> {
                 (false, false) => words::list(&format!("{head}using"), &uses),
             };
             if let Some(formula) = &entry.formula {
-                invariants += &entry.comment;
+                if comments == Comments::With {
+                    invariants += &entry.comment;
+                }
                 invariants += &words::declaration(&format!("invariant [{name}]"), formula);
                 invariants += &using("    ");
             } else if self.system.invariants[id].is_safety {

@@ -123,7 +123,8 @@ impl<'a> Search<'a> {
         let seed = self.rng.u64(..);
         let meter = &self.budget.meter;
         let system = self.system;
-        let mut runs = RandomRuns::new(self.specification, system, &predicates, sizes, seed, meter)?;
+        let mut runs =
+            RandomRuns::new(self.specification, system, &predicates, sizes, seed, meter)?;
         let blocks = runs.sample()?;
         let sampled = self.samples.len();
         let layout = Layout::new(system, self.features, sizes, meter);
@@ -197,25 +198,19 @@ impl<'a> Search<'a> {
         Ok(induction)
     }
 
-    /// Makes the needed candidates inductive in all instances.
-    pub(crate) fn run(&mut self) -> Result<(), Stop> {
-        while let Some(id) = self.next_open() {
-            self.establish(id)?;
-        }
-        Ok(())
-    }
-
     /// A needed candidate that lacks a support in some instance. The first instances are the
     /// smallest, so all that can be learned in them is learned there.
-    fn next_open(&self) -> Option<CandidateId> {
+    pub(crate) fn next_open(&self) -> Option<CandidateId> {
         let checked = |id: &CandidateId| self.candidates[*id].checked;
-        let needed = self.candidates.needed().into_iter();
-        let open = needed.filter(|id| checked(id) < self.instances.len());
+        let unsettled = self.candidates.unsettled(&self.candidates.needed());
+        let open = unsettled
+            .into_iter()
+            .filter(|id| checked(id) < self.instances.len());
         open.min_by_key(checked)
     }
 
     /// Finds a support for a candidate that serves in one more instance, or drops the candidate.
-    fn establish(&mut self, id: CandidateId) -> Result<(), Stop> {
+    pub(crate) fn establish(&mut self, id: CandidateId) -> Result<(), Stop> {
         self.tick()?;
         let instance = self.candidates[id].checked;
         let induction = &mut self.instances[instance].induction;
@@ -248,6 +243,32 @@ impl<'a> Search<'a> {
         }
         self.candidates[id].checked = instance + 1;
         Ok(())
+    }
+
+    /// Finds a support in the first instance for each settled candidate on which a found one rests.
+    /// That tells which found ones are true even if the proof as a whole fails.
+    pub(crate) fn support_settled(&mut self) {
+        let needed = self.candidates.needed();
+        let mut found = needed.clone();
+        found.retain(|id| !self.candidates.is_given(*id));
+        let mut tried = Vec::new();
+        while !self.budget.is_grace_spent() {
+            let lacks_support = |id: &CandidateId| {
+                let candidate = &self.candidates[*id];
+                candidate.is_settled && candidate.checked == 0 && !tried.contains(id)
+            };
+            let relied_on = self.candidates.with_supports(found.clone());
+            let Some(id) = relied_on.into_iter().find(lacks_support) else {
+                return;
+            };
+            tried.push(id);
+            let among = self.candidates.usable_by(id, needed.iter().copied());
+            let induction = &mut self.instances[0].induction;
+            if let Some(support) = least_addition(induction, id, &[], &among, self.budget) {
+                self.candidates[id].support = support;
+                self.candidates[id].checked = 1;
+            }
+        }
     }
 
     /// Gives a candidate a small support `among` some others, for the instances up to `last`.
@@ -311,8 +332,9 @@ impl<'a> Search<'a> {
     fn learn(&mut self, instance: InstanceId, id: CandidateId, step: &Step) -> Option<Cube> {
         let Instance { induction, sampled } = &mut self.instances[instance];
         let shunned = &self.candidates[id].shunned;
-        let is_usable = |feature: FeatureId, truth| {
-            self.omitted != Some(feature) && !self.features[feature].traits(truth).has_any(shunned)
+        let is_usable = |id: FeatureId, truth| {
+            let feature = &self.features[id];
+            self.omitted != Some(id) && !feature.traits(truth).has_any(shunned)
         };
         let before = self.runs[*sampled].observe(&step.before);
         let sizes = &self.samples[*sampled].layout.sizes;
@@ -453,7 +475,7 @@ fn least_addition(
     };
     let mut addition = used_of(&[]).or_else(|| used_of(among))?;
     for doubtful in addition.clone().into_iter().rev() {
-        if addition.contains(&doubtful) && !budget.is_spent() {
+        if addition.contains(&doubtful) && !budget.is_grace_spent() {
             let mut fewer = addition.clone();
             fewer.retain(|other| *other != doubtful);
             addition = used_of(&fewer).unwrap_or(addition);
