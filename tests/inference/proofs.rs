@@ -49,6 +49,7 @@ is_proved! {
     toy_consensus bracha lock_service sharded_kv ring_election bosco paxos multi_paxos tendermint
     fast_paxos unique_numbers
     abd_register chain_replication raft_election sliding_window three_phase_commit
+    shards_nothing_lost ring_ids
 }
 
 #[test]

@@ -59,6 +59,12 @@ pub(crate) const FURTHER: &[Case] = cases![
     "viewstamped",
 ];
 
+/// Two that are modelled on the benchmark of DuoAI, and that the search at first missed. The first
+/// needs `exists` over two arguments. The second has a simpler proof that holds only in finite rings.
+pub(crate) const ONCE_MISSED: &[Case] = cases!["shards-nothing-lost", "ring-ids"];
+
 pub(crate) fn all() -> impl Iterator<Item = &'static Case> {
-    [SHIPPED, CLASSIC, FURTHER].into_iter().flatten()
+    [SHIPPED, CLASSIC, FURTHER, ONCE_MISSED]
+        .into_iter()
+        .flatten()
 }

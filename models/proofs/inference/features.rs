@@ -11,6 +11,7 @@
 //! | quantified part of a guard | `majority M. vote(M, V)` |
 //! | possibility, in `possibility.rs` | `majority M. vote(M, V) \| !voted(M)` |
 //! | projection | `exists V. vote(N, V)` |
+//! | wide projection, held in reserve | `exists N, V. vote(N, V)` |
 //!
 //! `causes.rs` adds what must have been true for an atom to become true. `traits.rs` judges how
 //! much trouble each feature gives the prover.
@@ -61,6 +62,8 @@ pub(crate) struct Feature {
     pub(crate) parameters: Vec<VariableId>,
     pub(crate) body: Formula,
     pub(crate) spelling: Spelling,
+    /// True for a feature that the search uses only once it has been stuck without it.
+    pub(crate) is_reserve: bool,
     side: Side,
     as_premise: Traits,
     as_conclusion: Traits,
@@ -118,6 +121,7 @@ pub(crate) fn derive(system: &mut System) -> Vec<Feature> {
     builder.add_projections();
     builder.add_causes();
     builder.add_zeros();
+    builder.add_wide_projections();
     builder.mark_functions();
     let features = builder.features;
     for sort in builder.sorts.split_off(variables.len()) {
@@ -226,6 +230,7 @@ impl<'a> Builder<'a> {
             body,
             side,
             spelling,
+            is_reserve: false,
         };
         let is_constant = [Formula::TRUE, Formula::FALSE].contains(&feature.body);
         let is_useful = !is_constant && !self.is_endless(&feature);
@@ -427,6 +432,28 @@ impl<'a> Builder<'a> {
         }
         for projection in projections {
             self.add(projection, Side::Conclusion);
+        }
+    }
+
+    /// Adds "for some values of several parameters", as in `exists H, V. parcel(N, H, K, V)`. Few
+    /// proofs need these, and they are often true by accident, so they are held in reserve.
+    fn add_wide_projections(&mut self) {
+        let mut projections = Vec::new();
+        for feature in self.features.iter().filter(|it| self.has_projections(it)) {
+            for subset in 0..1_u32 << feature.parameters.len() {
+                let places = (0..feature.parameters.len()).filter(|place| subset >> place & 1 == 1);
+                let bound: Vec<VariableId> = places.map(|it| feature.parameters[it]).collect();
+                if bound.len() > 1 {
+                    projections.push(feature.body.clone().quantified(Binder::Exists, bound));
+                }
+            }
+        }
+        let first = self.features.len();
+        for projection in projections {
+            self.add(projection, Side::Conclusion);
+        }
+        for feature in &mut self.features[first..] {
+            feature.is_reserve = true;
         }
     }
 

@@ -53,6 +53,9 @@ pub(crate) struct Search<'a> {
     instances: Vec<Instance>,
     /// A feature that no new candidate may have, until the next restart.
     omitted: Option<FeatureId>,
+    /// True once no invariant without the features in reserve has ruled out some step that breaks a
+    /// given candidate.
+    uses_reserve: bool,
     /// The number of candidates at the last restart.
     inherited: usize,
     refutation: OnceCell<Vec<Failure>>,
@@ -77,6 +80,7 @@ impl<'a> Search<'a> {
             runs: Vec::new(),
             instances: Vec::new(),
             omitted: None,
+            uses_reserve: false,
             inherited: system.invariants.len(),
             refutation: OnceCell::new(),
         }
@@ -334,7 +338,9 @@ impl<'a> Search<'a> {
         let shunned = &self.candidates[id].shunned;
         let is_usable = |id: FeatureId, truth| {
             let feature = &self.features[id];
-            self.omitted != Some(id) && !feature.traits(truth).has_any(shunned)
+            self.omitted != Some(id)
+                && (self.uses_reserve || !feature.is_reserve)
+                && !feature.traits(truth).has_any(shunned)
         };
         let before = self.runs[*sampled].observe(&step.before);
         let sizes = &self.samples[*sampled].layout.sizes;
@@ -353,6 +359,7 @@ impl<'a> Search<'a> {
     /// Takes the state after a step for reachable, which drops the candidate that the step breaks.
     fn give_in(&mut self, instance: InstanceId, id: CandidateId, step: &Step) -> Result<(), Stop> {
         if self.candidates.is_given(id) {
+            self.uses_reserve = true;
             return Err(Stop::Stuck);
         }
         let sampled = self.instances[instance].sampled;

@@ -24,10 +24,15 @@ pub(crate) enum Hazard {
     /// Something exists for each member of an ordered sort, of which an obligation tends to have
     /// many.
     Growth,
+    /// A premise relates some nodes by "for all nodes", as in "no node lies between `M` and `N`".
+    /// With that, an invariant can pass a claim on from neighbour to neighbour. In a finite ring the
+    /// claim then reaches every node, but that takes an induction which the prover cannot make.
+    Chain,
 }
 
 impl Hazard {
-    pub(crate) const WORST_FIRST: [Self; 3] = [Self::Cycle, Self::Function, Self::Growth];
+    pub(crate) const WORST_FIRST: [Self; 4] =
+        [Self::Cycle, Self::Function, Self::Growth, Self::Chain];
 }
 
 /// The properties that a feature gives to an invariant.
@@ -77,6 +82,11 @@ impl Builder<'_> {
                 Binder::Members(_) | Binder::Shared(_) => false,
             };
             if !is_existential {
+                let free = part.free_variables();
+                let nodes = free.iter().filter(|it| self.sorts[**it] == NODE).count();
+                if *binder == Binder::Forall && !is_positive && nodes > 1 {
+                    traits.hazards.push(Hazard::Chain);
+                }
                 return;
             }
             traits.is_existential = true;
