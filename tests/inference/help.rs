@@ -145,6 +145,15 @@ fn the_tutorial_quotes_the_proof_that_is_found() {
     }
 }
 
+/// The limit counts steps, so even a search that is cut short prints the same on every machine.
+#[test]
+fn the_tutorial_quotes_a_search_that_gives_up() {
+    let (_, quoted) = TUTORIAL.split_once("```text\nThe search found no").unwrap();
+    let (quoted, _) = quoted.split_once("```").unwrap();
+    let (finding, _) = search(text_of("ben-or"), "", 1);
+    assert!(finding.to_string().contains(quoted), "{finding}");
+}
+
 /// `never_first` is false, but only with more members than any run has. The author's `using` must
 /// not let the prover take it for granted.
 #[test]
