@@ -59,8 +59,8 @@ pub(crate) const FURTHER: &[Case] = cases![
     "viewstamped",
 ];
 
-/// Two that are modelled on the benchmark of DuoAI, and that the search at first missed. The first
-/// needs `exists` over two arguments. The second has a simpler proof that holds only in finite rings.
+/// Two that the search at first missed. The first needs `exists` over two arguments. The second has
+/// a simpler proof that holds only in finite rings.
 pub(crate) const ONCE_MISSED: &[Case] = cases!["shards-nothing-lost", "ring-ids"];
 
 pub(crate) fn all() -> impl Iterator<Item = &'static Case> {

@@ -3,7 +3,7 @@
 //! The solver knows only small instances, so the prover has the first word and the last:
 //!
 //! 1. It names the promises and invariants that the author's proof fails to keep. The others are
-//!    *settled*. If Raft's proof lacks one line, the search thus looks at a few invariants, not at 38.
+//!    *settled*. So if a long proof lacks one line, the search looks at only a few invariants.
 //! 2. The search finds candidates that keep those true. With the author's proof they are the
 //!    *draft*, and the prover sees it whenever it has grown and each member has a support.
 //! 3. If the prover refuses a draft that is inductive in all instances, the search gets a larger
@@ -153,10 +153,11 @@ impl<'a> Inquiry<'a> {
         } = remains;
         // The guesses may suffice, although the solver has not got round to showing it.
         if !guesses.is_empty() && !self.has_plain_counterexample(&whole) {
-            let finding = self.finding(&whole, self.effort);
-            if finding.is_ok_and(|finding| objection_in(&finding).is_none()) {
-                whole.explain(&mut self.search);
-                return self.finding(&whole, self.effort);
+            whole.explain(&mut self.search);
+            if let Ok(finding) = self.finding(&whole, self.effort)
+                && objection_in(&finding).is_none()
+            {
+                return Ok(finding);
             }
         }
         let mut finding = Finding::from(first.clone());
@@ -168,7 +169,7 @@ impl<'a> Inquiry<'a> {
         if objection_in(&finding).is_none() {
             return self.finding(&established, self.effort);
         }
-        // If the prover finds no step that soon, that of the given proof is still one to think about.
+        // If the prover finds no step that soon, the one against the given proof is shown.
         if finding.report.verdict() == Verdict::GaveUp {
             finding.report = first;
         }
@@ -278,8 +279,8 @@ impl<'a> Inquiry<'a> {
     }
 
     /// Has the search find a support for the given invariant with this name, whose proof the new
-    /// invariants have slowed down. For a lemma it does so for all, since what they need without the
-    /// lemma is often what the lemma lacks. Returns false if none of these was settled.
+    /// invariants have slowed down. For a lemma it does so for all, since what they need without
+    /// the lemma is often what the lemma lacks. Returns false if none of these was settled.
     fn unsettle(&mut self, name: &str) -> bool {
         let is_lemma = self.is_lemma(name);
         let mut was_settled = false;

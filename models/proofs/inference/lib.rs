@@ -49,10 +49,10 @@
 //! 3. They have to stay true as well. `cast` breaks the second, from a state in which a node has
 //!    sent a vote, but `voted` is false. That gives `vote(N, V) -> voted(N)`, which no step breaks.
 //!
-//! This loop is `search.rs`. Its result holds for two nodes and two values. So `inquiry.rs` shows it
-//! to the prover, in the words of `proof.rs`, and here the prover accepts it for any size. If the
-//! prover objects, the search goes on in a larger instance, or looks for a proof that is easier to
-//! decide.
+//! This loop is `search.rs`. Its result holds for two nodes and two values. So `inquiry.rs` shows
+//! it to the prover, in the words of `proof.rs`, and here the prover accepts it for any size. If
+//! the prover objects, the search goes on in a larger instance, or looks for a proof that is easier
+//! to decide. `budget.rs` ends the search after a fixed amount of work.
 //!
 //! Clauses from samples are an idea of Yao et al., "Data-Driven Automated Invariant Learning for
 //! Distributed Protocols", OSDI 2021. Clauses that separate a counterexample from known states are

@@ -25,8 +25,8 @@ pub(crate) enum Hazard {
     /// many.
     Growth,
     /// A premise relates some nodes by "for all nodes", as in "no node lies between `M` and `N`".
-    /// With that, an invariant can pass a claim on from neighbour to neighbour. In a finite ring the
-    /// claim then reaches every node, but that takes an induction which the prover cannot make.
+    /// With that, an invariant can pass a claim on from neighbour to neighbour. In a finite ring
+    /// the claim then reaches every node, but that takes an induction which the prover cannot make.
     Chain,
 }
 

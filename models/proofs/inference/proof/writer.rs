@@ -37,8 +37,8 @@ pub(super) struct Writer<'a> {
 }
 
 impl<'a> Writer<'a> {
-    /// Declares the ghosts and the definitions for the `used` features. Any other feature is written
-    /// without them.
+    /// Declares the ghosts and the definitions for the `used` features. Any other feature is
+    /// written without them.
     pub(super) fn new(
         search: &Search<'a>,
         used: &BTreeSet<FeatureId>,
