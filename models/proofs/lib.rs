@@ -51,7 +51,8 @@
 //! ```
 //!
 //! The book describes the language, lists what a proof trusts, and has a tutorial. To read this
-//! crate, begin with `logic.rs`, then `prover.rs`, `runs.rs` and `refinement.rs`.
+//! crate, begin with `logic.rs`, then `prover.rs`, `runs.rs` and `refinement.rs`. A search for
+//! invariants builds on [`toolkit`] alone.
 
 // Only refinement reads some parts of a specification.
 #![cfg_attr(not(feature = "refinement"), allow(dead_code))]
@@ -59,17 +60,14 @@
 pub mod cli;
 mod finding;
 mod language;
-#[doc(hidden)]
-pub mod logic;
+mod logic;
 mod prover;
 #[cfg(feature = "refinement")]
 mod refinement;
 mod remarks;
 mod report;
-#[doc(hidden)]
-pub mod runs;
-#[doc(hidden)]
-pub mod source;
+mod runs;
+mod source;
 mod specification;
 pub mod toolkit;
 

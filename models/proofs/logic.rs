@@ -10,7 +10,7 @@ mod text;
 use std::collections::BTreeSet;
 
 use crate::source::Span;
-pub use parts::Side;
+pub(crate) use parts::Side;
 
 /// An index into [`Vocabulary::sorts`].
 pub type SortId = usize;
@@ -22,31 +22,40 @@ pub type VariableId = usize;
 /// The sort `node`, which every specification declares first.
 pub const NODE: SortId = 0;
 /// The most arguments of a symbol, including the result of a function.
-pub const COLUMNS_MAX: usize = 7;
+pub(crate) const COLUMNS_MAX: usize = 7;
 
 /// A specification together with its proof.
 #[derive(Clone, Debug, Default)]
 pub struct System {
+    /// The sorts, symbols and variables, to which all other parts refer by index.
     pub vocabulary: Vocabulary,
     /// The specification declares this many symbols, which come first. The proof adds the others.
     pub symbols_of_specification: usize,
+    /// The kinds of quorum, in the order of their declarations.
     pub quorums: Vec<QuorumKind>,
+    /// What the proof assumes of the immutable symbols and of the quorums.
     pub axioms: Vec<NamedFormula>,
     /// The abbreviations. No other formula refers to them, since they have been expanded.
     pub definitions: Vec<Definition>,
     /// The updates that lead to the initial state from the state in which every relation is false
     /// and every function is 0.
     pub init: Vec<Update>,
+    /// The steps that a node can take, in the order of the text.
     pub actions: Vec<Action>,
     /// The safety properties and the other invariants.
     pub invariants: Vec<Invariant>,
+    /// The `run` lines of the proof.
     pub runs: Vec<WrittenRun>,
 }
 
+/// A `definition`: a name for a formula with parameters.
 #[derive(Clone, Debug)]
 pub struct Definition {
+    /// The name by which the text uses it.
     pub name: String,
+    /// The free variables of the body, in the order of the text.
     pub parameters: Vec<VariableId>,
+    /// The formula, in which other definitions are expanded.
     pub body: Formula,
 }
 
@@ -58,20 +67,26 @@ pub struct WrittenRun {
     pub steps: Vec<(usize, Span)>,
 }
 
+/// Everything that a formula can refer to.
 #[derive(Clone, Debug, Default)]
 pub struct Vocabulary {
+    /// The first is [`NODE`].
     pub sorts: Vec<Sort>,
+    /// The relations, functions and constants. A constant is a function without arguments.
     pub symbols: Vec<Symbol>,
+    /// The variables of all formulas and actions. Two of them may have the same name.
     pub variables: Vec<Variable>,
 }
 
 impl Vocabulary {
+    /// Adds a variable that no formula has yet.
     pub fn new_variable(&mut self, name: &str, sort: SortId) -> VariableId {
         let name = name.into();
         self.variables.push(Variable { name, sort });
         self.variables.len() - 1
     }
 
+    /// The sort over which a variable ranges.
     pub fn sort_of(&self, variable: VariableId) -> SortId {
         self.variables[variable].sort
     }
@@ -135,16 +150,22 @@ pub enum Kind {
 /// A relation or a function.
 #[derive(Clone, Debug)]
 pub struct Symbol {
+    /// No other symbol has this name.
     pub name: String,
+    /// Whose state it is, and how it can change.
     pub kind: Kind,
     /// The arguments and, for a function, the result as the last column.
     pub columns: Vec<Column>,
+    /// False for a relation.
     pub is_function: bool,
 }
 
+/// An argument of a symbol, or the result of a function.
 #[derive(Clone, Copy, Debug)]
 pub struct Column {
+    /// The sort of its values.
     pub sort: SortId,
+    /// Only a fact can have another extent than [`Extent::Exact`].
     pub extent: Extent,
 }
 
@@ -166,13 +187,16 @@ pub struct QuorumKind {
     pub parameters: Vec<SortId>,
 }
 
+/// An expression for a member of a sort.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Term {
+    /// A variable, or a parameter of an action.
     Variable(VariableId),
     /// The least element of the sort that the context demands.
     Zero,
     /// The member of an enumeration at this index into [`Sort::values`].
     Value(SortId, usize),
+    /// The result of a function for some arguments.
     Apply(SymbolId, Vec<Term>),
 }
 
@@ -184,9 +208,12 @@ pub struct Quorum {
     pub arguments: Vec<Term>,
 }
 
+/// A relation between two terms of one sort. `a < b` is the negation of `b <= a`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Comparison {
+    /// `=`
     Equal,
+    /// `<=`
     AtMost,
     /// The right side is the successor of the left side.
     Next,
@@ -195,7 +222,9 @@ pub enum Comparison {
 /// The range of a quantifier.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Binder {
+    /// All members of the sorts.
     Forall,
+    /// Some members of the sorts.
     Exists,
     /// All members of some quorum.
     Members(Quorum),
@@ -203,10 +232,14 @@ pub enum Binder {
     Shared(Vec<Quorum>),
 }
 
+/// A claim about one state. `->` and `<->` are written with the other connectives.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Formula {
+    /// A relation holds for some arguments.
     Atom(SymbolId, Vec<Term>),
+    /// A comparison holds between a left and a right side.
     Compare(Comparison, Term, Term),
+    /// `!`
     Not(Box<Formula>),
     /// True if empty.
     And(Vec<Formula>),
@@ -226,15 +259,19 @@ pub struct NamedFormula {
     pub body: Formula,
 }
 
+/// A `safety` or an `invariant` line. The induction treats both alike.
 #[derive(Clone, Debug)]
 pub struct Invariant {
+    /// What is to hold in every reachable state.
     pub formula: NamedFormula,
+    /// True for a promise, and false for an invariant that only serves the proof.
     pub is_safety: bool,
     /// True if the author says that the promise holds even without the guards of the actions.
     pub is_by_construction: bool,
     /// True if other proofs may use the invariant only by naming it. This keeps an invariant that
     /// asks for many new elements out of the proofs that do not need it.
     pub is_hidden: bool,
+    /// The invariants that its own proof may assume.
     pub uses: Uses,
 }
 
@@ -255,14 +292,18 @@ pub struct Lemma {
     pub uses: Uses,
 }
 
+/// A kind of step, which a node can take for any arguments that satisfy the guards.
 #[derive(Clone, Debug)]
 pub struct Action {
+    /// No other action has this name.
     pub name: String,
     /// The first parameter is the node that acts.
     pub parameters: Vec<VariableId>,
+    /// The conditions that must all hold before the step.
     pub guards: Vec<Guard>,
     /// All updates read the state before the action.
     pub updates: Vec<Update>,
+    /// The lemmas of its `before` block, in the order in which they are proved.
     pub lemmas: Vec<Lemma>,
 }
 
@@ -279,16 +320,21 @@ pub struct Guard {
 /// `emit` only adds the rows for which `value` is true, and leaves the others as they are.
 #[derive(Clone, Debug)]
 pub struct Update {
+    /// The place of the statement in the text.
     pub span: Span,
+    /// The relation or function that it changes.
     pub symbol: SymbolId,
     /// Each argument is either one of the patterns, or contains none. No pattern occurs twice.
     pub arguments: Vec<Term>,
+    /// The variables in upper case among the arguments, each of which stands for all values.
     pub patterns: Vec<VariableId>,
+    /// The right side, which may contain the patterns.
     pub value: Assigned,
     /// The conjunction of the [`Update::path`]. Contains no pattern.
     pub condition: Formula,
 }
 
+/// The right side of an [`Update`].
 #[derive(Clone, Debug)]
 pub enum Assigned {
     /// The new result of a function.
@@ -306,6 +352,7 @@ impl Term {
         }
     }
 
+    /// The variables in this term, at any depth.
     pub fn variables(&self) -> BTreeSet<VariableId> {
         let mut found = BTreeSet::new();
         self.visit(&mut |term| {
@@ -318,6 +365,7 @@ impl Term {
 }
 
 impl Binder {
+    /// The quorums over whose members the quantifier ranges.
     pub fn quorums(&self) -> &[Quorum] {
         match self {
             Self::Forall | Self::Exists => &[],
@@ -336,6 +384,7 @@ pub struct Mention<'a> {
 }
 
 impl Term {
+    /// Calls `visit` for each application of a function in this term.
     pub fn mentions(&self, visit: &mut dyn FnMut(Mention<'_>)) {
         self.visit(&mut |term| {
             if let Self::Apply(symbol, arguments) = term {
@@ -350,14 +399,18 @@ impl Term {
 }
 
 impl Formula {
+    /// The empty conjunction.
     pub const TRUE: Self = Self::And(Vec::new());
+    /// The empty disjunction.
     pub const FALSE: Self = Self::Or(Vec::new());
 
+    /// The negation, even of a negation.
     #[must_use]
     pub fn negated(self) -> Self {
         Self::Not(Box::new(self))
     }
 
+    /// The formula `self -> conclusion`.
     #[must_use]
     pub fn implies(self, conclusion: Self) -> Self {
         Self::Or(vec![self.negated(), conclusion])
@@ -376,6 +429,7 @@ impl Formula {
         }
     }
 
+    /// This formula under a quantifier or, without any variables, as it is.
     #[must_use]
     pub fn quantified(self, binder: Binder, variables: Vec<VariableId>) -> Self {
         if variables.is_empty() {
@@ -413,6 +467,7 @@ impl Formula {
         }
     }
 
+    /// The variables that no quantifier within this formula binds.
     pub fn free_variables(&self) -> BTreeSet<VariableId> {
         let (mut used, mut bound) = (BTreeSet::new(), BTreeSet::new());
         self.visit(true, &mut |formula, _| {
@@ -425,6 +480,7 @@ impl Formula {
         &used - &bound
     }
 
+    /// Calls `visit` for each atom and each application of a function in this formula.
     pub fn mentions(&self, visit: &mut dyn FnMut(Mention<'_>)) {
         self.visit(true, &mut |formula, is_positive| {
             if let Self::Atom(symbol, arguments) = formula {

@@ -17,17 +17,17 @@
 //! Refinement has an evaluator of its own. That one reads the state of one real node, and knows
 //! neither the ghosts nor which quorums the axioms would allow.
 
-pub mod axioms;
-pub mod circuit;
-pub mod goals;
-pub mod instance;
-pub mod sat;
-pub mod search;
-pub mod simulation;
-pub mod transitions;
+pub(crate) mod axioms;
+pub(crate) mod circuit;
+pub(crate) mod goals;
+pub(crate) mod instance;
+pub(crate) mod sat;
+pub(crate) mod search;
+pub(crate) mod simulation;
+pub(crate) mod transitions;
 pub(crate) mod unguarded;
-pub mod wording;
-pub mod written;
+pub(crate) mod wording;
+pub(crate) mod written;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -95,7 +95,7 @@ pub(crate) fn has_cluster(system: &System) -> bool {
 }
 
 /// Looks for runs that break a promise or, failing that, another invariant.
-pub fn refute(source: &Source, system: &System) -> Vec<Failure> {
+pub(crate) fn refute(source: &Source, system: &System) -> Vec<Failure> {
     let mut search = Search::new(system, Purpose::Refutation);
     // The other goals draw the runs to where something happens. So does a false invariant, which is
     // often the first half of a broken promise.

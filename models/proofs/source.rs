@@ -44,14 +44,14 @@ pub struct Mistake {
 
 /// The name and the two files of a specification.
 #[derive(Debug)]
-pub struct Source {
+pub(crate) struct Source {
     pub name: Cow<'static, str>,
     pub specification: Cow<'static, str>,
     pub proof: Cow<'static, str>,
 }
 
 impl Source {
-    pub fn text(&self, file: File) -> &str {
+    pub(crate) fn text(&self, file: File) -> &str {
         match file {
             File::Specification => &self.specification,
             File::Proof => &self.proof,
@@ -66,7 +66,7 @@ impl Source {
     }
 
     /// The text of a span, on one line and without comments.
-    pub fn quote(&self, span: Span) -> String {
+    pub(crate) fn quote(&self, span: Span) -> String {
         let lines = self.text(span.file)[span.range()].lines();
         let code = lines.filter_map(|line| line.split('#').next());
         let words: Vec<&str> = code.flat_map(str::split_whitespace).collect();
@@ -74,16 +74,16 @@ impl Source {
     }
 
     /// The file and the line of a span, such as `raft.spec:12`.
-    pub fn place(&self, span: Span) -> String {
+    pub(crate) fn place(&self, span: Span) -> String {
         format!("{}:{}", self.file_name(span.file), self.line(span))
     }
 
     /// The line in which a span begins, counted from 1.
-    pub fn line(&self, span: Span) -> usize {
+    pub(crate) fn line(&self, span: Span) -> usize {
         self.text(span.file)[..span.start].matches('\n').count() + 1
     }
 
-    pub fn error(&self, Mistake { span, message }: Mistake) -> SpecificationError {
+    pub(crate) fn error(&self, Mistake { span, message }: Mistake) -> SpecificationError {
         let snippet = Snippet::source(self.text(span.file))
             .path(self.file_name(span.file))
             .annotation(AnnotationKind::Primary.span(span.range()));

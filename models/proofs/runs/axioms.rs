@@ -16,12 +16,12 @@ const SIZE_MAX: usize = 7;
 const CONFLICTS_MAX: u64 = 5_000;
 
 /// The axioms of an instance, in a solver.
-pub struct Axioms {
+pub(crate) struct Axioms {
     pub sat: Sat,
 }
 
 impl Axioms {
-    pub fn new(instance: &mut Instance<'_>) -> Result<Self, TooLarge> {
+    pub(crate) fn new(instance: &mut Instance<'_>) -> Result<Self, TooLarge> {
         let assumptions = instance.assumptions()?;
         let mut sat = Sat::new(CONFLICTS_MAX);
         let assumptions = sat.literal(&instance.circuit, assumptions);
@@ -93,7 +93,7 @@ impl Axioms {
 
     /// Literals which make a cluster like a real one, as far as the axioms allow: it has nodes of
     /// several kinds, and no node is a quorum by itself.
-    pub fn realistic(&mut self, instance: &mut Instance<'_>, rng: &mut Rng) -> Vec<Lit> {
+    pub(crate) fn realistic(&mut self, instance: &mut Instance<'_>, rng: &mut Rng) -> Vec<Lit> {
         let mut wishes = self.mixtures(instance);
         rng.shuffle(&mut wishes);
         wishes.extend(self.majorities(instance));
@@ -105,7 +105,7 @@ impl Axioms {
     ///
     /// There are as many quorums as the axioms allow, since each one allows further runs. Unless
     /// the cluster `is_realistic`, a quorum is often a single node, which makes runs short.
-    pub fn draw(
+    pub(crate) fn draw(
         &mut self,
         instance: &mut Instance<'_>,
         is_realistic: bool,
@@ -229,7 +229,7 @@ fn memberships(system: &System) -> BTreeSet<SymbolId> {
 
 /// The clusters that a search for sizes accepts.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Cluster {
+pub(crate) enum Cluster {
     Any,
     /// A cluster of several nodes, in which each symbol such as `honest` can be mixed.
     Varied,
@@ -252,7 +252,7 @@ fn allows(system: &System, sizes: &[usize], cluster: Cluster) -> bool {
 }
 
 /// Small sizes that the axioms allow, if some are found.
-pub fn least(system: &System, cluster: Cluster) -> Option<Vec<usize>> {
+pub(crate) fn least(system: &System, cluster: Cluster) -> Option<Vec<usize>> {
     let sorts = &system.vocabulary.sorts;
     let uniform = |nodes: usize, others: usize| {
         let sizes = sorts.iter().map(|it| {
@@ -282,7 +282,12 @@ pub fn least(system: &System, cluster: Cluster) -> Option<Vec<usize>> {
 
 /// Grows the sorts from `least`, which the axioms must allow, until each has the `wanted` size or
 /// can grow no more.
-pub fn fit(system: &System, least: &[usize], wanted: &[usize], cluster: Cluster) -> Vec<usize> {
+pub(crate) fn fit(
+    system: &System,
+    least: &[usize],
+    wanted: &[usize],
+    cluster: Cluster,
+) -> Vec<usize> {
     let is_allowed = |sizes: &Vec<usize>| allows(system, sizes, cluster);
     let ideal: Vec<usize> = least.iter().zip(wanted).map(|(a, b)| *a.max(b)).collect();
     if is_allowed(&ideal) {

@@ -10,12 +10,13 @@ use foldhash::fast::FixedState;
 
 /// One truth in each of 64 states, which are called *lanes*.
 pub type Lanes = u64;
+/// The number of states that are evaluated at once.
 pub const LANES: usize = Lanes::BITS as usize;
 
 /// A wire, or its negation if the number is odd. Wire 0 is true. The inputs follow, and then the
 /// outputs of the gates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
-pub struct Bit(u32);
+pub(crate) struct Bit(u32);
 
 impl Not for Bit {
     type Output = Self;
@@ -26,14 +27,14 @@ impl Not for Bit {
 }
 
 impl Bit {
-    pub const TRUE: Self = Self(0);
-    pub const FALSE: Self = Self(1);
+    pub(crate) const TRUE: Self = Self(0);
+    pub(crate) const FALSE: Self = Self(1);
 
-    pub fn constant(truth: bool) -> Self {
+    pub(crate) fn constant(truth: bool) -> Self {
         if truth { Self::TRUE } else { Self::FALSE }
     }
 
-    pub fn input(atom: usize) -> Self {
+    pub(crate) fn input(atom: usize) -> Self {
         Self::of_wire(atom + 1)
     }
 
@@ -41,21 +42,21 @@ impl Bit {
         Self(u32::try_from(2 * wire).expect("an instance limits the size of its circuit"))
     }
 
-    pub fn wire(self) -> usize {
+    pub(crate) fn wire(self) -> usize {
         self.0 as usize / 2
     }
 
-    pub fn is_negated(self) -> bool {
+    pub(crate) fn is_negated(self) -> bool {
         self.0 & 1 == 1
     }
 
     /// The truth of this bit, given the `wires` that [`Circuit::evaluate`] has filled.
-    pub fn read(self, wires: &[Lanes]) -> Lanes {
+    pub(crate) fn read(self, wires: &[Lanes]) -> Lanes {
         wires[self.wire()] ^ Lanes::from(self.is_negated()).wrapping_neg()
     }
 }
 
-pub struct Circuit {
+pub(crate) struct Circuit {
     inputs: usize,
     /// Each gate reads only the wires before its own.
     gates: Vec<[Bit; 2]>,
@@ -64,7 +65,7 @@ pub struct Circuit {
 }
 
 impl Circuit {
-    pub fn new(inputs: usize) -> Self {
+    pub(crate) fn new(inputs: usize) -> Self {
         Self {
             inputs,
             gates: Vec::new(),
@@ -72,16 +73,16 @@ impl Circuit {
         }
     }
 
-    pub fn wires(&self) -> usize {
+    pub(crate) fn wires(&self) -> usize {
         1 + self.inputs + self.gates.len()
     }
 
     /// The two bits that the gate of a wire reads, or `None` for an input and for wire 0.
-    pub fn gate(&self, wire: usize) -> Option<[Bit; 2]> {
+    pub(crate) fn gate(&self, wire: usize) -> Option<[Bit; 2]> {
         Some(self.gates[wire.checked_sub(1 + self.inputs)?])
     }
 
-    pub fn and(&mut self, one: Bit, other: Bit) -> Bit {
+    pub(crate) fn and(&mut self, one: Bit, other: Bit) -> Bit {
         // The two constants are the least bits.
         let (first, second) = (one.min(other), one.max(other));
         if first == Bit::TRUE || first == second {
@@ -97,21 +98,21 @@ impl Circuit {
         })
     }
 
-    pub fn or(&mut self, one: Bit, other: Bit) -> Bit {
+    pub(crate) fn or(&mut self, one: Bit, other: Bit) -> Bit {
         !self.and(!one, !other)
     }
 
-    pub fn all(&mut self, bits: impl IntoIterator<Item = Bit>) -> Bit {
+    pub(crate) fn all(&mut self, bits: impl IntoIterator<Item = Bit>) -> Bit {
         let bits = bits.into_iter();
         bits.fold(Bit::TRUE, |all, bit| self.and(all, bit))
     }
 
-    pub fn any(&mut self, bits: impl IntoIterator<Item = Bit>) -> Bit {
+    pub(crate) fn any(&mut self, bits: impl IntoIterator<Item = Bit>) -> Bit {
         !self.all(bits.into_iter().map(Bit::not))
     }
 
     /// `then` if the condition holds, and else `otherwise`.
-    pub fn choose(&mut self, condition: Bit, then: Bit, otherwise: Bit) -> Bit {
+    pub(crate) fn choose(&mut self, condition: Bit, then: Bit, otherwise: Bit) -> Bit {
         if then == Bit::TRUE {
             return self.or(condition, otherwise);
         }
@@ -121,7 +122,7 @@ impl Circuit {
     }
 
     /// Fills `wires` with the truth of every wire, given that of each input.
-    pub fn evaluate(&self, inputs: &[Lanes], wires: &mut Vec<Lanes>) {
+    pub(crate) fn evaluate(&self, inputs: &[Lanes], wires: &mut Vec<Lanes>) {
         wires.resize(self.wires(), Lanes::MAX);
         wires[1..=self.inputs].copy_from_slice(inputs);
         for (wire, [one, other]) in (1 + self.inputs..).zip(&self.gates) {
@@ -131,7 +132,7 @@ impl Circuit {
 }
 
 /// The numbers of the lanes in which something is true.
-pub fn each_lane(mut lanes: Lanes) -> impl Iterator<Item = usize> {
+pub(crate) fn each_lane(mut lanes: Lanes) -> impl Iterator<Item = usize> {
     std::iter::from_fn(move || {
         let lane = (lanes != 0).then(|| lanes.trailing_zeros() as usize)?;
         lanes &= lanes - 1;
@@ -140,12 +141,12 @@ pub fn each_lane(mut lanes: Lanes) -> impl Iterator<Item = usize> {
 }
 
 /// The same state in every lane.
-pub fn in_all_lanes(state: &[bool]) -> Vec<Lanes> {
+pub(crate) fn in_all_lanes(state: &[bool]) -> Vec<Lanes> {
     let spread = |truth: &bool| Lanes::from(*truth).wrapping_neg();
     state.iter().map(spread).collect()
 }
 
 /// The state in one lane.
-pub fn of_lane(states: &[Lanes], lane: usize) -> Vec<bool> {
+pub(crate) fn of_lane(states: &[Lanes], lane: usize) -> Vec<bool> {
     states.iter().map(|it| it >> lane & 1 == 1).collect()
 }

@@ -7,7 +7,7 @@ use crate::logic::{Action, Assigned, Binder, Formula, Side, SymbolId, System, Up
 use crate::source::{File, Span};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Goal {
+pub(crate) enum Goal {
     /// The action with this index is possible, and has some effect.
     Action(usize),
     /// The first `count` guards of an action hold.
@@ -25,7 +25,7 @@ pub enum Goal {
 /// A condition under which a promise is one side of a choice away from being broken. `A & B -> C`
 /// has three: `A & B`, `A & !C` and `B & !C`. If one never holds, that side could as well be false.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Premise {
+pub(crate) struct Premise {
     /// An index into [`System::invariants`].
     pub promise: usize,
     /// The premise occurs if the formula holds for some values of these variables.
@@ -35,7 +35,7 @@ pub struct Premise {
 
 /// One side of a choice in a guard, in an `if`, or in the value of an assignment or an `emit`.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Alternative {
+pub(crate) struct Alternative {
     /// An index into [`System::actions`].
     pub action: usize,
     /// The guard or the statement.
@@ -175,7 +175,7 @@ impl Goal {
     }
 
     /// True in the states that reach the goal.
-    pub fn bit(
+    pub(crate) fn bit(
         &self,
         instance: &mut Instance<'_>,
         transitions: &Transitions,

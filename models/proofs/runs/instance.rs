@@ -23,24 +23,24 @@ pub struct TooLarge;
 
 /// The atoms of a symbol, or of a kind of quorum.
 #[derive(Clone)]
-pub struct Table {
+pub(crate) struct Table {
     first: usize,
     /// The size of each column. The last column of a quorum is a set of nodes, as a mask of bits.
     pub shape: Vec<usize>,
 }
 
 impl Table {
-    pub fn atoms(&self) -> Range<usize> {
+    pub(crate) fn atoms(&self) -> Range<usize> {
         self.first..self.first + self.shape.iter().product::<usize>()
     }
 
-    pub fn atom(&self, row: &[usize]) -> usize {
+    pub(crate) fn atom(&self, row: &[usize]) -> usize {
         let columns = self.shape.iter().zip(row);
         self.first + columns.fold(0, |sum, (size, value)| sum * size + value)
     }
 
     /// Each row with its atom. The atoms of one function's results are adjacent.
-    pub fn rows(&self) -> impl Iterator<Item = (Vec<usize>, usize)> + use<> {
+    pub(crate) fn rows(&self) -> impl Iterator<Item = (Vec<usize>, usize)> + use<> {
         rows(self.shape.clone()).zip(self.atoms())
     }
 }
@@ -57,14 +57,14 @@ pub fn rows(sizes: Vec<usize>) -> impl Iterator<Item = Vec<usize>> {
 }
 
 /// The members of a set of nodes.
-pub fn members(set: usize) -> impl Iterator<Item = usize> {
+pub(crate) fn members(set: usize) -> impl Iterator<Item = usize> {
     super::circuit::each_lane(set as u64)
 }
 
 /// The rows that some terms may have as their values, each with the condition for that.
-pub type Cases = Vec<(Vec<usize>, Bit)>;
+pub(crate) type Cases = Vec<(Vec<usize>, Bit)>;
 
-pub struct Instance<'a> {
+pub(crate) struct Instance<'a> {
     pub system: &'a System,
     /// The size of each sort.
     pub sizes: Vec<usize>,
@@ -78,7 +78,7 @@ pub struct Instance<'a> {
 }
 
 impl<'a> Instance<'a> {
-    pub fn new(system: &'a System, sizes: &[usize]) -> Result<Self, TooLarge> {
+    pub(crate) fn new(system: &'a System, sizes: &[usize]) -> Result<Self, TooLarge> {
         let mut atoms = 0_usize;
         let mut table = |shape: Vec<usize>| {
             let first = atoms;
@@ -109,7 +109,7 @@ impl<'a> Instance<'a> {
         })
     }
 
-    pub fn spend(&mut self, work: usize) -> Result<(), TooLarge> {
+    pub(crate) fn spend(&mut self, work: usize) -> Result<(), TooLarge> {
         self.work += work;
         if self.work > WORK_MAX {
             return Err(TooLarge);
@@ -118,18 +118,18 @@ impl<'a> Instance<'a> {
     }
 
     /// Allows as much work again, to tell a run that has been found.
-    pub fn renew_budget(&mut self) {
+    pub(crate) fn renew_budget(&mut self) {
         self.work = 0;
     }
 
     /// True in the states that satisfy the axioms, and have a quorum of each kind and a result for
     /// each immutable function.
-    pub fn assumptions(&mut self) -> Result<Bit, TooLarge> {
+    pub(crate) fn assumptions(&mut self) -> Result<Bit, TooLarge> {
         self.assumptions_with(&self.quorums.clone())
     }
 
     /// As [`Instance::assumptions`], but only some kinds must have a quorum.
-    pub fn assumptions_with(&mut self, quorums: &[Table]) -> Result<Bit, TooLarge> {
+    pub(crate) fn assumptions_with(&mut self, quorums: &[Table]) -> Result<Bit, TooLarge> {
         let mut parts = vec![self.functions_have_results(|kind| kind == Kind::Immutable)];
         for table in quorums {
             parts.push(self.circuit.any(table.atoms().map(Bit::input)));
@@ -142,7 +142,7 @@ impl<'a> Instance<'a> {
 
     /// True if each immutable function has exactly one result. The others begin with one, and every
     /// update keeps that so.
-    pub fn functions_have_results(&mut self, is_included: impl Fn(Kind) -> bool) -> Bit {
+    pub(crate) fn functions_have_results(&mut self, is_included: impl Fn(Kind) -> bool) -> Bit {
         let (circuit, mut rules) = (&mut self.circuit, Vec::new());
         let symbols = self.system.vocabulary.symbols.iter().zip(&self.symbols);
         for (_, table) in symbols.filter(|(it, _)| it.is_function && is_included(it.kind)) {
@@ -160,24 +160,24 @@ impl<'a> Instance<'a> {
     }
 
     /// All rows of values for some variables.
-    pub fn rows(&self, of: &[VariableId]) -> impl Iterator<Item = Vec<usize>> + use<> {
+    pub(crate) fn rows(&self, of: &[VariableId]) -> impl Iterator<Item = Vec<usize>> + use<> {
         let size = |variable: &VariableId| self.sizes[self.system.vocabulary.sort_of(*variable)];
         rows(of.iter().map(size).collect())
     }
 
-    pub fn bind(&mut self, variables: &[VariableId], row: &[usize]) {
+    pub(crate) fn bind(&mut self, variables: &[VariableId], row: &[usize]) {
         for (variable, value) in variables.iter().zip(row) {
             self.values[*variable] = *value;
         }
     }
 
-    pub fn holds(&mut self, formula: &NamedFormula) -> Result<Bit, TooLarge> {
+    pub(crate) fn holds(&mut self, formula: &NamedFormula) -> Result<Bit, TooLarge> {
         let truths = self.truths(&formula.variables, &formula.body)?;
         Ok(self.circuit.all(truths))
     }
 
     /// The truth of a formula for each of the [`Instance::rows`] of some variables.
-    pub fn truths(
+    pub(crate) fn truths(
         &mut self,
         variables: &[VariableId],
         formula: &Formula,
@@ -191,7 +191,7 @@ impl<'a> Instance<'a> {
     }
 
     /// The truth of a formula whose free variables are bound.
-    pub fn truth(&mut self, formula: &Formula) -> Result<Bit, TooLarge> {
+    pub(crate) fn truth(&mut self, formula: &Formula) -> Result<Bit, TooLarge> {
         self.spend(1)?;
         Ok(match formula {
             Formula::Atom(symbol, terms) => self.atom(*symbol, terms)?,
@@ -212,7 +212,7 @@ impl<'a> Instance<'a> {
     }
 
     /// True if all these formulas have the truth `wanted`.
-    pub fn have_truth<'f>(
+    pub(crate) fn have_truth<'f>(
         &mut self,
         formulas: impl IntoIterator<Item = &'f Formula>,
         wanted: bool,
@@ -291,7 +291,7 @@ impl<'a> Instance<'a> {
             .collect())
     }
 
-    pub fn cases<'t>(
+    pub(crate) fn cases<'t>(
         &mut self,
         terms: impl IntoIterator<Item = &'t Term>,
     ) -> Result<Cases, TooLarge> {
@@ -348,7 +348,7 @@ fn look_up(circuit: &mut Circuit, table: &Table, cases: &Cases, last: usize) -> 
 }
 
 /// The neighbours of a fact's row that are true whenever it is, because a column has `..`.
-pub fn implied_atoms(symbol: &Symbol, table: &Table, row: &[usize]) -> Vec<usize> {
+pub(crate) fn implied_atoms(symbol: &Symbol, table: &Table, row: &[usize]) -> Vec<usize> {
     let columns = symbol.columns.iter().enumerate();
     let implied = columns.filter_map(|(place, column)| {
         let value = match column.extent {

@@ -26,10 +26,10 @@ impl Callbacks for Conflicts {
 }
 
 /// The literals of the wires of a circuit for one state, as far as they have been needed.
-pub struct CircuitCopy(Vec<Option<Lit>>);
+pub(crate) struct CircuitCopy(Vec<Option<Lit>>);
 
 /// A solver that is told about a gate when a question first needs it.
-pub struct Sat {
+pub(crate) struct Sat {
     solver: Solver<Conflicts>,
     truth: Lit,
     /// The literal of each wire, in the present copy of the circuit.
@@ -40,7 +40,7 @@ pub struct Sat {
 
 impl Sat {
     /// A solver that leaves a question open after `conflicts_max` conflicts.
-    pub fn new(conflicts_max: u64) -> Self {
+    pub(crate) fn new(conflicts_max: u64) -> Self {
         let conflicts = Conflicts {
             count: 0,
             max: conflicts_max,
@@ -56,31 +56,36 @@ impl Sat {
         }
     }
 
-    pub fn fresh(&mut self) -> Lit {
+    pub(crate) fn fresh(&mut self) -> Lit {
         Lit::new(self.solver.new_var_default(), true)
     }
 
-    pub fn falsity(&self) -> Lit {
+    pub(crate) fn falsity(&self) -> Lit {
         !self.truth
     }
 
-    pub fn add_clause(&mut self, literals: impl Into<Vec<Lit>>) {
+    pub(crate) fn add_clause(&mut self, literals: impl Into<Vec<Lit>>) {
         self.solver.add_clause_reuse(&mut literals.into());
     }
 
     /// Begins another copy of the circuit, which reads these inputs. A run has one for each state.
-    pub fn begin_copy(&mut self, inputs: &[Lit]) {
+    pub(crate) fn begin_copy(&mut self, inputs: &[Lit]) {
         self.literals.truncate(1);
         self.literals.extend(inputs.iter().copied().map(Some));
     }
 
     /// Sets the present copy of the circuit aside, so that it can be taken up again later.
-    pub fn clone_copy(&self) -> CircuitCopy {
+    pub(crate) fn clone_copy(&self) -> CircuitCopy {
         CircuitCopy(self.literals.clone())
     }
 
     /// The literal of a bit in a copy that was set aside.
-    pub fn literal_in(&mut self, copy: &mut CircuitCopy, circuit: &Circuit, bit: Bit) -> Lit {
+    pub(crate) fn literal_in(
+        &mut self,
+        copy: &mut CircuitCopy,
+        circuit: &Circuit,
+        bit: Bit,
+    ) -> Lit {
         std::mem::swap(&mut self.literals, &mut copy.0);
         let literal = self.literal(circuit, bit);
         std::mem::swap(&mut self.literals, &mut copy.0);
@@ -88,12 +93,12 @@ impl Sat {
     }
 
     /// The literal of a bit, if some earlier question has needed it.
-    pub fn known(&self, bit: Bit) -> Option<Lit> {
+    pub(crate) fn known(&self, bit: Bit) -> Option<Lit> {
         let literal = (*self.literals.get(bit.wire())?)?;
         Some(literal ^ bit.is_negated())
     }
 
-    pub fn literal(&mut self, circuit: &Circuit, bit: Bit) -> Lit {
+    pub(crate) fn literal(&mut self, circuit: &Circuit, bit: Bit) -> Lit {
         self.literals.resize(circuit.wires(), None);
         // A chain of gates can be as long as the circuit, which is too deep for recursion.
         let mut pending = vec![bit];
@@ -134,7 +139,7 @@ impl Sat {
     }
 
     /// Whether all these literals can be true, or `None` if that is too hard to tell.
-    pub fn solve(&mut self, assumed: &[Lit]) -> Option<bool> {
+    pub(crate) fn solve(&mut self, assumed: &[Lit]) -> Option<bool> {
         self.solver.cb_mut().count = 0;
         let before = self.solver.num_propagations();
         let answer = self.solver.solve_limited(assumed);
@@ -146,7 +151,7 @@ impl Sat {
 
     /// Finds a solution that grants many wishes, above all the first ones, and leaves only those in
     /// `wishes`. Returns false if there is no solution.
-    pub fn solve_granting(&mut self, wishes: &mut Vec<Lit>) -> bool {
+    pub(crate) fn solve_granting(&mut self, wishes: &mut Vec<Lit>) -> bool {
         while let Some(is_solved) = self.solve(wishes) {
             if is_solved {
                 return true;
@@ -163,7 +168,7 @@ impl Sat {
 
     /// Given that `assumed` was just solved, also grants each wish that still can be, in their
     /// order.
-    pub fn solve_preferring(&mut self, mut assumed: Vec<Lit>, wishes: &[Lit]) {
+    pub(crate) fn solve_preferring(&mut self, mut assumed: Vec<Lit>, wishes: &[Lit]) {
         let truths =
             |sat: &Self| -> Vec<bool> { wishes.iter().map(|it| sat.is_true(*it)).collect() };
         let mut is_granted = truths(self);
@@ -183,12 +188,12 @@ impl Sat {
     }
 
     /// True if the last question had no solution, and this assumption was among the reasons.
-    pub fn is_in_core(&self, assumed: Lit) -> bool {
+    pub(crate) fn is_in_core(&self, assumed: Lit) -> bool {
         self.solver.unsat_core_contains_lit(!assumed)
     }
 
     /// The truth of a literal in the last solution.
-    pub fn is_true(&self, literal: Lit) -> bool {
+    pub(crate) fn is_true(&self, literal: Lit) -> bool {
         self.solver.value_lit(literal) == lbool::TRUE
     }
 }

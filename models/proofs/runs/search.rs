@@ -22,7 +22,7 @@ const DRAWS_PER_BATCH: usize = 4;
 
 /// The sizes that are wanted of an instance. The axioms may force others.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub struct Shape {
+pub(crate) struct Shape {
     pub nodes: usize,
     /// The size of each sort without an order, such as values.
     pub values: usize,
@@ -33,7 +33,7 @@ pub struct Shape {
 }
 
 /// An instance with its moves, and with a bit for each goal.
-pub struct Model<'a> {
+pub(crate) struct Model<'a> {
     pub instance: Instance<'a>,
     pub transitions: Transitions,
     pub goals: Vec<Bit>,
@@ -56,7 +56,7 @@ impl Found {
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Purpose {
+pub(crate) enum Purpose {
     /// To show that a proof says something. Only the runs of realistic clusters count, which have
     /// faulty nodes and real majorities.
     Evidence,
@@ -83,7 +83,7 @@ impl Purpose {
     }
 }
 
-pub struct Search<'a> {
+pub(crate) struct Search<'a> {
     system: &'a System,
     /// The smallest sizes that serve the purpose, if any were found.
     pub least: Option<Vec<usize>>,
@@ -101,7 +101,7 @@ pub struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    pub fn new(system: &'a System, purpose: Purpose) -> Self {
+    pub(crate) fn new(system: &'a System, purpose: Purpose) -> Self {
         Self {
             system,
             least: axioms::least(system, purpose.cluster()),
@@ -116,12 +116,12 @@ impl<'a> Search<'a> {
         }
     }
 
-    pub fn add_goals(&mut self, goals: impl IntoIterator<Item = Goal>) {
+    pub(crate) fn add_goals(&mut self, goals: impl IntoIterator<Item = Goal>) {
         self.goals.extend(goals);
         self.found.resize(self.goals.len(), None);
     }
 
-    pub fn has_reached(&self, goal: &Goal) -> bool {
+    pub(crate) fn has_reached(&self, goal: &Goal) -> bool {
         let mut goals = self.goals.iter().zip(&self.found);
         goals.any(|(known, found)| known == goal && found.is_some())
     }
@@ -135,7 +135,7 @@ impl<'a> Search<'a> {
     }
 
     /// A run that ends in a goal, and from which no step can be dropped.
-    pub fn run_to(&mut self, goal: &Goal) -> Option<(&mut Model<'a>, Trace)> {
+    pub(crate) fn run_to(&mut self, goal: &Goal) -> Option<(&mut Model<'a>, Trace)> {
         let index = self.goals.iter().position(|known| known == goal)?;
         let Found { model, trace } = self.found[index].clone()?;
         let model = &mut self.models[model];
@@ -145,7 +145,7 @@ impl<'a> Search<'a> {
 
     /// Tries instances of these shapes until the search `is_done`. One that is too large is
     /// skipped.
-    pub fn explore(&mut self, shapes: &[Shape], is_done: &dyn Fn(&Self) -> bool) {
+    pub(crate) fn explore(&mut self, shapes: &[Shape], is_done: &dyn Fn(&Self) -> bool) {
         for shape in shapes {
             if is_done(self) {
                 return;
@@ -287,7 +287,7 @@ fn replay(
 }
 
 impl<'a> Model<'a> {
-    pub fn new(
+    pub(crate) fn new(
         system: &'a System,
         sizes: &[usize],
         goals: &[Goal],
@@ -313,7 +313,7 @@ impl<'a> Model<'a> {
     }
 
     /// The run without a step, for some truths of the immutable atoms.
-    pub fn begin(&self, immutable: &[bool]) -> Trace {
+    pub(crate) fn begin(&self, immutable: &[bool]) -> Trace {
         let wires = self.wires(immutable);
         let initial = self.transitions.initial.iter();
         Trace {
@@ -324,7 +324,11 @@ impl<'a> Model<'a> {
 
     /// Shows `visit` each state of a run: the number of steps so far, and the wires, which are the
     /// same in all lanes. Returns the last state.
-    pub fn replay(&self, trace: &Trace, visit: &mut dyn FnMut(usize, &[Lanes])) -> Vec<bool> {
+    pub(crate) fn replay(
+        &self,
+        trace: &Trace,
+        visit: &mut dyn FnMut(usize, &[Lanes]),
+    ) -> Vec<bool> {
         let (mut states, mut wires) = (in_all_lanes(&trace.start), Vec::new());
         for steps in 0..=trace.moves.len() {
             self.instance.circuit.evaluate(&states, &mut wires);
@@ -338,7 +342,7 @@ impl<'a> Model<'a> {
     }
 
     /// Drops ever smaller parts of a run, as long as the rest still reaches the goal.
-    pub fn shorten(&self, mut trace: Trace, goal: Bit) -> Trace {
+    pub(crate) fn shorten(&self, mut trace: Trace, goal: Bit) -> Trace {
         let mut width = trace.moves.len().div_ceil(2);
         while width > 0 {
             let mut offsets = (0..trace.moves.len()).step_by(width * LANES);

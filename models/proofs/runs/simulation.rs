@@ -15,7 +15,7 @@ use super::transitions::{Move, Trace, Transitions};
 use crate::logic::{Kind, NODE};
 
 /// The steps of a batch of runs.
-pub const STEPS: usize = 48;
+pub(crate) const STEPS: usize = 48;
 /// A run draws new tastes after this many steps.
 const STEPS_PER_TASTE: usize = 16;
 
@@ -32,7 +32,7 @@ struct Landmark {
     checkpoint: Option<Rc<Checkpoint>>,
 }
 
-pub struct Simulation {
+pub(crate) struct Simulation {
     rng: Rng,
     /// The runs with which a batch can begin, whatever has been seen so far.
     origins: Vec<Rc<Checkpoint>>,
@@ -46,7 +46,7 @@ pub struct Simulation {
 }
 
 /// A direction for the runs of a batch.
-pub struct Heading {
+pub(crate) struct Heading {
     /// The run without a step, with which all of them begin.
     pub start: Trace,
     /// For each atom, whether to make it true would lead away.
@@ -64,7 +64,12 @@ struct Batch {
 }
 
 impl Simulation {
-    pub fn new(instance: &Instance<'_>, transitions: &Transitions, goals: usize, rng: Rng) -> Self {
+    pub(crate) fn new(
+        instance: &Instance<'_>,
+        transitions: &Transitions,
+        goals: usize,
+        rng: Rng,
+    ) -> Self {
         let vocabulary = &instance.system.vocabulary;
         let is_reaction = instance.system.actions.iter().map(|action| {
             let mut reads_fact = false;
@@ -88,12 +93,12 @@ impl Simulation {
     }
 
     /// Adds a run, which ends in `state`, to those from which others go on.
-    pub fn add_origin(&mut self, trace: Trace, state: Vec<bool>) {
+    pub(crate) fn add_origin(&mut self, trace: Trace, state: Vec<bool>) {
         self.origins.push(Rc::new(Checkpoint { trace, state }));
     }
 
     /// Makes 64 runs. Calls `reached` with the index of a goal and a run that ends in it.
-    pub fn run_batch(
+    pub(crate) fn run_batch(
         &mut self,
         (instance, transitions, goals): (&Instance<'_>, &Transitions, &[Bit]),
         heading: Option<&Heading>,

@@ -9,7 +9,7 @@ use super::instance::{Instance, TooLarge, rows};
 use crate::logic::{Action, Assigned, Extent, Formula, Kind, System, Update};
 
 /// An action with a value for each parameter.
-pub struct Move {
+pub(crate) struct Move {
     pub action: usize,
     pub arguments: Vec<usize>,
     /// The guards hold.
@@ -24,7 +24,7 @@ pub struct Move {
 
 impl Move {
     /// A move that is always possible, belongs to no action, and leads to this state.
-    pub fn to_state(state: &[Bit]) -> Self {
+    pub(crate) fn to_state(state: &[Bit]) -> Self {
         let changes = state.iter().copied().enumerate();
         Self {
             action: usize::MAX,
@@ -37,7 +37,7 @@ impl Move {
     }
 
     /// Makes the move in some lanes. `wires` are those of the states before any lane has moved.
-    pub fn apply(&self, lanes: Lanes, wires: &[Lanes], states: &mut [Lanes]) {
+    pub(crate) fn apply(&self, lanes: Lanes, wires: &[Lanes], states: &mut [Lanes]) {
         for (atom, truth) in &self.changes {
             states[*atom] = states[*atom] & !lanes | truth.read(wires) & lanes;
         }
@@ -46,14 +46,14 @@ impl Move {
 
 /// A run of an instance.
 #[derive(Clone)]
-pub struct Trace {
+pub(crate) struct Trace {
     /// The initial state, which includes the immutable symbols and the quorums.
     pub start: Rc<[bool]>,
     /// Indices into [`Transitions::moves`].
     pub moves: Vec<usize>,
 }
 
-pub struct Transitions {
+pub(crate) struct Transitions {
     /// The truth of each atom in the initial state. These bits read only what is immutable.
     pub initial: Vec<Bit>,
     /// The moves, except those whose guards are false whatever the state.
@@ -63,7 +63,7 @@ pub struct Transitions {
 }
 
 impl Transitions {
-    pub fn new(instance: &mut Instance<'_>) -> Result<Self, TooLarge> {
+    pub(crate) fn new(instance: &mut Instance<'_>) -> Result<Self, TooLarge> {
         let mut transitions = Self {
             initial: initial_state(instance)?,
             moves: Vec::new(),

@@ -13,7 +13,7 @@ use crate::source::Source;
 const WIDTH: usize = 96;
 
 /// Tells a run that ends in a goal. A run for an action ends with a step of that action.
-pub fn tell(source: &Source, model: &mut Model<'_>, mut trace: Trace, goal: &Goal) -> Run {
+pub(crate) fn tell(source: &Source, model: &mut Model<'_>, mut trace: Trace, goal: &Goal) -> Run {
     let system = model.instance.system;
     let state = model.replay(&trace, &mut |_, _| {});
     let (about, ending) = match goal {

@@ -9,7 +9,7 @@ use super::sat::Sat;
 use super::transitions::{Move, Trace, Transitions};
 
 /// All runs of an instance that take certain actions, in a solver.
-pub struct Unrolling<'a> {
+pub(crate) struct Unrolling<'a> {
     sat: Sat,
     circuit: &'a Circuit,
     transitions: &'a Transitions,
@@ -21,7 +21,7 @@ pub struct Unrolling<'a> {
 
 impl<'a> Unrolling<'a> {
     /// The runs without a step. `sat` holds what is assumed about the immutable atoms.
-    pub fn new(mut sat: Sat, circuit: &'a Circuit, transitions: &'a Transitions) -> Self {
+    pub(crate) fn new(mut sat: Sat, circuit: &'a Circuit, transitions: &'a Transitions) -> Self {
         let initial = transitions.initial.iter();
         let start: Vec<Lit> = initial.map(|it| sat.literal(circuit, *it)).collect();
         sat.begin_copy(&start);
@@ -37,7 +37,10 @@ impl<'a> Unrolling<'a> {
 
     /// Extends the runs by these actions. Returns how many of them can be taken in turn and, if all
     /// can, a run that does so.
-    pub fn follow(&mut self, actions: impl Iterator<Item = usize>) -> (usize, Option<Trace>) {
+    pub(crate) fn follow(
+        &mut self,
+        actions: impl Iterator<Item = usize>,
+    ) -> (usize, Option<Trace>) {
         let (mut steps, mut trace) = (0, None);
         for action in actions {
             self.take(action);
@@ -62,7 +65,7 @@ impl<'a> Unrolling<'a> {
     }
 
     /// One of the runs in whose last state some of these bits is true.
-    pub fn ending_in_any(&mut self, goals: impl Iterator<Item = Bit>) -> Option<Trace> {
+    pub(crate) fn ending_in_any(&mut self, goals: impl Iterator<Item = Bit>) -> Option<Trace> {
         let is_asked = self.sat.fresh();
         let goals = goals.map(|goal| self.sat.literal(self.circuit, goal));
         let clause: Vec<Lit> = goals.chain([!is_asked]).collect();
@@ -83,7 +86,7 @@ impl<'a> Unrolling<'a> {
 
 /// Tells the solver that exactly one of some numbered moves is taken, and replaces `state` by the
 /// state after it. Returns the literal that each move is taken.
-pub fn take_one<'m>(
+pub(crate) fn take_one<'m>(
     sat: &mut Sat,
     circuit: &Circuit,
     moves: impl Iterator<Item = (usize, &'m Move)>,
