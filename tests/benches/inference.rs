@@ -6,7 +6,7 @@
 //!
 //! Each specification is searched with three seeds and the default settings, on one thread. A
 //! figure is the seconds until the prover has accepted the whole proof. A search that finds none
-//! takes a minute, so the whole suite takes about a quarter of an hour. The benchmark fails unless
+//! takes a minute or two, so the whole suite takes up to half an hour. The benchmark fails unless
 //! each seed proves two-phase commit, the register, PBFT, and nine of the twelve classic
 //! specifications.
 
