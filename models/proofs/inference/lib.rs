@@ -21,7 +21,7 @@
 //! let unproved = Specification::new("consensus", CONSENSUS, "");
 //! let finding = quorate_inference::search(&unproved, &SearchOptions::default())?;
 //! assert_eq!(finding.invariants, 3);
-//! assert!(finding.addition.contains("decided(V) -> majority M. vote(M, V)"));
+//! assert!(finding.addition.contains("decided(V) -> majority N. vote(N, V)"));
 //! assert!(finding.addition.contains("vote(N, V) & vote(N, W) -> V = W"));
 //! assert!(finding.addition.contains("vote(N, V) -> voted(N)"));
 //! assert_eq!(unproved.extended(&finding.addition).prove()?.verdict(), Verdict::Proved);
@@ -39,15 +39,18 @@
 //! may rule out any of them. It then takes an instance with two nodes and two values, and asks the
 //! SAT solver for a smallest step that breaks `agreement` (`induction.rs`):
 //!
-//! 1. `v0` is decided although nobody has voted for it, and now `decide` emits `decided(v1)`. The
-//!    learner looks for a shortest cube that is true before this step, and in no sample
-//!    (`learner.rs`). It finds `decided(V) & !majority M. vote(M, V)`. So the first *candidate* is
-//!    `decided(V) -> majority M. vote(M, V)`.
-//! 2. The solver assumes that, and finds another step: both values have a majority, since one node
-//!    has voted for both. That gives `vote(N, V) & vote(N, W) -> V = W`. Now no step breaks
-//!    `agreement`, and these two candidates are its *support* (`candidates.rs`).
-//! 3. They have to stay true as well. `cast` breaks the second, from a state in which a node has
-//!    sent a vote, but `voted` is false. That gives `vote(N, V) -> voted(N)`, which no step breaks.
+//! 1. One value is decided, a majority has voted for the other, and now `decide` emits that too.
+//!    The state before this step has as few true atoms as possible, so `voted` is false there. The
+//!    learner looks for a shortest cube that is true in that state, and in no sample
+//!    (`learner.rs`). It finds `vote(N, V) & !voted(N)`. So the first *candidate* is
+//!    `vote(N, V) -> voted(N)`.
+//! 2. The solver assumes that, and finds another step: the first value is decided although no
+//!    majority has voted for it. That gives `decided(V) -> majority N. vote(N, V)`.
+//! 3. In the third step both values have a majority, since one node has voted for both. That gives
+//!    `vote(N, V) & vote(N, W) -> V = W`. Now no step breaks `agreement`. The last two candidates
+//!    are enough for that, so they are its *support* (`candidates.rs`).
+//! 4. They have to stay true as well. The third needs the first as its support, or `cast` would let
+//!    a node vote again. No step breaks the other two.
 //!
 //! This loop is `search.rs`. Its result holds for two nodes and two values. So `inquiry.rs` shows
 //! it to the prover, in the words of `proof.rs`, and here the prover accepts it for any size. If
