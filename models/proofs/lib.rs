@@ -61,6 +61,7 @@ pub mod cli;
 mod finding;
 mod language;
 mod logic;
+mod meter;
 mod prover;
 #[cfg(feature = "refinement")]
 mod refinement;

@@ -33,7 +33,7 @@ pub struct System {
     pub symbols_of_specification: usize,
     /// The kinds of quorum, in the order of their declarations.
     pub quorums: Vec<QuorumKind>,
-    /// What the proof assumes of the immutable symbols and of the quorums.
+    /// The assumptions about the immutable symbols and the quorums.
     pub axioms: Vec<NamedFormula>,
     /// The abbreviations. No other formula refers to them, since they have been expanded.
     pub definitions: Vec<Definition>,
@@ -152,7 +152,7 @@ pub enum Kind {
 pub struct Symbol {
     /// No other symbol has this name.
     pub name: String,
-    /// Whose state it is, and how it can change.
+    /// The part of the state to which it belongs.
     pub kind: Kind,
     /// The arguments and, for a function, the result as the last column.
     pub columns: Vec<Column>,
@@ -262,7 +262,7 @@ pub struct NamedFormula {
 /// A `safety` or an `invariant` line. The induction treats both alike.
 #[derive(Clone, Debug)]
 pub struct Invariant {
-    /// What is to hold in every reachable state.
+    /// The claim that is to hold in every reachable state.
     pub formula: NamedFormula,
     /// True for a promise, and false for an invariant that only serves the proof.
     pub is_safety: bool,

@@ -3,8 +3,6 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use crate::prover::UNIT;
-
 /// A count of steps of work, which all its clones share.
 ///
 /// Whoever does some work adds a number that depends only on what was done, and never on the time
@@ -15,8 +13,9 @@ pub struct Meter {
 }
 
 impl Meter {
-    /// The steps in one unit of work, which takes about a second.
-    pub const UNIT: u64 = UNIT;
+    /// The steps in one unit of work. A step is about as long as giving one value to a variable,
+    /// and a unit takes about a second.
+    pub const UNIT: u64 = 10_000_000;
 
     /// Counts some more steps.
     pub fn add(&self, steps: u64) {

@@ -33,11 +33,11 @@ mod vacuity;
 mod work;
 
 use crate::logic::System;
+use crate::meter::Meter;
 use crate::remarks::Remark;
 use crate::report::{Cause, Counterexample, Failure, GuardReport, Report, Run};
 use crate::runs::{self, Evidence};
 use crate::source::Source;
-use crate::toolkit::Meter;
 use grounding::Clauses;
 use lowering::Theory;
 use needs::Needs;
@@ -46,7 +46,6 @@ use solver::Answer;
 pub use solver::Effort;
 use structure::Structure;
 use vacuity::Vacuity;
-pub(crate) use work::UNIT;
 
 /// The rough cost of stating one obligation, in steps of work.
 const STEPS_PER_OBLIGATION: u64 = 500;

@@ -5,13 +5,13 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::OnceLock;
 
+use crate::language;
 use crate::logic::System;
 use crate::prover::{Effort, Prover};
 #[cfg(feature = "refinement")]
 use crate::refinement::program::Program;
 use crate::report::{GuardReport, Report, Run};
 use crate::source::{Source, SpecificationError};
-use crate::toolkit;
 
 /// Embeds the files `NAME.spec` and `NAME.proof` as a [`Specification`]. The files must stand in
 /// the folder of the source file that uses the macro, and the second may be empty.
@@ -247,7 +247,8 @@ impl Specification {
     }
 
     pub(crate) fn system(&self) -> Result<&System, SpecificationError> {
-        let system = self.system.get_or_init(|| toolkit::read(self));
+        let read = || language::read(&self.source).map_err(|mistake| self.source.error(mistake));
+        let system = self.system.get_or_init(read);
         system.as_ref().map_err(Clone::clone)
     }
 }

@@ -1,4 +1,4 @@
-//! What a search for invariants needs from the prover. `quorate-inference` is built on this module.
+//! The prover's interface for a search for invariants. `quorate-inference` is built on this module.
 //!
 //! | a search needs | it finds here |
 //! |---|---|
@@ -14,7 +14,6 @@
 //!
 //! The types follow the language of specifications, so they change whenever that does.
 
-mod meter;
 mod random_runs;
 mod symbolic_step;
 
@@ -22,20 +21,20 @@ pub use crate::logic::{
     Action, Assigned, Binder, Column, Comparison, Definition, Extent, Formula, Invariant, Kind,
     NODE, SortId, Symbol, SymbolId, System, Term, Update, VariableId, Vocabulary,
 };
+pub use crate::meter::Meter;
 pub use crate::runs::circuit::{LANES, Lanes};
 pub use crate::runs::instance::{TooLarge, rows};
-pub use meter::Meter;
 pub use random_runs::{Block, RandomRuns};
 pub use symbolic_step::{BeforeAndAfter, Lit, Step, SymbolicStep};
 
 use crate::prover::{Effort, Prover};
 use crate::report::{Failure, Report};
+use crate::runs;
 use crate::runs::axioms::{self, Cluster};
 use crate::runs::circuit::Bit;
 use crate::runs::instance::Instance;
 use crate::source::SpecificationError;
 use crate::specification::Specification;
-use crate::{language, runs};
 
 /// The rough cost of building one wire of a circuit, in steps of work.
 const STEPS_PER_WIRE: u64 = 5;
@@ -46,8 +45,7 @@ const STEPS_PER_WIRE: u64 = 5;
 ///
 /// If the text has a mistake.
 pub fn read(specification: &Specification) -> Result<System, SpecificationError> {
-    let source = &specification.source;
-    language::read(source).map_err(|mistake| source.error(mistake))
+    specification.system().cloned()
 }
 
 /// As [`Specification::prove_with`], but stops at the first obligation that fails, and does not ask

@@ -30,7 +30,7 @@ pub(crate) struct Candidate {
     pub(crate) tolerated: Vec<Hazard>,
 }
 
-/// What speaks against a found candidate in a support, the gravest first.
+/// The drawbacks of a found candidate in a support, the gravest first.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Complexity {
     has_cycle: bool,

@@ -6,9 +6,9 @@
 
 use std::cell::Cell;
 
-/// The steps in one unit of work. A step is about as long as giving one value to a variable, and a
-/// unit takes about a second.
-pub(crate) const UNIT: u64 = 10_000_000;
+use crate::meter::Meter;
+
+pub(super) const UNIT: u64 = Meter::UNIT;
 
 /// The work that has been done for one obligation, by all of its searches.
 pub(super) struct Work<'a> {

@@ -3,7 +3,7 @@
 use batsat::{Callbacks, ClauseKind, Lit, Solver, SolverInterface, SolverOpts, lbool};
 
 use super::circuit::{Bit, Circuit};
-use crate::toolkit::Meter;
+use crate::meter::Meter;
 
 // Rough costs of the solver's operations, in steps of work.
 const STEPS_PER_PROPAGATION: u64 = 1;

@@ -17,9 +17,9 @@ const CONFLICTS_MAX: u64 = 50_000;
 /// Something of the state before a step, and the same of the state after it.
 #[derive(Clone, Copy)]
 pub struct BeforeAndAfter<T> {
-    /// That of the state before the step.
+    /// The value in the state before the step.
     pub before: T,
-    /// That of the state after the step.
+    /// The value in the state after the step.
     pub after: T,
 }
 

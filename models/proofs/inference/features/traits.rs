@@ -1,4 +1,4 @@
-//! What makes an invariant hard for the prover.
+//! The traits that make an invariant hard for the prover.
 //!
 //! The prover names a new element for each "exists" and for each result of a function, and applies
 //! the invariants to that element too. With "for each node there is a node that ..", this never
