@@ -33,6 +33,7 @@ mod vacuity;
 mod work;
 
 use crate::logic::System;
+use crate::meter::Meter;
 use crate::remarks::Remark;
 use crate::report::{Cause, Counterexample, Failure, GuardReport, Report, Run};
 use crate::runs::{self, Evidence};
@@ -46,12 +47,17 @@ pub use solver::Effort;
 use structure::Structure;
 use vacuity::Vacuity;
 
+/// The rough cost of stating one obligation, in steps of work.
+const STEPS_PER_OBLIGATION: u64 = 500;
+
 /// The obligations of a specification, and the means to try them.
 pub(crate) struct Prover<'a> {
     source: &'a Source,
     system: &'a System,
     theory: Theory,
     effort: Effort,
+    /// The work on all obligations together.
+    meter: Meter,
     /// The premises that the obligations so far have needed, if remarks are wanted.
     needs: Option<Needs>,
 }
@@ -64,8 +70,15 @@ impl<'a> Prover<'a> {
             system,
             theory,
             effort,
+            meter: Meter::default(),
             needs: None,
         }
+    }
+
+    /// Adds the work on the obligations to a meter.
+    pub(crate) fn metered(self, meter: &Meter) -> Self {
+        let meter = meter.clone();
+        Self { meter, ..self }
     }
 
     /// Tries the induction, and then either shows that it says something, or looks for a run that
@@ -150,6 +163,8 @@ impl<'a> Prover<'a> {
     /// The first obligation of one invariant that fails.
     pub(crate) fn try_invariant(mut self, name: &str) -> Option<Failure> {
         let obligations = obligations::all(self.system, &mut self.theory);
+        self.meter
+            .add(obligations.len() as u64 * STEPS_PER_OBLIGATION);
         let mut own = obligations.iter().filter(|it| it.formula.name == name);
         own.find_map(|it| self.attempt_and_shrink(it).err().map(|failure| *failure))
     }
@@ -253,8 +268,13 @@ impl<'a> Prover<'a> {
     }
 
     fn attempt_and_shrink(&self, obligation: &Obligation<'_>) -> Result<Clauses, Box<Failure>> {
-        let shrink = |model| solver::shrink(&self.theory, &obligation.formulas, model, self.effort);
-        self.attempt(obligation, shrink)
+        self.attempt(obligation, |model| {
+            let work = self.effort.work(None);
+            let formulas = &obligation.formulas;
+            let smaller = solver::shrink(&self.theory, formulas, model, self.effort, &work);
+            self.meter.add(work.steps());
+            smaller
+        })
     }
 
     /// Tries one obligation, and returns the clauses that prove it. `prepare` may replace a
@@ -275,6 +295,7 @@ impl<'a> Prover<'a> {
         let work = self.effort.work(Some(&on_slow));
         let answer =
             solver::decide_counting(&self.theory, &obligation.formulas, self.effort, &work);
+        self.meter.add(work.steps());
         let cause = match answer {
             Answer::Contradiction(clauses) => return Ok(clauses),
             Answer::Model(model) => {

@@ -40,6 +40,41 @@ fn the_authors_using_and_hidden_do_not_keep_a_needed_invariant_out() {
     }
 }
 
+/// The prover accepts most invariants of such a proof as they are, and those are left alone.
+#[test]
+fn one_missing_line_of_raft_is_found() {
+    let text = include_str!("../../models/protocols/consensus/raft/raft.spec");
+    let proof = include_str!("../../models/protocols/consensus/raft/raft.proof");
+    for (name, formula) in [
+        ("vote_is_kept", "vote(N, term(N), M) -> voted(N, M)"),
+        ("leader", "leader(N) -> elected(term(N), N)"),
+    ] {
+        let head = format!("invariant [{name}]");
+        let (finding, _) = search(text, &edited(proof, &head, "#"), 8);
+        assert_eq!(finding.report.verdict(), Verdict::Proved, "{finding}");
+        assert_eq!(finding.invariants, 1, "{finding}");
+        assert!(finding.addition.contains(formula), "{finding}");
+        assert!(!finding.addition.contains("using"), "{finding}");
+    }
+}
+
+/// Each of these searches reaches its limit when it has nearly all of a proof, or all of it.
+#[test]
+fn guesses_that_suffice_are_a_proof() {
+    for name in ["ticket-lock", "multi-paxos"] {
+        let (finding, mut pasted) = search(text_of(name), "", 1);
+        let Some(unfinished) = &finding.unfinished else {
+            assert_eq!(finding.report.verdict(), Verdict::Proved, "{finding}");
+            continue;
+        };
+        for (number, guess) in unfinished.guesses.iter().enumerate() {
+            pasted = pasted.extended(&format!("invariant [guess_{number}] {guess}"));
+        }
+        let report = pasted.prove_with(Effort::default().limit(1)).unwrap();
+        assert_ne!(report.verdict(), Verdict::Proved, "{finding}");
+    }
+}
+
 #[test]
 fn a_false_hint_gets_a_run() {
     let (finding, _) = search(ELECTION, "invariant [modest] !vote(N, N)", NO_HURRY);
@@ -70,7 +105,7 @@ const CHAIN: &str = "
 #[test]
 fn a_search_that_gives_up_shows_a_step_and_keeps_what_is_proved() {
     let text = text_of("ben-or");
-    let (finding, extended) = search(text, "", 3);
+    let (finding, extended) = search(text, "", 1);
     assert!(finding.unfinished.is_some());
     assert!(matches!(
         finding.report.failures[0].cause,
@@ -86,7 +121,7 @@ fn a_search_that_gives_up_shows_a_step_and_keeps_what_is_proved() {
 
 #[test]
 fn what_needs_a_lemma_is_proved_only_with_one() {
-    let (finding, _) = search(CHAIN, "", 2);
+    let (finding, _) = search(CHAIN, "", 1);
     assert_ne!(finding.report.verdict(), Verdict::Proved);
     assert!(finding.unfinished.is_some());
     assert_completed(
@@ -108,6 +143,15 @@ fn the_tutorial_quotes_the_proof_that_is_found() {
     for line in finding.to_string().lines() {
         assert!(TUTORIAL.contains(line), "{finding}");
     }
+}
+
+/// The limit counts steps, so even a search that is cut short prints the same on every machine.
+#[test]
+fn the_tutorial_quotes_a_search_that_gives_up() {
+    let (_, quoted) = TUTORIAL.split_once("```text\nThe search found no").unwrap();
+    let (quoted, _) = quoted.split_once("```").unwrap();
+    let (finding, _) = search(text_of("ben-or"), "", 1);
+    assert!(finding.to_string().contains(quoted), "{finding}");
 }
 
 /// `never_first` is false, but only with more members than any run has. The author's `using` must
@@ -137,7 +181,7 @@ fn nothing_is_called_proved_that_rests_on_an_unproved_hint() {
     );
     let proof =
         "invariant [never_first] !first(N)  invariant [no_second] !second(N) using never_first";
-    assert_eq!(search(&text, proof, 2).0.invariants, 0);
+    assert_eq!(search(&text, proof, 1).0.invariants, 0);
 }
 
 #[test]

@@ -1,16 +1,27 @@
 //! Leads a search from the small instances to a proof that the prover accepts.
+//!
+//! The solver knows only small instances, so the prover has the first word and the last:
+//!
+//! 1. It names the promises and invariants that the author's proof fails to keep. The others are
+//!    *settled*. So if a long proof lacks one line, the search looks at only a few invariants.
+//! 2. The search finds candidates that keep those true. With the author's proof they are the
+//!    *draft*, and the prover sees it whenever it has grown and each member has a support.
+//! 3. If the prover refuses a draft that is inductive in all instances, the search gets a larger
+//!    instance, or has to avoid a kind of formula that is hard to decide.
+//! 4. A search that is stuck begins anew. Before it gives up, the prover sees the draft once more,
+//!    with all its guesses.
 
 use std::collections::HashSet;
-use std::time::{Duration, Instant};
 
 use quorate_proofs::{
-    Cause, Effort, Failure, Finding, Report, Specification, SpecificationError, Unfinished, Verdict,
+    Cause, Effort, Failure, Finding, Report, SpecificationError, Unfinished, Verdict, toolkit,
 };
 
-use crate::induction::CandidateId;
+use crate::candidates::CandidateId;
 use crate::proof::{self, Draft};
-use crate::search::{Search, Stop};
+use crate::search::Search;
 use crate::sizes::{self, Shape, Sizes};
+use crate::stop::{Stop, unless_too_large};
 
 /// A search that is stuck begins anew, until it has been stuck this often.
 const ATTEMPTS: usize = 8;
@@ -23,10 +34,6 @@ const GUESSES_MAX: usize = 5;
 const QUICK: u64 = 3;
 const HASTY: u64 = 40;
 const PATIENT: u64 = 300;
-
-/// The time for the prover to sort out the candidates after the search has ended, and again to find
-/// a step that is left.
-const GRACE: Duration = Duration::from_secs(3);
 
 /// The parts of the author's proof that the proof of a candidate may assume.
 #[derive(Clone, Copy)]
@@ -42,29 +49,45 @@ struct Remains<'a> {
     /// The invariants that hold for any size, whatever becomes of the others.
     established: Draft<'a>,
     guesses: Vec<String>,
+    /// All needed candidates, whether they are established or not.
+    whole: Draft<'a>,
+}
+
+/// The question whether the invariant with this name stays true, with some more text in the proof.
+#[derive(PartialEq, Eq, Hash)]
+struct Question {
+    name: String,
+    addition: String,
+}
+
+impl Question {
+    /// The question whether the support of a candidate keeps it true.
+    fn with_support(draft: &Draft<'_>, id: CandidateId) -> Self {
+        Self {
+            name: draft.name(id).to_owned(),
+            addition: draft.excerpt(id),
+        }
+    }
+}
+
+/// The first obligation of a whole proof that is false or undecided.
+fn objection_in(finding: &Finding) -> Option<&Failure> {
+    let mut failures = finding.report.failures.iter();
+    failures.find(|failure| failure.is_about_induction())
 }
 
 pub(crate) struct Inquiry<'a> {
-    specification: &'a Specification,
     effort: Effort,
     search: Search<'a>,
     sizes: Sizes<'a>,
-    /// The names of invariants that the prover has accepted, each with the excerpt that it saw.
-    accepted: HashSet<(String, String)>,
+    accepted: HashSet<Question>,
 }
 
 impl<'a> Inquiry<'a> {
-    pub(crate) fn new(
-        specification: &'a Specification,
-        effort: Effort,
-        search: Search<'a>,
-        sizes: Sizes<'a>,
-    ) -> Self {
-        // A notice of a slow obligation would point into a proof that its reader does not have.
-        let effort = effort.on_slow(|_| {});
+    pub(crate) fn new(effort: Effort, search: Search<'a>, sizes: Sizes<'a>) -> Self {
         Self {
-            specification,
-            effort,
+            // A notice of a slow obligation would point into a proof that its reader does not have.
+            effort: effort.on_slow(|_| {}),
             search,
             sizes,
             accepted: HashSet::new(),
@@ -74,23 +97,21 @@ impl<'a> Inquiry<'a> {
     /// Searches, and words the result. `first` is the prover's report on the proof as it is given.
     pub(crate) fn conclude(mut self, first: Report) -> Result<Finding, SpecificationError> {
         let mut outcome = self.begin().and_then(|()| self.complete());
-        let (mut best, mut attempts) = (None::<Remains<'a>>, 1);
+        let mut best: Option<Remains<'a>> = None;
+        let mut attempts = 1;
         loop {
             let stop = match outcome {
                 Ok(finding) => return Ok(finding),
                 Err(stop) => stop,
             };
-            // The prover's runs are the easier to believe, since their clusters are realistic.
-            let mut failures = self.search.refutation().to_vec();
-            if let (Stop::Refuted(own), []) = (&stop, failures.as_slice()) {
-                failures.clone_from(own);
-            }
-            if !failures.is_empty() {
+            if let Some(failures) = self.runs_that_refute(&stop) {
                 return Ok(Report { failures, ..first }.into());
             }
-            let remains = self.remains()?;
-            let better = best.filter(|it| it.established.len() >= remains.established.len());
-            let remains = better.unwrap_or(remains);
+            let latest = self.remains()?;
+            let remains = match best {
+                Some(best) if best.established.len() >= latest.established.len() => best,
+                _ => latest,
+            };
             let undecided = match stop {
                 Stop::Stuck if attempts < ATTEMPTS => None,
                 Stop::Undecided(id) if attempts < ATTEMPTS => id,
@@ -99,21 +120,28 @@ impl<'a> Inquiry<'a> {
                 | Stop::Refuted(_)
                 | Stop::Lemma
                 | Stop::TooLarge
-                | Stop::OutOfTime => {
-                    return self.give_up(remains, stop.reason(), first);
-                }
+                | Stop::OutOfWork => return self.give_up(remains, stop.reason(), first),
             };
-            (best, attempts) = (Some(remains), attempts + 1);
-            outcome = self
-                .search
-                .restart(undecided)
-                .and_then(|()| self.complete());
+            best = Some(remains);
+            attempts += 1;
+            let restarted = self.search.restart(undecided);
+            outcome = restarted.and_then(|()| self.complete());
+        }
+    }
+
+    /// The runs that break a given invariant, if any are known.
+    fn runs_that_refute(&self, stop: &Stop) -> Option<Vec<Failure>> {
+        // The prover's runs are the easier to believe, since their clusters are realistic.
+        match (self.search.refutation(), stop) {
+            ([], Stop::Refuted(own)) => Some(own.clone()),
+            ([], _) => None,
+            (failures, _) => Some(failures.to_vec()),
         }
     }
 
     /// Words what is established, with a step that it does not rule out.
     fn give_up(
-        &self,
+        &mut self,
         remains: Remains<'_>,
         reason: &'static str,
         first: Report,
@@ -121,18 +149,27 @@ impl<'a> Inquiry<'a> {
         let Remains {
             established,
             guesses,
+            mut whole,
         } = remains;
+        // The guesses may suffice, although the solver has not got round to showing it.
+        if !guesses.is_empty() && !self.has_plain_counterexample(&whole) {
+            whole.explain(&mut self.search);
+            if let Ok(finding) = self.finding(&whole, self.effort)
+                && objection_in(&finding).is_none()
+            {
+                return Ok(finding);
+            }
+        }
         let mut finding = Finding::from(first.clone());
         if !established.order.is_empty() {
-            let effort = self.effort.until(Some(Instant::now() + GRACE));
+            let effort = self.effort.at_most_hundredths(PATIENT);
             finding = self.finding(&established, effort)?;
         }
-        let failures = &finding.report.failures;
-        // What is established may be enough after all. That verdict must not depend on a deadline.
-        if !failures.iter().any(Failure::is_about_induction) {
+        // What is established may be enough after all. That verdict gets the full effort.
+        if objection_in(&finding).is_none() {
             return self.finding(&established, self.effort);
         }
-        // If the prover finds no step in time, that of the given proof is still one to think about.
+        // If the prover finds no step that soon, the one against the given proof is shown.
         if finding.report.verdict() == Verdict::GaveUp {
             finding.report = first;
         }
@@ -140,11 +177,36 @@ impl<'a> Inquiry<'a> {
         Ok(finding)
     }
 
-    /// Gives the search its first instance, and its samples.
+    /// True if the prover soon finds a step that breaks some member of a draft.
+    fn has_plain_counterexample(&self, draft: &Draft<'_>) -> bool {
+        let unsettled = self.search.candidates.unsettled(&draft.order);
+        // The last ones have had the least attention.
+        unsettled.into_iter().rev().any(|id| {
+            let cause = self.objection_to_whole(draft, id);
+            matches!(cause, Some(Cause::Counterexample(_)))
+        })
+    }
+
+    /// Settles what the prover accepts, and gives the search its first instance and its samples.
     fn begin(&mut self) -> Result<(), Stop> {
+        let effort = self.effort.at_most_hundredths(HASTY);
+        let Search {
+            specification,
+            system,
+            budget,
+            ..
+        } = self.search;
+        for (id, given) in system.invariants.iter().enumerate() {
+            self.search.tick()?;
+            let name = &given.formula.name;
+            let failure =
+                toolkit::try_invariant(specification, system, name, effort, &budget.meter);
+            self.search.candidates[id].is_settled = failure.is_none();
+        }
         let sizes = &self.sizes;
-        if unless_too_large(self.search.add_instance(&sizes.of_shape(sizes::FIRST)))?.is_none() {
-            self.search.add_instance(&sizes.of_shape(sizes::TINY))?;
+        match self.search.add_instance(&sizes.of_shape(sizes::FIRST)) {
+            Err(Stop::TooLarge) => self.search.add_instance(&sizes.of_shape(sizes::TINY))?,
+            result => result?,
         }
         for shape in sizes::SAMPLED {
             unless_too_large(self.search.sample(&sizes.of_shape(shape)))?;
@@ -155,50 +217,114 @@ impl<'a> Inquiry<'a> {
     /// Searches until the prover accepts each needed candidate, and then the proof as a whole.
     fn complete(&mut self) -> Result<Finding, Stop> {
         loop {
-            self.search.run()?;
-            self.search.minimise()?;
-            // A mistake in the text that the search has written is no mistake of the author.
-            let draft = Draft::new(self.specification, &self.search, &self.search.needed());
-            let mut draft = draft.map_err(|_| Stop::Undecided(None))?;
-            if self.is_accepted(&draft)? {
-                draft.explain(&mut self.search);
-                let finding = self
-                    .finding(&draft, self.effort)
-                    .map_err(|_| Stop::Undecided(None))?;
-                let lemmas = self.search.system.actions.iter().flat_map(|it| &it.lemmas);
-                let lemmas: Vec<&String> = lemmas.map(|it| &it.formula.name).collect();
-                let failures = &finding.report.failures;
-                return match failures.iter().find(|it| it.is_about_induction()) {
-                    Some(failure) if lemmas.contains(&&failure.formula) => Err(Stop::Lemma),
-                    Some(_) => Err(Stop::Undecided(None)),
-                    None => Ok(finding),
-                };
+            let mut draft = self.next_draft()?;
+            draft.explain(&mut self.search);
+            let finding = self.finding(&draft, self.effort);
+            let finding = finding.map_err(|_| Stop::Undecided(None))?;
+            let Some(failure) = objection_in(&finding) else {
+                return Ok(finding);
+            };
+            if !self.unsettle(&failure.formula) {
+                return Err(if self.is_lemma(&failure.formula) {
+                    Stop::Lemma
+                } else {
+                    Stop::Undecided(None)
+                });
             }
         }
+    }
+
+    /// Searches until the prover accepts each member of the draft that is not settled.
+    fn next_draft(&mut self) -> Result<Draft<'a>, Stop> {
+        let mut shown = self.search.candidates.needed();
+        loop {
+            let Some(open) = self.search.next_open() else {
+                self.search.minimise()?;
+                let draft = self.draft()?;
+                if self.is_accepted(&draft)? {
+                    return Ok(draft);
+                }
+                shown = draft.order;
+                continue;
+            };
+            let needed = self.search.candidates.needed();
+            let has_grown = needed.iter().any(|id| !shown.contains(id));
+            if has_grown && self.is_worth_showing(open) {
+                let draft = self.draft()?;
+                let mut unsettled = self.search.candidates.unsettled(&needed).into_iter();
+                if unsettled.all(|id| self.quick_objection(&draft, id).is_none()) {
+                    return Ok(draft);
+                }
+                shown = needed;
+            }
+            self.search.establish(open)?;
+        }
+    }
+
+    /// True if the prover should see a draft before the solver has tried the candidate `open` in
+    /// its next instance. That may take long, although there is nothing left to find.
+    fn is_worth_showing(&self, open: CandidateId) -> bool {
+        // A candidate without any support is mostly false, which the solver sees sooner.
+        let has_supports = self.search.candidates[open].checked > 0;
+        // A quick search from nothing had better go on. Only a draft that is inductive in all
+        // instances can be minimised, and that often saves a third of its lines.
+        has_supports && (self.has_partial_proof() || self.search.budget.is_slow())
+    }
+
+    /// The needed candidates in words.
+    fn draft(&self) -> Result<Draft<'a>, Stop> {
+        // A mistake in the text that the search has written is no mistake of the author.
+        let draft = Draft::new(&self.search, &self.search.candidates.needed());
+        draft.map_err(|_| Stop::Undecided(None))
+    }
+
+    /// Has the search find a support for the given invariant with this name, whose proof the new
+    /// invariants have slowed down. For a lemma it does so for all, since what they need without
+    /// the lemma is often what the lemma lacks. Returns false if none of these was settled.
+    fn unsettle(&mut self, name: &str) -> bool {
+        let is_lemma = self.is_lemma(name);
+        let mut was_settled = false;
+        for (id, given) in self.search.system.invariants.iter().enumerate() {
+            if is_lemma || given.formula.name == name {
+                was_settled |= std::mem::take(&mut self.search.candidates[id].is_settled);
+            }
+        }
+        was_settled
+    }
+
+    /// True if the author has written some invariants.
+    fn has_partial_proof(&self) -> bool {
+        self.search.system.invariants.iter().any(|it| !it.is_safety)
+    }
+
+    fn is_lemma(&self, name: &str) -> bool {
+        let mut lemmas = self.search.system.actions.iter().flat_map(|it| &it.lemmas);
+        lemmas.any(|lemma| lemma.formula.name == name)
     }
 
     /// Shows the candidates to the prover. At the first that it does not accept, gives the search a
     /// larger instance or a hazard to shun, and returns false.
     fn is_accepted(&mut self, draft: &Draft<'_>) -> Result<bool, Stop> {
-        for &id in &draft.order {
+        for id in self.search.candidates.unsettled(&draft.order) {
             self.search.tick()?;
-            let Some(cause) = self.objection(draft, id, Assuming::Everything, QUICK) else {
+            let Some(cause) = self.quick_objection(draft, id) else {
                 continue;
             };
             if self.grow(id, &cause, &sizes::SUSPECTED)? {
                 return Ok(false);
             }
             self.search.tick()?;
-            let hazard = self.search.hazard_in_support(id);
-            let work = hazard.map_or(PATIENT, |_| HASTY);
-            if let Some(cause) = self.objection(draft, id, Assuming::Everything, work) {
-                self.search.tick()?;
-                if !self.grow(id, &cause, &[])? {
-                    self.search
-                        .shun(id, hazard.ok_or(Stop::Undecided(Some(id)))?);
-                }
-                return Ok(false);
+            let hazard = self.search.candidates.hazard_in_support(id);
+            let work = if hazard.is_some() { HASTY } else { PATIENT };
+            let Some(cause) = self.objection(draft, id, Assuming::Everything, work) else {
+                continue;
+            };
+            self.search.tick()?;
+            if !self.grow(id, &cause, &[])? {
+                let hazard = hazard.ok_or(Stop::Undecided(Some(id)))?;
+                self.search.candidates.shun(id, hazard);
             }
+            return Ok(false);
         }
         Ok(true)
     }
@@ -206,10 +332,9 @@ impl<'a> Inquiry<'a> {
     /// Adds the smallest instance in which a candidate fails, among some shapes and the sizes of
     /// the prover's counterexample. Returns false if there is none.
     fn grow(&mut self, id: CandidateId, cause: &Cause, shapes: &[Shape]) -> Result<bool, Stop> {
-        let mut suspects: Vec<Vec<usize>> =
-            shapes.iter().map(|it| self.sizes.of_shape(*it)).collect();
+        let mut suspects: Vec<_> = shapes.iter().map(|it| self.sizes.of_shape(*it)).collect();
         if let Cause::Counterexample(step) = cause {
-            suspects.push(self.sizes.near(step.sizes.iter().map(|it| it.1)));
+            suspects.push(self.sizes.near(step.sizes.iter().map(|(_, size)| *size)));
         }
         suspects.sort_by_key(|sizes| sizes.iter().sum::<usize>());
         suspects.dedup();
@@ -225,6 +350,27 @@ impl<'a> Inquiry<'a> {
         Ok(false)
     }
 
+    /// The reason why the prover does not soon accept a candidate, given its support or else the
+    /// whole draft.
+    fn quick_objection(&mut self, draft: &Draft<'_>, id: CandidateId) -> Option<Cause> {
+        let cause = self.objection(draft, id, Assuming::Everything, QUICK)?;
+        // A support that suffices in the instances may lack a member that the draft already has.
+        self.objection_to_whole(draft, id)?;
+        Some(cause)
+    }
+
+    /// The reason why the prover does not accept a candidate soon, given the whole draft.
+    fn objection_to_whole(&self, draft: &Draft<'_>, id: CandidateId) -> Option<Cause> {
+        // An author's proof was written to be checked as a whole, so that may well take longer.
+        let is_authors = self.has_partial_proof() && self.search.candidates.is_given(id);
+        let work = if is_authors { HASTY } else { QUICK };
+        let question = Question {
+            name: draft.name(id).to_owned(),
+            addition: draft.text(&[]),
+        };
+        self.ask(draft, &question, Assuming::Everything, work)
+    }
+
     /// The reason why the prover does not accept a candidate, given its support and some `work`.
     fn objection(
         &mut self,
@@ -235,121 +381,116 @@ impl<'a> Inquiry<'a> {
     ) -> Option<Cause> {
         let system = self.search.system;
         let has_lemmas = system.actions.iter().any(|it| !it.lemmas.is_empty());
-        let has_uses = system
-            .invariants
-            .get(id)
-            .is_some_and(|it| !it.uses.names.is_empty());
-        // An answer is remembered only for `Everything`, and whatever comes to the same.
-        let is_remembered = matches!(assuming, Assuming::Everything) || !(has_lemmas || has_uses);
-        let question = (draft.name(id).to_owned(), draft.excerpt(id));
-        if is_remembered && self.accepted.contains(&question) {
+        let given = system.invariants.get(id);
+        let has_uses = given.is_some_and(|given| !given.uses.names.is_empty());
+        // What is accepted for `Draft` is accepted for `Everything` too, but not the reverse.
+        let may_recall = matches!(assuming, Assuming::Everything) || !(has_lemmas || has_uses);
+        let question = Question::with_support(draft, id);
+        if may_recall && self.accepted.contains(&question) {
             return None;
         }
-        let cause = self.try_invariant(draft, &question.0, &question.1, assuming, work);
-        if is_remembered && cause.is_none() {
+        if self.search.budget.is_grace_spent() {
+            return Some(Cause::GaveUp(Stop::OutOfWork.reason().into()));
+        }
+        let cause = self.ask(draft, &question, assuming, work);
+        if cause.is_none() {
             self.accepted.insert(question);
         }
         cause
     }
 
-    /// The reason why the prover does not accept an invariant, with some `text` of a draft.
-    fn try_invariant(
+    /// The reason why the prover does not accept an invariant of a draft.
+    fn ask(
         &self,
         draft: &Draft<'_>,
-        name: &str,
-        text: &str,
+        question: &Question,
         assuming: Assuming,
         work: u64,
     ) -> Option<Cause> {
-        let specification = self.specification.extended(text);
-        let mut system = match specification.read_again() {
+        let specification = self.search.specification.extended(&question.addition);
+        let mut system = match toolkit::read(&specification) {
             Ok(system) => system,
             // The language refuses a few formulas, such as one that does not show a variable's
             // sort.
             Err(mistake) => return Some(Cause::GaveUp(mistake.message)),
         };
         if matches!(assuming, Assuming::Draft) {
-            system.actions.iter_mut().for_each(|it| it.lemmas.clear());
-            let given = self.search.system.invariants.iter().enumerate();
-            for (_, unproved) in given.filter(|it| !draft.order.contains(&it.0)) {
-                for invariant in &mut system.invariants {
-                    invariant
-                        .uses
-                        .names
-                        .retain(|it| *it != unproved.formula.name);
+            for action in &mut system.actions {
+                action.lemmas.clear();
+            }
+            for id in self.search.candidates.given() {
+                if !draft.order.contains(&id) {
+                    let unproved = &self.search.system.invariants[id].formula.name;
+                    for invariant in &mut system.invariants {
+                        invariant.uses.names.retain(|name| name != unproved);
+                    }
                 }
             }
         }
-        let effort = self
-            .effort
-            .at_most_hundredths(work)
-            .until(self.search.clock.deadline(GRACE));
-        Some(specification.try_invariant(&system, name, effort)?.cause)
+        let effort = self.effort.at_most_hundredths(work);
+        let meter = &self.search.budget.meter;
+        let name = &question.name;
+        let failure = toolkit::try_invariant(&specification, &system, name, effort, meter)?;
+        Some(failure.cause)
     }
 
     /// Sorts the needed candidates into those that the prover accepts, and mere guesses.
     fn remains(&mut self) -> Result<Remains<'a>, SpecificationError> {
-        let mut ids = self.search.self_supporting(self.search.needed());
+        self.search.support_settled();
+        let mut ids = self.search.candidates.needed();
         // The ghosts depend on the set, so what is left of it is worded and tried again.
         let mut established = loop {
-            let draft = Draft::new(self.specification, &self.search, &ids)?;
-            let text = draft.text(&[]);
-            // The last ones are the simplest, and should be accepted before the time is used up.
-            let refused = ids.iter().rposition(|id| {
+            ids = self.search.candidates.self_supporting(ids);
+            let draft = Draft::new(&self.search, &ids)?;
+            // The last ones are the simplest, and should be accepted before the grace is spent.
+            let is_refused = |id: &CandidateId| {
                 self.objection(&draft, *id, Assuming::Draft, HASTY)
                     .is_some()
-            });
-            let is_refused = |ghost: &String| {
-                self.try_invariant(&draft, ghost, &text, Assuming::Draft, HASTY)
-                    .is_some()
             };
-            match refused {
-                Some(place) => _ = ids.remove(place),
-                None if draft.ghosts.iter().any(is_refused) => ids.clear(),
-                None => break draft,
+            if let Some(place) = ids.iter().rposition(is_refused) {
+                ids.remove(place);
+            } else if self.are_ghosts_accepted(&draft) {
+                break draft;
+            } else {
+                ids.clear();
             }
-            ids = self.search.self_supporting(ids);
         };
         established.explain(&mut self.search);
-        let open = self
-            .search
-            .needed()
-            .into_iter()
-            .filter(|it| !ids.contains(it));
-        let cubes = open.filter_map(|id| self.search.candidates[id].cube.as_ref());
-        let guesses = proof::formulas(self.specification, &self.search, cubes.take(GUESSES_MAX))?;
+        let mut guesses = self.search.candidates.needed();
+        guesses.retain(|id| !ids.contains(id) && !self.search.candidates.is_given(*id));
+        guesses.truncate(GUESSES_MAX);
         Ok(Remains {
+            whole: Draft::new(&self.search, &self.search.candidates.needed())?,
             established,
-            guesses,
+            guesses: proof::formulas(&self.search, &guesses)?,
+        })
+    }
+
+    fn are_ghosts_accepted(&self, draft: &Draft<'_>) -> bool {
+        draft.ghosts.iter().all(|ghost| {
+            let question = Question {
+                name: ghost.clone(),
+                addition: draft.text(&[]),
+            };
+            self.ask(draft, &question, Assuming::Draft, HASTY).is_none()
         })
     }
 
     /// Gives a `using only` to each invariant that is slow without it, and has the prover judge the
     /// proof as a whole.
     fn finding(&self, draft: &Draft<'_>, effort: Effort) -> Result<Finding, SpecificationError> {
-        let plain = draft.text(&[]);
-        let is_slow = |id: &CandidateId| {
-            self.try_invariant(draft, draft.name(*id), &plain, Assuming::Everything, QUICK)
-                .is_some()
-        };
-        let narrowed: Vec<CandidateId> = draft.order.iter().copied().filter(is_slow).collect();
+        let mut narrowed = self.search.candidates.unsettled(&draft.order);
+        narrowed.retain(|id| {
+            self.accepted.contains(&Question::with_support(draft, *id))
+                && self.objection_to_whole(draft, *id).is_some()
+        });
         let addition = draft.text(&narrowed);
-        let report = self
-            .specification
-            .extended(&addition)
-            .prove_up_to_failure(effort)?;
+        let extended = self.search.specification.extended(&addition);
         Ok(Finding {
             addition,
             invariants: draft.len(),
-            report,
+            report: toolkit::prove_up_to_failure(&extended, effort, &self.search.budget.meter)?,
             unfinished: None,
         })
-    }
-}
-
-fn unless_too_large<T>(result: Result<T, Stop>) -> Result<Option<T>, Stop> {
-    match result {
-        Err(Stop::TooLarge) => Ok(None),
-        result => result.map(Some),
     }
 }
