@@ -21,7 +21,7 @@ use libtest_mimic::Failed;
 use quorate_checker::action::Action;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::engine::variant;
-use quorate_checker::state::WorldState;
+use quorate_checker::state::{FailureKind, WorldState};
 use quorate_checker::stored;
 use quorate_checker::variant::as_correct;
 use quorate_checker::world::AnyWorld;
@@ -122,7 +122,9 @@ impl Graft {
         let next = if step(&self.buggy) == mended {
             let mut next = self.target.apply(state, action)?;
             // A machine with a seeded bug tests no local invariant, and so the target must not.
-            next.environment.failure = None;
+            // A refused step stays, since it may follow from what the bug has done before.
+            let failure = &mut next.environment.failure;
+            failure.take_if(|it| !matches!(it.kind, FailureKind::Refinement(_)));
             next
         } else if step(&self.target) == mended {
             self.buggy.apply(state, action)?
