@@ -7,8 +7,9 @@
 
 use quorate_checker::ghost::NoGhost;
 use quorate_checker::world::Byzantine;
-use quorate_values::clock::{Hybrid, HybridTime, Lamport, Stamp};
+use quorate_values::clock::{Hybrid, HybridTime, Lamport, Stamp, Vector};
 
+mod abstraction;
 mod bugs;
 mod history;
 mod picture;
@@ -16,6 +17,8 @@ mod siblings;
 mod timestamping;
 mod tla_abstraction;
 
+pub use abstraction::{LAMPORT, VECTOR_CLOCK};
+use abstraction::{of_scalars, of_vectors};
 use bugs::{Bug, Buggy, SiblingsBug};
 use history::History;
 use picture::DrawnClock;
@@ -101,6 +104,7 @@ fn lamport<R: Rules<Clock = Lamport, Stamp = Stamp>>(
     rules: R,
 ) -> Processes<R> {
     processes(name, bounds, &rules)
+        .refines(of_scalars::<R>())
         .always(observed(UNIQUE), |seen| !seen.ghost.violations.of(UNIQUE))
         .sometimes(observed("two events have one time"), |seen| {
             let mut times: Vec<u64> = seen.ghost.stamps().map(|stamp| stamp.time).collect();
@@ -109,8 +113,17 @@ fn lamport<R: Rules<Clock = Lamport, Stamp = Stamp>>(
         })
 }
 
-fn vector<R: Rules<Clock: DrawnClock>>(name: &str, bounds: Bounds, rules: R) -> Processes<R> {
-    processes(name, bounds, &rules)
+fn vector<R: Rules<Clock = Vector, Stamp = Vector>>(
+    name: &str,
+    bounds: Bounds,
+    rules: R,
+) -> Processes<R> {
+    strong(name, bounds, &rules).refines(of_vectors::<R>())
+}
+
+/// A world with the strong clock condition, which only vector clocks satisfy.
+fn strong<R: Rules<Clock: DrawnClock>>(name: &str, bounds: Bounds, rules: &R) -> Processes<R> {
+    processes(name, bounds, rules)
         .always(observed(STRONG_CLOCK_CONDITION), |seen| {
             !seen.ghost.violations.of(STRONG_CLOCK_CONDITION)
         })
@@ -119,8 +132,13 @@ fn vector<R: Rules<Clock: DrawnClock>>(name: &str, bounds: Bounds, rules: R) -> 
         })
 }
 
-fn hybrid<R: Rules<Clock = Hybrid>>(name: &str, bounds: Bounds, rules: R) -> Processes<R> {
+fn hybrid<R: Rules<Clock = Hybrid, Stamp = HybridTime>>(
+    name: &str,
+    bounds: Bounds,
+    rules: R,
+) -> Processes<R> {
     processes(name, bounds, &rules)
+        .refines(of_scalars::<R>())
         .always(of_nodes(BOUNDED), |nodes| {
             let fastest = durable(nodes).map(|durable| durable.latest).max();
             durable(nodes).all(|durable| Some(durable.clock.latest().physical) <= fastest)
@@ -176,6 +194,7 @@ fn faulty_clock(name: &str, rules: HybridRules) -> Processes<HybridRules> {
             faulty.0
         ))
         .byzantine([NodeId(2)].into_iter().collect(), faulty)
+        .outside_specification("a faulty clock gives one event many times")
         .always(of_nodes(WITHIN_DRIFT), |nodes| {
             durable(nodes)
                 .all(|durable| durable.clock.latest().physical <= durable.latest + DRIFT_MAX)
@@ -215,6 +234,7 @@ fn abstraction(
     };
     World::new(name, vec![machine], AreOrdered(true))
         .picture(picture::of_abstraction)
+        .outside_specification("one node plays all processes, and no message is sent")
         .describe(&format!(
             "hybrid clocks as specified for TLC: N = {processes}, STOP = {stop}, EPS = {skew}"
         ))
@@ -261,6 +281,7 @@ fn replicas<V: Versioning>(
     };
     World::new(name, nodes.iter().map(replica).collect(), NoGhost)
         .picture(picture::of_replica)
+        .outside_specification("the values are dotted versions, which stamp no events")
         .bounded_by(&format!(
             "each replica accepts writes up to number {writes_max}"
         ))
@@ -453,7 +474,8 @@ fn lamport_bugs() -> Vec<Check> {
                 .describe("Lamport clocks: timestamps leave out the node")
         }),
         Check::violates(STRONG_CLOCK_CONDITION, || {
-            vector("lamport-for-vector", bounds(2, 2, 0), LamportRules)
+            strong("lamport-for-vector", bounds(2, 2, 0), &LamportRules)
+                .outside_specification("Lamport clocks stand in for vector clocks")
                 .describe("Lamport clocks are used to detect concurrent events")
         }),
     ]
