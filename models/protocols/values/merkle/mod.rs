@@ -11,6 +11,7 @@
 
 use quorate_values::merkle::Head;
 
+mod abstraction;
 mod bugs;
 mod byzantine;
 pub mod follower;
@@ -20,6 +21,7 @@ mod reader;
 pub mod specification;
 pub mod symbolic_hash;
 
+pub use abstraction::SPECIFICATION;
 use bugs::Tree;
 use byzantine::{Accuser, ForkingLog, LyingLog};
 use follower::{Follower, FollowerRules, LOG, Role, Trust};
@@ -63,7 +65,8 @@ fn nodes_of(clients: usize) -> NodeSet {
 /// A world of a log that appends `entries`, and of `clients` clients that follow it.
 fn followers(name: &str, entries: &[&str], clients: usize, rules: FollowerRules) -> Followers {
     let clients = nodes_of(clients);
-    let entries = entries.iter().map(|entry| (*entry).into()).collect();
+    let entries: Vec<String> = entries.iter().map(|entry| (*entry).into()).collect();
+    let refinement = abstraction::of_followers(entries.clone());
     let roles = clients.iter().map(|me| Role::Client {
         peers: if rules == FollowerRules::NoGossip {
             NodeSet::EMPTY
@@ -75,6 +78,7 @@ fn followers(name: &str, entries: &[&str], clients: usize, rules: FollowerRules)
     let machines = roles.map(|role| Follower { role, rules });
     World::new(name, machines.collect(), Followed::default())
         .picture(picture::of_follower)
+        .refines(refinement)
         .always(observed(APPEND_ONLY), |seen| {
             !seen.ghost.violations.of(APPEND_ONLY)
         })
@@ -209,6 +213,7 @@ fn reading_from(
     };
     let mut world = World::new(name, vec![reader.clone(), reader], read)
         .picture(picture::of_reader)
+        .refines(abstraction::of_readers())
         .byzantine([LOG].into_iter().collect(), log)
         .bounded_by(&format!(
             "the client reads twice, and the log forges only from lists of up to {size_max} \
@@ -338,6 +343,7 @@ fn follower_bugs() -> Vec<Check> {
         }),
         Check::violates(NEVER_ACCUSED, || {
             accused("unsigned-heads", 3)
+                .outside_specification("a client can sign in the name of the log")
                 .describe("heads are not signed, and a Byzantine client forges some")
         }),
         Check::violates(FORK_FOUND, move || {
@@ -372,9 +378,11 @@ fn reader_bugs() -> Vec<Check> {
         }),
         Check::violates(IN_PLACE, || {
             let log = LyingLog::new(Tree::Correct, &LETTERS, 3, true);
-            reading_from(log, "any-size", &LETTERS, 3, Tree::Correct).describe(
-                "the log signs heads of another size than that of the list under their root",
-            )
+            reading_from(log, "any-size", &LETTERS, 3, Tree::Correct)
+                .outside_specification("a head is that of no list")
+                .describe(
+                    "the log signs heads of another size than that of the list under their root",
+                )
         }),
         Check::violates(IN_PLACE, move || {
             reads("three-bugs-together", 2, Tree::AllThree).describe(

@@ -6,7 +6,7 @@ use quorate_values::merkle::{Hasher, Head};
 use super::symbolic_hash::{SymbolicHash, Term};
 
 /// The largest power of two smaller than `n`.
-fn k(n: usize) -> usize {
+pub(super) fn k(n: usize) -> usize {
     let powers = (0..).map(|exponent| 1 << exponent);
     powers.take_while(|power| *power < n).last().unwrap_or(0)
 }
