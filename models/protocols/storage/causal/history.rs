@@ -7,8 +7,8 @@ use quorate_values::clock::{Dot, Relation};
 
 use super::member::Member;
 use super::{
-    CAUSAL_DELIVERY, CLOCK_ORDER, CONVERGENT, FIFO, MONOTONIC_READS, MONOTONIC_WRITES, NO_CREATION,
-    NO_DUPLICATION, READ_YOUR_WRITES, WRITES_FOLLOW_READS,
+    CAUSAL_DELIVERY, CONVERGENT, MONOTONIC_READS, MONOTONIC_WRITES, NO_CREATION, NO_DUPLICATION,
+    READ_YOUR_WRITES, WRITES_FOLLOW_READS,
 };
 use crate::prelude::*;
 
@@ -173,15 +173,6 @@ impl History {
         let known = delivered.iter().filter_map(|dot| self.sent.get(dot));
         let mut past: Dots = known.flat_map(|sent| sent.past.iter().copied()).collect();
         past.extend(&delivered);
-        let is_ordered = self.sent.iter().all(|(other, sent)| {
-            let relation = if past.contains(other) {
-                Relation::Before
-            } else {
-                Relation::Concurrent
-            };
-            sent.update.version.stamp.compare(&update.version.stamp) == relation
-        });
-        self.require(CLOCK_ORDER, is_ordered);
         let is_writer = |session: &&Session| {
             matches!(&session.pending, Some((_, Call::Put { key, value, .. }))
                 if *key == update.key && *value == update.version.value)
@@ -224,8 +215,6 @@ impl History {
         self.require(NO_CREATION, was_sent);
         if let Some(sent) = sent {
             self.require(CAUSAL_DELIVERY, sent.past.is_subset(&delivered));
-            let mut own = sent.past.iter().filter(|other| other.node == dot.node);
-            self.require(FIFO, own.all(|other| delivered.contains(other)));
             self.check_session_order(&sent, &delivered);
         }
         self.delivered

@@ -5,6 +5,7 @@
 //! message: the node that answers sends it to all nodes, and the next call of the session begins at
 //! its node when the token arrives there. A session whose token is lost ends.
 
+use quorate_checker::refinement::{Contains, StateRef};
 use quorate_machine::protocol::Answer;
 use quorate_storage::causal::{self, Call, Causal, Durable, Event, Timer};
 use quorate_values::clock::Vector;
@@ -126,6 +127,33 @@ impl Machine for Member {
 
     fn answered(event: &Event) -> Option<(CallId, Answer<()>)> {
         Causal::answered(event)
+    }
+}
+
+/// Refinement sees only the store. The tokens that travel as messages belong to the clients.
+impl Contains<Causal> for Member {
+    fn machine(&self) -> &Causal {
+        self.store.machine()
+    }
+
+    fn state(StateRef { durable, volatile }: StateRef<'_, Self>) -> StateRef<'_, Causal> {
+        let volatile = volatile.map(|member| &member.store);
+        StateRef { durable, volatile }
+    }
+
+    fn call(call: &Call) -> Option<&Call> {
+        Some(call)
+    }
+
+    fn message(message: &Message) -> Option<&causal::Message> {
+        match message {
+            Message::Store(message) => Some(message),
+            Message::Token(..) => None,
+        }
+    }
+
+    fn event(event: &Event) -> Option<&Event> {
+        Some(event)
     }
 }
 

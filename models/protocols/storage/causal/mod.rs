@@ -8,9 +8,11 @@
 //! has delivered the update's causes, and keeps it in a log until all members have it. A client's
 //! *token* is the vector clock of the updates that the client has seen.
 
+use quorate_checker::refinement::REFINES;
 use quorate_storage::causal::{Call, Causal, Timeouts, Timer};
 use quorate_values::clock::Vector;
 
+mod abstraction;
 mod bugs;
 mod history;
 mod member;
@@ -21,8 +23,10 @@ mod script;
 mod served;
 mod simulation;
 
+pub use abstraction::SPECIFICATION;
 pub use simulation::SimulatedCausal;
 
+use abstraction::refinement;
 use bugs::Bug;
 use history::History;
 pub use member::Member;
@@ -40,20 +44,14 @@ use script::{Op, Script};
 pub const NO_DUPLICATION: &str = "no duplication";
 /// Every delivered update was sent, and no two updates have the same dot (origin and counter).
 pub const NO_CREATION: &str = "no creation";
-/// A node delivers the updates of each other node in order, without gaps.
-pub const FIFO: &str = "FIFO order";
 /// No node delivers an update before its causes.
 pub const CAUSAL_DELIVERY: &str = "causal delivery";
-/// One stamp is less than another if and only if its update happened before the other update.
-pub const CLOCK_ORDER: &str = "clock order iff happens-before";
 /// The hold-back queue is bounded, and holds no update that was already delivered.
 pub const BOUNDED: &str = "bounded hold-back queue";
 /// No node holds back an update whose causes it has delivered.
 pub const NO_NEEDLESS_DELAY: &str = "no needless delay";
 /// A log forgets only updates that all members have delivered.
 pub const FORGOTTEN: &str = "only stable updates are truncated";
-/// Nodes that have delivered the same updates store the same values.
-pub const CONVERGENCE: &str = "convergence";
 /// Once faults end, all nodes deliver all updates, and then all logs are empty.
 pub const DELIVERY: &str = "everything is delivered everywhere";
 /// Once faults end, the nodes that are up deliver the same updates, even if another stays down.
@@ -75,6 +73,8 @@ const SERVES: &str = "serves while a cut lasts";
 /// While a cut lasts, all logs still become empty. This requires that a path of working links joins
 /// any two members.
 const FREED: &str = "logs are freed";
+
+const LYING_DISK: &str = "a disk loses acknowledged writes";
 
 type Model = World<Member, History>;
 
@@ -132,7 +132,7 @@ fn scripts(clients: &[Script]) -> Vec<Vec<Call>> {
     clients.iter().map(script).collect()
 }
 
-/// A world with one property: [`SURVIVORS`].
+/// A world with two properties: refinement, and [`SURVIVORS`].
 fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal>) -> Model {
     let scripts = scripts(clients);
     let sessions = scripts.iter().filter(|_| cluster.has_tokens);
@@ -151,7 +151,7 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal
     };
     let machines = members.iter().map(member).collect();
     let world = World::new(name, machines, History::default()).picture(picture::draw);
-    with_survivors(scripts.into_iter().fold(world, Model::client))
+    with_survivors(scripts.into_iter().fold(world, Model::client)).refines(refinement())
 }
 
 fn broadcasts(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal>) -> Model {
@@ -343,12 +343,12 @@ fn broadcast_bugs() -> Vec<Check> {
             buggy(Bug::DuplicatesHeld, TWO, &[&[Put("x", "A")]])
                 .describe("an update that was delivered and arrives again is held back forever")
         }),
-        Check::violates(CLOCK_ORDER, || {
+        Check::violates(REFINES, || {
             let clients: &[Script] = &[&[Put("x", "A")], &[Put("y", "B")]];
             buggy(Bug::LaterMembersDropped, THREE, clients)
                 .describe("stamps leave out the counts of n2, which joined later")
         }),
-        Check::violates(CONVERGENCE, || {
+        Check::violates(REFINES, || {
             buggy(Bug::ArrivalWins, TWO, &[&[Put("x", "A")], &[Put("x", "B")]])
                 .describe("the last update of a key to arrive wins")
         }),
@@ -363,7 +363,7 @@ fn broadcast_bugs() -> Vec<Check> {
             )
             .describe("a message has the number of its update, and not the causes")
         }),
-        Check::violates(FIFO, || {
+        Check::violates(CAUSAL_DELIVERY, || {
             buggy(
                 Bug::DeliversPastGaps,
                 TWO,
@@ -397,6 +397,7 @@ fn session_bugs() -> Vec<Check> {
                 .describe("a call waits without a timeout for an update that a disk has lost")
                 .crashes(TWO.all(), 1)
                 .disk(DiskModel::Lying)
+                .outside_specification(LYING_DISK)
         }),
         Check::violates(CALLS_RETURN, move || {
             buggy(Bug::EqualIsConcurrent, &[&[Put("x", "A"), Get("x")]])
@@ -448,6 +449,7 @@ fn weakened() -> Vec<Check> {
             .describe("a disk forgets an update that was sent, and its name is used again")
             .crashes(TWO.all(), 1)
             .disk(DiskModel::Lying)
+            .outside_specification(LYING_DISK)
         }),
     ]
 }
@@ -477,7 +479,9 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
         }),
         SoundnessCheck::obsolete("obsolete with a lying disk", || {
             let world = correct("", TWO, &[&[Put("x", "A")]]).crashes(TWO.all(), 1);
-            world.disk(DiskModel::Lying)
+            world
+                .disk(DiskModel::Lying)
+                .outside_specification(LYING_DISK)
         })
         .refuted(),
         SoundnessCheck::symmetric("symmetric nodes", || {

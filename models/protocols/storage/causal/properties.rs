@@ -7,9 +7,9 @@ use quorate_values::clock::{Dot, Vector};
 use super::history::{History, is_get};
 use super::member::Member;
 use super::{
-    BOUNDED, CALLS_RETURN, CAUSAL_DELIVERY, CLOCK_ORDER, CONVERGENCE, CONVERGENT, DELIVERY, FIFO,
-    FORGOTTEN, FREED, MONOTONIC_READS, MONOTONIC_WRITES, Model, NO_CREATION, NO_DUPLICATION,
-    NO_NEEDLESS_DELAY, READ_YOUR_WRITES, SERVES, SURVIVORS, WRITES_FOLLOW_READS,
+    BOUNDED, CALLS_RETURN, CAUSAL_DELIVERY, CONVERGENT, DELIVERY, FORGOTTEN, FREED,
+    MONOTONIC_READS, MONOTONIC_WRITES, Model, NO_CREATION, NO_DUPLICATION, NO_NEEDLESS_DELAY,
+    READ_YOUR_WRITES, SERVES, SURVIVORS, WRITES_FOLLOW_READS,
 };
 use crate::prelude::*;
 
@@ -19,16 +19,7 @@ const ROUNDS: u32 = 6;
 
 /// Adds the properties of the broadcast among the nodes.
 pub(super) fn with_broadcast_properties(world: Model, held_max: usize) -> Model {
-    let world = with_observed(
-        world,
-        [
-            NO_DUPLICATION,
-            NO_CREATION,
-            FIFO,
-            CAUSAL_DELIVERY,
-            CLOCK_ORDER,
-        ],
-    );
+    let world = with_observed(world, [NO_DUPLICATION, NO_CREATION, CAUSAL_DELIVERY]);
     world
         .always(of_nodes(BOUNDED), move |nodes| {
             nodes.iter().filter_map(|node| node.up()).all(|state| {
@@ -46,7 +37,6 @@ pub(super) fn with_broadcast_properties(world: Model, held_max: usize) -> Model 
             })
         })
         .always(of_nodes(FORGOTTEN), logs_forget_what_is_everywhere)
-        .always(of_nodes(CONVERGENCE), equal_clocks_have_equal_stores)
         .recovers(DELIVERY, ROUNDS, everything_is_everywhere)
         .sometimes("an update is held back", |snapshot| {
             stores(snapshot).any(|store| !store.held.is_empty())
@@ -71,7 +61,6 @@ pub(super) fn with_session_properties(world: Model) -> Model {
         ],
     );
     world
-        .always(of_nodes(CONVERGENCE), equal_clocks_have_equal_stores)
         .recovers(CALLS_RETURN, ROUNDS, |snapshot| {
             stores(snapshot).all(|store| store.waiting.is_empty())
         })
@@ -228,14 +217,6 @@ fn logs_forget_what_is_everywhere(nodes: &[&NodeState<Member>]) -> bool {
                 durable.log.contains_key(&dot) || disks.iter().all(|other| other.clock.covers(dot))
             })
         })
-    })
-}
-
-fn equal_clocks_have_equal_stores(nodes: &[&NodeState<Member>]) -> bool {
-    let disks: Vec<_> = nodes.iter().filter_map(|node| node.durable()).collect();
-    disks.iter().all(|one| {
-        let mut others = disks.iter();
-        others.all(|other| one.clock != other.clock || one.store == other.store)
     })
 }
 

@@ -13,8 +13,7 @@ use super::properties::{
 use super::script::Op::{Get, Put};
 use super::script::Script;
 use super::{
-    CONVERGENCE, Cluster, FREED, MONOTONIC_WRITES, Model, READ_YOUR_WRITES, RESENT, SERVES,
-    TWO_TOKENS, world,
+    Cluster, FREED, MONOTONIC_WRITES, Model, READ_YOUR_WRITES, RESENT, SERVES, TWO_TOKENS, world,
 };
 use crate::prelude::*;
 use crate::probes::{self, PROMPT};
@@ -27,8 +26,7 @@ fn served(nodes: usize, clients: &[Script], make: Make<'_, Causal>) -> Model {
     };
     let as_served = |it: Causal| make(Causal::new(it.me, it.members));
     let world = with_broadcast_properties(world("", cluster, clients, &as_served), HELD_MAX);
-    // Both sets of properties include convergence, which must be added only once.
-    let world = with_session_properties(world.except(CONVERGENCE));
+    let world = with_session_properties(world);
     let world = world.fires_only_in_quiet_suffix("inquiries about members that lag", |timer| {
         *timer == Timer::Inquire
     });

@@ -1,5 +1,8 @@
 //! The causal store in a [simulation](quorate_simulation), with clients that move between members.
 
+use std::sync::Arc;
+
+use quorate_checker::refinement::Oracle;
 use quorate_simulation::{
     Attempt, Bug, Collection, Dice, Observer, Promises, Simulation, Subject, Tolerance, ms,
 };
@@ -7,6 +10,7 @@ use quorate_storage::causal::{Call, Causal, Event, Timeouts};
 use quorate_values::clock::Vector;
 
 use super::Bug as Seeded;
+use super::abstraction::refinement;
 use crate::prelude::*;
 use crate::workload::ordered::{Observed, Order, Rule};
 use crate::workload::{self, WeakStore};
@@ -61,6 +65,10 @@ impl Subject for SimulatedCausal {
             }),
             ..Promises::new(give_up + spread + inquiry, push)
         }
+    }
+
+    fn oracle(&self) -> Option<Arc<dyn Oracle<Causal>>> {
+        Some(Arc::new(refinement()))
     }
 
     fn call(&self, attempt: Attempt<'_, Self>) -> Call {
