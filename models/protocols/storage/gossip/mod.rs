@@ -17,10 +17,12 @@ use quorate_values::clock::Vector;
 use quorate_checker::action::Cut;
 use quorate_checker::bounded::Bound;
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
+use quorate_checker::refinement::REFINES;
 use quorate_checker::scope::of_nodes;
 use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::{DiskModel, World};
 
+mod abstraction;
 mod bugs;
 mod history;
 mod obsolete;
@@ -30,6 +32,7 @@ mod script;
 mod served;
 mod simulation;
 
+pub use abstraction::SPECIFICATION;
 pub use simulation::SimulatedGossip;
 
 use bugs::Bug;
@@ -547,6 +550,7 @@ fn weakened() -> Vec<Check> {
             world(TWO, &[&[Put("A"), Get]], &Variant::correct)
                 .crashes(TWO_NODES, 1)
                 .disk(DiskModel::Lying)
+                .outside_specification("a disk loses acknowledged writes")
                 .named("lying-disk")
                 .describe("a disk loses acknowledged writes")
         }),
@@ -579,7 +583,7 @@ fn soundness_checks() -> Vec<SoundnessCheck> {
         // A node with this bug can learn from any answer, however late, so this test of the rules
         // for obsolete messages must fail.
         SoundnessCheck::obsolete("late copies are obsolete", || {
-            let world = one_contact(buggy(Bug::TakesLateCopies, TWO, &[&[Delete]]));
+            let world = one_contact(buggy(Bug::TakesLateCopies, TWO, &[&[Delete]])).except(REFINES);
             world.drop_obsolete(obsolete_at_sender, |sent, to| {
                 obsolete_at_receiver(sent, to, &TWO.machine(sent.to), 0)
             })

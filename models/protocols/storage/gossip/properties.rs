@@ -10,6 +10,7 @@ use quorate_machine::NodeSet;
 use quorate_storage::gossip::{Cell, Conflicts, Durable, Gossip};
 use quorate_values::clock::{Dot, Vector};
 
+use super::abstraction::refinement;
 use super::bugs::edit;
 use super::history::History;
 pub(super) use super::history::{CLIENT_NOT_BACK, EFFECTS_WIN, NOT_BACK};
@@ -73,6 +74,7 @@ pub(super) fn all(world: Model, conflicts: Conflicts, scripts: &[Script]) -> Mod
     };
     let timers = timers_to_recover(world.len(), is_partial);
     let world = world
+        .refines(refinement())
         .always(SAME_STATE, |state| {
             all_disks(state, |one| {
                 all_disks(state, |other| {

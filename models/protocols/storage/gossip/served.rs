@@ -11,8 +11,8 @@
 
 use quorate_checker::bounded::Bound;
 use quorate_checker::prefix::{N0, N1, N2, N3, client_calls, deliver, fire, pattern};
+use quorate_checker::refinement::REFINES;
 use quorate_storage::gossip::{Call, Digest, Gossip, Message, Timer, Update, VALUE_BYTES_MAX};
-use quorate_values::clock::Vector;
 use quorate_values::group::Group;
 
 use super::bugs::Bug;
@@ -25,15 +25,6 @@ use super::script::Op::{BlindPut, Delete, Get, Put, PutOwnKey};
 use super::script::Script;
 use super::{Model, call, late_exchanges};
 use crate::prelude::*;
-
-/// A node considers a time stable or closed only if the writes up to it have arrived.
-///
-/// If some node considers a time stable, every member has indeed seen all writes up to that time.
-///
-/// Also, a node may consider the members behind one of its neighbours in the sweep tree *closed* up
-/// to some time. It must then have seen every write up to that time that those members will ever
-/// make.
-const STABLE: &str = "stable times are true";
 
 /// The size of the smallest cluster in which each node has only a partial view of the members.
 const LARGE: usize = 65;
@@ -146,47 +137,12 @@ fn world(name: &str, setup: Setup, make: Make<'_, Gossip>) -> Model {
     }
     let world = properties::all(world, first.conflicts, setup.scripts);
     let bypassed_max = if first.is_partial { 1 } else { usize::MAX };
-    // The property asks for every pair of members, in each state of a quiet suffix.
-    let ids = first.members.ids();
-    let row = |from: &NodeId| ids.iter().map(|to| towards(&first, *from, *to)).collect();
-    let next_hops: Vec<Vec<NodeId>> = ids.iter().map(row).collect();
-    let place = |node: NodeId| usize::try_from(node.0).expect("a world has few nodes");
-    let next_hop = move |from: NodeId, to: NodeId| next_hops[place(from)][place(to)];
     world
         .fires_only_in_quiet_suffix("polls", |timer| *timer == Timer::Overdue)
         .always(of_nodes(BOUNDED_VIEWS), move |nodes| {
             let mut states = nodes.iter().filter_map(|node| node.up());
             states.all(|state| state.volatile.bypassed.len() <= bypassed_max)
         })
-        .always(STABLE, move |state| {
-            state.running().all(|(id, node)| {
-                let sweep = &node.volatile.sweep;
-                state.durable_states().all(|(member, durable)| {
-                    let closed = sweep.side(next_hop(id, member)).closed;
-                    let mut dots = state.ghost.writes.iter().map(|write| write.dot);
-                    sweep.stable.max(closed) <= latest(&durable.seen)
-                        && dots.all(|dot| {
-                            let is_closed = dot.node == member && dot.counter <= closed;
-                            (sweep.stable < dot.counter || durable.seen.covers(dot))
-                                && (!is_closed || node.durable.seen.covers(dot))
-                        })
-                })
-            })
-        })
-}
-
-/// The latest time in a vector.
-fn latest(vector: &Vector) -> u64 {
-    vector.iter().map(|(_, time)| time).max().unwrap_or(0)
-}
-
-/// The neighbour of `from` that lies on the path to `to`, in the tree that sweeps use. Returns
-/// `from` if the two nodes are the same.
-fn towards(gossip: &Gossip, from: NodeId, to: NodeId) -> NodeId {
-    let parent = |node: &NodeId| gossip.members.parent(gossip.radix, NodeId(0), *node);
-    let mut ancestors = std::iter::successors(Some(to), parent);
-    let below = ancestors.find(|node| *node == from || parent(node) == Some(from));
-    below.or(parent(&from)).unwrap_or(from)
 }
 
 /// A world of the correct machine, with up to `crashes` crashes of any nodes.
@@ -514,7 +470,7 @@ fn buggy(name: &str, bug: Bug, setup: Setup, scripts: &'static [Script]) -> Mode
 
 pub(super) fn bugs() -> Vec<Check> {
     vec![
-        Check::violates(STABLE, || {
+        Check::violates(REFINES, || {
             let scripts: &[Script] = &[&[Delete], &[Put("B")]];
             late_exchanges(buggy("stable-too-early", Bug::TrustsReports, TWO, scripts))
                 .describe("a time is stable before a write of that time has arrived")
@@ -541,7 +497,7 @@ pub(super) fn bugs() -> Vec<Check> {
                 .except(CONVERGENCE)
                 .describe("a node passes on no write of another origin in an exchange")
         }),
-        Check::violates(STABLE, || {
+        Check::violates(REFINES, || {
             let setup = Setup {
                 scripts: &[&[Delete], &[Put("B")]],
                 ..TWO

@@ -1,5 +1,8 @@
 //! Gossip in a [simulation](quorate_simulation).
 
+use std::sync::Arc;
+
+use quorate_checker::refinement::Oracle;
 use quorate_simulation::{
     Attempt, Bug, Collection, Dice, Member, Observer, Promises, Simulation, Subject, Tolerance, ms,
 };
@@ -10,6 +13,7 @@ use quorate_values::clock::Version;
 use quorate_values::group::Group;
 
 use super::Bug as Seeded;
+use super::abstraction::refinement;
 use crate::prelude::*;
 use crate::workload::ordered::{Observed, Order, Rule};
 use crate::workload::{self, WeakStore};
@@ -92,6 +96,10 @@ impl Subject for SimulatedGossip {
             deadline: Some(ms(1)),
             ..Promises::new(collection, interval)
         }
+    }
+
+    fn oracle(&self) -> Option<Arc<dyn Oracle<Gossip>>> {
+        Some(Arc::new(refinement()))
     }
 
     fn call(&self, attempt: Attempt<'_, Self>) -> Call {

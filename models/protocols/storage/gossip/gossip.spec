@@ -1,0 +1,101 @@
+# Gossip with tombstones, for any number of nodes and writes: nothing that was overwritten or
+# deleted returns, although tombstones are freed. Demers et al., "Epidemic Algorithms for Replicated
+# Database Maintenance", 1987, with the acknowledgements of Golding, "Weak-Consistency Group
+# Communication and Membership", 1992.
+#
+# An action is taken by one node, n, and touches only the local state of n. A fact stays true
+# forever, and any node may learn it at any time or never. So the network may lose, repeat and
+# reorder messages. A variable in upper case means "for all". This is one key of the store. All
+# local state is on disk, so a crash changes nothing.
+
+sort node
+sort write
+ordered sort time
+
+# A write overwrites the writes of each node up to some time. If the last writer wins, these are
+# all with a smaller timestamp. With siblings, they are those that its client had read.
+immutable function origin(write): node
+immutable function time(write): time
+immutable function past(write, node): time
+immutable relation tombstone(write)           # the write is a delete
+definition overwrites(v: write, w: write) = time(w) <= past(v, origin(w))
+
+local relation holds(node, write)             # a get returns these, except the tombstones
+local function seen(node, node): time         # the digest, which all keys share
+definition covers(n: node, w: write) = time(w) <= seen(n, origin(w))
+definition hides(n: node, w: write) = exists V. holds(n, V) & overwrites(V, w)
+
+# In a fact with two times, the interval begins after the first and ends with the second.
+fact written(write)
+fact obsolete(node, time.., ..time)           # nobody needs that node's writes in the interval
+fact silent(node, time.., ..time)             # that node will never have written in the interval
+fact acknowledged(node, ..time)               # the node's digest covers all writes up to the time
+
+# What a version keeps out must stay out when w replaces that version. This is so if the last writer
+# wins, and with siblings if each client returns a context that it was given.
+definition inherits(n: node, w: write) = forall V, O. holds(n, V) & overwrites(w, V)
+    -> past(V, O) <= past(w, O) | past(V, O) <= seen(n, O)
+
+# A put or a delete takes a time that is later than every time that its node knows.
+action write(n: node, w: write) {
+    require origin(w) = n & seen(n, O) < time(w) & (holds(n, V) -> time(V) < time(w))
+    require past(w, O) <= time(w) & !overwrites(w, w) & inherits(n, w)
+    holds(n, V) := V = w | holds(n, V) & !overwrites(w, V)
+    seen(n, n) := time(w);  emit written(w)
+}
+
+# The digest is shared, so a write of another key advances it too.
+action write_another_key(n: node, t: time) { require seen(n, n) < t;  seen(n, n) := t }
+
+# A write arrives, from any node and in any order. If the digest covers it, it is a late copy.
+action store(n: node, w: write) {
+    require written(w) & !covers(n, w) & !hides(n, w) & inherits(n, w)
+    holds(n, V) := V = w | holds(n, V) & !overwrites(w, V)
+}
+
+# A push, or the answer to a fetch, has the sender's versions from an interval of one origin's
+# times. Whatever else that origin wrote in the interval, the sender has had a reason to drop.
+action vouch(n, o: node, s, t: time) {
+    require s < t & t <= seen(n, o)
+    require holds(n, W) & origin(W) = o -> time(W) <= s | t < time(W)
+    emit obsolete(o, s, t)
+}
+
+# The digest advances without gaps: over a write that has arrived,
+action count(n: node, w: write) {
+    require written(w) & next(seen(n, origin(w)), time(w)) & (holds(n, w) | hides(n, w))
+    seen(n, origin(w)) := time(w)
+}
+# and over an interval for which some node has vouched.
+action skip(n, o: node, t: time) {
+    require seen(n, o) < t & obsolete(o, seen(n, o), t)
+    seen(n, o) := t
+}
+
+# A sweep. A node's next write will be later than all that it has seen, and it says so.
+action close(n, o: node) { emit silent(n, seen(n, n), seen(n, o)) }
+
+# A node that can tell that no write up to some time is still on its way acknowledges that time.
+action acknowledge(n: node, t: time) {
+    require t <= seen(n, O) | silent(O, seen(n, O), t)
+    emit acknowledged(n, t)
+}
+
+# A tombstone is freed once all nodes have acknowledged its time. No node needs it any more, and
+# from now on the digest keeps out what it deleted.
+action free(n: node, w: write) {
+    require holds(n, w) & tombstone(w) & acknowledged(M, time(w))
+    holds(n, w) := false
+}
+
+# Ghosts record the past, and no action reads them.
+ghost relation stored(node, write)            # the node has held the write at some time
+ghost relation overwritten(write)             # by a write that some node has made
+before write { stored(n, w) := true;  overwritten(W) := overwritten(W) | overwrites(w, W) }
+before store { stored(n, w) := true }
+#
+# Once a node has stored a write, it never again holds what that write overwrites or deletes.
+safety [no_resurrection] stored(N, V) & overwrites(V, W) -> !holds(N, W)
+# A node misses no write that its digest covers, and keeps each value, until that is overwritten.
+safety [nothing_missed] written(W) & covers(N, W) & !overwritten(W) -> stored(N, W)
+safety [values_stay] stored(N, W) & !tombstone(W) & !overwritten(W) -> holds(N, W)
