@@ -1,5 +1,6 @@
 //! The worlds and seeded bugs of the epidemic algorithms, as Demers and others state them.
 
+mod abstraction;
 mod bugs;
 mod picture;
 mod properties;
@@ -12,6 +13,8 @@ use quorate_checker::world::{World, kind};
 use quorate_machine::NodeId;
 use quorate_papers::epidemics::{Call, Epidemics, Timer};
 
+pub use abstraction::SPECIFICATION;
+use abstraction::refinement;
 use bugs::Bug;
 use properties::{
     CONVERGE, CONVERGE_WHILE_CUT, DIE_OUT, NEVER_RETURNS, STAYS, informed, nobody_is_infective,
@@ -41,7 +44,8 @@ fn world(name: &str, count: usize, clients: &[(NodeId, &[Call])]) -> Sites {
         world = world.client_at(*site, calls.to_vec());
     }
     let sites = clients.iter().map(|(site, _)| *site);
-    promises(world, sites.collect()).random_calls(|draw| {
+    let world = promises(world, sites.collect()).refines(refinement());
+    world.random_calls(|draw| {
         let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
         let key = draw.dice.any_of(keys);
         let write = update(key, &draw.id.to_string());

@@ -1,14 +1,17 @@
 //! The model of data synchronization, [`quorate_storage::sync`].
 
+use quorate_checker::refinement::REFINES;
 use quorate_storage::sync::{Call, Sync, Timeouts};
 use quorate_values::merkle::keyed::{Place, Shape};
 
+mod abstraction;
 mod bugs;
 mod history;
 mod picture;
 mod script;
 mod symbolic_hash;
 
+use abstraction::refinement;
 use bugs::Bug;
 use history::History;
 
@@ -19,10 +22,6 @@ pub use symbolic_hash::{Encoding, SymbolicHash};
 
 /// Once faults end, all replicas become equal.
 pub const CONVERGED: &str = "converged";
-/// No entry is replaced by an older one.
-pub const NOTHING_BACK: &str = "nothing goes back";
-/// Replicas that have the same version of a key have the same value for it.
-pub const ONE_VALUE: &str = "one value per version";
 /// A deleted key does not return unless it is written again.
 pub const NO_RESURRECTION: &str = "no resurrection";
 /// Once a replica has stored an entry, its disk has that entry or a newer one.
@@ -104,13 +103,9 @@ fn world(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<Symboli
     for writes in clients {
         world = world.client(script(writes, &mut call_ids));
     }
-    for property in [NOTHING_BACK, ONE_VALUE, NO_RESURRECTION] {
-        world = world.always(observed(property), move |seen| {
-            !seen.ghost.violations.of(property)
-        });
-    }
     let Sync { hasher, shape, .. } = line.machine(NodeId(0));
     world
+        .refines(refinement())
         .random_calls(|draw| {
             // The symbolic hash function has four positions, and the protocol assumes a spread.
             let keys = &["a", "b", "c", "d"][..=draw.shape.any_place(4)];
@@ -122,6 +117,9 @@ fn world(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<Symboli
                     .any_of(&[Some("x"), Some("y"), None])
                     .map(str::to_owned),
             }
+        })
+        .always(observed(NO_RESURRECTION), |seen| {
+            !seen.ghost.violations.of(NO_RESURRECTION)
         })
         .always(STAYS, stored_entries_stay)
         .always(of_nodes(ONE_MAP), move |nodes| {
@@ -143,7 +141,7 @@ fn world(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<Symboli
                 .despite_if_any(line.count - 2, ends)
         })
         .sometimes("everyone has all that was written", move |snapshot| {
-            snapshot.ghost.values.len() > 1
+            snapshot.ghost.writes > 1
                 && snapshot.running().count() == line.count
                 && all_are_equal(snapshot)
         })
@@ -328,7 +326,7 @@ fn comparison_bugs() -> Vec<Check> {
 
 fn storage_bugs() -> Vec<Check> {
     vec![
-        Check::violates(NOTHING_BACK, || {
+        Check::violates(REFINES, || {
             buggy(Bug::ArrivalWins, &[&[Put("a", "x"), Put("a", "y")]])
                 .describe("an entry that arrives replaces the present one, older or newer")
         }),
@@ -336,7 +334,7 @@ fn storage_bugs() -> Vec<Check> {
             buggy(Bug::NoTombstones, &[&[Put("a", "x"), Delete("a")]])
                 .describe("a deletion removes the entry and leaves no tombstone")
         }),
-        Check::violates(ONE_VALUE, || {
+        Check::violates(REFINES, || {
             buggy(Bug::ClockNotPersisted, &[&[Put("a", "x"), Put("a", "y")]])
                 .describe("the clock begins anew after a restart")
                 .crashes(NodeSet::first(2), 1)
@@ -346,6 +344,7 @@ fn storage_bugs() -> Vec<Check> {
                 .describe("a disk forgets a write that it acknowledged")
                 .crashes(NodeSet::first(2), 1)
                 .disk(DiskModel::Lying)
+                .outside_specification("a disk loses acknowledged writes")
         }),
     ]
 }

@@ -1,0 +1,1 @@
+../../papers/epidemics_paper/epidemics.spec
