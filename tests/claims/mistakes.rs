@@ -90,6 +90,55 @@ const MISTAKES: &[Mistake] = &[
         wrong: "",
         run: "",
     },
+    // A message does not advance the clock of its receiver.
+    Mistake {
+        specification: "lamport",
+        right: " & s < t",
+        wrong: "",
+        run: "",
+    },
+    // A receiver drops the counts that a message brings.
+    Mistake {
+        specification: "vector-clock",
+        right: "is_larger(entry(v, Q), clock(n, Q), entry(u, Q))",
+        wrong: "entry(v, Q) = clock(n, Q)",
+        run: "",
+    },
+    // A message omits the clock, so an update waits only for those of its own origin.
+    Mistake {
+        specification: "causal",
+        right: "require Q != o -> exists C. stamp(o, s, Q, C) & C <= clock(n, Q)",
+        wrong: "",
+        run: "",
+    },
+    // The last update to arrive wins.
+    Mistake {
+        specification: "causal",
+        right: "if winner(n, k) < r {",
+        wrong: "if true {",
+        run: "",
+    },
+    // A deletion forgets the key, and leaves no death certificate.
+    Mistake {
+        specification: "epidemics",
+        right: "site(t) = n\n    latest(n, k) := t;",
+        wrong: "site(t) = n  if x = nil { latest(n, k) := 0 } else { latest(n, k) := t }",
+        run: "",
+    },
+    // A tombstone is freed before all nodes have acknowledged it.
+    Mistake {
+        specification: "gossip",
+        right: " & acknowledged(M, time(w))",
+        wrong: "",
+        run: "",
+    },
+    // A proof says on which side each digest goes.
+    Mistake {
+        specification: "merkle",
+        right: "shown(h, r, d) & halves(p, q, r)",
+        wrong: "shown(h, r, d) & (halves(p, q, r) | halves(q, p, r))",
+        run: "",
+    },
     // A new view may assign any batch, whatever the view changes say.
     Mistake {
         specification: "pbft",
