@@ -289,7 +289,9 @@ pub(super) fn worlds() -> Vec<Check> {
                 .describe(
                     "a node streams its keys, and its join is aborted; a client writes and reads",
                 )
-        }),
+        })
+        // A person may abort a change, and the ghosts of most other worlds would object.
+        .for_playground(),
     ]
 }
 
