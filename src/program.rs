@@ -72,7 +72,7 @@ pub trait Main: Sized {
 
 impl<P: Protocol> Main for WorldOf<P> {
     fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
-        let original = std::sync::Arc::new(self.clone().into());
+        let original = std::sync::Arc::new(quorate_checker::world::AnyWorld::clone(&self));
         let others = others.into_iter().map(|it| it.compared_with(&original));
         #[cfg(feature = "deploy")]
         return main(|| quorate_simulator::program::main_of_protocol(self, others));

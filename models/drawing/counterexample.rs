@@ -227,13 +227,13 @@ pub struct Refusal {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
 pub enum BrokenRule {
-    /// But for these guards, this action would explain the whole step, and no other does as well.
-    Guards {
+    /// But for this guard, this action would explain the whole step, and no other is as likely to.
+    Guard {
         /// The name of the action.
         action: String,
-        /// The guards that are false, as the specification writes them.
-        guards: Vec<String>,
-        /// The parameters that the guards mention.
+        /// The guard that is false, as the specification writes it.
+        guard: String,
+        /// The parameters that the guard mentions.
         values: Vec<String>,
     },
     /// An axiom is false for the values of the step.
@@ -245,7 +245,7 @@ pub enum BrokenRule {
     },
     /// The node loses state that the specification keeps, and nothing else is wrong.
     Forgotten {
-        /// That state, such as `term(n0) = 2`.
+        /// The lost state, such as `term(n0) = 2`.
         facts: Vec<String>,
         /// True if the step only fails to make the state durable, so that a crash would lose it.
         is_by_later_crash: bool,

@@ -114,8 +114,7 @@ pub struct Row {
     pub change: Vec<Piece>,
     /// The status of each node after the step.
     pub statuses: Vec<Status>,
-    /// What is wrong with this step. Empty unless the seeded bug acts, or the specification forbids
-    /// the step.
+    /// The faults of this step. Empty unless the seeded bug acts, or the specification forbids it.
     pub mistake: Vec<Charge>,
     /// The narration's remarks on this step.
     pub remarks: Vec<String>,
@@ -282,7 +281,7 @@ fn row(
     }
 }
 
-/// What is needed to arrange the rows in lines.
+/// A run while its rows are arranged in lines.
 struct Layout<'a> {
     run: &'a Counterexample,
     steps: &'a [&'a Step],
@@ -352,8 +351,8 @@ impl Layout<'_> {
             || !row.mistake.is_empty()
             || !row.remarks.is_empty()
             || place + 1 == self.rows.len()
-            || (row.node.iter()).any(|it| {
-                change::is_more_than_counting(&before.pictures[*it], &after.pictures[*it])
+            || row.node.is_some_and(|it| {
+                change::is_more_than_counting(&before.pictures[it], &after.pictures[it])
             });
         self.rows.len() > UNFOLDED_MAX
             && matches!(row.kind, StepKind::Deliver | StepKind::Timer)

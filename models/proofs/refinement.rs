@@ -305,7 +305,7 @@ impl<A: Abstraction> Refinement<A> {
                     is_by_later_crash: true,
                 }),
                 // A crash is meant to be no action, so a guard would only mislead.
-                Some(BrokenRule::Guards { .. } | BrokenRule::Axiom { .. }) | None => None,
+                Some(BrokenRule::Guard { .. } | BrokenRule::Axiom { .. }) | None => None,
             },
         })
     }

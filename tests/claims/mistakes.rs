@@ -88,7 +88,9 @@ const MISTAKES: &[Mistake] = &[
         specification: "vsr",
         right: "(U < u | U = u & I <= i)",
         wrong: "I <= i",
-        run: "",
+        run: "request, advance, advance, announce, announce, hand_over, hand_over, start, \
+              request, publish, follow, acknowledge, acknowledge, decide, \
+              advance, advance, announce, announce, hand_over, hand_over, start, inherit",
     },
     // As in the paper, a vote counts although its sender has restarted since.
     Mistake {

@@ -129,19 +129,14 @@ fn charge_of_specification(refusal: &Refusal) -> Charge {
         [] => String::new(),
         _ => format!(" for {}", values.join(", ")),
     };
-    let quoted = |texts: &[String], joint| {
-        let quotes: Vec<String> = texts.iter().map(|text| format!("`{text}`")).collect();
-        quotes.join(joint)
-    };
     let text = match &refusal.rule {
         None => "The specification forbids this step.".to_owned(),
-        Some(BrokenRule::Guards {
+        Some(BrokenRule::Guard {
             action,
-            guards,
+            guard,
             values,
         }) => format!(
-            "The specification forbids this step: `{action}` requires {}, which is false{}.",
-            quoted(guards, " and "),
+            "The specification forbids this step: `{action}` requires `{guard}`, which is false{}.",
             with_values(values)
         ),
         Some(BrokenRule::Axiom { formula, values }) => format!(
@@ -152,7 +147,7 @@ fn charge_of_specification(refusal: &Refusal) -> Charge {
             facts,
             is_by_later_crash,
         }) => {
-            let facts = quoted(facts, ", ");
+            let facts = format!("`{}`", facts.join("`, `"));
             if *is_by_later_crash {
                 format!("The specification keeps {facts}, which a crash would now erase.")
             } else {

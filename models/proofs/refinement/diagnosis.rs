@@ -43,7 +43,7 @@ pub(super) fn check_axiom(
     let values = axiom.variables.iter().map(|it| evaluator.values[*it]);
     let values = bindings(evaluator, &axiom.variables, values);
     let joint = if values.is_empty() { "" } else { " for " };
-    let formula = source.quote(axiom.span).to_string();
+    let formula = source.quote(axiom.span);
     Err(Refusal {
         diagnosis: format!(
             "the axiom `{}` ({}) is false here{joint}{}: `{formula}`",
@@ -117,21 +117,17 @@ struct NearMiss {
     distance: usize,
     /// The number of false guards that only look up values, so that the call makes those up.
     inventions: usize,
-    /// The number of false guards that ask for some fact, which the node may never have heard of.
-    hearsay: usize,
     /// The number of calls from the old state to the end of that descent.
     length: usize,
 }
 
 impl NearMiss {
-    /// What speaks against the call, the weightiest first.
-    fn faults(&self) -> [usize; 4] {
-        [
-            self.distance,
-            self.guards.len(),
-            self.inventions,
-            self.hearsay,
-        ]
+    /// The lower this is, the likelier the step was meant to be the call.
+    fn rank(&self, system: &System) -> impl Ord + use<> {
+        let faults = (self.distance, self.guards.len(), self.inventions);
+        // An action with more guards that hold is less likely to fit by chance.
+        let guards = system.actions[self.call.action].guards.len();
+        (faults, self.length, Reverse(guards))
     }
 }
 
@@ -158,9 +154,16 @@ pub(super) fn describe(
                 arguments.join(", ")
             ));
             for (guard, joint) in miss.guards.iter().zip(["but", "and"]) {
+                let end = if miss.guards.last() == Some(guard) {
+                    '.'
+                } else {
+                    ','
+                };
                 let span = action.guards[*guard].span;
                 let (text, place) = (source.quote(span), source.place(span));
-                lines.push(format!("  {joint} its guard `{text}` ({place}) is false."));
+                lines.push(format!(
+                    "  {joint} its guard `{text}` ({place}) is false{end}"
+                ));
             }
         }
         None => lines.push("No action comes near, even without two of its guards.".into()),
@@ -181,35 +184,35 @@ pub(super) fn describe(
         });
     Refusal {
         diagnosis: lines.join("\n"),
-        rule: forgotten.or_else(|| broken_guards(source, search, &misses)),
+        rule: forgotten.or_else(|| broken_guard(source, search, &misses)),
     }
 }
 
-/// The false guards of the action that the step was meant to be. That is known only if the action
-/// would explain the whole step, and no other action would with as few faults.
-fn broken_guards(
+/// The false guard of the action that the step was meant to be. That is taken to be known only if
+/// the action would explain the whole step but for one guard, and no other action is as likely.
+fn broken_guard(
     source: &Source,
     search: &Search<'_, '_>,
     misses: &[NearMiss],
 ) -> Option<BrokenRule> {
     let best = misses.first().filter(|miss| miss.distance == 0)?;
-    let mut rivals = misses.iter().take_while(|it| it.faults() == best.faults());
-    if rivals.any(|rival| rival.call.action != best.call.action) {
+    let system = search.evaluator.system;
+    let mut rivals = misses
+        .iter()
+        .take_while(|it| it.rank(system) == best.rank(system));
+    let is_alone = rivals.all(|rival| rival.call.action == best.call.action);
+    let ([guard], true) = (best.guards.as_slice(), is_alone) else {
         return None;
-    }
-    let action = &search.evaluator.system.actions[best.call.action];
-    let guards = || best.guards.iter().map(|guard| &action.guards[*guard]);
-    let is_mentioned =
-        |it: &VariableId| guards().any(|guard| guard.formula.free_variables().contains(it));
+    };
+    let action = &system.actions[best.call.action];
+    let guard = &action.guards[*guard];
+    let mentioned = guard.formula.free_variables();
     let arguments = action.parameters.iter().zip(&best.call.arguments);
-    let (parameters, values): (Vec<VariableId>, Vec<Value>) = arguments
-        .filter(|(parameter, _)| is_mentioned(parameter))
-        .unzip();
-    Some(BrokenRule::Guards {
+    let arguments = arguments.filter(|(parameter, _)| mentioned.contains(parameter));
+    let (parameters, values): (Vec<VariableId>, Vec<Value>) = arguments.unzip();
+    Some(BrokenRule::Guard {
         action: action.name.clone(),
-        guards: guards()
-            .map(|it| source.quote(it.span).to_string())
-            .collect(),
+        guard: source.quote(guard.span),
         values: bindings(search.evaluator, &parameters, values.into_iter()),
     })
 }
@@ -235,16 +238,12 @@ fn near_misses(search: &mut Search<'_, '_>, trail: &[Point], distance: usize) ->
         }
     }
     misses.retain(|miss| miss.distance < distance);
-    misses.sort_by_key(|miss| {
-        // An action with more guards that hold is less likely to fit by chance.
-        let guards = actions[miss.call.action].guards.len();
-        (miss.faults(), miss.length, Reverse(guards))
-    });
+    misses.sort_by_key(|miss| miss.rank(search.evaluator.system));
     misses
 }
 
 /// True if a guard only says which kind of node takes the action, as `!honest(n)` does. A node of
-/// another kind has not meant to take it, although a liar's action explains any message.
+/// another kind has not meant to take it, although a Byzantine action explains any message.
 fn is_about_kind(system: &System, action: &Action, guard: usize) -> bool {
     let formula = &action.guards[guard].formula;
     let mut is_fixed = true;
@@ -272,15 +271,6 @@ fn is_lookup(guard: &Formula) -> bool {
     match guard {
         Formula::Atom(..) => true,
         Formula::And(parts) => parts.iter().all(is_lookup),
-        Formula::Compare(..) | Formula::Not(_) | Formula::Or(_) | Formula::Quantified(..) => false,
-    }
-}
-
-/// True if one of the conditions that a guard joins by `&` is a fact.
-fn asks_for_fact(system: &System, guard: &Formula) -> bool {
-    match guard {
-        Formula::Atom(symbol, _) => system.vocabulary.symbols[*symbol].kind == Kind::Fact,
-        Formula::And(parts) => parts.iter().any(|part| asks_for_fact(system, part)),
         Formula::Compare(..) | Formula::Not(_) | Formula::Or(_) | Formula::Quantified(..) => false,
     }
 }
@@ -314,8 +304,7 @@ fn near_miss(
         .map(|it| &system.actions[action].guards[*it].formula);
     Some(NearMiss {
         distance: end.distance,
-        inventions: guards.clone().filter(|it| is_lookup(it)).count(),
-        hearsay: guards.filter(|it| asks_for_fact(system, it)).count(),
+        inventions: guards.filter(|it| is_lookup(it)).count(),
         length: end.calls.len(),
         call,
         guards: waived,

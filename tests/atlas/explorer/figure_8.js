@@ -2,7 +2,7 @@
 const logs = () => all(".pictures .picture").map(it => it.querySelector("[data-c]")?.firstChild.data ?? "-").join();
 expect(text("#title") === "raft/figure-8-counted", "the world is named");
 expect(scrollY === 0 && text(".story h1").startsWith("Figure 8"), "the page opens at the drawing");
-expect(texts(".header a").join() === "Save", "no link seems to be quorate's, and leads to stateright");
+expect(texts(".header a").join() === "Stateright Explorer,Save", "no link seems to be quorate's, and leads to stateright");
 expect(all(".violation").length === 1 && text(".violated") === "", "which has one verdict");
 expect(text(".step.mistake").includes("u = term(n)"), "and the rule that is broken");
 expect(text(".diagram .phase").startsWith("The prefix.") && all(".step > a")[0].textContent === "p1", "the prefix is marked");

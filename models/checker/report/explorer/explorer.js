@@ -29,7 +29,7 @@
   const stateHeading = element("summary"), [oldHeading, ...stateText] = right.children;
   oldHeading.remove();
   // stateright's links are called "Book" and "Source", which here would seem to be quorate's.
-  for (const theirs of document.querySelectorAll(".header a")) theirs.remove();
+  one(".header-links-container").remove();
   one(".header").append(title, save);
   one(".header").after(story);
   right.append(element("details", { open: true }, stateHeading, ...stateText));

@@ -146,7 +146,7 @@ impl VsrAbstraction {
         let is_primary = self.primary(volatile.view.into()) == self.me.0.into();
         if is_primary && volatile.status == Status::Normal {
             out.local("noted", length);
-            for request in log.requests.iter() {
+            for request in &log.requests {
                 out.local("table", ticket_value(request.client, request.number));
             }
         }

@@ -321,7 +321,7 @@ fn keys<'a>(step: &Step<'a, Gossip>) -> BTreeSet<&'a Key> {
     let mut keys = BTreeSet::from_iter(step.call.and_then(write_of).map(|(key, _)| key));
     keys.extend(after.changed_since(before).map(|(key, _)| key));
     keys.extend(after.removed_since(before));
-    for update in BTreeSet::from_iter(exchanged(step)) {
+    for update in exchanged(step).collect::<BTreeSet<_>>() {
         keys.extend(update.cells.iter().map(|(key, _)| key));
         for (key, cell) in after {
             if cell.versions().iter().any(|it| is_within(it, update)) {

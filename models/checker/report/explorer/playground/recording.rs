@@ -55,7 +55,7 @@ pub(super) struct Words {
     pub(super) id: String,
     pub(super) sentence: String,
     pub(super) remarks: Vec<String>,
-    /// What is wrong with the step. Empty unless it is a mistake.
+    /// The faults of the step. Empty unless it is a mistake.
     pub(super) mistake: Vec<String>,
 }
 

@@ -44,7 +44,7 @@ pub(super) struct Step {
 /// The code that the playground runs.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Code {
-    /// That of the recording, so every step must have the recorded effect.
+    /// The code of the recording, so every step must have the recorded effect.
     Recorded,
     /// The same protocol without the recorded bug.
     Correct,
