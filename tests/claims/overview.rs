@@ -41,8 +41,9 @@ const LIMITS: [(&str, &str); 3] = [
 /// The protocols of which only a part is checked against a specification.
 const PARTS: [(&str, &str); 1] = [("cap", "in consistent mode")];
 
-/// The protocols whose point no specification can state, since specifications know only safety.
-const NOT_ABOUT_SAFETY: [(&str, &str); 2] = [
+/// The protocols without a specification, each with the reason. A specification knows only safety.
+const UNPROVED: [(&str, &str); 3] = [
+    ("split_brain", "nothing: **it has two known faults**"),
     ("detector", "nothing: its promises are about time"),
     ("backoff", "nothing: its promise is about progress"),
 ];
@@ -200,7 +201,7 @@ pub(super) fn proved() -> Result<String, String> {
 fn proved_of(protocol: &str) -> String {
     let refined = refined_by(protocol);
     if refined.is_empty() {
-        let reason = look_up(&NOT_ABOUT_SAFETY, protocol);
+        let reason = look_up(&UNPROVED, protocol);
         return reason
             .unwrap_or("nothing: it has no specification")
             .to_owned();
