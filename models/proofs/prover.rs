@@ -134,7 +134,7 @@ impl<'a> Prover<'a> {
         if !report.failures.is_empty() {
             return report;
         }
-        report.failures = runs::unguarded::failures(source, system);
+        report.failures = runs::unguarded::failures(source, system, &alarms);
         if let Some(needs) = &self.needs {
             evidence.seek_details();
             report.runs = evidence.count();

@@ -24,6 +24,8 @@ const LINES_MAX: usize = 9;
 pub enum Remark {
     /// No run changes this symbol of the specification, although no promise forbids that.
     Unchanged(String),
+    /// No action, promise or axiom reads this immutable symbol.
+    Unread(String),
     /// All promises hold without an axiom, or without the guards that wait for a quorum.
     Unneeded(Assumption),
     /// All promises hold without this guard, and the proof does not list it as `unneeded`.
@@ -97,6 +99,7 @@ impl Remark {
     fn heading(&self) -> &'static str {
         match self {
             Self::Unchanged(_) => "never changes in the runs",
+            Self::Unread(_) => "never read",
             Self::Unneeded(_) => "not needed",
             Self::UnneededGuard(_) => "guards not needed",
             Self::UnmetPremise { .. } => "never true in the runs",
@@ -110,7 +113,7 @@ impl Remark {
     /// The remark's own words, as an item of a list.
     fn item(&self) -> String {
         match self {
-            Self::Unchanged(name) => format!("`{name}`"),
+            Self::Unchanged(name) | Self::Unread(name) => format!("`{name}`"),
             Self::Unneeded(assumption) => assumption.to_string(),
             Self::UnneededGuard(quote) | Self::IdleStatement(quote) | Self::IdleSide(quote) => {
                 quote.to_string()

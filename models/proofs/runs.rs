@@ -31,7 +31,7 @@ pub(crate) mod written;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::logic::{Kind, System, WrittenRun};
+use crate::logic::{Kind, Mention, System, WrittenRun};
 use crate::remarks::{Quote, Remark};
 use crate::report::{Cause, Failure, Run};
 use crate::source::Source;
@@ -135,6 +135,29 @@ fn run_to(source: &Source, search: &mut Search<'_>, goal: &Goal) -> Option<Run> 
     Some(wording::tell(source, model, trace, goal))
 }
 
+/// The immutable symbols that no action, promise or axiom reads.
+fn unread_immutables(system: &System) -> Vec<Remark> {
+    let mut read = BTreeSet::new();
+    let mut note = |it: Mention<'_>| _ = read.insert(it.symbol);
+    let promises = system.invariants.iter().filter(|it| it.is_safety);
+    for formula in promises.map(|it| &it.formula).chain(&system.axioms) {
+        formula.body.mentions(&mut note);
+    }
+    for guard in system.actions.iter().flat_map(|it| &it.guards) {
+        guard.formula.mentions(&mut note);
+    }
+    let updates = system.actions.iter().flat_map(|it| &it.updates);
+    for update in updates.chain(&system.init) {
+        update.mentions(&mut note);
+    }
+    let symbols = system.vocabulary.symbols[..system.symbols_of_specification].iter();
+    let unread = symbols.enumerate().filter(|(id, _)| !read.contains(id));
+    let unread = unread.filter(|(_, symbol)| symbol.kind == Kind::Immutable);
+    unread
+        .map(|(_, it)| Remark::Unread(it.name.clone()))
+        .collect()
+}
+
 /// The runs which show that a proof is not vacuous.
 pub(crate) struct Evidence<'a> {
     source: &'a Source,
@@ -230,6 +253,7 @@ impl<'a> Evidence<'a> {
     /// The remarks on what has happened in no run.
     pub(crate) fn remarks(&self) -> Vec<Remark> {
         let mut remarks = self.missing_changes();
+        remarks.extend(unread_immutables(self.system));
         remarks.extend(self.unmet_premises());
         remarks.extend(self.idle_sides());
         remarks

@@ -440,3 +440,27 @@ fn no_kind_of_remark_pushes_another_out_of_the_first_ten_lines() {
     let text = text + &unused.collect::<String>();
     assert_named(&text, ELECTION_PROOF, "guards not needed: `voted(n)`");
 }
+
+#[test]
+fn one_live_condition_of_an_alarm_does_not_excuse_a_dead_one() {
+    let promise = "ghost relation seen(value)\nghost relation twice\nsafety [agreement] !twice";
+    let text = CONSENSUS.replace(
+        "safety [agreement] picked(N, V) & picked(M, W) -> V = W",
+        promise,
+    );
+    let proof = "invariant [offered] vote(N, V) -> offer(V)";
+    for raising in [
+        "twice := twice | !offer(v) | (exists W. seen(W) & W != W)",
+        "if !offer(v) { twice := true } else if (exists W. seen(W) & W != W) { twice := true }",
+    ] {
+        let text = format!("{text}before pick {{ {raising}\n seen(v) := true }}");
+        assert_refused(&text, proof, "a part of `agreement`");
+    }
+}
+
+#[test]
+fn an_input_that_nobody_reads_is_named() {
+    let text = CONSENSUS.replace("offer(input(n))", "offer(0)");
+    let proof = "invariant [zero] offer(V) | vote(N, V) | picked(N, V) -> V = 0";
+    assert_named(&text, proof, "never read: `input`");
+}

@@ -101,7 +101,8 @@ impl Goal {
                     demands.extend(Formula::And(guards.collect()).negated().demands());
                 }
             }
-            for Side { rest, .. } in demands.iter().flat_map(Formula::sides) {
+            let sides = demands.iter().flat_map(Formula::sides);
+            for Side { rest, .. } in sides.filter(|side| side.formula != Formula::FALSE) {
                 let formula = rest.violation();
                 let is_event = system.reads_state(&formula);
                 let goal = Self::Premise(Premise {

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use super::goals::Goal;
+use super::goals::{Alarm, Goal};
 use super::search::{Purpose, Search};
 use super::{FOR_BUGS, TOO_LARGE, shape, shapes};
 use crate::logic::{
@@ -16,8 +16,8 @@ use crate::report::{Cause, Failure};
 use crate::source::Source;
 
 /// A failure for each promise of which no run breaks some part, even without the guards.
-pub(crate) fn failures(source: &Source, system: &System) -> Vec<Failure> {
-    let unguarded = without_guards(system);
+pub(crate) fn failures(source: &Source, system: &System, alarms: &[Alarm]) -> Vec<Failure> {
+    let unguarded = without_guards(system, alarms);
     let goals: Vec<Goal> = (0..unguarded.invariants.len()).map(Goal::Broken).collect();
     let mut search = Search::new(&unguarded, Purpose::Refutation);
     search.add_goals(goals.iter().cloned());
@@ -72,11 +72,13 @@ fn failure(source: &Source, system: &System, demand: &NamedFormula) -> Failure {
 /// The system in which each action is always possible, and may take any branch of its `if`s. Its
 /// invariants are the demands of the promises. It keeps only the updates that those depend on,
 /// which makes it small, and keeps random runs from wasting their steps.
-fn without_guards(system: &System) -> System {
+fn without_guards(system: &System, alarms: &[Alarm]) -> System {
     let mut demands = Vec::new();
-    let promises = system.invariants.iter();
-    for promise in promises.filter(|it| it.is_safety && !it.is_by_construction) {
-        for body in promise.formula.body.demands() {
+    let promises = system.invariants.iter().enumerate();
+    for (index, promise) in promises.filter(|(_, it)| it.is_safety && !it.is_by_construction) {
+        let own = alarms.iter().filter(|alarm| alarm.promise == index);
+        let of_alarms = own.flat_map(|alarm| demands_of_ghost(system, alarm.symbol));
+        for body in promise.formula.body.demands().into_iter().chain(of_alarms) {
             let mut demand = promise.clone();
             demand.formula.variables = body.free_variables().into_iter().collect();
             demand.formula.body = body;
@@ -99,6 +101,29 @@ fn without_guards(system: &System) -> System {
         invariants: demands,
         ..system.clone()
     }
+}
+
+/// If several conditions raise a ghost that is promised to stay false, the demands that none of
+/// them holds. Each is a part of the promise, which one live condition must not excuse.
+fn demands_of_ghost(system: &System, alarm: SymbolId) -> Vec<Formula> {
+    let mut demands = Vec::new();
+    let updates = system.actions.iter().flat_map(|it| &it.updates);
+    for update in updates.filter(|it| it.symbol == alarm) {
+        if let Assigned::Formula(value) = &update.value {
+            let raises = Formula::And(vec![update.condition.clone(), value.clone()]);
+            demands.extend(raises.negated().demands());
+        }
+    }
+    // In `twice := twice | F`, the first side only keeps the alarm raised.
+    demands.retain(|demand| {
+        let mut reads_alarm = false;
+        demand.mentions(&mut |it| reads_alarm |= it.symbol == alarm);
+        !reads_alarm
+    });
+    if demands.len() < 2 || system.vocabulary.symbols[alarm].kind != Kind::Ghost {
+        return Vec::new();
+    }
+    demands
 }
 
 /// The symbols that some formulas read, and those that the updates of these read in turn.
