@@ -404,7 +404,7 @@ impl Formula {
     /// The empty disjunction.
     pub const FALSE: Self = Self::Or(Vec::new());
 
-    /// The negation, even of a negation.
+    /// Puts `!` before this formula. A double negation is not simplified.
     #[must_use]
     pub fn negated(self) -> Self {
         Self::Not(Box::new(self))

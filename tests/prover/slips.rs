@@ -251,7 +251,7 @@ fn inputs_that_are_all_the_same_are_named() {
     let zero = proof("0") + "  invariant [inputs] input(N) = 0";
     assert_named(&text, &zero, "never changes in the runs: `input`\n");
     // A constant is not meant to change, and the proof still needs that a majority has a member.
-    // So all that shows of this slip is a spare guard.
+    // So the verdict hints at this slip only by naming a guard that is no longer needed.
     let text = edited(CONSENSUS, "function input(node)", "constant input");
     let text = edited(&text, "input(n)", "input");
     assert_named(&text, &proof("input"), "guards not needed: `!done(n)`");

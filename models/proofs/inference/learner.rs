@@ -46,7 +46,7 @@ type LiteralId = usize;
 /// An index into [`Learner::demands`].
 type DemandId = usize;
 
-/// Says whether a cube is good enough to end the search for a better one.
+/// A test of a cube (a conjunction of literals). If it passes, no better cube is sought.
 pub(crate) type Accept<'a> = dyn FnMut(&Cube) -> bool + 'a;
 
 /// A state, as the literals that are true in it. Each member of each sort is a variable.

@@ -14,7 +14,7 @@ pub(crate) enum Stop {
     Stuck,
     /// The prover cannot decide whether this candidate stays true, or else the proof as a whole.
     Undecided(Option<CandidateId>),
-    /// All invariants are accepted, but a lemma of the author is not.
+    /// The prover accepts all invariants, but cannot prove a `lemma` that the author has written.
     Lemma,
     /// An instance is too large to build, or a question about it is too hard for the solver.
     TooLarge,
