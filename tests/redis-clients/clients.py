@@ -87,7 +87,7 @@ class Cluster(unittest.TestCase):
         return process
 
     def start(self, name):
-        """Starts a cluster, and connects to a member that does not lead."""
+        """Starts a cluster, waits until all members are ready, and connects to one that does not lead."""
         network = f"127.{random.randint(1, 250)}.{random.randint(1, 250)}"
         hosts = [f"{network}.{id + 1}" for id in range(self.size)]
         subprocess.check_output([QUORATE, "init", self.folder / name, "--protocol", self.protocol, *self.flags,
@@ -95,6 +95,8 @@ class Cluster(unittest.TestCase):
         options = self.secure(self.folder / name, hosts)
         self.members = [self.serve(name, id, "--chaos") for id in range(self.size)]
         self.all = [self.enterContext(redis.Redis(host, PORT, **options)) for host in hosts]
+        # Even the leader is not ready until it has heard how far the others have come.
+        until(lambda: all(it.info()["ready"] == "yes" for it in self.all))
         self.leader = until(lambda: [id for id, it in enumerate(self.all) if it.info().get("role", "leader") == "leader"])[0]
         self.hosts, self.host, self.client = hosts, hosts[self.leader - 1], self.all[self.leader - 1]
         self.url = f"redis://{self.host}:{PORT}"
@@ -283,7 +285,7 @@ class RetriesAtRaft(Cluster):
     def test_a_retry_gets_the_first_reply_and_leaves_nothing_in_the_pool(self):
         client = self.all[self.leader]
         self.assertEqual(book.once(self.all, "n", "SET", "n", 0), b"OK")
-        ids = [client.execute_command("REQUESTID", "n") for _ in range(2)]
+        ids = [patiently(client.execute_command, "REQUESTID", "n") for _ in range(2)]
         # Each of these clients keeps one connection of the pool until the block ends.
         with client.client() as first, client.client() as second:
             for id, words, expected in zip(ids, [("GETSET", "n", 100), ("INCR", "n")], [b"0", 101]):
