@@ -20,13 +20,13 @@ def until(holds):
     return result
 
 
-def patiently(command, *words):
+def patiently(command, *words, passing=("UNKNOWN", "UNANSWERED", "NOTLEADER", "BUSY")):
     """Repeats a command that a busy machine did not finish in time."""
     for _ in range(20):
         try:
             return command(*words)
         except redis.ResponseError as error:
-            if not str(error).startswith(("UNKNOWN", "UNANSWERED", "NOTLEADER", "BUSY")):
+            if not str(error).startswith(passing):
                 raise
     raise TimeoutError
 
@@ -462,9 +462,13 @@ class RecipeCluster(Cluster):
         self.expect([key], [11])
 
     def lock(self, wire, resends=False):
+        def acquire(members, token):
+            # On a busy machine, the others may confirm a member's clock too late for the command.
+            return patiently(book.acquire, members, key, token, 10**6, passing="BUSY this member's clock")
+
         key = self.fresh()
-        self.assertTrue(book.acquire(self.through(wire, resends), key, 1, 10**6))
-        self.assertIsNone(book.acquire(self.healthy(), key, 2, 10**6))
+        self.assertTrue(acquire(self.through(wire, resends), 1))
+        self.assertIsNone(acquire(self.healthy(), 2))
         self.expect([key], [1])
 
     def move(self, wire, resends=False):
