@@ -58,6 +58,28 @@ error: `votted` is unknown: did you mean `voted`?
 }
 
 #[test]
+fn the_remedy_for_an_unknown_name_fits_its_place() {
+    assert_refused(
+        "
+        invariant [a] most M. voted(M)
+            by `quorum most`
+        axiom [a] any majority meets any few
+            by `quorum few`
+        invariant [a] leads(N)
+            as a relation, a `fact` or a `definition`
+        invariant [a] seen(round(N))
+            as a function
+        invariant [a] seen(round)
+            make it a parameter
+        action a(n: node) { emit leads(n) }
+            as a `fact`
+        action a(n: node) { leads(n) := true }
+            as a relation or a function
+        ",
+    );
+}
+
+#[test]
 fn a_mistake_of_syntax_says_what_to_write() {
     assert_refused(
         "
@@ -364,7 +386,7 @@ fn a_quantifier_whose_reach_can_be_misread_needs_brackets() {
         invariant [a] exists T. vote(N, T) & seen(T) -> voted(N)
             `(exists T. vote(N, T) & seen(T)) -> voted(N)` to end it early, or `exists T. (vote
         invariant [a] exists T. vote(N, T) -> seen(T)
-            write `(exists T. vote(N, T)) -> seen(T)`
+            or `exists T. (vote(N, T) -> seen(T))` if you mean it as it stands
         invariant [a] exists T. vote(N, T) <-> voted(N)
             write `(exists T. vote(N, T)) <-> voted(N)`
         invariant [a] majority M. vote(M, T) -> seen(T)

@@ -71,7 +71,8 @@ impl<'a> Context<'a> {
         self.meanings.iter().any(|known| known.0 == name)
     }
 
-    pub(super) fn meaning(&self, name: &Name<'_>) -> Result<Meaning, Mistake> {
+    /// Looks up a declared name. The `remedy` for an unknown one depends on where it stands.
+    pub(super) fn meaning(&self, name: &Name<'_>, remedy: &str) -> Result<Meaning, Mistake> {
         let found = self.meanings.iter().find(|known| known.0 == name.it);
         found.map(|known| known.1).ok_or_else(|| {
             if self.variable(name.it).is_some() {
@@ -84,8 +85,6 @@ impl<'a> Context<'a> {
             let variables = &self.system.vocabulary.variables;
             let parameters = self.scope.iter().map(|it| variables[*it].name.as_str());
             let known = self.meanings.iter().map(|known| known.0.as_str());
-            let remedy = "declare it above this line, make it a parameter, or write it in upper \
-                          case to mean \"for all\"";
             unknown(name, known.chain(parameters), remedy)
         })
     }

@@ -107,7 +107,12 @@ impl Context<'_> {
 
     fn quorum(&mut self, application: &Application<'_>) -> Result<Quorum, Mistake> {
         let name = &application.name;
-        let Meaning::Quorum(kind) = self.meaning(name)? else {
+        let remedy = format!(
+            "declare it above this line by `quorum {0}`, and say which quorums share a node, as in \
+             `axiom [meet] any {0} meets any {0}`",
+            name.it
+        );
+        let Meaning::Quorum(kind) = self.meaning(name, &remedy)? else {
             let message = format!(
                 "`{}` is no quorum: name one that `quorum` declares",
                 name.it
@@ -155,7 +160,8 @@ impl Context<'_> {
         if is_value {
             return value();
         }
-        match self.meaning(name)? {
+        let remedy = "declare it above this line, as a relation, a `fact` or a `definition`";
+        match self.meaning(name, remedy)? {
             Meaning::Symbol(symbol) if self.system.vocabulary.symbols[symbol].is_function => {
                 value()
             }
@@ -202,7 +208,13 @@ impl Context<'_> {
             implicit.push(variable);
             return Ok(Term::Variable(variable));
         }
-        match self.meaning(name)? {
+        let remedy = if application.arguments.is_empty() {
+            "declare it above this line, make it a parameter, or write it in upper case to mean \
+             \"for all\""
+        } else {
+            "declare it above this line, as a function"
+        };
+        match self.meaning(name, remedy)? {
             Meaning::Symbol(symbol) if self.system.vocabulary.symbols[symbol].is_function => {
                 Ok(Term::Apply(symbol, self.arguments_of(symbol, application)?))
             }

@@ -37,15 +37,25 @@ struct Opening<'f> {
     body: Span,
 }
 
+/// A way in which a reader could misunderstand a quantifier.
+#[derive(Clone, Copy)]
+enum Misreading {
+    /// It seems to end at this offset, after which its variables are not used.
+    EndsAt(usize),
+    /// It is an `exists` whose variables are used beyond an arrow, so it cannot end before that.
+    PremiseUnderExists,
+}
+
 /// Checks the quantifiers of a formula, also those in its brackets.
 pub(super) fn check(source: &Source, formula: &Formula<'_>) -> Result<(), Mistake> {
     let tokens = tokens(formula);
     for (place, token) in tokens.iter().enumerate() {
-        let (before, rest) = (&tokens[..place], &tokens[place + 1..]);
+        let before = &tokens[..place];
+        let rest = &tokens[place + 1..];
         match token {
             Token::Opening(opening) => {
-                if let Some(end) = opening.misleading_end(before, rest) {
-                    return Err(opening.mistake(source, end));
+                if let Some(misreading) = opening.misreading(before, rest) {
+                    return Err(opening.mistake(source, misreading));
                 }
             }
             Token::Operand(operand) => {
@@ -97,9 +107,9 @@ fn tokens<'f>(formula: &'f Formula<'f>) -> Vec<Token<'f>> {
 }
 
 impl Opening<'_> {
-    /// The offset at which a reader could end this quantifier, and so get another meaning. `before`
-    /// are the tokens before it, and `body` those after it.
-    fn misleading_end(&self, before: &[Token<'_>], body: &[Token<'_>]) -> Option<usize> {
+    /// The first way to read another meaning into this quantifier. `before` are the tokens before
+    /// it, and `body` those after it.
+    fn misreading(&self, before: &[Token<'_>], body: &[Token<'_>]) -> Option<Misreading> {
         let sign_before = before.iter().rev().find_map(|token| match token {
             Token::Sign(sign) => Some(*sign),
             Token::Opening(_) | Token::Operand(_) => None,
@@ -121,10 +131,11 @@ impl Opening<'_> {
                     // variables, if the operands of that connective stay the same.
                     let is_harmless =
                         *sign != Sign::Arrow && *sign <= loosest && sign_before <= Some(*sign);
-                    let weakens_exists =
-                        *sign == Sign::Arrow && open.iter().all(|it| it.is_exists());
-                    if looks_ended && !is_harmless || weakens_exists {
-                        return Some(end);
+                    if looks_ended && !is_harmless {
+                        return Some(Misreading::EndsAt(end));
+                    }
+                    if *sign == Sign::Arrow && open.iter().all(|it| it.is_exists()) {
+                        return Some(Misreading::PremiseUnderExists);
                     }
                     loosest = loosest.min(*sign);
                 }
@@ -137,7 +148,7 @@ impl Opening<'_> {
         matches!(self.quantifier, Quantifier::Exists | Quantifier::Shared(_))
     }
 
-    fn mistake(&self, source: &Source, end: usize) -> Mistake {
+    fn mistake(&self, source: &Source, misreading: Misreading) -> Mistake {
         let quote = |start, end| {
             source.quote(Span {
                 start,
@@ -145,14 +156,21 @@ impl Opening<'_> {
                 ..self.whole
             })
         };
-        self.whole.mistake(format!(
-            "this quantifier reaches further than it may seem to: write `({}) {}` to end it early, \
-             or `{} ({})` to mean all of it",
-            quote(self.whole.start, end),
-            quote(end, self.whole.end),
-            quote(self.whole.start, self.body.start),
-            source.quote(self.body)
-        ))
+        let head = quote(self.whole.start, self.body.start);
+        let bracketed = format!("{head} ({})", source.quote(self.body));
+        self.whole.mistake(match misreading {
+            Misreading::EndsAt(end) => format!(
+                "this quantifier reaches further than it may seem to: write `({}) {}` to end it \
+                 early, or `{bracketed}` to mean all of it",
+                quote(self.whole.start, end),
+                quote(end, self.whole.end),
+            ),
+            Misreading::PremiseUnderExists => format!(
+                "one value for which both sides of the arrow are false makes this true: write `&` \
+                 for the arrow if some value satisfies both sides, `forall` if the arrow holds for \
+                 every value, or `{bracketed}` if you mean it as it stands"
+            ),
+        })
     }
 }
 

@@ -330,7 +330,12 @@ impl Context<'_> {
     /// The symbol that an assignment or an `emit` changes, if the block may change it.
     fn target(&self, name: &Name<'_>, is_emit: bool, block: &Block) -> Result<SymbolId, Mistake> {
         let refuse = |reason: &str| Err(name.span.mistake(format!("`{}` {reason}", name.it)));
-        let Meaning::Symbol(symbol) = self.meaning(name)? else {
+        let remedy = if is_emit {
+            "declare it above this line, as a `fact`"
+        } else {
+            "declare it above this line, as a relation or a function"
+        };
+        let Meaning::Symbol(symbol) = self.meaning(name, remedy)? else {
             return refuse("is no part of the state: name a relation, a function or a fact");
         };
         match (self.system.vocabulary.symbols[symbol].kind, block.place) {
