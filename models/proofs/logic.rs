@@ -404,10 +404,20 @@ impl Formula {
     /// The empty disjunction.
     pub const FALSE: Self = Self::Or(Vec::new());
 
-    /// Puts `!` before this formula. A double negation is not simplified.
+    /// Puts `!` before this formula. A double negation stays, so that `!A -> B` is still known to
+    /// be an implication.
     #[must_use]
     pub fn negated(self) -> Self {
         Self::Not(Box::new(self))
+    }
+
+    /// The negation of this formula, which takes away a leading `!` if there is one.
+    #[must_use]
+    pub fn opposite(self) -> Self {
+        if let Self::Not(body) = self {
+            return *body;
+        }
+        self.negated()
     }
 
     /// The formula `self -> conclusion`.

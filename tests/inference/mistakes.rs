@@ -95,7 +95,7 @@ fn a_shallow_mistake_ends_with_a_run() {
 #[test]
 fn a_deep_mistake_is_not_proved() {
     for mistake in DEEP {
-        assert_ne!(verdict(*mistake, 1), Verdict::Proved, "{mistake:?}");
+        assert_ne!(verdict(*mistake, 3), Verdict::Proved, "{mistake:?}");
     }
 }
 

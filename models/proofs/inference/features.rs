@@ -21,6 +21,7 @@ mod possibility;
 mod traits;
 
 use std::collections::{BTreeSet, HashSet};
+use std::ops::RangeBounds;
 
 use quorate_proofs::toolkit::{
     Action, Assigned, Binder, Comparison, Extent, Formula, Kind, NODE, Predicate, SortId, SymbolId,
@@ -28,8 +29,7 @@ use quorate_proofs::toolkit::{
 };
 
 use crate::rewriting::{
-    all, at_most, equal, map_terms, negation, substituted, symbols_of, variable_of,
-    variables_in_order,
+    all, at_most, equal, map_terms, substituted, symbols_of, variable_of, variables_in_order,
 };
 pub(crate) use traits::{Hazard, Traits, functions_of_members};
 
@@ -118,7 +118,7 @@ pub(crate) fn derive(system: &mut System) -> Vec<Feature> {
     builder.add_atoms();
     builder.add_definitions();
     builder.add_quantified_parts();
-    builder.add_projections();
+    builder.add_projections(1..=1);
     builder.add_causes();
     builder.add_zeros();
     builder.add_wide_projections();
@@ -367,7 +367,7 @@ impl<'a> Builder<'a> {
         let actor = Term::Variable(action.parameters[0]);
         let speaker = &row[update.arguments.iter().position(|it| *it == actor)?];
         let is_byzantine = substituted(&action.guards[0].formula, &actor, speaker);
-        Some(negation(is_byzantine))
+        Some(is_byzantine.opposite())
     }
 
     /// True if an update emits any arguments, in an action that changes no state, and whose only
@@ -421,13 +421,16 @@ impl<'a> Builder<'a> {
         });
     }
 
-    /// Adds "for some value of one parameter", of each relation and of each "for all".
-    fn add_projections(&mut self) {
+    /// Adds "for some values of so many parameters", of each relation and of each "for all".
+    fn add_projections(&mut self, counts: impl RangeBounds<usize>) {
         let mut projections = Vec::new();
         for feature in self.features.iter().filter(|it| self.has_projections(it)) {
-            for &parameter in &feature.parameters {
-                let body = feature.body.clone();
-                projections.push(body.quantified(Binder::Exists, vec![parameter]));
+            for subset in 0..1_u32 << feature.parameters.len() {
+                let places = (0..feature.parameters.len()).filter(|place| subset >> place & 1 == 1);
+                let bound: Vec<VariableId> = places.map(|it| feature.parameters[it]).collect();
+                if counts.contains(&bound.len()) {
+                    projections.push(feature.body.clone().quantified(Binder::Exists, bound));
+                }
             }
         }
         for projection in projections {
@@ -438,20 +441,8 @@ impl<'a> Builder<'a> {
     /// Adds "for some values of several parameters", as in `exists H, V. parcel(N, H, K, V)`. Few
     /// proofs need these, and they are often true by accident, so they are held in reserve.
     fn add_wide_projections(&mut self) {
-        let mut projections = Vec::new();
-        for feature in self.features.iter().filter(|it| self.has_projections(it)) {
-            for subset in 0..1_u32 << feature.parameters.len() {
-                let places = (0..feature.parameters.len()).filter(|place| subset >> place & 1 == 1);
-                let bound: Vec<VariableId> = places.map(|it| feature.parameters[it]).collect();
-                if bound.len() > 1 {
-                    projections.push(feature.body.clone().quantified(Binder::Exists, bound));
-                }
-            }
-        }
         let first = self.features.len();
-        for projection in projections {
-            self.add(projection, Side::Conclusion);
-        }
+        self.add_projections(2..);
         for feature in &mut self.features[first..] {
             feature.is_reserve = true;
         }

@@ -125,7 +125,7 @@ pub(crate) fn with_truth(formula: &Formula, truth: bool) -> Formula {
     if truth {
         formula.clone()
     } else {
-        negation(formula.clone())
+        formula.clone().opposite()
     }
 }
 
@@ -139,15 +139,6 @@ pub(crate) fn equal(left: &Term, right: &Term) -> Formula {
         (Term::Value(..), Term::Value(..)) if left == right => Formula::TRUE,
         (Term::Value(..), Term::Value(..)) => Formula::FALSE,
         _ => Formula::Compare(Comparison::Equal, left.clone(), right.clone()),
-    }
-}
-
-/// The negation of a formula, without a double one.
-pub(crate) fn negation(formula: Formula) -> Formula {
-    if let Formula::Not(body) = formula {
-        *body
-    } else {
-        formula.negated()
     }
 }
 
@@ -206,7 +197,7 @@ pub(crate) fn map_leaves(
         Formula::Atom(..) | Formula::Compare(..) => {
             change(formula).unwrap_or_else(|| formula.clone())
         }
-        Formula::Not(body) => negation(map_leaves(body, change)),
+        Formula::Not(body) => map_leaves(body, change).opposite(),
         Formula::And(parts) => Formula::And(each(parts)),
         Formula::Or(parts) => Formula::Or(each(parts)),
         Formula::Quantified(binder, variables, body) => {

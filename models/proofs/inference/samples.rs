@@ -132,7 +132,7 @@ impl Layout {
             let has_value = |variable: &Variable| stages.iter().any(|it| it.variable == *variable);
             rest.sort_by_key(|literal| {
                 let needs_value = !literal.arguments.iter().all(has_value);
-                // Most atoms are false, and the atoms are the first features.
+                // Most atoms are false, and the atoms precede the quantified features.
                 (needs_value, !literal.truth, literal.feature)
             });
             let literal = rest.remove(0);

@@ -20,10 +20,10 @@ const fn shape(nodes: usize, values: usize, numbers: usize) -> Shape {
     }
 }
 
-/// The invariants must be inductive in this before the prover sees them. With only two numbers, "is
-/// 0" and "is less than" would be the same.
+/// The invariants must be inductive in this instance before the prover sees them. With only two
+/// numbers, "is 0" and "is less than" would be the same.
 pub(crate) const FIRST: Shape = shape(2, 2, 3);
-/// The first instance of a specification for which that one is too large.
+/// The first instance of a specification for which [`FIRST`] is too large.
 pub(crate) const TINY: Shape = shape(2, 2, 2);
 
 /// These are only run. Their states refute what is true merely because some sort is small.

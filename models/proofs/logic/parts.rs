@@ -116,14 +116,6 @@ impl Formula {
         sides
     }
 
-    /// The negation, without a double one.
-    fn opposite(self) -> Self {
-        if let Self::Not(body) = self {
-            return *body;
-        }
-        self.negated()
-    }
-
     /// Splits the claim that this formula has some truth into claims that all have to hold.
     fn add_claims(&self, truth: bool, claims: &mut Vec<Self>) {
         let is_joint = match self {

@@ -21,7 +21,7 @@ const FORGOTTEN_MAX: usize = 2;
 /// The step that has made an atom true.
 struct Origin {
     atom: Formula,
-    /// All that is known of the step: its guards, and the other facts that it emits.
+    /// All that is known of the step: its guards, its `where`, and the other facts that it emits.
     known: Formula,
 }
 
@@ -96,11 +96,15 @@ impl Builder<'_> {
     fn origin(&mut self, Write { action, update }: Write<'_>) -> Origin {
         let mut known: Vec<Formula> = action.guards.iter().map(|it| it.formula.clone()).collect();
         for other in &action.updates {
-            let is_emitted =
-                self.kind(other.symbol) == Kind::Fact && other.condition == Formula::TRUE;
+            let is_emitted = self.kind(other.symbol) == Kind::Fact && other.is_always_true();
             if is_emitted && other.symbol != update.symbol {
                 known.push(Formula::Atom(other.symbol, other.arguments.clone()));
             }
+        }
+        if let Assigned::Formula(filter) = &update.value
+            && self.kind(update.symbol) == Kind::Fact
+        {
+            known.extend((*filter != Formula::TRUE).then(|| filter.clone()));
         }
         let mut row = update.arguments.clone();
         if let Assigned::Term(result) = &update.value {

@@ -6,7 +6,7 @@
 
 use quorate_proofs::toolkit::{Comparison, Formula, Kind, SymbolId, Term, Vocabulary};
 
-use crate::rewriting::{at_most, negation, substituted, symbols_of, variable_of};
+use crate::rewriting::{at_most, substituted, symbols_of, variable_of};
 
 /// The claim that all premises together imply one of the conclusions.
 pub(super) struct Clause {
@@ -166,7 +166,7 @@ impl Clause {
         forbidden.sort_by_key(|conjunct| symbols_of(conjunct).is_empty());
         Self {
             premises,
-            conclusions: forbidden.into_iter().map(negation).collect(),
+            conclusions: forbidden.into_iter().map(Formula::opposite).collect(),
         }
     }
 

@@ -15,7 +15,7 @@ use crate::rewriting::{at_most, map_leaves};
 /// The relation that a function is above a value.
 pub(super) struct Ghost {
     pub(super) function: SymbolId,
-    pub(super) relation: SymbolId,
+    relation: SymbolId,
 }
 
 impl Ghost {

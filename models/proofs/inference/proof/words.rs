@@ -12,7 +12,6 @@ const WIDTH: usize = 100;
 const OF_NODES: [char; 3] = ['N', 'M', 'L'];
 
 /// The names that are taken.
-#[derive(Clone)]
 pub(super) struct Names(BTreeSet<String>);
 
 impl Names {
