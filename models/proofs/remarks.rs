@@ -24,6 +24,15 @@ const LINES_MAX: usize = 9;
 pub enum Remark {
     /// No run changes this symbol of the specification, although no promise forbids that.
     Unchanged(String),
+    /// In every run, a relation or a fact holds only with one value for one of its arguments.
+    FixedArgument {
+        /// The name of the relation or the fact.
+        relation: String,
+        /// The position of the argument, from 1.
+        position: usize,
+        /// That value: 0, or a member of an enumeration.
+        value: String,
+    },
     /// No action, promise or axiom reads this immutable symbol.
     Unread(String),
     /// All promises hold without an axiom, or without the guards that wait for a quorum.
@@ -98,7 +107,7 @@ impl Remark {
     /// The words that the remark shares with the others of its kind.
     fn heading(&self) -> &'static str {
         match self {
-            Self::Unchanged(_) => "never changes in the runs",
+            Self::Unchanged(_) | Self::FixedArgument { .. } => "never changes in the runs",
             Self::Unread(_) => "never read",
             Self::Unneeded(_) => "not needed",
             Self::UnneededGuard(_) => "guards not needed",
@@ -114,6 +123,11 @@ impl Remark {
     fn item(&self) -> String {
         match self {
             Self::Unchanged(name) | Self::Unread(name) => format!("`{name}`"),
+            Self::FixedArgument {
+                relation,
+                position,
+                value,
+            } => format!("argument {position} of `{relation}` (always {value})"),
             Self::Unneeded(assumption) => assumption.to_string(),
             Self::UnneededGuard(quote) | Self::IdleStatement(quote) | Self::IdleSide(quote) => {
                 quote.to_string()

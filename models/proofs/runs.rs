@@ -210,6 +210,8 @@ impl<'a> Evidence<'a> {
     pub(crate) fn seek_details(&mut self) {
         self.wanted = Goal::premises(self.system, self.alarms);
         self.wanted.extend(Goal::details(self.system, self.alarms));
+        self.wanted
+            .extend(Goal::other_arguments(self.system, self.alarms));
         self.search.add_goals(self.wanted.iter().cloned());
         self.search.work_max = FURTHER_WORK;
         // An action that happens only in some other instance has its effects only there.
@@ -259,7 +261,7 @@ impl<'a> Evidence<'a> {
         remarks
     }
 
-    /// The symbols that never change, and the statements that never change one of the others.
+    /// The symbols that never change and, of the others, the idle statements and fixed arguments.
     fn missing_changes(&self) -> Vec<Remark> {
         let mut changed = BTreeSet::new();
         let mut idle = Vec::new();
@@ -284,6 +286,20 @@ impl<'a> Evidence<'a> {
         }
         for update in idle.iter().filter(|it| changed.contains(&it.symbol)) {
             remarks.push(Remark::IdleStatement(Quote::new(self.source, update.span)));
+        }
+        for goal in &self.wanted {
+            if let Goal::OtherThan(argument) = goal
+                && changed.contains(&argument.symbol)
+                && !self.search.has_reached(goal)
+            {
+                let symbol = &symbols[argument.symbol];
+                let sort = symbol.columns[argument.column].sort;
+                remarks.push(Remark::FixedArgument {
+                    relation: symbol.name.clone(),
+                    position: argument.column + 1,
+                    value: self.system.vocabulary.member(sort, argument.value),
+                });
+            }
         }
         remarks
     }

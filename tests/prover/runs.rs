@@ -235,7 +235,9 @@ fn a_premise_that_never_occurs_is_named() {
         ),
     ] {
         let text = format!("{}safety [extra] {promise}", ELECTION.0);
-        let words = prove(&text, &proof).to_string();
+        let report = prove(&text, &proof);
+        assert_eq!(report.verdict(), Verdict::Proved, "{report}");
+        let words = report.to_string();
         assert!(
             words.contains(&format!("`{premise}` (in extra)")),
             "{words}"
@@ -438,7 +440,9 @@ fn an_action_that_raises_an_alarm_need_not_happen_but_its_guards_are_premises() 
         "PROVED for any size: one_leader, agreed"
     );
     let proof = format!("{}invariant [late] vote(N, T, C) -> 0 < T", ELECTION.1);
-    let words = prove(&with_alarm("vote(m, 0, n)"), &proof).to_string();
+    let report = prove(&with_alarm("vote(m, 0, n)"), &proof);
+    assert_eq!(report.verdict(), Verdict::Proved, "{report}");
+    let words = report.to_string();
     assert!(
         words.contains("`leader(n, t) & vote(m, 0, n)` (in agreed)"),
         "{words}"

@@ -249,7 +249,7 @@ fn inputs_that_are_all_the_same_are_named() {
     };
     let text = edited(CONSENSUS, "immutable function", "local function");
     let zero = proof("0") + "  invariant [inputs] input(N) = 0";
-    assert_named(&text, &zero, "never changes in the runs: `input`\n");
+    assert_named(&text, &zero, "never changes in the runs: `input`, ");
     // A constant is not meant to change, and the proof still needs that a majority has a member.
     // So the verdict hints at this slip only by naming a guard that is no longer needed.
     let text = edited(CONSENSUS, "function input(node)", "constant input");
@@ -463,4 +463,42 @@ fn an_input_that_nobody_reads_is_named() {
     let text = CONSENSUS.replace("offer(input(n))", "offer(0)");
     let proof = "invariant [zero] offer(V) | vote(N, V) | picked(N, V) -> V = 0";
     assert_named(&text, proof, "never read: `input`");
+}
+
+#[test]
+fn two_variables_of_one_name_are_told_apart() {
+    let chose = "definition chose(n: node) = exists C. vote(n, C)";
+    for (promise, forbidden) in [
+        (
+            "chose(N) & chose(M) -> voted(N)",
+            "vote(N, C) & vote(M, C2) & !voted(N)",
+        ),
+        (
+            "voted(C) -> chose(C)",
+            "voted(C) & !(exists C2. vote(C, C2))",
+        ),
+    ] {
+        let text = format!("{ELECTION}{chose}  safety [recorded] {promise}");
+        let printed = prove(&text, ELECTION_PROOF).to_string();
+        assert!(printed.contains(forbidden), "{printed}");
+    }
+}
+
+#[test]
+fn an_argument_that_is_always_the_same_is_named() {
+    for (sort, value) in [
+        ("ordered sort value", "0"),
+        ("sort value = {no, yes}", "yes"),
+    ] {
+        let text = edited(CONSENSUS, "ordered sort value", sort);
+        for slip in [
+            format!("emit vote(n, {value})"),
+            format!("emit vote(n, v) where v = {value}"),
+            format!("require v = {value};  emit vote(n, v)"),
+        ] {
+            let proof = format!("invariant [same] vote(N, V) | picked(N, V) -> V = {value}");
+            let words = format!("argument 2 of `vote` (always {value})");
+            assert_named(&edited(&text, "emit vote(n, v)", &slip), &proof, &words);
+        }
+    }
 }

@@ -1,5 +1,7 @@
 //! Writes formulas in the language of specifications, for those that stand nowhere in its text.
 
+use std::collections::BTreeMap;
+
 use super::{Binder, Comparison, Formula, Quorum, System, Term, VariableId};
 
 /// The precedence of a formula, from the loosest to the tightest.
@@ -16,7 +18,37 @@ enum Level {
 impl System {
     /// The text of a formula, with its definitions expanded.
     pub fn text(&self, formula: &Formula) -> String {
-        self.text_with(formula, &|it| self.vocabulary.variables[it].name.clone())
+        let names = self.names_in(formula);
+        self.text_with(formula, &|it| names[&it].clone())
+    }
+
+    /// The names that [`System::text`] gives to the variables of a formula.
+    ///
+    /// Two variables of one name meet if a definition is expanded, or a quantifier is taken off.
+    /// The later one then gets a number: `(exists T. a(T)) & (exists T. b(T))` holds where
+    /// `a(T) & b(T2)` does.
+    pub(crate) fn names_in(&self, formula: &Formula) -> BTreeMap<VariableId, String> {
+        let mut names: BTreeMap<VariableId, String> = BTreeMap::new();
+        let mut introduce = |variables: &[VariableId], mut in_scope: Vec<VariableId>| {
+            for &variable in variables {
+                let written = &self.vocabulary.variables[variable].name;
+                let mut name = written.clone();
+                let mut number = 1;
+                while in_scope.iter().any(|it| names.get(it) == Some(&name)) {
+                    number += 1;
+                    name = format!("{written}{number}");
+                }
+                names.insert(variable, name);
+                in_scope.push(variable);
+            }
+        };
+        introduce(&Vec::from_iter(formula.free_variables()), Vec::new());
+        formula.visit(true, &mut |part, _| {
+            if let Formula::Quantified(_, variables, _) = part {
+                introduce(variables, Vec::from_iter(part.free_variables()));
+            }
+        });
+        names
     }
 
     /// As [`System::text`], with other names for the variables.

@@ -108,8 +108,9 @@ impl Needs {
         let mut free_of_quorum = BTreeMap::new();
         for (kind, waiting) in guards_of_quorums(system) {
             let name = system.quorums[kind].name.clone();
-            remark(Assumption::Quorum(name), free_of(&waiting), true);
-            free_of_quorum.insert(kind, free_of(&waiting));
+            let free = free_of(&waiting);
+            remark(Assumption::Quorum(name), free.clone(), true);
+            free_of_quorum.insert(kind, free);
         }
         for (index, axiom) in system.axioms.iter().enumerate() {
             let free = free_of(&BTreeSet::from([Basis::Axiom(index)]));

@@ -3,7 +3,9 @@
 use super::circuit::Bit;
 use super::instance::{Instance, TooLarge};
 use super::transitions::{Move, Transitions, differs};
-use crate::logic::{Action, Assigned, Binder, Formula, Side, SymbolId, System, Update, VariableId};
+use crate::logic::{
+    Action, Assigned, Binder, Formula, Kind, Side, SymbolId, System, Update, VariableId,
+};
 use crate::source::{File, Span};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -18,6 +20,8 @@ pub(crate) enum Goal {
     Change { action: usize, update: usize },
     /// An action is possible, and would not be, or would do less, without one side of a choice.
     Alternative(Alternative),
+    /// A relation holds for some row that lacks this value.
+    OtherThan(Argument),
     /// The promise or the other invariant with this index is false.
     Broken(usize),
 }
@@ -43,6 +47,16 @@ pub(crate) struct Alternative {
     pub side: Side,
     /// True where this side alone makes the whole formula true. Reads the action's parameters.
     pub is_decisive: Formula,
+}
+
+/// A value that the text can name, in one column of a relation. If no run has another value there,
+/// a constant may stand in the place of a variable, as in `emit clock(n, 0)`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Argument {
+    pub symbol: SymbolId,
+    pub column: usize,
+    /// 0, or the position of a value in its enumeration.
+    pub value: usize,
 }
 
 /// A relation of which a promise says that no row is ever true, as `safety !conflict` does.
@@ -155,6 +169,30 @@ impl Goal {
         goals
     }
 
+    /// A goal for each [`Argument`] of the relations that the specification's actions may change.
+    pub(crate) fn other_arguments(system: &System, alarms: &[Alarm]) -> Vec<Self> {
+        let mut goals = Vec::new();
+        let symbols = &system.vocabulary.symbols[..system.symbols_of_specification];
+        for (symbol, declared) in symbols.iter().enumerate() {
+            let is_alarm = alarms.iter().any(|alarm| alarm.symbol == symbol);
+            if declared.is_function || declared.kind == Kind::Immutable || is_alarm {
+                continue;
+            }
+            for (column, it) in declared.columns.iter().enumerate() {
+                let sort = &system.vocabulary.sorts[it.sort];
+                let named = sort.values.len().max(usize::from(sort.is_ordered));
+                goals.extend((0..named).map(|value| {
+                    Self::OtherThan(Argument {
+                        symbol,
+                        column,
+                        value,
+                    })
+                }));
+            }
+        }
+        goals
+    }
+
     /// The index of the action that is possible where the goal is reached, at least in part.
     pub(crate) fn action(&self) -> Option<usize> {
         match self {
@@ -162,7 +200,7 @@ impl Goal {
             | Self::Guards { action, .. }
             | Self::Change { action, .. }
             | Self::Alternative(Alternative { action, .. }) => Some(*action),
-            Self::Premise(_) | Self::Broken(_) => None,
+            Self::Premise(_) | Self::OtherThan(_) | Self::Broken(_) => None,
         }
     }
 
@@ -171,7 +209,9 @@ impl Goal {
         match self {
             Self::Action(_) | Self::Guards { .. } => true,
             Self::Broken(index) => system.invariants[*index].is_safety,
-            Self::Premise(_) | Self::Change { .. } | Self::Alternative(_) => false,
+            Self::Premise(_) | Self::Change { .. } | Self::Alternative(_) | Self::OtherThan(_) => {
+                false
+            }
         }
     }
 
@@ -219,6 +259,11 @@ impl Goal {
                     Ok(instance.circuit.and(step.is_enabled, is_decisive))
                 };
                 moves(&alternative.action).map(needs_side).collect()
+            }
+            Self::OtherThan(argument) => {
+                let rows = instance.symbols[argument.symbol].rows();
+                let others = rows.filter(|(row, _)| row[argument.column] != argument.value);
+                Ok(others.map(|(_, atom)| Bit::input(atom)).collect())
             }
             Self::Broken(index) => Ok(vec![!instance.holds(&system.invariants[*index].formula)?]),
         }

@@ -78,7 +78,10 @@ impl Purpose {
         match goal {
             Goal::Action(_) | Goal::Premise(_) => self == Self::Evidence,
             Goal::Broken(index) => self == Self::Refutation && system.invariants[*index].is_safety,
-            Goal::Guards { .. } | Goal::Change { .. } | Goal::Alternative(_) => false,
+            Goal::Guards { .. }
+            | Goal::Change { .. }
+            | Goal::Alternative(_)
+            | Goal::OtherThan(_) => false,
         }
     }
 }

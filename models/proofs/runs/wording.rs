@@ -1,5 +1,7 @@
 //! Tells a run: the cluster, the steps with their effects, and what holds at the end.
 
+use std::collections::BTreeMap;
+
 use super::circuit::{Bit, of_lane};
 use super::goals::{Alternative, Goal};
 use super::instance::{Table, implied_atoms, members};
@@ -38,6 +40,10 @@ pub(crate) fn tell(source: &Source, model: &mut Model<'_>, mut trace: Trace, goa
             let ending = format!("\n\nThen a premise of `{name}` holds{values}:\n    {text}");
             (name, ending)
         }
+        Goal::OtherThan(argument) => (
+            &system.vocabulary.symbols[argument.symbol].name,
+            String::new(),
+        ),
         Goal::Broken(index) => {
             let formula = &system.invariants[*index].formula;
             let values =
@@ -78,7 +84,10 @@ impl Model<'_> {
         let wires = self.wires(state);
         let mut rows = self.instance.rows(variables).zip(truths);
         match rows.find(|(_, truth)| truth.read(&wires) != 0) {
-            Some((row, _)) if !row.is_empty() => format!(" for {}", self.bindings(variables, &row)),
+            Some((row, _)) if !row.is_empty() => {
+                let names = self.instance.system.names_in(formula);
+                format!(" for {}", self.bindings(variables, &row, &names))
+            }
             Some(_) | None => String::new(),
         }
     }
@@ -87,17 +96,24 @@ impl Model<'_> {
         self.instance.system.vocabulary.member(sort, number)
     }
 
-    fn bindings(&self, variables: &[VariableId], row: &[usize]) -> String {
-        let bindings = variables.iter().zip(row).map(|(variable, value)| {
-            let variable = &self.instance.system.vocabulary.variables[*variable];
-            format!("{} = {}", variable.name, self.member(variable.sort, *value))
+    /// Words such as `N = n0, T = 1`. A variable that is not among the `names` keeps its own.
+    fn bindings(
+        &self,
+        variables: &[VariableId],
+        row: &[usize],
+        names: &BTreeMap<VariableId, String>,
+    ) -> String {
+        let bindings = variables.iter().zip(row).map(|(id, value)| {
+            let variable = &self.instance.system.vocabulary.variables[*id];
+            let name = names.get(id).unwrap_or(&variable.name);
+            format!("{name} = {}", self.member(variable.sort, *value))
         });
         bindings.collect::<Vec<_>>().join(", ")
     }
 
     fn call(&self, step: &Move) -> String {
         let action = &self.instance.system.actions[step.action];
-        let arguments = self.bindings(&action.parameters, &step.arguments);
+        let arguments = self.bindings(&action.parameters, &step.arguments, &BTreeMap::new());
         format!("{}({arguments})", action.name)
     }
 
