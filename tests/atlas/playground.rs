@@ -14,9 +14,8 @@ use super::explorer::run_in;
 use super::model;
 
 /// The protocols whose playgrounds have no choice of calls, each with the reason.
-const WITHOUT_CHOICE: [(&str, &str); 6] = [
+const WITHOUT_CHOICE: [(&str, &str); 5] = [
     ("backoff", "it has one call, without arguments"),
-    ("membership", "its worlds only write"),
     ("clock", "its nodes act by timers"),
     ("merkle", "its nodes act by timers"),
     ("detector", "its nodes act by timers"),
@@ -119,6 +118,10 @@ fn a_seeded_bug_is_shown_to_its_end_and_can_be_switched_off() {
                 !without["note"].is_null() || count(&with) == count(&without),
                 "{name}"
             );
+            let blames_bug = without["show"]["ending"]
+                .to_string()
+                .contains("cannot happen without the bug");
+            assert!(without["note"].is_null() || !blames_bug, "{name}");
             if items(&without["show"]["violated"]).contains(&bug["violates"]) {
                 faults.push(format!("{name} is still there when it is switched off"));
             }
@@ -127,7 +130,7 @@ fn a_seeded_bug_is_shown_to_its_end_and_can_be_switched_off() {
     assert!(faults.is_empty(), "{faults:#?}");
 }
 
-/// The calls are made from those of the worlds, so one could break a convention of a ghost.
+/// No search makes these calls, so one could break a convention of a ghost.
 #[test]
 fn each_protocol_offers_a_choice_of_calls_that_raise_no_false_alarm() {
     for protocol in protocols() {
@@ -165,7 +168,7 @@ fn each_protocol_offers_a_choice_of_calls_that_raise_no_false_alarm() {
                 assert_eq!(property["holds"], true, "{protocol}: {property}");
             }
         }
-        // Raft's calls come from several worlds, which a replay must find again.
+        // A replay must draw the same calls again.
         if protocol == "raft" {
             let saved = server.try_ask(&format!("save/{world}/{}", answer["view"]["position"]));
             let (status, verdict) = replay(&saved.into());

@@ -51,7 +51,7 @@ pub(super) fn of_file(
     let ((protocol, check), replayed) = saved::open(registry, file)?;
     saved::warn_of_changes(&replayed);
     let run = &replayed.run;
-    let world = saved::world_of(protocol, check, &run.world).copy_named(&run.world)?;
+    let world = check.world().copy_named(&run.world)?;
     let property = run.property.as_ref().map(|it| it.name.as_str());
     let session = Session::new(&run.protocol, world, &replayed.path, property);
     let playground = Playground::new(protocol, Some(check), traces, address.ip());

@@ -9,11 +9,9 @@ use quorate_drawing::text::{head, with_single_spaces};
 use super::printing::print_wrapped;
 use super::program;
 use crate::check::{Check, Suite};
-use crate::report::explorer::with_calls;
 use crate::report::export::file_name;
 use crate::report::origin::quoted;
 use crate::report::stored::{self, Ending, ReplayError, Replayed};
-use crate::world::AnyWorld;
 
 /// The exit status of `replay` if a step has become impossible.
 const DIFFERS: u8 = 3;
@@ -77,18 +75,9 @@ pub(super) fn open<'a>(
              `list` prints into the first line"
         )
     })?;
-    let replayed = stored::replay(protocol.name, &world_of(protocol, check, title), &text);
+    let replayed = stored::replay(protocol.name, &check.world(), &text);
     let replayed = replayed.map_err(|error| format!("{path}: {error}"))?;
     Ok(((protocol, check), replayed))
-}
-
-/// The world of a check, with all that is needed to make its copy of this `name`.
-pub(super) fn world_of(protocol: &Suite, check: &Check, name: &str) -> AnyWorld {
-    if name.ends_with(AnyWorld::PLAYGROUND) {
-        with_calls(check.world(), &protocol.worlds)
-    } else {
-        check.world()
-    }
 }
 
 /// Says on standard error if what is shown is no longer what was saved.

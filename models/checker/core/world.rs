@@ -46,10 +46,10 @@ mod dice;
 mod drawn;
 mod enlarged;
 mod extent;
-#[doc(hidden)]
-pub mod new_clients;
+mod new_clients;
 mod playground;
 mod sampled;
+mod switched;
 pub mod timed;
 pub mod variant;
 
@@ -74,8 +74,6 @@ mod validation;
 pub mod encoded;
 pub(crate) mod encoding;
 mod erased;
-#[doc(hidden)]
-pub mod fields;
 #[doc(hidden)]
 pub mod input;
 pub(crate) mod memo;

@@ -36,7 +36,7 @@ use stateright::Model as _;
 use crate::reference::Reference;
 use crate::report::counterexample::effects;
 use crate::rules::guard::guarded;
-pub(crate) use playground::{Playground, with_calls};
+pub(crate) use playground::Playground;
 pub(crate) use session::Session;
 
 const STYLE: &str = include_str!("explorer/explorer.css");

@@ -15,7 +15,6 @@ use similar::{Algorithm, capture_diff_slices, diff_ratio};
 use crate::engine::example;
 use crate::error::CheckError;
 use crate::report::counterexample::{Counterexample, describe};
-use crate::report::explorer::with_calls;
 use crate::report::trace::{self, Source, page};
 use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
@@ -131,11 +130,7 @@ pub fn replay(protocol: &str, world: &AnyWorld, saved: &str) -> Result<Replayed,
         return Err(ReplayError::Miscounted { steps });
     }
     world.validate()?;
-    let world = &if name.ends_with(AnyWorld::PLAYGROUND) && !world.has_menu() {
-        guarded(|| with_calls(world.clone(), &[]))?.copy_named(name)?
-    } else {
-        world.copy_named(name)?
-    };
+    let world = &guarded(|| world.copy_named(name))??;
     // In the Explorer, the run of a seeded bug can also violate a property that was set aside.
     let is_named = |it: &&Property| {
         head.contains(&with_single_spaces(&format!("\"{}\" is violated", it.name)))

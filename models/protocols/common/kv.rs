@@ -6,11 +6,13 @@
 
 use std::collections::BTreeSet;
 use std::fmt;
+use std::ops::Range;
 
 use quorate_machine::{CallId, Value};
 use quorate_values::kv::{Operation, Presence, Records, Reply};
 
 use quorate_checker::histories::{self, Effect, History, OperationId, Specification};
+use quorate_checker::world::Draw;
 
 pub const RETRIED: &str = "a retried command returns";
 pub const CONFLICT: &str = "a conflicting request id is refused";
@@ -19,9 +21,35 @@ pub const FORGOTTEN: &str = "a client retries in an expired session";
 /// The offset between call ids: the retry of the call with id `n` has the id `n + RETRY`.
 pub const RETRY: CallId = 64;
 
+/// The ids of random calls. There are more of them than [`RETRY`], and none is a retry.
+const DRAWN: Range<CallId> = 500..900;
+
 /// The operation id of a command, which its first attempt and its retry share.
 pub fn operation_id(call_id: CallId) -> OperationId {
-    OperationId(u32::try_from(call_id % RETRY).unwrap_or(u32::MAX))
+    let first_attempt = if DRAWN.contains(&call_id) {
+        call_id
+    } else {
+        call_id % RETRY
+    };
+    OperationId(u32::try_from(first_attempt).unwrap_or(u32::MAX))
+}
+
+/// The id for a random call, which [`operation_id`] takes for no retry.
+pub fn drawn_id(draw: &Draw) -> CallId {
+    DRAWN.start + draw.id
+}
+
+/// A random operation on one of up to two keys. No two puts have the same value.
+pub fn any_operation(draw: &mut Draw) -> Operation {
+    let keys = &["x", "y"][..=draw.shape.any_place(2)];
+    let key = draw.dice.any_of(keys).to_owned();
+    let value = (10 * draw.id).to_string();
+    match draw.dice.below(4) {
+        0 => Operation::Get { key },
+        1 => Operation::Put { key, value },
+        2 => Operation::Increment { key, by: 1 },
+        _ => Operation::Delete { key },
+    }
 }
 
 /// Copies a store's records of each client's last command, but leaves out the marker that older

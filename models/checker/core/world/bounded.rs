@@ -6,19 +6,12 @@
 //! transitions, so its search is complete, and ends as EXHAUSTED. The bounds are lifted in
 //! [quiet suffixes](crate::world::quiet_suffix), the runs that check progress once faults end.
 
-use std::any::Any;
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt::Debug;
-use std::ops::Range;
-use std::sync::Arc;
-use std::time::Duration;
 
 use quorate_machine::{Input, Machine, NodeId, Outbox, State};
 
-use crate::world::input::{NodeInput, Outcomes};
-use crate::world::node::{AnyMachine, AnyNode, Detail, DiskModel, Effect};
-use crate::world::value::AnyValue;
 use crate::world::variant::{LIFTED, Modification, Variant};
 
 /// Limits that make a machine finite. Within the limits, the bounded machine has the same states
@@ -162,52 +155,4 @@ pub(crate) fn watching_filters<T>(filters: &mut Filters, steps: impl FnOnce() ->
     let result = steps();
     *filters = FILTERS.take().unwrap_or_default();
     result
-}
-
-/// A machine that runs with all its bounds lifted. A thread-local flag lifts them, so that bounds
-/// nested inside wrapper machines are lifted too.
-pub(crate) struct Unbounded(pub(crate) Arc<dyn AnyMachine>);
-
-impl AnyMachine for Unbounded {
-    fn as_any(&self) -> &dyn Any {
-        self.0.as_any()
-    }
-
-    fn unbooted(&self) -> AnyNode {
-        self.0.unbooted()
-    }
-
-    fn byzantine(&self) -> AnyNode {
-        self.0.byzantine()
-    }
-
-    fn step(
-        &self,
-        _: DiskModel,
-        me: NodeId,
-        before: &AnyNode,
-        input: &NodeInput<'_>,
-        outcomes: Outcomes<'_>,
-        detail: Detail,
-    ) -> Option<Effect> {
-        let were_lifted = LIFTED.replace(true);
-        // This machine runs only once faults have ended, so its disk loses no writes.
-        let effect = self
-            .0
-            .step(DiskModel::Honest, me, before, input, outcomes, detail);
-        LIFTED.set(were_lifted);
-        effect
-    }
-
-    fn still_holds(&self, before: &AnyNode, after: &AnyNode) -> bool {
-        self.0.still_holds(before, after)
-    }
-
-    fn delay(&self, timer: &AnyValue) -> Range<Duration> {
-        self.0.delay(timer)
-    }
-
-    fn encoded_machine(&self) -> Arc<dyn crate::world::encoded::EncodedMachine> {
-        self.0.encoded_machine()
-    }
 }

@@ -71,7 +71,7 @@ impl Drawn {
 impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Lets each seed of a simulation draw the calls of the clients, in place of their scripts. A
     /// search still follows the scripts. The clients keep their contacts, and a world without
-    /// clients gets one.
+    /// clients gets one. The world's playground offers a choice of such calls.
     ///
     /// `draw` must depend on nothing but its argument. A world that numbers its calls itself gives
     /// the result its id. In any other, put [`Draw::id`] into the call. The world's promises must

@@ -13,7 +13,6 @@ use crate::reductions::permutation::Permutation;
 use crate::reductions::signature::Permute;
 #[cfg(doc)]
 use crate::world::World;
-use crate::world::bounded::Unbounded;
 use crate::world::builder::bounds::{Assumption, LateTimers};
 use crate::world::builder::faults::Faults;
 use crate::world::builder::reductions::{Obsolete, Steps};
@@ -30,6 +29,7 @@ use crate::world::property::{Condition, Kind, Plan, Property, Scope};
 use crate::world::refinement::{REFINES, Tie};
 use crate::world::sampled::Sampled;
 use crate::world::state::{FailureKind, Parts};
+use crate::world::switched::{Part, without};
 use crate::world::transition_kind::TransitionKind;
 use crate::world::value::AnyValue;
 
@@ -317,7 +317,7 @@ impl AnyWorld {
                 .quiet_suffix_machines
                 .as_ref()
                 .unwrap_or(&self.machines);
-            let unbounded = |machine| Arc::new(Unbounded(Arc::clone(machine))) as _;
+            let unbounded = |machine| without(Part::Bounds, machine);
             let kept = self.safety_in_quiet_suffixes();
             Box::new(Self {
                 machines: machines.iter().map(unbounded).collect(),

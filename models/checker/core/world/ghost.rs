@@ -13,10 +13,8 @@ use std::sync::Arc;
 
 use quorate_machine::{CallId, Machine, NodeId};
 
-use crate::reductions::permutation::{Permutation, content};
+use crate::reductions::permutation::Permutation;
 use crate::rules::watchdog::{Code, Running};
-use crate::world::encoding::decode;
-use crate::world::fields::{Edit, edited};
 use crate::world::value::{AnyValue, Hashed};
 
 /// A history variable. It is updated with each call, event and crash, in the order in which they
@@ -138,9 +136,7 @@ trait Erased: Any + Debug + Send + Sync {
     fn fingerprint(&self) -> u64;
     fn equals(&self, other: &dyn Any) -> bool;
     fn call_id(&self, call: &AnyValue) -> Option<CallId>;
-    fn numbers_calls(&self) -> bool;
     fn with_id(&self, call: &AnyValue, id: CallId) -> AnyValue;
-    fn edited(&self, call: &AnyValue, edit: Edit<'_>) -> Option<AnyValue>;
     fn finished(&self, event: &AnyValue) -> Option<CallId>;
     fn is_refusal(&self, event: &AnyValue) -> bool;
     fn on_call(&self, client: usize, node: NodeId, call: &AnyValue) -> AnyGhost;
@@ -182,15 +178,6 @@ impl<M: Machine, G: Ghost<M>> Erased for Typed<M, G> {
         let mut call = call.typed::<M::Call>().clone();
         G::assign_id(&mut call, id);
         AnyValue::new(call)
-    }
-
-    fn numbers_calls(&self) -> bool {
-        G::HAS_REPLY.is_some()
-    }
-
-    fn edited(&self, call: &AnyValue, edit: Edit<'_>) -> Option<AnyValue> {
-        let bytes = edited(content(call.get::<M::Call>()?), edit)?;
-        decode::<M::Call>(&bytes).map(AnyValue::new)
     }
 
     fn finished(&self, event: &AnyValue) -> Option<CallId> {
@@ -249,14 +236,6 @@ impl AnyGhost {
     /// The same call with another id.
     pub(crate) fn with_id(&self, call: &AnyValue, id: CallId) -> AnyValue {
         self.0.with_id(call, id)
-    }
-
-    pub(crate) fn numbers_calls(&self) -> bool {
-        self.0.numbers_calls()
-    }
-
-    pub(crate) fn edited(&self, call: &AnyValue, edit: Edit<'_>) -> Option<AnyValue> {
-        self.0.edited(call, edit)
     }
 
     #[doc(hidden)]

@@ -3,69 +3,123 @@
 //! Each is made by a new client, which makes no other call. So nobody waits for an answer, any
 //! number of calls can overlap, and a promise to one client cannot be broken by two calls that do
 //! not belong together.
+//!
+//! The choices are those that `World::random_calls` draws. Without that function, they are the
+//! scripted calls, provided that the world numbers its calls itself, and so can give them new ids.
 
-use std::sync::Arc;
+use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_machine::{CallId, NodeId, NodeSet};
 
-use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::drawn::Draw;
-use crate::world::fields::Edit;
 use crate::world::input::NodeInput;
 use crate::world::state::WorldState;
 use crate::world::value::AnyValue;
+use crate::world::{AnyWorld, Dice, Draw};
 
-/// A call that a new client can make.
-#[derive(Clone, Debug)]
-pub struct Offer {
-    pub call: AnyValue,
-    /// The nodes at which it can be made.
-    pub contacts: NodeSet,
+/// The most calls of new clients in one play. A longer history with many unknown outcomes would
+/// take too long to check after each step.
+const CALLS_MAX: u8 = 50;
+/// The most choices that are drawn for each client.
+const CHOICES_MAX: usize = 9;
+/// The number of draws that are made to find those choices.
+const DRAWS: u64 = 48;
+/// The number of [shapes](Draw::shape) among which the richest is chosen.
+const SHAPES: u64 = 12;
+
+/// What stays the same for all calls of one play.
+#[derive(Clone)]
+pub(super) struct Menu {
+    /// The seed of [`Draw::shape`]. The promises may rely on one shape for a whole run.
+    shape: u64,
+    /// For each of the world's clients, the nodes at which calls like its own can be made.
+    contacts: Vec<NodeSet>,
+    /// An id for each call of a new client.
+    ids: Vec<CallId>,
 }
 
-/// Given the number of calls that new clients have made, the choices for the next one.
-pub type Menu = Arc<dyn Fn(u8) -> Vec<Offer> + Send + Sync>;
+impl Menu {
+    pub(super) fn of(world: &AnyWorld) -> Self {
+        let scripted = || world.scripts.iter().flatten();
+        let is_free = |id: &CallId| scripted().all(|call| world.ghost.call_id(call) != Some(*id));
+        // As in a simulation, the ids follow the number of scripted calls.
+        let first = scripted().count() as CallId + 1;
+        let ids = (first..).filter(is_free).take(CALLS_MAX.into()).collect();
+        let clients = 0..world.scripts.len().max(1);
+        let richness = |shape: &u64| -> usize {
+            let count = |client| world.choices_of(client, *shape, first).len();
+            clients.clone().map(count).sum()
+        };
+        let shape = (0..SHAPES).max_by_key(richness).unwrap_or(0);
+        // A world often ties a client to one node only to have fewer states.
+        let contacts = clients.map(|client| world.of_same_kinds(world.contacts_of(client)));
+        Self {
+            shape,
+            contacts: contacts.collect(),
+            ids,
+        }
+    }
+
+    /// The choices after so many calls were `made`, each with the nodes that take it.
+    fn offers(&self, world: &AnyWorld, made: u8) -> BTreeMap<AnyValue, NodeSet> {
+        let mut offers = BTreeMap::new();
+        let Some(id) = self.ids.get(usize::from(made)) else {
+            return offers;
+        };
+        for (client, contacts) in self.contacts.iter().enumerate() {
+            for call in world.choices_of(client, self.shape, *id) {
+                let nodes = offers.entry(call).or_insert(NodeSet::EMPTY);
+                *nodes = nodes.union(*contacts);
+            }
+        }
+        offers
+    }
+}
 
 #[doc(hidden)]
 impl AnyWorld {
-    /// Gives the playground of this world its calls.
-    #[must_use]
-    pub fn offering(mut self, menu: Menu) -> Self {
-        self.changing().menu = Some(menu);
-        self
+    /// The number of calls that new clients can still make in a playground.
+    pub fn calls_left(&self, state: &WorldState) -> usize {
+        let all = self.menu.as_ref().map_or(0, |menu| menu.ids.len());
+        all.saturating_sub(state.environment.adversary.new_calls.into())
     }
 
-    /// True if the world has got its [calls](Self::offering).
-    pub fn has_menu(&self) -> bool {
-        self.menu.is_some()
+    /// Different calls with this `id`, like those that one of the world's clients makes.
+    fn choices_of(&self, client: usize, shape: u64, id: CallId) -> BTreeSet<AnyValue> {
+        let mut calls = BTreeSet::new();
+        if let Some(random_calls) = &self.random_calls {
+            for seed in 0..DRAWS {
+                let call = random_calls(&mut Draw {
+                    dice: Dice::of_run(seed),
+                    shape: Dice::of_run(!shape),
+                    id,
+                    client,
+                    nodes: NodeSet::first(self.len()),
+                });
+                calls.insert(self.ghost.with_id(&call, id));
+                if calls.len() == CHOICES_MAX {
+                    break;
+                }
+            }
+        } else if !self.reruns.is_empty() {
+            // Only a world that numbers its calls itself has reruns.
+            let script = self.scripts[client].iter();
+            calls.extend(script.map(|call| self.ghost.with_id(call, id)));
+        }
+        calls
     }
 
-    /// True if the world gives its calls their ids, and not the author of its scripts.
-    pub fn numbers_calls(&self) -> bool {
-        self.ghost.numbers_calls()
-    }
-
-    /// The call with another id, if the world [numbers its calls](Self::numbers_calls).
-    pub fn call_with_id(&self, call: &AnyValue, id: CallId) -> AnyValue {
-        self.ghost.with_id(call, id)
-    }
-
-    /// The id by which a client waits for the answer to this call, if it waits.
-    pub fn id_of_call(&self, call: &AnyValue) -> Option<CallId> {
-        self.ghost.call_id(call)
-    }
-
-    /// The call with changed fields. Returns `None` if it is of another type than the calls of this
-    /// world, or if the changed fields make no value of that type.
-    pub fn edited_call(&self, call: &AnyValue, edit: Edit<'_>) -> Option<AnyValue> {
-        self.ghost.edited(call, edit)
-    }
-
-    /// A call of `World::random_calls`, if the world has that function.
-    pub fn random_call(&self, draw: &mut Draw) -> Option<AnyValue> {
-        let call = self.random_calls.as_ref()?(draw);
-        Some(self.ghost.with_id(&call, draw.id))
+    /// The nodes whose pictures name the same kind, such as "coordinator", as one of `nodes`.
+    fn of_same_kinds(&self, nodes: NodeSet) -> NodeSet {
+        let mut by_kind: BTreeMap<String, NodeSet> = BTreeMap::new();
+        for (id, node) in (0..).map(NodeId).zip(self.print_nodes(&self.booted())) {
+            let kind = node.picture.unwrap_or_default().kind().to_owned();
+            by_kind.entry(kind).or_default().insert(id);
+        }
+        by_kind
+            .into_values()
+            .filter(|alike| !alike.intersection(nodes).is_empty())
+            .fold(NodeSet::EMPTY, NodeSet::union)
     }
 
     /// In the world of a seeded bug, true for the calls that quiet suffixes add to the scripts.
@@ -93,7 +147,7 @@ impl AnyWorld {
             }
         };
         if let Some(menu) = &self.menu {
-            for Offer { call, contacts } in menu(last.environment.adversary.new_calls) {
+            for (call, contacts) in menu.offers(self, last.environment.adversary.new_calls) {
                 offer(&call, contacts);
             }
         }

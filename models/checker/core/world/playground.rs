@@ -3,21 +3,17 @@
 //! A world is as small as its search needs it to be. A person who plays with it needs no such
 //! bounds. A playground is never searched.
 
-use std::any::Any;
-use std::ops::Range;
 use std::sync::Arc;
-use std::time::Duration;
 
-use quorate_machine::{NodeId, NodeSet};
+use quorate_machine::NodeSet;
 
 use crate::world::action::Cut;
-use crate::world::bounded::Unbounded;
-use crate::world::encoded::EncodedMachine;
-use crate::world::input::{NodeInput, Outcomes};
 use crate::world::network::Network;
-use crate::world::node::{AnyMachine, AnyNode, Detail, Effect};
+use crate::world::new_clients::Menu;
+use crate::world::node::{AnyMachine, AnyNode};
 use crate::world::property::{Condition, Kind, Property};
 use crate::world::state::WorldState;
+use crate::world::switched::{Part, without};
 use crate::world::value::AnyValue;
 use crate::world::variant::as_correct;
 use crate::world::{AnyWorld, DiskModel};
@@ -76,6 +72,7 @@ impl AnyWorld {
         if switches.is_mended {
             self.changing().mend();
         }
+        self.menu = Some(Menu::of(&self));
         if self.is_safe_at_boot() {
             self.prefix.clear();
         }
@@ -121,7 +118,7 @@ impl AnyWorld {
         self.summary = format!("without the bug, which was: {}", self.summary);
         let for_quiet_suffixes = self.quiet_suffix_machines.iter_mut().flatten();
         for machine in self.machines.iter_mut().chain(for_quiet_suffixes) {
-            *machine = Arc::new(Mended(Arc::clone(machine)));
+            *machine = without(Part::SeededBugs, machine);
         }
         // Some properties probe a node: they give inputs to a machine of their own.
         for property in self.properties.iter_mut().chain(&mut self.set_aside) {
@@ -211,51 +208,10 @@ impl AnyWorld {
             self.obsolete = None;
             self.late = None;
             for machine in &mut self.machines {
-                *machine = Arc::new(Unbounded(Arc::clone(machine)));
+                *machine = without(Part::Bounds, machine);
             }
             let bounded = self.only_within_bounds.clone();
             self.properties.retain(|it| !bounded.contains(&it.name));
         }
-    }
-}
-
-/// A machine that runs without its seeded bugs.
-struct Mended(Arc<dyn AnyMachine>);
-
-impl AnyMachine for Mended {
-    fn as_any(&self) -> &dyn Any {
-        self.0.as_any()
-    }
-
-    fn unbooted(&self) -> AnyNode {
-        self.0.unbooted()
-    }
-
-    fn byzantine(&self) -> AnyNode {
-        self.0.byzantine()
-    }
-
-    fn step(
-        &self,
-        disk: DiskModel,
-        me: NodeId,
-        before: &AnyNode,
-        input: &NodeInput<'_>,
-        outcomes: Outcomes<'_>,
-        detail: Detail,
-    ) -> Option<Effect> {
-        as_correct(|| self.0.step(disk, me, before, input, outcomes, detail))
-    }
-
-    fn still_holds(&self, before: &AnyNode, after: &AnyNode) -> bool {
-        self.0.still_holds(before, after)
-    }
-
-    fn delay(&self, timer: &AnyValue) -> Range<Duration> {
-        as_correct(|| self.0.delay(timer))
-    }
-
-    fn encoded_machine(&self) -> Arc<dyn EncodedMachine> {
-        self.0.encoded_machine()
     }
 }

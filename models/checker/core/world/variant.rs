@@ -119,6 +119,14 @@ pub fn as_correct<T>(act: impl FnOnce() -> T) -> T {
     done
 }
 
+/// Runs `act` with all bounds lifted on this thread.
+pub(super) fn as_unbounded<T>(act: impl FnOnce() -> T) -> T {
+    let before = LIFTED.replace(true);
+    let done = act();
+    LIFTED.set(before);
+    done
+}
+
 impl AnyWorld {
     /// Says that this world is `original` with a mistake in the settings of its machines. Traces
     /// then mark the steps in which the two differ. Does nothing unless both have the same types of

@@ -20,7 +20,6 @@
 //! | `/play/save/WORLD/POSITION` | the path as the text of a saved counterexample |
 //! | `/play/open/WORLD/POSITION` | a page that leads to the path in the Explorer |
 
-mod calls;
 mod game;
 mod recording;
 mod show;
@@ -38,7 +37,6 @@ use serde_json::{Value, json};
 
 use super::{Answer, Explorer, Session, content, failure};
 use crate::check::{Check, Expected, Suite};
-pub(crate) use calls::with_calls;
 use game::{Game, PlayError};
 use recording::Recording;
 use show::Code;
@@ -161,6 +159,8 @@ impl<'a> Playground<'a> {
             ("start", []) => with_note(game.start()?),
             ("show", []) => {
                 let recording = self.recording(table).ok_or(PlayError::NoCounterexample)?;
+                let is_other = code == Code::Correct && note.is_some();
+                let code = if is_other { Code::OtherWorld } else { code };
                 with_note(game.show(recording, code)?)
             }
             ("step", [position, key, coin]) => {
@@ -193,7 +193,6 @@ impl<'a> Playground<'a> {
                 let note =
                     "The counterexample needs the bounds of its world, so it begins with them.";
                 let note = switches.has_own_machines.then(|| note.to_owned());
-                let world = with_calls(world, &self.protocol.worlds);
                 (world.playground_with(switches), note)
             }
             Code::Correct if world.expects_violation => {
@@ -201,7 +200,7 @@ impl<'a> Playground<'a> {
                 let correct = worlds::without_bug(self.protocol, &table.check.world(), switches);
                 correct.ok_or(PlayError::NoCorrectWorld)?
             }
-            Code::Correct => return Err(PlayError::UnknownAddress),
+            Code::Correct | Code::OtherWorld => return Err(PlayError::UnknownAddress),
         };
         Ok(Seat {
             game: Game::new(playground),

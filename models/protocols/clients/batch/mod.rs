@@ -4,6 +4,7 @@
 //! which appends them to its log. A read returns a *page* of that log.
 
 use quorate_checker::state::Snapshot;
+use quorate_checker::world::Draw;
 use quorate_clients::batch::{Batch, Call, Event, Message};
 
 mod abstraction;
@@ -76,6 +77,27 @@ fn world(name: &str, batchers: usize, room: u32, scripts: Scripts, make: Make<'_
     let members = NodeSet::first(1 + batchers);
     let machines = members.iter().map(|me| make(small(me, members, room)));
     world_of(name, machines.collect(), batchers, scripts)
+        .random_calls(move |draw| any_call(draw, scripts.len()))
+}
+
+/// A random call. The first clients are `writers`, and any further one reads at the server.
+fn any_call(draw: &mut Draw, writers: usize) -> Call {
+    let call_id = draw.id;
+    if writers <= draw.client {
+        return Call::Read {
+            call_id,
+            first: draw.dice.below(3),
+            count: 9,
+        };
+    }
+    // The history tells items apart by their values, and most servers take only those of one byte.
+    let unscripted = ('A'..='Z').chain('0'..='9').chain('e'..='w');
+    let own = (1..).zip(unscripted).find(|(id, _)| *id == call_id);
+    let value = match own {
+        Some((_, letter)) if !draw.dice.one_in(4) => letter.to_string(),
+        Some(_) | None => format!("{call_id:02}"),
+    };
+    Call::Append { call_id, value }
 }
 
 /// A world of these machines, with all properties. Clients call the first `batchers` batchers.

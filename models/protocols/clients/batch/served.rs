@@ -6,7 +6,9 @@ use quorate_clients::batch::{Batch, Call, Event, Message, Outcome, Refusal};
 
 use super::bugs::Bug;
 use super::history::Reached;
-use super::{Model, ONE, SERVER, Scripts, TIDY, TWO, buggy, is_obsolete, reaches, world_of};
+use super::{
+    Model, ONE, SERVER, Scripts, TIDY, TWO, any_call, buggy, is_obsolete, reaches, world_of,
+};
 use crate::prelude::*;
 
 /// While a cut lasts, each batcher that reaches the server empties its queue, and can append.
@@ -77,6 +79,7 @@ fn crash() -> Model {
     };
     let world = served("served-crash", 2, 1, TWO)
         .client_at(SERVER, [append])
+        .random_calls(|draw| any_call(draw, TWO.len()))
         .crashes(NodeSet::first(3), 1)
         .sometimes("the server is at its capacity", |world| {
             world.running().any(|(_, it)| it.volatile.taken == 1)
@@ -207,7 +210,8 @@ pub(super) fn worlds() -> Vec<Check> {
         Check::holds(|| {
             crash()
                 .describe("two batchers; the server has capacity for one item at a time; one crash")
-        }),
+        })
+        .for_playground(),
         Check::holds(|| {
             repeats().describe(
                 "one batcher; a client appends three items; one crash; no message is dropped",

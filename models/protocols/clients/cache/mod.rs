@@ -94,6 +94,29 @@ fn value_of(call_id: CallId) -> String {
     format!("put{call_id}")
 }
 
+fn call(operation: Operation, call_id: CallId) -> Call {
+    let key = KEY.to_owned();
+    match operation {
+        Operation::Put => Call::Put {
+            call_id,
+            key,
+            value: value_of(call_id),
+        },
+        Operation::Get(need, fallback) => Call::Get {
+            call_id,
+            key,
+            need,
+            fallback,
+        },
+        Operation::GetOther => Call::Get {
+            call_id,
+            key: "other".into(),
+            need: Need::Cached,
+            fallback: Fallback::Never,
+        },
+    }
+}
+
 /// A world of one store and `caches` caches. A cached value serves gets until the next tick, and is
 /// kept for one more tick as a fallback.
 fn world(name: &str, caches: usize, scripts: Scripts, make: Make<'_, Cache>) -> Model {
@@ -106,7 +129,10 @@ fn world(name: &str, caches: usize, scripts: Scripts, make: Make<'_, Cache>) -> 
             ..Cache::new(me, members)
         })
     });
-    world_of(name, machines.collect(), scripts)
+    world_of(name, machines.collect(), scripts).random_calls(|draw| {
+        let operations = [PUT, GET, GET_CURRENT, GET_OR_OLD, GET_OR_FRESH];
+        call(draw.dice.any_of(&operations), draw.id)
+    })
 }
 
 /// A world of these machines, with all properties.
@@ -120,28 +146,7 @@ fn world_of(name: &str, machines: Vec<Variant<Cache>>, scripts: Scripts) -> Mode
     let mut call_ids = 0..;
     for script in scripts {
         let calls = script.iter().zip(&mut call_ids);
-        world = world.client(calls.map(|(operation, call_id)| {
-            let key = KEY.to_owned();
-            match *operation {
-                Operation::Put => Call::Put {
-                    call_id,
-                    key,
-                    value: value_of(call_id),
-                },
-                Operation::Get(need, fallback) => Call::Get {
-                    call_id,
-                    key,
-                    need,
-                    fallback,
-                },
-                Operation::GetOther => Call::Get {
-                    call_id,
-                    key: "other".into(),
-                    need: Need::Cached,
-                    fallback: Fallback::Never,
-                },
-            }
-        }));
+        world = world.client(calls.map(|(operation, call_id)| call(*operation, call_id)));
     }
     let properties = [
         AGE,

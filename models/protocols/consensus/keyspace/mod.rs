@@ -30,7 +30,7 @@ use quorate_checker::prefix::{N0, N1, Pattern, PrefixStep, client_calls, deliver
 use quorate_checker::scope::observed;
 use quorate_checker::state::nobody_waits;
 use quorate_checker::variant::{Modification, Variant};
-use quorate_checker::world::{World, kind};
+use quorate_checker::world::{Draw, World, kind};
 use quorate_consensus::pbft::{self, Pbft, Sizes, Watermarks};
 use quorate_consensus::raft::server::{Call, Message, Server, Timer};
 use quorate_consensus::raft::{self, Role};
@@ -152,6 +152,13 @@ fn calls(
             operation: Operation::Batch(batch),
         }
     })
+}
+
+/// A random transaction, which is the first call of a session of its own. No time passes.
+fn any_call(draw: &mut Draw) -> pbft::Call {
+    let scripts: [Script; 4] = [&[Transfer], &[GetBoth], &[LoggedGetAt(0)], &[LockAt(0)]];
+    let client = Client::at(N0, draw.dice.any_of(&scripts));
+    calls(draw.id, client).next().expect("a script of one call")
 }
 
 /// A world of these machines and clients. `call` converts a call of PBFT into a call of `M`. Once
@@ -383,7 +390,9 @@ fn raft(members: usize, clients: &[Client], gives_up: bool) -> Model<Server> {
 
 /// A world in which the leader may crash between sending an entry and writing it.
 fn leader_crash() -> Model<Server> {
-    let world = raft(3, &[Client::at(NodeId(1), &[Transfer, GetBoth])], false).crashes(0..1, 1);
+    let world = raft(3, &[Client::at(NodeId(1), &[Transfer, GetBoth])], false)
+        .crashes(0..1, 1)
+        .random_calls(|draw| raft_call(any_call(draw)));
     world.sometimes("a follower has an entry that its leader lost", |it| {
         let last: Vec<_> = it
             .durable_states()

@@ -4,7 +4,7 @@ use quorate_checker::property::QuietSuffix;
 use quorate_checker::scope::observed;
 use quorate_checker::state::{Envelope, nobody_waits};
 use quorate_checker::variant::Variant;
-use quorate_checker::world::{Byzantine, TransitionKind, World, kind};
+use quorate_checker::world::{Byzantine, Draw, TransitionKind, World, kind};
 use quorate_consensus::pbft::{
     Batch, Call, Message, Reads, Request, Sequence, Signature, Signed, Timer, View,
 };
@@ -20,7 +20,7 @@ use super::script::{Op, Script};
 use super::{
     Cluster, EXECUTED, LINEARIZABLE, Replica, RequestIds, SERVED_CONTACT, Symbolic, refinement,
 };
-use crate::kv::RETRY;
+use crate::kv::{RETRY, any_operation, drawn_id};
 
 type Model = World<Variant<Replica>, Clients>;
 
@@ -201,6 +201,17 @@ fn calls(
         }
     }
     calls
+}
+
+/// A random call, which is the first one of a session of its own. A world with lies cannot use it,
+/// since its forger knows only the scripted requests.
+pub(super) fn any_call(draw: &mut Draw) -> Call {
+    let call_id = drawn_id(draw);
+    Call {
+        call_id,
+        request_id: RequestId::new(call_id, 1),
+        operation: any_operation(draw),
+    }
 }
 
 fn operation(op: Op) -> Operation {

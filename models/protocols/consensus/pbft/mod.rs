@@ -574,11 +574,16 @@ fn faulty_replica_worlds() -> Vec<Check> {
             .describe("2 views, 1 request; the first primary is silent")
         }),
         Check::holds_by_subsumption(|| {
-            clients("isolated-replica", &isolated(), &[&[Increment]]).describe(
+            let mut cluster = isolated();
+            // The search ends before a checkpoint, but random calls would fill the window.
+            cluster.watermarks.interval = 4;
+            let world = clients("isolated-replica", &cluster, &[&[Increment]]);
+            world.random_calls(clients::any_call).describe(
                 "4 correct replicas, 1 request; one alone suspects the primary, as often as it \
                  will",
             )
-        }),
+        })
+        .for_playground(),
     ]
 }
 

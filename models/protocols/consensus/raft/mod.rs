@@ -18,7 +18,7 @@ use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fir
 use quorate_checker::scope::observed;
 use quorate_checker::state::{NodeState, Snapshot};
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::world::{World, kind};
+use quorate_checker::world::{Draw, World, kind};
 use quorate_consensus::raft::obsolete::{Rules, View};
 use quorate_consensus::raft::{
     Call, Elections, Event, FirstEntry, Flow, KeyValues, Leadership, MemberChanges, Message,
@@ -263,6 +263,22 @@ fn calls(client: u64, script: Script) -> Vec<Call> {
     calls
 }
 
+/// A random command or read. Each is the first call of a session of its own.
+fn any_call(draw: &mut Draw, cluster: Cluster) -> Call {
+    let client = NEW_CLIENT + draw.id;
+    let call_id = call_id(client, 1, 0);
+    let operation = crate::kv::any_operation(draw);
+    if operation.is_read() && cluster.reads == Reads::ReadIndex {
+        let key = operation.key().clone();
+        return Call::Read { call_id, key };
+    }
+    Call::Command {
+        call_id,
+        request_id: RequestId::new(client, 1),
+        operation,
+    }
+}
+
 /// A world with the properties of Figure 3 of the Raft paper. Its only faults are network faults
 /// and the crashes that `cluster` allows.
 fn world<G: Ghost<Member> + AsRef<History> + Default>(
@@ -273,13 +289,23 @@ fn world<G: Ghost<Member> + AsRef<History> + Default>(
 ) -> Model<G> {
     let first = NodeSet::first(cluster.members);
     let mut operations = clients.iter().copied().flatten();
-    let draw = if operations.any(|it| matches!(it, Retry | ReuseRequestId | Since(_) | Increment)) {
+    let has_sessions =
+        operations.any(|it| matches!(it, Retry | ReuseRequestId | Since(_) | Increment));
+    let draw = if has_sessions {
         picture::of_member_with_sessions
     } else {
         picture::of_member
     };
-    let world = World::new(name, cluster.machines(make), G::default())
+    let mut world = World::new(name, cluster.machines(make), G::default())
         .picture(move |node| draw(node.durable, node.volatile));
+    // Random calls would replace the retries and the changes of members that a world is about. They
+    // would also outrun the few entries that a leader keeps during the transfer of a snapshot.
+    let is_plain = !has_sessions
+        && cluster.changes == MemberChanges::Never
+        && !matches!(cluster.snapshots, Snapshots::Every { .. });
+    if is_plain {
+        world = world.random_calls(move |draw| any_call(draw, cluster));
+    }
     let world = if cluster.changes == MemberChanges::Never {
         recovering(
             world.refines(refinement::<Raft>(Voters::Fixed)),
@@ -613,8 +639,7 @@ fn option_worlds() -> Vec<Check> {
         Check::holds(|| {
             correct_serving("sessions", THREE, &[&[Increment, Retry]])
                 .describe("three members, two terms; a client sends an increment twice")
-        })
-        .for_playground(),
+        }),
         Check::holds(|| {
             let cluster = Cluster {
                 first_entry: FirstEntry::Client,
@@ -624,7 +649,8 @@ fn option_worlds() -> Vec<Check> {
                 .describe("three members, two terms; a client puts, and reads by ReadIndex")
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)
-        }),
+        })
+        .for_playground(),
         Check::holds_by_subsumption(|| {
             let world = reading_twice("reads-at-a-deposed-leader", &Variant::correct);
             drop_obsolete(world, READS)

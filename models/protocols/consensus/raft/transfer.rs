@@ -11,7 +11,8 @@ use super::properties::{self, TRANSFER_ENDS};
 use super::script::Op::Put;
 use super::script::Script;
 use super::{
-    Cluster, INDIRECTLY, Model, ONE_TERM, OVERWRITTEN, ROUNDS, THREE, drop_obsolete, world,
+    Cluster, INDIRECTLY, Model, ONE_TERM, OVERWRITTEN, ROUNDS, THREE, any_call, drop_obsolete,
+    world,
 };
 use crate::prelude::with;
 
@@ -22,6 +23,15 @@ fn transferring(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_,
     let to = NodeId(2);
     world::<History>(name, cluster, clients, make)
         .client([Call::Transfer { call_id, to }])
+        .random_calls(move |draw| {
+            if draw.dice.one_in(3) {
+                return Call::Transfer {
+                    call_id: draw.id,
+                    to,
+                };
+            }
+            any_call(draw, cluster)
+        })
         .recovers(TRANSFER_ENDS, ROUNDS, |snapshot| {
             !snapshot
                 .running()

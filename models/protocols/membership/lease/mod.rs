@@ -100,18 +100,22 @@ impl Bounds {
 
 /// Translates the operations of one client into calls. Each write gets a unique value.
 fn script(client: usize, ops: Script) -> Vec<Call> {
-    let call = |(place, op): (usize, Op)| {
-        let call_id = u64::try_from(10 * client + place).expect("a few");
-        match op {
-            Acquire => Call::Acquire { call_id },
-            Renew => Call::Renew { call_id },
-            Write => Call::Write {
-                call_id,
-                value: call_id.to_string(),
-            },
-        }
-    };
-    ops.iter().copied().enumerate().map(call).collect()
+    let call_ids = 10 * client as CallId..;
+    ops.iter()
+        .zip(call_ids)
+        .map(|(op, call_id)| call(*op, call_id))
+        .collect()
+}
+
+fn call(op: Op, call_id: CallId) -> Call {
+    match op {
+        Acquire => Call::Acquire { call_id },
+        Renew => Call::Renew { call_id },
+        Write => Call::Write {
+            call_id,
+            value: call_id.to_string(),
+        },
+    }
 }
 
 /// The timers that are tied to clocks: the end of a term at the holder and at the authority. Each
@@ -187,6 +191,11 @@ fn with_successor(
     }
     if let Some(call_id) = successor {
         world = world.client([Call::Acquire { call_id }]);
+    } else {
+        let mut ops = vec![Acquire, Renew];
+        // Only a world whose scripts write has a resource.
+        ops.extend(bounds.has(Write).then_some(Write));
+        world = world.random_calls(move |draw| call(draw.dice.any_of(&ops), draw.id));
     }
     with_properties(world, bounds)
 }

@@ -279,7 +279,12 @@ fn without_properties(name: &str, bounds: Bounds, make: Make<'_, Membership>) ->
         };
         world = world.client((0..*count).map(write));
     }
-    world
+    world.random_calls(|draw| {
+        let call_id = draw.id;
+        let value = call_id.to_string();
+        draw.dice
+            .any_of(&[Call::Write { call_id, value }, Call::Members { call_id }])
+    })
 }
 
 fn world(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {

@@ -239,6 +239,14 @@ fn with_spread(world: Model) -> Model {
 fn with_calls(world: Model) -> Model {
     world
         .client([Call::Members { call_id: 0 }, Call::Leave { call_id: 1 }])
+        .random_calls(|draw| {
+            let call_id = draw.id;
+            if draw.dice.one_in(8) {
+                Call::Leave { call_id }
+            } else {
+                Call::Members { call_id }
+            }
+        })
         .sometimes(observed("a call is answered"), |seen| seen.ghost.answered)
 }
 

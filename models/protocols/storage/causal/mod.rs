@@ -9,6 +9,7 @@
 //! *token* is the vector clock of the updates that the client has seen.
 
 use quorate_checker::refinement::REFINES;
+use quorate_checker::world::Draw;
 use quorate_storage::causal::{Call, Causal, Timeouts, Timer};
 use quorate_values::clock::Vector;
 
@@ -132,6 +133,27 @@ fn scripts(clients: &[Script]) -> Vec<Vec<Call>> {
     clients.iter().map(script).collect()
 }
 
+/// A random call without a token, on one of up to two keys.
+fn any_call(draw: &mut Draw) -> Call {
+    let call_id = draw.id;
+    let token = Vector::new();
+    let keys = &["x", "y"][..=draw.shape.any_place(2)];
+    let key = draw.dice.any_of(keys).to_owned();
+    if draw.dice.one_in(3) {
+        return Call::Get {
+            call_id,
+            token,
+            key,
+        };
+    }
+    Call::Put {
+        call_id,
+        token,
+        key,
+        value: call_id.to_string(),
+    }
+}
+
 /// A world with two properties: refinement, and [`SURVIVORS`].
 fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal>) -> Model {
     let scripts = scripts(clients);
@@ -156,6 +178,7 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal
 
 fn broadcasts(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal>) -> Model {
     with_broadcast_properties(world(name, cluster, clients, make), cluster.held_max)
+        .random_calls(any_call)
 }
 
 fn sessions(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal>) -> Model {

@@ -5,6 +5,7 @@
 
 use quorate_checker::bounded::Bound;
 use quorate_checker::refinement::REFINES;
+use quorate_checker::world::Draw;
 use quorate_storage::database::{
     Call, Conflicts, Database, Durable, Event, Hints, Level, Limits, Placement, Promises,
     QuorumMode, ReadRepair, Timeouts, Timer, Tombstones, Turns,
@@ -262,6 +263,26 @@ fn write_call(
     }
 }
 
+/// A random read or write of [`KEY`], at these levels. The id is also the value and the time.
+pub(crate) fn any_call(draw: &mut Draw, read: Level, write: Level) -> Call {
+    let call_id = draw.id;
+    let key = KEY.to_owned();
+    if draw.dice.one_in(2) {
+        return Call::Read {
+            call_id,
+            key,
+            level: read,
+        };
+    }
+    Call::Write {
+        call_id,
+        now: call_id,
+        writes: vec![(key, Some(call_id.to_string()))],
+        level: write,
+        context: Vector::new(),
+    }
+}
+
 fn answered_call(event: &Event) -> CallId {
     let (call_id, _) = Database::answered(event).expect("each event answers a call");
     call_id
@@ -343,16 +364,18 @@ fn clients<G: Ghost<Variant<Database>>>(
 
 /// A world of reads and writes.
 fn world(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Database>) -> Model {
+    let mut world = clients(name, cluster, ops, History::default(), make);
+    // Random calls would replace any other operation, which the world is then about.
+    if ops.concat().iter().all(|op| matches!(op, Read | Write(_))) {
+        world = world.random_calls(move |draw| any_call(draw, cluster.read, cluster.write));
+    }
     let names = [REGULAR, MONOTONIC, RETURN_ONCE].into_iter();
     names
-        .fold(
-            clients(name, cluster, ops, History::default(), make),
-            |world, property| {
-                world.always(observed(property), move |seen| {
-                    !seen.ghost.violations.of(property)
-                })
-            },
-        )
+        .fold(world, |world, property| {
+            world.always(observed(property), move |seen| {
+                !seen.ghost.violations.of(property)
+            })
+        })
         .always(VISIBLE, move |snapshot| is_visible(snapshot, cluster))
         .always_one_value(ONE_VERSION, stamps_kept, stamps_sent)
         .always(of_nodes(PLACEMENT), move |nodes| {

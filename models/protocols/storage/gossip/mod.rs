@@ -20,7 +20,7 @@ use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::scope::of_nodes;
 use quorate_checker::variant::{Make, Variant};
-use quorate_checker::world::{DiskModel, World};
+use quorate_checker::world::{DiskModel, Draw, World};
 
 mod abstraction;
 mod bugs;
@@ -209,6 +209,16 @@ fn call(op: Op, call_id: CallId) -> Call {
     }
 }
 
+/// A random call like one of these operations.
+fn any_call(draw: &mut Draw, ops: &[Op]) -> Call {
+    let mut call = call(draw.dice.any_of(ops), draw.id);
+    // The history tells writes apart by their values.
+    if let Call::Put { value, .. } = &mut call {
+        *value = draw.id.to_string();
+    }
+    call
+}
+
 /// A world with all properties.
 fn world(setting: Setting, scripts: &[Script], make: Make<'_, Gossip>) -> Model {
     let conflicts = setting.conflicts;
@@ -231,6 +241,12 @@ fn world(setting: Setting, scripts: &[Script], make: Make<'_, Gossip>) -> Model 
         let calls = script.iter().copied().zip(call_ids.by_ref());
         let calls: Vec<Call> = calls.map(|(op, id)| call(op, id)).collect();
         world = world.client(calls);
+    }
+    // With siblings, a write does not name a tombstone that was collected before it. The history
+    // knows of no collections, and would take that for a violation of "effects win".
+    if conflicts == Conflicts::LastWriterWins {
+        let ops = [vec![Put("A"), Get, Delete], scripts.concat()].concat();
+        world = world.random_calls(move |draw| any_call(draw, &ops));
     }
     properties::all(world, conflicts, scripts)
 }

@@ -284,6 +284,7 @@ pub(super) fn worlds() -> Vec<Check> {
             let make = |machine| Variant::correct(machine).within(ReadyIsLost);
             scenario
                 .reduce(worlds::world("aborted", scenario, &make))
+                .random_calls(move |draw| scenario.any_call(draw))
                 .except(OVER)
                 .never(kind!(deliver Message::Ready))
                 .describe(

@@ -10,6 +10,7 @@
 //! for the log of steps. The worlds in `log` use the replicated log that is deployed. The worlds in
 //! `served` have the settings of a deployment, and several keys.
 
+use quorate_checker::world::Draw;
 use quorate_storage::database::{
     self, Conflicts, Database, Hints, Level, Limits, Placement, Promises, QuorumMode, ReadRepair,
     Tombstones,
@@ -210,6 +211,17 @@ impl Scenario {
             Change::Leave => vec![Proposal::Leave { node: NodeId(0) }],
             Change::JoinAndLeave => vec![join, Proposal::Leave { node }],
         }
+    }
+
+    /// A random read or write, or one of the scenario's changes.
+    fn any_call(self, draw: &mut Draw) -> Call {
+        if draw.dice.one_in(4) {
+            return Call::Change {
+                call_id: draw.id,
+                proposal: draw.dice.any_of(&self.proposals()),
+            };
+        }
+        Call::Database(crate::database::any_call(draw, self.level, self.level))
     }
 
     /// All rings, in order.

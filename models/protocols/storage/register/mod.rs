@@ -1,6 +1,7 @@
 //! Worlds, properties and seeded bugs of [`quorate_storage::register`].
 
 use quorate_checker::refinement::REFINES;
+use quorate_checker::world::Draw;
 use quorate_checker::{obsolete as reduction, symmetry};
 use quorate_machine::Quorums;
 use quorate_storage::register::{
@@ -134,10 +135,25 @@ fn scripts(mut world: Model, scripts: &[Script]) -> Model {
     world
 }
 
+/// A random call. The history is that of one register, so there is one key.
+fn any_call(draw: &mut Draw) -> Call {
+    let call_id = draw.id;
+    let key = "x".to_owned();
+    if draw.dice.one_in(2) {
+        return Call::Get { call_id, key };
+    }
+    Call::Put {
+        call_id,
+        key,
+        value: call_id.to_string(),
+    }
+}
+
 /// A world with all properties, and without faults except those of the network.
 fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Register>) -> Model {
     let world = World::new(name, cluster.machines(make), History::default()).picture(picture::draw);
     scripts(world.contacts(cluster.contacts()), clients)
+        .random_calls(any_call)
         .refines(refinement())
         .always(observed(LINEARIZABLE), |seen| seen.ghost.linearizable)
         .always(observed(REGULAR), |seen| seen.ghost.regular)

@@ -13,6 +13,7 @@ use quorate_storage::store::server::Server;
 use quorate_storage::store::{
     Call, Durable, Event, Operation, RequestId, Role, Store, Term, Timeouts, Timer,
 };
+use quorate_values::kv::FromOperation as _;
 
 pub mod abstraction;
 mod bounds;
@@ -29,7 +30,7 @@ mod script;
 mod served;
 mod simulation;
 
-use crate::kv::RETRY;
+use crate::kv::{RETRY, any_operation, drawn_id};
 use crate::prelude::*;
 pub use abstraction::{SPECIFICATION, refinement};
 use bounds::LastTerm;
@@ -197,6 +198,13 @@ fn world(cluster: Cluster, scripts: &[Script], make: Make<'_, Store>) -> Model {
     let mut call_ids = 0..;
     for (client, ops) in (0..).zip(scripts) {
         world = world.client(script(client, ops, &mut call_ids));
+    }
+    // Random calls would replace any other operation, which the world is then about.
+    if scripts.concat().iter().all(|op| matches!(op, Put(_) | Get)) {
+        world = world.random_calls(|draw| {
+            let call = Call::from_operation(drawn_id(draw), any_operation(draw), None);
+            call.expect("the store executes every operation")
+        });
     }
     let world = world
         .crashes(cluster.all(), cluster.crashes)

@@ -228,12 +228,16 @@ function drawStory() {
     ...prose(narration?.title ?? entry.name),
     element("small", {}, ` ${scene.cue} of ${steps.length}`),
   );
+  // In another world, the bug need not be the cause of a difference.
+  const difference = note
+    ? ["Here this world departs from the counterexample.", note]
+    : ["Here the correct code acts otherwise than the bug."];
   const told = last
     ? [
         element("p", { className: "sentence" }, element("small", {}, last.id), " ", last.sentence),
         ...paragraphs("remark", last.remarks),
         ...(last.is_correction
-          ? paragraphs("correction", ["Here the correct code acts otherwise than the bug."])
+          ? paragraphs("correction", difference)
           : paragraphs("mistake", last.mistake)),
       ]
     : paragraphs("remark", [note, narration?.why || entry.summary]);
@@ -259,14 +263,14 @@ function drawPanel({ view, log }) {
   one("#properties").replaceChildren(
     ...properties.map(it => element("li", { className: it.holds ? "holds" : "violated" }, it.name)),
   );
-  const waits = view.waits_at.map(node => `n${node}`).join(", ");
+  const waits = [...new Set(view.waits_at)].map(node => `n${node}`).join(", ");
   const hasCalls = view.calls_left === 0 || view.actions.some(it => it.kind === "new_call");
   const left = hasCalls ? `${view.calls_left} calls left` : "";
   one("#clients").textContent = waits ? `waiting at ${waits}` : left;
   const line = ({ node, text, kind }) =>
     element(
       "li",
-      { className: kind, title: text },
+      { className: kind },
       element("b", {}, `${kind === "call" ? "to" : "from"} n${node}`),
       " ",
       text,

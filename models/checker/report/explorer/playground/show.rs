@@ -48,6 +48,8 @@ pub(super) enum Code {
     Recorded,
     /// The same protocol without the recorded bug.
     Correct,
+    /// A correct world that may differ from the recorded one in more than the bug.
+    OtherWorld,
 }
 
 impl Show {
@@ -89,6 +91,7 @@ impl Show {
                     let place = match code {
                         Code::Recorded => "in a playground",
                         Code::Correct => "without the bug",
+                        Code::OtherWorld => "in this other world",
                     };
                     show.ending.push(format!(
                         "Step {id} cannot happen {place}, since {reason}: “{sentence}”."
@@ -97,7 +100,7 @@ impl Show {
                 }
             };
             step.is_correction = !is_as_recorded && !has_deviated;
-            if !step.is_correction && code == Code::Correct {
+            if !step.is_correction && code != Code::Recorded {
                 step.words.mistake.clear();
             }
             has_deviated |= !is_as_recorded;
@@ -111,7 +114,9 @@ impl Show {
         show.is_whole = true;
         show.ending = match code {
             Code::Recorded => ending_with_bug(recording),
-            Code::Correct => ending_without_bug(recording, safety, &show.violated),
+            Code::Correct | Code::OtherWorld => {
+                ending_without_bug(recording, safety, &show.violated)
+            }
         };
         show
     }

@@ -6,7 +6,6 @@ use quorate_drawing::{Node, Painter, name};
 use quorate_machine::NodeId;
 use serde_json::{Value, json};
 
-use super::calls::CALLS_MAX;
 use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::input::NodeInput;
@@ -79,7 +78,7 @@ pub(super) fn state(run: &Run, initial: &WorldState, safety: &[Property]) -> Val
     json!({
         "nodes": nodes,
         "waits_at": waits.map(|node| node.0).collect::<Value>(),
-        "calls_left": CALLS_MAX.saturating_sub(state.environment.adversary.new_calls),
+        "calls_left": world.calls_left(state),
         "actions": actions.iter().filter_map(|it| action(run, it)).collect::<Value>(),
         "properties": safety.iter().map(verdict).collect::<Value>(),
         "failure": state.environment.failure.as_deref().map(failure),

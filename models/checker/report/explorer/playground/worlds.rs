@@ -2,7 +2,6 @@
 
 use std::cmp::Reverse;
 
-use super::calls::with_calls;
 use super::recording::Recording;
 use super::show::{Code, Show};
 use crate::check::{Check, Suite};
@@ -60,7 +59,7 @@ pub(super) fn without_bug(
             is_mended: true,
             ..switches
         };
-        let mended = with_calls(bug.clone(), &protocol.worlds).playground_with(switches);
+        let mended = bug.clone().playground_with(switches);
         if guarded(|| mended.initial()).is_ok() {
             return Some((mended, None));
         }
@@ -89,8 +88,5 @@ pub(super) fn without_bug(
         "{reason}. This is the nearest correct world, `{}`{size}.",
         nearest.name()
     );
-    Some((
-        with_calls(nearest, &protocol.worlds).playground_with(switches),
-        Some(note),
-    ))
+    Some((nearest.playground_with(switches), Some(note)))
 }
