@@ -27,7 +27,7 @@ const DRAWS: u64 = 48;
 /// The number of [shapes](Draw::shape) among which the richest is chosen.
 const SHAPES: u64 = 12;
 
-/// What stays the same for all calls of one play.
+/// The source of the calls of one play.
 #[derive(Clone)]
 pub(super) struct Menu {
     /// The seed of [`Draw::shape`]. The promises may rely on one shape for a whole run.
