@@ -7,9 +7,9 @@ use quorate_checker_core::refinement::{BrokenRule, Refusal};
 use super::evaluation::Evaluator;
 use super::program::{Program, plan_calls};
 use super::search::{DeadEnd, Point, Score, Search};
-use super::values::{Value, show};
+use super::values::{Value, is_hash, show};
 use super::view::Call;
-use crate::logic::{Action, Formula, Kind, System, VariableId};
+use crate::logic::{Action, Formula, Kind, SymbolId, System, VariableId};
 use crate::source::Source;
 
 /// The most differences that a message lists.
@@ -41,7 +41,9 @@ pub(super) fn check_axiom(
     }
     let axiom = &evaluator.system.axioms[index];
     let values = axiom.variables.iter().map(|it| evaluator.values[*it]);
-    let values = bindings(evaluator, &axiom.variables, values);
+    let values: Vec<Value> = values.collect();
+    let phrases = phrases(evaluator, &axiom.variables, &values);
+    let values = bindings(evaluator, &axiom.variables, values.into_iter());
     let joint = if values.is_empty() { "" } else { " for " };
     let formula = source.quote(axiom.span);
     Err(Refusal {
@@ -51,7 +53,10 @@ pub(super) fn check_axiom(
             source.place(axiom.span),
             values.join(", ")
         ),
-        rule: Some(BrokenRule::Axiom { formula, values }),
+        rule: Some(BrokenRule::Axiom {
+            formula,
+            values: phrases,
+        }),
     })
 }
 
@@ -92,6 +97,19 @@ fn bindings(
     bindings.collect()
 }
 
+/// The [`bindings`] for a diagram. A hash occurs nowhere else in one, and would be taken for a
+/// digest of the protocol, so it is left out.
+fn phrases(evaluator: &Evaluator<'_>, variables: &[VariableId], values: &[Value]) -> Vec<String> {
+    let mut phrases = bindings(evaluator, variables, values.iter().copied());
+    for ((phrase, variable), value) in phrases.iter_mut().zip(variables).zip(values) {
+        if is_hash(*value) {
+            let name = &evaluator.system.vocabulary.variables[*variable].name;
+            *phrase = format!("this step's {name}");
+        }
+    }
+    phrases
+}
+
 fn list(clauses: &[String]) -> String {
     let shown = clauses[..clauses.len().min(CLAUSES_MAX)].join(" and ");
     match clauses.len().saturating_sub(CLAUSES_MAX) {
@@ -115,7 +133,9 @@ struct NearMiss {
     guards: Vec<usize>,
     /// The distance from the goal that remains after the call and a descent.
     distance: usize,
-    /// The number of false guards that only look up values, so that the call makes those up.
+    /// True if the step shows no sign of the call itself: see [`is_pretext`].
+    is_pretext: bool,
+    /// The number of false guards by which the call makes up a value, or acts for another node.
     inventions: usize,
     /// The number of calls from the old state to the end of that descent.
     length: usize,
@@ -127,7 +147,7 @@ impl NearMiss {
         let faults = (self.distance, self.guards.len(), self.inventions);
         // An action with more guards that hold is less likely to fit by chance.
         let guards = system.actions[self.call.action].guards.len();
-        (faults, self.length, Reverse(guards))
+        (self.is_pretext, faults, self.length, Reverse(guards))
     }
 }
 
@@ -142,7 +162,7 @@ pub(super) fn describe(
         .expect("a descent that fails leaves its last state");
     let differences = list(&search.differences(nearest));
     let mut lines = vec![format!("no actions of {}.spec {differences}.", source.name)];
-    let misses = near_misses(search, &dead_end.trail, nearest.distance);
+    let misses = near_misses(search, &dead_end.trail, nearest);
     match misses.first() {
         Some(miss) => {
             let action = &search.evaluator.system.actions[miss.call.action];
@@ -184,7 +204,7 @@ pub(super) fn describe(
         });
     Refusal {
         diagnosis: lines.join("\n"),
-        rule: forgotten.or_else(|| broken_guard(source, search, &misses)),
+        rule: forgotten.or_else(|| broken_guard(source, search, &dead_end.trail[0], &misses)),
     }
 }
 
@@ -192,10 +212,13 @@ pub(super) fn describe(
 /// the action would explain the whole step but for one guard, and no other action is as likely.
 fn broken_guard(
     source: &Source,
-    search: &Search<'_, '_>,
+    search: &mut Search<'_, '_>,
+    start: &Point,
     misses: &[NearMiss],
 ) -> Option<BrokenRule> {
-    let best = misses.first().filter(|miss| miss.distance == 0)?;
+    let best = misses
+        .first()
+        .filter(|miss| miss.distance == 0 && !miss.is_pretext)?;
     let system = search.evaluator.system;
     let mut rivals = misses
         .iter()
@@ -204,6 +227,9 @@ fn broken_guard(
     let ([guard], true) = (best.guards.as_slice(), is_alone) else {
         return None;
     };
+    if !is_evident(search, start, &best.call, *guard) {
+        return None;
+    }
     let action = &system.actions[best.call.action];
     let guard = &action.guards[*guard];
     let mentioned = guard.formula.free_variables();
@@ -213,13 +239,41 @@ fn broken_guard(
     Some(BrokenRule::Guard {
         action: action.name.clone(),
         guard: source.quote(guard.span),
-        values: bindings(search.evaluator, &parameters, values.into_iter()),
+        values: phrases(search.evaluator, &parameters, &values),
     })
 }
 
-/// The calls that come nearer to the goal than `distance` without one guard or, if none of those
+/// True if a reader, who sees only the `start` of a step and its end, can recognise both the call
+/// and its false guard.
+fn is_evident(search: &mut Search<'_, '_>, start: &Point, call: &Call, guard: usize) -> bool {
+    let system = search.evaluator.system;
+    let action = &system.actions[call.action];
+    let formula = &action.guards[guard].formula;
+    // An action that is allowed only once, such as a vote, is not repeated without all its facts.
+    let updates = &search.program.actions[call.action].updates;
+    let mut is_repeated = false;
+    if let Formula::Not(done) = formula {
+        done.mentions(&mut |read| is_repeated |= updates.iter().any(|it| it.symbol == read.symbol));
+    }
+    let is_unclaimed = |symbol: SymbolId| {
+        system.vocabulary.symbols[symbol].kind == Kind::Fact
+            && start.missing.iter().all(|(missing, _)| *missing != symbol)
+    };
+    let lacks_fact = is_repeated && updates.iter().any(|it| is_unclaimed(it.symbol));
+    !lacks_fact
+        && !is_about_actor(system, action, formula)
+        && search.is_relevant(start, call.action)
+        && search.false_guards(start, call).contains(&guard)
+}
+
+/// True if a guard says whose action this is, as `owner(u) = n` does.
+fn is_about_actor(system: &System, action: &Action, guard: &Formula) -> bool {
+    is_fixed(system, guard) && guard.free_variables().contains(&action.parameters[0])
+}
+
+/// The calls that come nearer to the goal than `nearest` without one guard or, if none of those
 /// reaches it, without two. The likeliest comes first.
-fn near_misses(search: &mut Search<'_, '_>, trail: &[Point], distance: usize) -> Vec<NearMiss> {
+fn near_misses(search: &mut Search<'_, '_>, trail: &[Point], nearest: &Point) -> Vec<NearMiss> {
     let actions = &search.evaluator.system.actions;
     let mut misses = Vec::new();
     for count in 1..=2 {
@@ -228,7 +282,7 @@ fn near_misses(search: &mut Search<'_, '_>, trail: &[Point], distance: usize) ->
                 for waived in subsets(action.guards.len(), count) {
                     let system = search.evaluator.system;
                     if !waived.iter().any(|it| is_about_kind(system, action, *it)) {
-                        misses.extend(near_miss(search, point, index, waived));
+                        misses.extend(near_miss(search, point, nearest, index, waived));
                     }
                 }
             }
@@ -237,7 +291,7 @@ fn near_misses(search: &mut Search<'_, '_>, trail: &[Point], distance: usize) ->
             break;
         }
     }
-    misses.retain(|miss| miss.distance < distance);
+    misses.retain(|miss| miss.distance < nearest.distance);
     misses.sort_by_key(|miss| miss.rank(search.evaluator.system));
     misses
 }
@@ -246,15 +300,51 @@ fn near_misses(search: &mut Search<'_, '_>, trail: &[Point], distance: usize) ->
 /// another kind has not meant to take it, although a Byzantine action explains any message.
 fn is_about_kind(system: &System, action: &Action, guard: usize) -> bool {
     let formula = &action.guards[guard].formula;
+    let variables = formula.free_variables();
+    is_fixed(system, formula) && variables.iter().eq(action.parameters.first())
+}
+
+/// True if no action can change whether a formula holds.
+fn is_fixed(system: &System, formula: &Formula) -> bool {
     let mut is_fixed = true;
     formula.mentions(&mut |it| {
         is_fixed &= system.vocabulary.symbols[it.symbol].kind == Kind::Immutable;
     });
     is_fixed
-        && formula
-            .free_variables()
-            .iter()
-            .eq(action.parameters.first())
+}
+
+/// True if a call, which leads from `before` to `after`, helps only by a side effect.
+///
+/// Suppose that a replica accepts a second request in view 0. To `advance` to view 0 would erase
+/// the first one, and only `view(n) < v` forbids that. But the view stays as it is, so the step was
+/// not meant to advance. Nor was it meant to be an action that writes nothing which the `nearest`
+/// state lacks. A call whose own fact the step claims is never a pretext.
+fn is_pretext(
+    search: &Search<'_, '_>,
+    action: usize,
+    waived: &[usize],
+    [before, after, nearest]: [&Point; 3],
+) -> bool {
+    let system = search.evaluator.system;
+    let planned = &search.program.actions[action];
+    let writes = |symbol| planned.updates.iter().any(|it| it.symbol == symbol);
+    let mut supplied = nearest
+        .missing
+        .iter()
+        .filter(|it| !after.missing.contains(it));
+    if planned.only_emits || supplied.any(|(symbol, _)| writes(*symbol)) {
+        return false;
+    }
+    let mut stands_still = false;
+    for guard in waived {
+        let formula = &system.actions[action].guards[*guard].formula;
+        formula.mentions(&mut |it| {
+            stands_still |= system.vocabulary.symbols[it.symbol].is_function
+                && writes(it.symbol)
+                && before.tables[it.symbol] == after.tables[it.symbol];
+        });
+    }
+    stands_still || !search.is_relevant(nearest, action)
 }
 
 /// The subsets of `0..size` that have one member or, if `count` is not 1, two.
@@ -279,6 +369,7 @@ fn is_lookup(guard: &Formula) -> bool {
 fn near_miss(
     search: &mut Search<'_, '_>,
     point: &Point,
+    nearest: &Point,
     action: usize,
     waived: Vec<usize>,
 ) -> Option<NearMiss> {
@@ -298,13 +389,18 @@ fn near_miss(
     let mut calls = best.into_iter().map(|(_, call)| call);
     let call = calls.find(|call| search.false_guards(point, call) == waived)?;
     let after = search.force(point, &call);
+    let is_pretext = is_pretext(search, action, &waived, [point, &after, nearest]);
     let end = search.descend(after, &[], &mut Vec::new());
     let guards = waived
         .iter()
         .map(|it| &system.actions[action].guards[*it].formula);
+    let is_invention = |guard: &&Formula| {
+        is_lookup(guard) || is_about_actor(system, &system.actions[action], guard)
+    };
     Some(NearMiss {
         distance: end.distance,
-        inventions: guards.filter(|it| is_lookup(it)).count(),
+        is_pretext,
+        inventions: guards.filter(is_invention).count(),
         length: end.calls.len(),
         call,
         guards: waived,

@@ -56,9 +56,14 @@ pub(super) fn show(vocabulary: &Vocabulary, sort: SortId, value: Value) -> Strin
             vocabulary.sorts[sort].values[value as usize].clone()
         }
         (0, number) => number.to_string(),
-        (high, hash) if high == u64::MAX.into() => format!("#{:04x}", hash >> 48),
+        (_, hash) if is_hash(value) => format!("#{:04x}", hash >> 48),
         (high, low) => format!("{high}.{low}"),
     }
+}
+
+/// True if a value stands for another one by its hash.
+pub(super) fn is_hash(value: Value) -> bool {
+    value >> 64 == Value::from(u64::MAX)
 }
 
 /// Something that stands for one [`Value`].
