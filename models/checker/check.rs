@@ -364,7 +364,7 @@ impl Check {
 
     /// Says that this seeded bug is the world `original` with other settings of the protocol. Its
     /// traces then mark each step in which a node of `original` would act otherwise. That needs the
-    /// same number of nodes, and the same bounds. A check that is expected to hold stays as it is.
+    /// same number of nodes. A check that is expected to hold stays as it is.
     #[must_use]
     pub fn compared_with(self, original: &Arc<AnyWorld>) -> Self {
         let (make, original) = (self.make, Arc::clone(original));

@@ -222,7 +222,7 @@ pub struct Refusal {
     pub rule: Option<BrokenRule>,
 }
 
-/// A part of a specification that a step contradicts. Each value has the form `n = n0`.
+/// A part of a specification that a step contradicts. A value is a phrase, as `n = n0`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "snake_case")]
@@ -258,14 +258,6 @@ impl From<String> for Refusal {
         let rule = None;
         Self { diagnosis, rule }
     }
-}
-
-/// The part of a run to which a step belongs.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Phase {
-    Prefix,
-    Search,
-    QuietSuffix,
 }
 
 impl Step {
@@ -343,6 +335,8 @@ pub struct Outcome {
     pub sent: Vec<Sent>,
     /// The events that the node emitted.
     pub events: Vec<String>,
+    /// In a quiet suffix, where time counts: the timers that the node started, with their delays.
+    pub timers: Vec<String>,
     /// A panic, or a violated local invariant.
     pub failure: Option<String>,
 }
@@ -422,14 +416,6 @@ impl Counterexample {
         step.expect("a place is that of a step of the run")
     }
 
-    pub(crate) fn phase_of(&self, place: usize) -> Phase {
-        match place.checked_sub(self.prefix.len()) {
-            None => Phase::Prefix,
-            Some(place) if place < self.steps.len() => Phase::Search,
-            Some(_) => Phase::QuietSuffix,
-        }
-    }
-
     /// Such as `n0`.
     pub(crate) fn name_of(&self, node: usize) -> String {
         if self.is_cluster() {
@@ -451,12 +437,13 @@ impl Counterexample {
         self.nodes.iter().chain(of_steps)
     }
 
-    /// The kind of a node, such as "client" or "Byzantine". Empty if it is like the others.
-    pub(crate) fn kind_of(&self, node: usize) -> &str {
-        match self.nodes.get(node) {
-            Some(node) if node.status == Status::Byzantine => "Byzantine",
-            Some(node) => node.picture.as_ref().map_or("", Picture::kind),
-            None => "",
+    /// The kind of a node, such as "client" or "Byzantine replica". Empty if it is like the others.
+    pub(crate) fn kind_of(&self, node: usize) -> String {
+        let node = &self.nodes[node];
+        let kind = node.picture.as_ref().map_or("", Picture::kind);
+        match node.status {
+            Status::Byzantine => format!("Byzantine {kind}").trim_end().to_owned(),
+            Status::Up | Status::Down => kind.to_owned(),
         }
     }
 
@@ -484,11 +471,6 @@ impl Counterexample {
         let since = &steps[self.sender_of(place).unwrap_or(place)..place];
         // On the other networks, two equal messages may be in flight.
         self.network.is_none() && since.iter().any(|it| it.text == steps[place].text)
-    }
-
-    /// The first step in which a seeded bug makes a difference.
-    pub fn first_deviation(&self) -> Option<&Step> {
-        self.all_steps().find(|step| step.correct.is_some())
     }
 
     /// True if the run shows a property to be false.

@@ -12,7 +12,7 @@ mod sentences;
 
 use std::ops::Range;
 
-use crate::counterexample::{Counterexample, Phase, Status, Step, StepKind};
+use crate::counterexample::{Counterexample, Status, Step, StepKind};
 use crate::picture::{Painter, Picture};
 pub use change::Piece;
 
@@ -178,7 +178,7 @@ impl Diagram {
         let rows: Vec<Row> = rows.collect();
         let lanes = (0..run.nodes.len()).map(|node| Lane {
             name: run.name_of(node),
-            kind: run.kind_of(node).to_owned(),
+            kind: run.kind_of(node),
         });
         let layout = Layout {
             run,
@@ -342,10 +342,10 @@ impl Layout<'_> {
         let row = &self.rows[place];
         let Frames { before, after } = &self.frames[place];
         let marked = || (0..self.rows.len()).filter(|it| !self.rows[*it].mistake.is_empty());
+        let searched = self.run.prefix.len()..self.run.prefix.len() + self.run.steps.len();
         // If no step is known to be wrong, then the mistake may be just that this one does nothing.
-        let is_suspect = self.run.is_violation()
-            && self.run.phase_of(place) == Phase::Search
-            && marked().next().is_none();
+        let is_suspect =
+            self.run.is_violation() && searched.contains(&place) && marked().next().is_none();
         let is_notable = row.is_witness
             || !row.events.is_empty()
             || !row.mistake.is_empty()
@@ -434,7 +434,9 @@ fn arrows(run: &Counterexample, steps: &[&Step]) -> Vec<Arrow> {
     }
     // A fair schedule loses nothing, though the steps in which its messages arrive may be omitted.
     // And the messages of the last step have had no time to arrive.
+    // A run that decides no property leaves out the messages that would change nothing.
     let may_be_lost = match &run.quiet_suffix {
+        _ if run.property.is_none() => 0,
         Some(suffix) if suffix.delivers && suffix.cut.is_none() => 0,
         Some(_) => run.prefix.len() + run.steps.len(),
         None => steps.len().saturating_sub(1),
@@ -450,7 +452,9 @@ fn arrows(run: &Counterexample, steps: &[&Step]) -> Vec<Arrow> {
                         && later.node == Some(to)
                         && later.input.as_ref() == Some(&sent.message)
                 };
-                if !steps[place + 1..].iter().any(receives) {
+                // A Byzantine node hears every message without a step.
+                let receiver = lane(run, to).map(|it| run.nodes[it].status);
+                if receiver != Some(Status::Byzantine) && !steps[place + 1..].iter().any(receives) {
                     add(from, to, &sent.message, place, None);
                 }
             }

@@ -25,6 +25,8 @@ const TILE_HEIGHT: usize = 21;
 const GAP: usize = 5;
 /// The distance from the top of a line to its dot.
 const DOT: usize = 13;
+/// The distance from the bend of an arrow to the receiver's lane.
+const BESIDE: usize = 15;
 
 /// Draws a run, and below it the violated property with the evidence.
 pub fn file(run: &Counterexample) -> String {
@@ -158,6 +160,8 @@ impl Canvas<'_> {
         }
         self.top += GAP;
         self.words("soft", &self.diagram.kinds());
+        // The names of the lanes need their line, even if no kinds stand beside them.
+        self.top = self.top.max(GAP + TEXT_HEIGHT);
         self.end("", 0, &[]);
     }
 
@@ -245,7 +249,7 @@ impl Canvas<'_> {
             Piece::Fact(fact) if is_last => ("fact", fact.clone(), None),
             Piece::Fact(fact) => ("fact", format!("{fact},"), None),
             Piece::LostFact(fact) => ("gone", fact.clone(), None),
-            Piece::Label(label) if is_last => ("soft", format!("{label} empty"), None),
+            Piece::Label(label) if is_last => ("soft", format!("{label} (empty)"), None),
             Piece::Label(label) => ("soft", label.clone(), None),
             Piece::Tile(tile) => ("content", tile.content(), Some(tile)),
             Piece::KeptTile(tile) => ("kept", tile.content(), Some(tile)),
@@ -300,6 +304,15 @@ impl Canvas<'_> {
             None if !is_folded => ("lost", (2 * start + 3 * goal) / 5, top + 8),
             Some(_) | None => return String::new(),
         };
-        format!("<path class=\"{class}\" d=\"M{start} {top} {x} {y}\"/>\n")
+        // A straight arrow through the dot of another step would seem to be relayed there. So an
+        // arrow that passes other steps first crosses the lanes, and then runs down beside its own.
+        let bend = match arrow.received {
+            Some(at) if at > arrow.sent + 1 && arrow.from.abs_diff(arrow.to) > 1 => {
+                let beside = if start < x { x - BESIDE } else { x + BESIDE };
+                format!("{beside} {} ", top + BESIDE)
+            }
+            Some(_) | None => String::new(),
+        };
+        format!("<path class=\"{class}\" d=\"M{start} {top} {bend}{x} {y}\"/>\n")
     }
 }

@@ -145,7 +145,8 @@ fn add_step<'a>(page: &mut Page, run: &Counterexample, step: &'a Step, nodes: &m
             );
         }
     }
-    if run.first_deviation().is_some_and(|it| it.id == step.id)
+    let first_deviation = run.all_steps().find(|it| it.correct.is_some());
+    if first_deviation.is_some_and(|it| it.id == step.id)
         && let Some((actual, correct)) = step.result.as_ref().zip(step.correct.as_ref())
     {
         let instead = without_the_bug(actual, correct, str::to_owned).join("; ");
@@ -194,27 +195,27 @@ pub(crate) fn outputs_without_the_bug(
     correct: &Outcome,
     print: fn(&str) -> String,
 ) -> Vec<String> {
-    let mut clauses = Vec::new();
-    let events = |outcome: &Outcome| outcome.events.iter().map(|it| print(it)).collect();
+    let events =
+        |outcome: &Outcome| -> Vec<String> { outcome.events.iter().map(|it| print(it)).collect() };
     let sent = |outcome: &Outcome| -> Vec<String> {
         let sent = outcome.sent.iter();
         sent.map(|it| format!("{} to {}", print(&it.message), it.receivers()))
             .collect()
     };
-    for (noun, actual, correct) in [
-        ("event", events(actual), events(correct)),
-        ("message", sent(actual), sent(correct)),
-    ] {
-        let wrong = actual.iter().filter(|it| !correct.contains(it));
-        clauses.extend(wrong.map(|it| format!("no {noun} {it}")));
-        let missing = correct.iter().filter(|it| !actual.contains(it));
-        clauses.extend(missing.map(|it| format!("the {noun} {it}")));
-    }
-    clauses
+    let events = contrast("event", &events(actual), &events(correct));
+    [events, contrast("message", &sent(actual), &sent(correct))].concat()
 }
 
-/// All effects in which a `correct` node would differ, as in [`outputs_without_the_bug`].
-pub(crate) fn without_the_bug(
+fn contrast(noun: &str, actual: &[String], correct: &[String]) -> Vec<String> {
+    let wrong = actual.iter().filter(|it| !correct.contains(it));
+    let missing = correct.iter().filter(|it| !actual.contains(it));
+    let missing = missing.map(|it| format!("the {noun} {it}"));
+    let wrong = wrong.map(|it| format!("no {noun} {it}"));
+    wrong.chain(missing).collect()
+}
+
+/// All effects in which a `correct` node would differ, each as a noun phrase.
+pub fn without_the_bug(
     actual: &Outcome,
     correct: &Outcome,
     print: fn(&str) -> String,
@@ -236,6 +237,9 @@ pub(crate) fn without_the_bug(
         clauses.push("no failure".to_owned());
     }
     if clauses.is_empty() {
+        clauses = contrast("start of the timer", &actual.timers, &correct.timers);
+    }
+    if clauses.is_empty() {
         clauses.push("the same outputs in another order or number".to_owned());
     }
     clauses
@@ -247,7 +251,8 @@ fn add_node(page: &mut Page, id: usize, node: &Node) {
         Status::Down => " is down",
         Status::Byzantine => " is Byzantine",
     };
-    let picture = node.picture.as_ref().map(|it| format!(": {it}"));
+    let picture = node.picture.as_ref().filter(|_| node.durable.is_some());
+    let picture = picture.map(|it| format!(": {it}"));
     page.line(
         "  ",
         &format!("n{id}{status}{}", picture.unwrap_or_default()),

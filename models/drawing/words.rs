@@ -191,7 +191,8 @@ fn print(tree: &Tree<'_>, depth: usize) -> String {
 /// Removes the quotes of strings and of characters. An empty string keeps them, and would vanish
 /// otherwise.
 fn without_quotes(text: &str) -> String {
-    let letters: Vec<char> = text.chars().collect();
+    // The quotes within a string are part of its content.
+    let letters: Vec<char> = text.replace("\\\"", "″").chars().collect();
     let is_at = |at: Option<usize>, letter| at.and_then(|at| letters.get(at)) == Some(&letter);
     let is_paired = |at: usize, distance, quote| {
         is_at(at.checked_sub(distance), quote) || is_at(Some(at + distance), quote)

@@ -1,7 +1,7 @@
 //! The diagram with which the page of each counterexample opens.
 
 use quorate_checker::drawing::diagram::{Cell, Diagram, Line, Piece};
-use quorate_checker::drawing::{Counterexample, Node, Status, Step};
+use quorate_checker::drawing::{BrokenRule, Counterexample, Node, Status, Step};
 use quorate_models::ROOT;
 use serde_json::{Value, json};
 
@@ -36,6 +36,59 @@ fn every_trace_has_pictures_and_says_what_its_property_means() {
         }
     }
     assert!(lacking.is_empty(), "{lacking:#?}");
+}
+
+/// The long runs in which the code is right, and does not promise the property in that world.
+const WITHOUT_A_BUG: [&str; 8] = [
+    "backoff/fair-but-not-random",
+    "commit/coordinator-stays-down",
+    "database/last-writer-wins",
+    "paxos_commit/majority-stays-down",
+    "paxos_commit/only-acceptor-stays-down",
+    "pbft/retry-signed-by-another",
+    "pbft/three-need-three",
+    "vsr/majority-forgets",
+];
+
+#[test]
+fn a_long_trace_marks_a_step_or_names_a_setting_unless_it_has_no_bug() {
+    let mut runs = runs();
+    runs.retain(|run| {
+        let is_marked = |step: &Step| step.correct.is_some() || step.refusal.is_some();
+        let names_setting = run.findings.iter().any(|it| it.contains("These settings"));
+        run.all_steps().count() >= 16 && !run.all_steps().any(is_marked) && !names_setting
+    });
+    let names = runs
+        .iter()
+        .map(|it| format!("{}/{}", it.protocol, it.world));
+    assert_eq!(names.collect::<Vec<_>>(), WITHOUT_A_BUG);
+}
+
+#[test]
+fn no_guard_is_quoted_of_an_action_that_would_help_only_by_a_side_effect() {
+    let runs = runs();
+    for (protocol, bug, meant) in [
+        ("pbft_paper", "second-pre-prepare", None),
+        ("raft_paper", "no-consistency-check", Some("acknowledge")),
+        ("raft", "never-steps-down", Some("advance")),
+        ("cache", "age-from-answer", None),
+        ("paxos_commit", "counted-twice", None),
+        ("paxos_paper", "accepts-without-promising", None),
+        ("rebalance", "promise-across-collection", None),
+        ("raft", "counts-from-commit", None),
+        ("rebalance", "open-proposal-collected", Some("report")),
+        ("batch", "no-serials", Some("append")),
+    ] {
+        let run = runs
+            .iter()
+            .find(|it| it.protocol == protocol && it.world == bug);
+        let refusal = run.unwrap().all_steps().find_map(|it| it.refusal.as_ref());
+        let quoted = match &refusal.unwrap().rule {
+            Some(BrokenRule::Guard { action, .. }) => Some(action.as_str()),
+            Some(BrokenRule::Axiom { .. } | BrokenRule::Forgotten { .. }) | None => None,
+        };
+        assert_eq!(quoted, meant, "{protocol}/{bug}");
+    }
 }
 
 /// The facts of a node's picture, and its tiles with the labels of their rows.

@@ -10,6 +10,7 @@ mod false_verdicts;
 mod histories;
 mod lasting_cuts;
 mod liveness;
+mod marks;
 mod mistakes;
 mod named_faults;
 mod one_verdict;

@@ -42,6 +42,8 @@ pub mod transition_kind;
 
 // Wrappers that give a machine a bound, a clock or a seeded bug.
 pub mod bounded;
+#[doc(hidden)]
+pub mod deviation;
 mod dice;
 mod drawn;
 mod enlarged;

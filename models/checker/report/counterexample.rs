@@ -5,6 +5,7 @@ mod findings;
 mod folding;
 mod notes;
 mod step;
+mod unmarked;
 mod witnesses;
 
 pub use quorate_drawing::Counterexample;
@@ -91,6 +92,12 @@ pub fn describe(
     };
     if run.is_violation() {
         run.narration = notes::narration(&world.notes, &run);
+        if run
+            .all_steps()
+            .all(|it| it.correct.is_none() && it.refusal.is_none())
+        {
+            run.findings.extend(unmarked::cause(world, &state));
+        }
     }
     run
 }

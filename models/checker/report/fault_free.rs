@@ -40,7 +40,8 @@ pub(crate) fn run(world: &AnyWorld) -> (Vec<Action>, Option<&'static str>) {
     let mut last_timers = 0;
     let mut length = 0;
     for _ in 0..STEPS_MAX {
-        let action = schedule.delivery().or_else(|| schedule.call()).or_else(|| {
+        let delivery = schedule.delivery().or_else(|| schedule.awaited());
+        let action = delivery.or_else(|| schedule.call()).or_else(|| {
             last_timers += usize::from(schedule.has_made_all_calls());
             schedule.timer().filter(|_| last_timers <= LAST_TIMERS)
         });
@@ -93,6 +94,20 @@ impl Schedule {
             }
         }
         None
+    }
+
+    /// A message that has come too early to have an effect, and now lets the waiting call return.
+    fn awaited(&self) -> Option<Action> {
+        let state = self.run.state();
+        if nobody_waits(&state.environment.clients) {
+            return None;
+        }
+        let deliveries = self.run.possible(|it| matches!(it, Action::Deliver(_)));
+        deliveries.into_iter().find(|delivery| {
+            let next = self.run.world().apply(state, delivery);
+            !self.run.path.contains(delivery)
+                && next.is_some_and(|next| nobody_waits(&next.environment.clients))
+        })
     }
 
     /// The next call, at the first node that takes it up. A node that only refuses a call, because

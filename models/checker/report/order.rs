@@ -4,11 +4,8 @@
 //! may let the old leader commit its entry last, when the entry has already been overwritten. That
 //! is a real run, but the paper's point is that the entry is committed and *then* lost.
 
-use quorate_machine::NodeId;
-
 use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::input::NodeInput;
 use crate::world::property::Kind;
 use crate::world::state::WorldState;
 
@@ -58,21 +55,5 @@ fn is_mistaken_delivery(world: &AnyWorld, state: &WorldState, action: &Action) -
     let input = world
         .input(state, action)
         .filter(|_| matches!(action, Action::Deliver(_)));
-    input.is_some_and(|(node, input)| deviates(world, state, node, &input))
-}
-
-/// True if the seeded bug makes a difference when `node` takes this input.
-pub(super) fn deviates(
-    world: &AnyWorld,
-    state: &WorldState,
-    node: NodeId,
-    input: &NodeInput<'_>,
-) -> bool {
-    let actual = world.effect_of(state, node, input, &[]);
-    let correct = world.without_bug(state, node, input, &[]);
-    actual.zip(correct).is_some_and(|(actual, correct)| {
-        actual.after != correct.after
-            || actual.sent != correct.sent
-            || actual.events != correct.events
-    })
+    input.is_some_and(|(node, input)| world.deviation(state, node, &input, &[]).is_some())
 }

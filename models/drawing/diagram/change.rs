@@ -68,6 +68,18 @@ pub(super) fn between(old: &Picture, new: &Picture) -> Vec<Piece> {
     pieces
 }
 
+/// The facts and the rows of `correct` that differ from `actual`. This is no change over time, so
+/// nothing is struck out.
+pub(super) fn instead(actual: &Picture, correct: &Picture) -> Vec<Piece> {
+    let pieces = between(actual, correct).into_iter();
+    let pieces = pieces.filter_map(|piece| match piece {
+        Piece::LostFact(fact) => Some(Piece::Fact(format!("not “{fact}”"))),
+        Piece::LostTile(_) => None,
+        Piece::Fact(_) | Piece::Label(_) | Piece::Tile(_) | Piece::KeptTile(_) => Some(piece),
+    });
+    pieces.collect()
+}
+
 /// The tiles that a row has lost, and then all that it has now.
 fn tiles_between(before: &[Tile], after: &[Tile]) -> Vec<Piece> {
     let mut unmatched: Vec<&Tile> = before.iter().collect();
@@ -91,7 +103,7 @@ fn tiles_between(before: &[Tile], after: &[Tile]) -> Vec<Piece> {
 }
 
 /// The first fact of a caption, if that is one word without a number.
-fn role(picture: &Picture) -> Option<&str> {
+pub(super) fn role(picture: &Picture) -> Option<&str> {
     let first = picture.facts().next();
     first.filter(|fact| !fact.contains(|letter: char| letter == ' ' || letter.is_ascii_digit()))
 }

@@ -62,8 +62,8 @@ pub(super) fn events(step: &Step, is_key: bool) -> Vec<String> {
     events.map(|event| value(event, is_key)).collect()
 }
 
-/// The words that mark a message as a duplicate, or as one from before its sender's crash or a
-/// later message of that sender.
+/// The words that mark a message as a duplicate, or as one from before its sender's crash, its
+/// change of role, or a later message on the same link.
 pub(super) fn lateness(run: &Counterexample, place: usize) -> Option<String> {
     if run.is_duplicate(place) {
         return Some(" (duplicate)".to_owned());
@@ -74,10 +74,11 @@ pub(super) fn lateness(run: &Counterexample, place: usize) -> Option<String> {
     // If a node sends A, B and A again, then an A that arrives before B has not overtaken B: it may
     // be the first A, although `sender_of` names the last send.
     let was_sent_before = |other: &Step| steps[..=sender].iter().any(|it| it.sends_input_of(other));
+    let role = |at: usize| change::role(steps[at].result.as_ref()?.state.picture.as_ref()?);
     let is_overtaken = (sender + 1..place).any(|at| {
         let other = steps[at];
         let is_on_link = other.from == step.from && other.node == step.node;
-        other.kind == StepKind::Crash && other.node == step.from
+        other.node == step.from && (other.kind == StepKind::Crash || role(at) != role(sender))
             || is_on_link && run.sender_of(at) > Some(sender) && !was_sent_before(other)
     });
     is_overtaken.then(|| format!(" (late, from step {})", steps[sender].id))
@@ -104,7 +105,7 @@ pub(super) fn mistakes(run: &Counterexample, painter: &Painter) -> Vec<Vec<Charg
 
 fn charge_of_bug(opening: &str, actual: &Outcome, correct: &Outcome, painter: &Painter) -> Charge {
     let pictures = [actual, correct].map(|it| painter.picture(&it.state));
-    let picture = change::between(&pictures[0], &pictures[1]);
+    let picture = change::instead(&pictures[0], &pictures[1]);
     let print = |text: &str| value(text, true);
     // If the pictures differ, then the fields say the same at greater length.
     let mut items = if picture.is_empty() {

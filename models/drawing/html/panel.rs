@@ -7,7 +7,7 @@ use super::fields::Fields;
 use crate::counterexample::{Counterexample, Node, Nodes, Status, Step};
 use crate::escape;
 use crate::picture::Painter;
-use crate::text::without_the_bug;
+use crate::text::{effects, without_the_bug};
 
 pub(super) struct Panel<'a> {
     run: &'a Counterexample,
@@ -97,22 +97,7 @@ fn details(step: &Step) -> String {
     let mut html = String::new();
     let mut add = |class: &str, text: &str| html += &format!("<p class={class}>{}", escape(text));
     add("input", &step.text);
-    step.remarks.iter().for_each(|remark| add("remark", remark));
-    if let Some(result) = &step.result {
-        for event in &result.events {
-            add("output", &format!("emits {event}"));
-        }
-        for sent in &result.sent {
-            add(
-                "output",
-                &format!("sends {}: {}", sent.receivers(), sent.message),
-            );
-        }
-        result
-            .failure
-            .iter()
-            .for_each(|failure| add("refusal", failure));
-    }
+    effects(step, None).iter().for_each(|it| add("output", it));
     if !step.actions.is_empty() {
         add(
             "actions",

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::{Picture, Tile};
-use crate::counterexample::{Node, Status};
+use crate::counterexample::Node;
 use crate::value::{Tree, fields};
 use crate::words::plain;
 
@@ -50,9 +50,6 @@ impl Painter {
             return picture.clone();
         }
         let mut picture = Picture::default();
-        if state.status == Status::Byzantine {
-            return picture;
-        }
         for (path, value) in distinct_fields(state) {
             let Some(known) = self.tiles.get(&path) else {
                 continue;

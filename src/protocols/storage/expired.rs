@@ -200,11 +200,16 @@ fn has_later(records: &Records<u64>, client: u64, serial: u64) -> bool {
     records.get(&client).is_some_and(|it| it.serial > serial)
 }
 
-/// Prints each record with its key and client, which keeps traces readable.
+/// Prints each interval and each record with its key, which keeps traces readable.
 impl fmt::Debug for Expired {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut list = f.debug_list();
         for (key, interval) in self.old.by_key.iter().chain(&self.young.by_key) {
+            let after = interval.records.forgotten();
+            list.entry(&format_args!(
+                "{key}: all after {after} up to {}",
+                interval.end
+            ));
             for (client, record) in interval.records.range(..) {
                 list.entry(&format_args!("{key}: c{client}{record:?}"));
             }

@@ -484,6 +484,8 @@ pub struct Effect {
 pub(crate) trait AnyMachine: Any + Send + Sync {
     /// The machine in its own type, for a downcast.
     fn as_any(&self) -> &dyn Any;
+    /// The machine as `Debug` prints it.
+    fn settings(&self) -> String;
     /// A node with an empty disk that has not booted.
     fn unbooted(&self) -> AnyNode;
     /// A Byzantine node in place of this one.
@@ -511,6 +513,10 @@ pub(crate) trait AnyMachine: Any + Send + Sync {
 impl<M: Machine> AnyMachine for M {
     fn as_any(&self) -> &dyn Any {
         self
+    }
+
+    fn settings(&self) -> String {
+        format!("{self:?}")
     }
 
     fn unbooted(&self) -> AnyNode {

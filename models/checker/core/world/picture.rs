@@ -35,8 +35,8 @@ pub(super) type Draw =
 
 /// # Pictures
 impl<M: Machine, G: Ghost<M>> World<M, G> {
-    /// Gives each node a picture in traces, beside its fields. `draw` is not called for Byzantine
-    /// nodes, and never during a search.
+    /// Gives each node a picture in traces, beside its fields. `draw` is never called during a
+    /// search. A Byzantine node shows only the kind that its picture has with an empty disk.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -73,8 +73,13 @@ impl AnyWorld {
     pub fn print_node(&self, id: NodeId, node: &AnyNode) -> quorate_drawing::Node {
         let mut printed = node.print();
         if let Some((draw, machine)) = self.draw.as_ref().zip(self.machine(id)) {
+            // A Byzantine node has no state, but it matters whether it is a client or a replica.
+            let only_kind = || {
+                let blank = draw(id, machine, &machine.unbooted())?;
+                Some(Picture::default().of_kind(blank.kind()))
+            };
             // A counterexample must not be lost to a mistake in its picture.
-            printed.picture = quietly(&mut || draw(id, machine, node))
+            printed.picture = quietly(&mut || draw(id, machine, node).or_else(only_kind))
                 .unwrap_or_else(|words| Some(Picture::new(format!("the picture panics: {words}"))));
         }
         printed

@@ -18,9 +18,6 @@ use quorate_machine::{CallId, Input, Machine, NodeId, Outbox, Output, State, han
 
 use crate::world::AnyWorld;
 use crate::world::extent::announce;
-use crate::world::input::NodeInput;
-use crate::world::node::Effect;
-use crate::world::state::WorldState;
 
 /// A modification of a machine, given as hooks around its handlers. By default, each hook changes
 /// nothing.
@@ -104,7 +101,7 @@ enum Layer<M: Machine> {
 thread_local! {
     static CORRECT: Cell<bool> = const { Cell::new(false) };
     /// Set whenever [`as_correct`] has switched a bug off.
-    static HAS_MENDED: Cell<bool> = const { Cell::new(false) };
+    pub(super) static HAS_MENDED: Cell<bool> = const { Cell::new(false) };
     /// True during a step of a machine whose bounds are lifted.
     pub(super) static LIFTED: Cell<bool> = const { Cell::new(false) };
 }
@@ -130,10 +127,12 @@ pub(super) fn as_unbounded<T>(act: impl FnOnce() -> T) -> T {
 impl AnyWorld {
     /// Says that this world is `original` with a mistake in the settings of its machines. Traces
     /// then mark the steps in which the two differ. Does nothing unless both have the same types of
-    /// nodes.
+    /// nodes, or if the world has an original already.
     #[doc(hidden)]
     pub fn compare_with(&mut self, original: &Arc<Self>) {
-        self.original = self.has_nodes_like(original).then(|| Arc::clone(original));
+        if self.original.is_none() && self.has_nodes_like(original) {
+            self.original = Some(Arc::clone(original));
+        }
     }
 
     /// True if both worlds have as many nodes, whose machines are of the same types.
@@ -153,28 +152,6 @@ impl AnyWorld {
         // A copy has its own memo table, which the boots of correct machines may fill.
         as_correct(|| self.clone().booted());
         HAS_MENDED.get()
-    }
-
-    /// The effect that an input would have on a correct node: one without its [`Modification`]s or,
-    /// if it has none, that of the [original](Self::compare_with).
-    #[doc(hidden)]
-    pub fn without_bug(
-        &self,
-        last: &WorldState,
-        node: NodeId,
-        input: &NodeInput<'_>,
-        outcomes: &[usize],
-    ) -> Option<Effect> {
-        HAS_MENDED.set(false);
-        let mended = as_correct(|| self.recompute(last, node, input, outcomes));
-        // An enlarged world has other nodes or bounds than the original.
-        let is_comparable = !HAS_MENDED.get() && !self.is_enlarged;
-        let original = match self.original.as_deref().filter(|_| is_comparable) {
-            None => return mended,
-            Some(original) if self.is_quiet_suffix => original.for_quiet_suffixes(),
-            Some(original) => original,
-        };
-        original.recompute(last, node, input, outcomes)
     }
 }
 
@@ -429,13 +406,12 @@ impl<M: Machine> Layer<M> {
 
 impl<M: Machine> fmt::Debug for Variant<M> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let layers = self.layers.iter().map(Layer::change);
-        write!(
-            f,
-            "{:?} with {:?}",
-            self.correct,
-            layers.collect::<Vec<_>>()
-        )
+        let mut tuple = f.debug_tuple("Variant");
+        tuple.field(&self.correct);
+        for layer in &self.layers {
+            tuple.field(layer.change());
+        }
+        tuple.finish()
     }
 }
 

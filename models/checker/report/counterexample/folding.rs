@@ -12,7 +12,6 @@ use quorate_drawing::{Fold, Step, Updated};
 use quorate_machine::NodeId;
 
 use super::step::Describer;
-use crate::report::order::deviates;
 use crate::world::AnyWorld;
 use crate::world::input::NodeInput;
 use crate::world::narration::outputs;
@@ -101,7 +100,7 @@ fn without_numbers(text: &str) -> String {
 /// True if the seeded bug makes a difference in this step.
 fn is_mistake(world: &AnyWorld, taken: &Taken) -> bool {
     let input = taken.input(world);
-    input.is_some_and(|(node, input)| deviates(world, &taken.before, node, &input))
+    input.is_some_and(|(node, input)| world.deviation(&taken.before, node, &input, &[]).is_some())
 }
 
 /// Sums up `steps`, which lead to the state `after`. Returns `None` if there are no steps.

@@ -6,6 +6,7 @@ use quorate_machine::NodeId;
 
 use crate::world::AnyWorld;
 use crate::world::action::Action;
+use crate::world::deviation::Conduct;
 use crate::world::input::NodeInput;
 use crate::world::narration::{failure, network_changes, sentence_in};
 use crate::world::node::{AnyNode, Effect};
@@ -72,8 +73,7 @@ impl<'a> Describer<'a> {
         let Some(effect) = world.effect_of(last, node, input, outcomes) else {
             return;
         };
-        let correct = world.without_bug(last, node, input, outcomes);
-        let correct = correct.map(|correct| outcome(world, node, &correct));
+        let correct = correct_outcome(world, last, node, input, outcomes);
         step.correct = correct.filter(|correct| Some(correct) != step.result.as_ref());
         if let Some(before) = last.node(node).filter(|_| self.is_refining) {
             match self.world.explain(node, before, input, &effect) {
@@ -149,7 +149,22 @@ fn of_input(
     }
 }
 
-fn outcome(world: &AnyWorld, node: NodeId, effect: &Effect) -> Outcome {
+/// The effect of a step at a correct node, if that differs from the effect in this world.
+pub(super) fn correct_outcome(
+    world: &AnyWorld,
+    last: &WorldState,
+    node: NodeId,
+    input: &NodeInput<'_>,
+    outcomes: &[usize],
+) -> Option<Outcome> {
+    let Conduct { effect, timers } = world.deviation(last, node, input, outcomes)?;
+    Some(Outcome {
+        timers,
+        ..outcome(world, node, &effect)
+    })
+}
+
+pub(super) fn outcome(world: &AnyWorld, node: NodeId, effect: &Effect) -> Outcome {
     // On some networks the order and the number of messages matter, so only the consecutive copies
     // of a broadcast are merged.
     let sent = &effect.sent;
@@ -162,6 +177,7 @@ fn outcome(world: &AnyWorld, node: NodeId, effect: &Effect) -> Outcome {
         state: world.print_node(node, &effect.after),
         sent: sent.collect(),
         events: effect.events.iter().map(|it| format!("{it:?}")).collect(),
+        timers: world.started_timers(node, effect),
         failure: effect.failure.as_deref().map(failure),
     }
 }

@@ -598,6 +598,7 @@ fn weakened() -> Vec<Check> {
                 CALLED_AGAIN,
                 &Variant::correct,
             ))
+            .compared_with(world("", GRANTED, CALLED_AGAIN, &Variant::correct))
             .describe("only calls pay for retries: a caller with few calls has none")
         }),
     ]

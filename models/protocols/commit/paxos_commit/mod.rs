@@ -409,6 +409,7 @@ fn weakened() -> Vec<Check> {
                 &[&[Transact("A")]],
                 correct,
             )
+            .compared_with(restarting("", PAIR, &[], correct))
             .describe("F promises are enough to propose, and F + 1 acceptances to choose")
             .outside_specification("the quorums of the two phases need not meet")
         }),
@@ -419,6 +420,7 @@ fn weakened() -> Vec<Check> {
                 &[&[Transact("A")]],
                 correct,
             )
+            .compared_with(restarting("", PAIR, &[], correct))
             .describe("F + 1 promises are enough to propose, and F acceptances to choose")
             .outside_specification("the quorums of the two phases need not meet")
         }),

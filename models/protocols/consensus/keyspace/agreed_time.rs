@@ -188,11 +188,13 @@ pub(super) fn bugs() -> Vec<Check> {
     vec![
         Check::violates(NO_FUTURE, || {
             world(NodeId(2), Host::ChecksNothing)
+                .compared_with(world(NodeId(2), Host::Correct))
                 .named("pbft-takes-any-time")
                 .describe("replicas rely on each member to check its own clock")
         }),
         Check::violates(NO_FUTURE, || {
             world(NodeId(0), Host::TrustsThePrimary)
+                .compared_with(world(NodeId(0), Host::Correct))
                 .named("pbft-trusts-time-of-primary")
                 .describe("replicas check the times of requests, but not those of orders")
         }),

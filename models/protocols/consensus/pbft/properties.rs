@@ -6,7 +6,7 @@ use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Snapshot};
 use quorate_checker::variant::Variant;
 use quorate_checker::world::{World, kind};
-use quorate_consensus::pbft::{Durable, Message, Sequence, View, ViewStatus};
+use quorate_consensus::pbft::{Durable, Message, Sequence, Sizes, View, ViewStatus};
 use quorate_machine::NodeSet;
 
 use super::abstraction::refinement_with_keys;
@@ -166,6 +166,17 @@ impl Safety {
                 .fuse_invisible_steps()
                 .named(&format!("fused-{}", self.name))
                 .describe(&format!("{}; fused steps", self.summary))
+        })
+    }
+
+    /// As [`Self::violates`], for a cluster whose mistake is the size of a quorum.
+    pub(super) fn violates_by_sizes(self, property: &'static str) -> Check {
+        let usual = Cluster {
+            sizes: Sizes::of(self.cluster.sizes.replicas.len()),
+            ..self.cluster.clone()
+        };
+        Check::violates(property, move || {
+            self.build().compared_with((self.world)("", &usual))
         })
     }
 

@@ -62,28 +62,28 @@ fn quorum_sizes() -> Vec<Check> {
         .violates(AGREEMENT),
         check("five-replicas", quorum(5, 3, &[0], 1))
             .describe("five replicas have quorums of 2f + 1 = 3, not 4")
-            .violates(AGREEMENT),
+            .violates_by_sizes(AGREEMENT),
         check("six-replicas", quorum(6, 3, &[0], 1))
             .describe("six replicas have quorums of 2f + 1 = 3, not 4")
-            .violates(AGREEMENT),
+            .violates_by_sizes(AGREEMENT),
         check("few-prepares", four(|sizes| sizes.prepares = 1, 0, 1))
             .describe("a backup's own prepare makes a batch prepared")
-            .violates(UNIQUE),
+            .violates_by_sizes(UNIQUE),
         check("few-commits", four(|sizes| sizes.commits = 2, 0, 2))
             .describe("2f commits make a batch committed")
-            .violates(AGREEMENT),
+            .violates_by_sizes(AGREEMENT),
         check(
             "few-view-changes",
             four(|sizes| sizes.view_changes = 2, 0, 2),
         )
         .describe("f + 1 view changes start a view")
-        .violates(AGREEMENT),
+        .violates_by_sizes(AGREEMENT),
         unreduced(
             "few-checkpoints",
             four(|sizes| sizes.checkpoints = 2, 3, 1).checkpoints(1),
         )
         .describe("f + 1 checkpoint messages make a checkpoint stable")
-        .violates(STABLE),
+        .violates_by_sizes(STABLE),
     ]
 }
 
@@ -300,11 +300,17 @@ fn reads() -> Vec<Check> {
                 ..four(|sizes| sizes.honest = 1, 3, 1)
             };
             clients("one-answer", &cluster, &[&[Increment]])
+                .compared_with(clients("", &Cluster::four(3, 1), &[&[Increment]]))
                 .describe("a client accepts the first answer")
         }),
         Check::violates(LINEARIZABLE, || {
             let cluster = four(|sizes| sizes.readings = 2, 3, 1);
             optimistic_reader("small-read-quorum", &cluster, &[Increment, Get])
+                .compared_with(optimistic_reader(
+                    "",
+                    &Cluster::four(3, 1),
+                    &[Increment, Get],
+                ))
                 .describe("a client accepts f + 1 equal answers to an optimistic read")
         }),
         Check::violates(LINEARIZABLE, || {

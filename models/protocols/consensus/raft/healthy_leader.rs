@@ -102,9 +102,11 @@ pub(super) fn bugs() -> Vec<Check> {
                 elections: Elections::Direct,
                 ..HEALTHY
             };
-            healthy("no-pre-vote", cluster, &[], &Variant::correct).describe(
-                "a member starts a term as soon as its election timer fires, as in the paper",
-            )
+            healthy("no-pre-vote", cluster, &[], &Variant::correct)
+                .compared_with(healthy("", HEALTHY, &[], &Variant::correct))
+                .describe(
+                    "a member starts a term as soon as its election timer fires, as in the paper",
+                )
         }),
         Check::violates(NOT_DEPOSED, || {
             let make = with(Bug::PreVotesForAnyone);

@@ -380,6 +380,7 @@ pub(super) fn bugs() -> Vec<Check> {
                 ..CLIENTS
             };
             leased("lease-drift-past-the-bound", bounds, &Variant::correct)
+                .compared_with(leased("", CLIENTS, &Variant::correct))
                 .describe("the leader's clock loses more than the permitted drift")
         }),
     ]

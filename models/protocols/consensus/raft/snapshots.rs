@@ -172,10 +172,12 @@ pub(super) fn bugs() -> Vec<Check> {
             .describe("a snapshot has the values and not the sessions")
         }),
         Check::violates(OUTLASTS, || {
-            under_load("compacts-during-transfer", 0).describe(
-                "a leader compacts the entries after a snapshot that it is sending, so that \
+            under_load("compacts-during-transfer", 0)
+                .compared_with(under_load("", 8))
+                .describe(
+                    "a leader compacts the entries after a snapshot that it is sending, so that \
                  another must follow",
-            )
+                )
         }),
         Check::violates(SURVIVES, || {
             let world = buggy(

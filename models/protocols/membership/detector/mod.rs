@@ -214,7 +214,15 @@ fn bugs() -> Vec<Check> {
                 steps_max: 0,
                 ..without_crash(THREE)
             };
-            correct("fixed-timeout", setting).describe("the timeout never grows")
+            correct("fixed-timeout", setting)
+                .compared_with(correct(
+                    "",
+                    Setting {
+                        steps_max: THREE.steps_max,
+                        ..setting
+                    },
+                ))
+                .describe("the timeout never grows")
         }),
         Check::violates(BOUNDED, move || {
             buggy(Bug::SuspectsAtBoot, without_crash(LONG_TIMEOUT_TWO))

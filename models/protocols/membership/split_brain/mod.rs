@@ -400,6 +400,7 @@ fn bugs_of_time() -> Vec<Check> {
         }),
         Check::violates(ONE_SIDE, || {
             correct("short-margin", with_margin(NEEDED_MS - 1))
+                .compared_with(correct("", with_margin(NEEDED_MS)))
                 .describe("the margin is shorter than the time until other nodes step aside")
         }),
     ]

@@ -384,7 +384,7 @@ fn broadcast_bugs() -> Vec<Check> {
                 THREE,
                 &[&[Put("x", "A")], &[Put("y", "B")]],
             )
-            .describe("a message has the number of its update, and not the causes")
+            .describe("a receiver reads only the number of an update, and not its causes")
         }),
         Check::violates(CAUSAL_DELIVERY, || {
             buggy(

@@ -689,6 +689,7 @@ fn weakened() -> Vec<Check> {
                 NO_READ_REPAIR,
                 &[&[Write("A")], &[Read, Read]],
             )
+            .compared_with(weak("", QUORUM, &[]))
             .describe("reads repair nothing")
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),

@@ -553,6 +553,7 @@ fn weakened() -> Vec<Check> {
         Check::violates(CONVERGENCE, || {
             world(TREE, &[&[Put("A")]], &Variant::correct)
                 .named("tree-alone")
+                .compared_with(world(TREE_AND_EXCHANGE, &[], &Variant::correct))
                 .describe(
                     "eager push without anti-entropy: nothing reveals the loss of a last write",
                 )

@@ -426,6 +426,7 @@ fn weakened() -> Vec<Check> {
                 &[&[Put("A")], &[Get, Get]],
                 &Variant::correct,
             )
+            .compared_with(world("", THREE, &[], &Variant::correct))
             .describe("gets do not write back the value that they return")
             .drop_obsolete(obsolete_at_sender, obsolete_at_receiver)
         }),
@@ -436,6 +437,7 @@ fn weakened() -> Vec<Check> {
                 &[&[Put("A"), Get]],
                 &Variant::correct,
             )
+            .compared_with(world("", THREE, &[], &Variant::correct))
             .describe("quorums need not intersect: R = 1, W = 2, N = 3")
         }),
         Check::violates(LINEARIZABLE, || {

@@ -7,7 +7,7 @@ use quorate_checker::ghost::Ghost;
 use quorate_machine::{CallId, NodeId, NodeSet};
 use quorate_storage::register::{self, Event, Register};
 
-use super::host::{Call, Host};
+use super::host::{Answer, Call, Host};
 use super::stores::{Replica, Reply};
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -26,22 +26,22 @@ pub(super) enum History {
 impl<M: Replica> Ghost<Host<M>> for History {
     fn call_id(call: &Call<M::Timer>) -> Option<CallId> {
         match call {
-            Call::Put(call_id, _) | Call::Get(call_id) => Some(*call_id),
+            Call::Put { call_id, .. } | Call::Get { call_id } => Some(*call_id),
             Call::Fire(_) | Call::Join => None,
         }
     }
 
-    fn finished((call_id, reply): &(CallId, Reply)) -> Option<CallId> {
+    fn finished(Answer { call_id, reply }: &Answer) -> Option<CallId> {
         (!matches!(reply, Reply::Elected(_))).then_some(*call_id)
     }
 
     fn on_call(&mut self, client: usize, node: NodeId, call: &Call<M::Timer>) {
         let key = String::new();
         let (calls, call) = match (self, call.clone()) {
-            (Self::Calls(calls), Call::Get(call_id)) => {
+            (Self::Calls(calls), Call::Get { call_id }) => {
                 (calls, register::Call::Get { call_id, key })
             }
-            (Self::Calls(calls), Call::Put(call_id, value)) => (
+            (Self::Calls(calls), Call::Put { call_id, value }) => (
                 calls,
                 register::Call::Put {
                     call_id,
@@ -55,7 +55,7 @@ impl<M: Replica> Ghost<Host<M>> for History {
                     value,
                     is_kept,
                 },
-                Call::Put(_, new),
+                Call::Put { value: new, .. },
             ) => {
                 writers.insert(node);
                 *value = new;
@@ -67,8 +67,8 @@ impl<M: Replica> Ghost<Host<M>> for History {
         Ghost::<Register>::on_call(calls, client, node, &call);
     }
 
-    fn on_event(&mut self, node: NodeId, event: &(CallId, Reply)) {
-        match (self, event.clone()) {
+    fn on_event(&mut self, node: NodeId, event: &Answer) {
+        match (self, (event.call_id, event.reply.clone())) {
             (Self::Leaders(leaders), (_, Reply::Elected(term))) => _ = leaders.insert((term, node)),
             (Self::Leaders(_), _) | (_, (_, Reply::Unknown | Reply::Elected(_))) => {}
             (Self::Calls(calls), (call_id, Reply::Done)) => {

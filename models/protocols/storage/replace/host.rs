@@ -45,13 +45,24 @@ pub(super) struct Host<M: Machine> {
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) enum Call<T> {
-    Put(CallId, String),
-    Get(CallId),
+    Put {
+        call_id: CallId,
+        value: String,
+    },
+    Get {
+        call_id: CallId,
+    },
     /// Fires a timer. Until faults end, timers fire only through such calls, so the scripts bound
     /// the terms and ballots that a world reaches.
     Fire(T),
     /// Proposes that n3 joins the ring.
     Join,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub(super) struct Answer {
+    pub(super) call_id: CallId,
+    pub(super) reply: Reply,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -97,7 +108,7 @@ impl<M: Replica> Machine for Host<M> {
     type Call = Call<M::Timer>;
     type Message = Message<M::Message, M::Durable>;
     type Timer = Timer<M::Timer>;
-    type Event = (CallId, Reply);
+    type Event = Answer;
     type Durable = HostDurable<M::Durable>;
     type Volatile = HostVolatile<M::Volatile, M::Timer>;
 
@@ -124,8 +135,8 @@ impl<M: Replica> Machine for Host<M> {
 
     fn on_call(&self, state: &mut State<Self>, call: Self::Call, out: &mut Outbox<Self>) {
         let (call_id, value) = match call {
-            Call::Put(call_id, value) => (call_id, Some(value)),
-            Call::Get(call_id) => (call_id, None),
+            Call::Put { call_id, value } => (call_id, Some(value)),
+            Call::Get { call_id } => (call_id, None),
             Call::Fire(timer) => return self.on_timer(state, Timer::Store(timer), out),
             Call::Join => {
                 return Self::run(state, out, |state, out| {
@@ -134,7 +145,10 @@ impl<M: Replica> Machine for Host<M> {
             }
         };
         if state.volatile.store.is_none() {
-            return out.emit((call_id, Reply::Unknown));
+            return out.emit(Answer {
+                call_id,
+                reply: Reply::Unknown,
+            });
         }
         state.volatile.calls.insert(call_id);
         let call = self.store.machine().call(call_id, value);
@@ -279,7 +293,10 @@ impl<M: Replica> Host<M> {
             out.cancel_timer(Timer::Store(timer));
         }
         while let Some(call_id) = state.volatile.calls.pop_first() {
-            out.emit((call_id, Reply::Unknown));
+            out.emit(Answer {
+                call_id,
+                reply: Reply::Unknown,
+            });
         }
         let mut outputs = Outbox::default();
         state.volatile.store = Some(self.store.boot(&mut state.durable.store, &mut outputs));
@@ -321,9 +338,9 @@ impl<M: Replica> Host<M> {
                     out.cancel_timer(Timer::Store(timer));
                 }
                 Output::Event(event) => {
-                    if let Some(reply) = M::reply(event) {
-                        memory.calls.remove(&reply.0);
-                        out.emit(reply);
+                    if let Some((call_id, reply)) = M::reply(event) {
+                        memory.calls.remove(&call_id);
+                        out.emit(Answer { call_id, reply });
                     }
                 }
             }

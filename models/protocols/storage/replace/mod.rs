@@ -147,7 +147,7 @@ fn world<M: Replica>(
         .iter()
         .any(|it| it.contacts.contains(NodeId(3)));
     let count = 3 + u64::from(is_contacted || plan.ops().any(|op| op == Join));
-    let host = |me: NodeId| {
+    let host = |me: NodeId, bug| {
         let mut store = Variant::correct(store(me, NodeSet::first(3)));
         if !plan.cuts.is_empty() {
             let links = plan.cuts.clone();
@@ -160,17 +160,26 @@ fn world<M: Replica>(
             bug,
         }
     };
-    let hosts = (0..count).map(NodeId).map(host).collect();
-    let mut world = World::new(name, hosts, history).picture(picture::draw);
+    let hosts = |bug| (0..count).map(|me| host(NodeId(me), bug)).collect();
+    let mut world = World::new(name, hosts(bug), history.clone()).picture(picture::draw);
+    if bug.is_some() {
+        world = world.compared_with(World::new(name, hosts(None), history));
+    }
     let mut call_ids = 0..;
     for client in &plan.clients {
         let ops = client.script.iter().zip(&mut call_ids);
         let calls = ops.map(|(op, call_id)| match *op {
             FireTimer(index) => Call::Fire(timers[index].clone()),
             Join => Call::Join,
-            Get => Call::Get(call_id),
-            Put(value) => Call::Put(call_id, value.into()),
-            Delete => Call::Put(call_id, DELETED.into()),
+            Get => Call::Get { call_id },
+            Put(value) => Call::Put {
+                call_id,
+                value: value.into(),
+            },
+            Delete => Call::Put {
+                call_id,
+                value: DELETED.into(),
+            },
         });
         world = world.client_at(client.contacts, calls);
     }
@@ -244,8 +253,11 @@ fn linearizable<M: Replica>(
             let suffix = suffix.without_history().without_calls().without_messages();
             suffix.then_serves(
                 NodeSet::first(3),
-                Call::Put(99, "new".into()),
-                |(_, reply)| *reply == Reply::Done,
+                Call::Put {
+                    call_id: 99,
+                    value: "new".into(),
+                },
+                |answer| answer.reply == Reply::Done,
             )
         },
     )
@@ -292,6 +304,12 @@ fn register(plan: Plan) -> Model<Register> {
         quorums: Quorums::unchecked(members, 2, 2),
         reads: Reads::Atomic,
         timeouts: register::Timeouts::DEFAULT,
+    })
+    .random_calls(|draw| {
+        let call_id = draw.id;
+        let value = call_id.to_string();
+        draw.dice
+            .any_of(&[Call::Put { call_id, value }, Call::Get { call_id }])
     })
     .outside_specification("a disk is lost, and rebuilt from the other disks")
 }
@@ -612,7 +630,9 @@ pub fn protocol() -> Suite {
                     .cut(2, 3)
                     .cut(1, 2)
                     .with_bug(Bug::NoRestart);
-                database(plan).describe("a coordinator keeps an acknowledgement of the lost disk")
+                database(plan).describe(
+                    "a fence restarts no node, so the lost disk's acknowledgement still counts",
+                )
             }),
             Check::violates(LINEARIZABLE, || {
                 let plan = Plan::new("one-round")
@@ -629,7 +649,7 @@ pub fn protocol() -> Suite {
                     .cut(0, 2)
                     .with_bug(Bug::NoRestart);
                 causal(plan).describe(
-                    "an update of the lost disk waits in memory while its dot is used again",
+                    "a fence restarts no node, so a held update outlasts the reuse of its dot",
                 )
             }),
             Check::violates(CONVERGE, || {
@@ -697,9 +717,11 @@ pub fn protocol() -> Suite {
             }),
             Check::violates(CONVERGE, || {
                 let plan = Plan::new("hints-alone").client_at(&[3], &[Put("A")]);
-                hints(plan, None).describe(
-                    "without anti-entropy, no hint repeats what the lost disk acknowledged",
-                )
+                hints(plan, None)
+                    .compared_with(hints(Plan::new("").client_at(&[3], &[]), Some(TREE)))
+                    .describe(
+                        "without anti-entropy, no hint repeats what the lost disk acknowledged",
+                    )
             }),
             Check::violates(REJECTED, || {
                 roster::world("number-ignored", Roster::NumberIgnored, 1)

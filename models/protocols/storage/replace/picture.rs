@@ -10,12 +10,16 @@ pub(super) fn draw<M: Replica>(host: &Drawn<'_, Host<M>>) -> Picture {
     let disk = host.durable;
     let memory = host.volatile.and_then(|it| it.store.as_ref());
     let picture = host.machine.store.machine().picture(&disk.store, memory);
+    // The model erases the disk only at the restart, but it is the crash that destroys it.
+    if host.id == LOST && host.volatile.is_none() {
+        return Picture::new("disk destroyed").of_kind(picture.kind());
+    }
     if disk.journal <= 1 {
         return picture;
     }
     let is_copied = disk.copied == disk.journal;
     let (label, note) = if host.id != LOST {
-        ("admits", if is_copied { "copy-given" } else { "" })
+        ("admits n0's", if is_copied { "copy-given" } else { "" })
     } else if memory.is_some() {
         ("has", "rebuilt")
     } else {

@@ -216,6 +216,11 @@ fn draw(node: &Drawn<'_, Roster>) -> Picture {
 /// number `journal`. The original journal has the number 0.
 pub(super) fn world(name: &str, roster: Roster, journal: u64) -> World<Roster, History> {
     World::new(name, vec![roster; 2], History::default())
+        .compared_with(World::new(
+            name,
+            vec![Roster::Correct; 2],
+            History::default(),
+        ))
         .picture(draw)
         .client_at(
             NodeSet::first(1),

@@ -289,7 +289,12 @@ fn bugs() -> Vec<Check> {
 
 fn comparison_bugs() -> Vec<Check> {
     let encoded = |encoding, name: &str, clients: &[Script]| {
-        world(name, Line { encoding, ..TWO }, clients, &Variant::correct)
+        world(name, Line { encoding, ..TWO }, clients, &Variant::correct).compared_with(world(
+            name,
+            TWO,
+            clients,
+            &Variant::correct,
+        ))
     };
     vec![
         Check::violates(UNDER_CUTS, || {

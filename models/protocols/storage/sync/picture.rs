@@ -16,8 +16,8 @@ pub(super) fn draw(node: &Drawn<'_, Replica>) -> Picture {
     let tree = node.volatile.map(|it| &it.tree);
     let root = tree.filter(|tree| !tree.is_empty()).map(|tree| {
         let digest = tree.digest(&sync.hasher, sync.shape, Place::ROOT);
-        let hash = fingerprint(&digest) & 0xffff;
-        Tile::new(format!("#{hash:04x}")).colour(hash)
+        // A symbolic digest spells out its entries. This is the form that messages show too.
+        Tile::new(digest.replace('"', "″")).colour(fingerprint(&digest))
     });
     let time = node.durable.time;
     let picture = captioned([(time > 0).then(|| format!("clock {time}"))]);

@@ -550,6 +550,12 @@ fn hybrid_bugs() -> Vec<Check> {
         }),
         Check::violates(WITHIN_DRIFT, || {
             faulty_clock("no-drift-bound", ANY_DRIFT)
+                .compared_with(faulty_clock(
+                    "",
+                    HybridRules {
+                        drift_max: DRIFT_MAX,
+                    },
+                ))
                 .describe("hybrid clocks: messages are accepted whatever their drift")
         }),
     ]

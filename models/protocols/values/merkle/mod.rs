@@ -299,8 +299,13 @@ fn worlds() -> Vec<Check> {
 }
 
 fn follower_bugs() -> Vec<Check> {
-    let forked = |name: &str, rules| forking(name, 2, 2, rules);
-    let honest = |name: &str, rules| honest(name, 2, &["a", "b"], rules);
+    let forked = |name: &str, rules| {
+        forking(name, 2, 2, rules).compared_with(forking(name, 2, 2, FollowerRules::Correct))
+    };
+    let honest = |name: &str, rules| {
+        let world = |rules| honest(name, 2, &["a", "b"], rules);
+        world(rules).compared_with(world(FollowerRules::Correct))
+    };
     vec![
         Check::violates(APPEND_ONLY, move || {
             forked("size-from-the-proof", FollowerRules::SizeFromTheProof)
@@ -356,6 +361,7 @@ fn follower_bugs() -> Vec<Check> {
                 FollowerRules::EqualNeedsAProof,
             )
             .except(CATCHES_UP)
+            .compared_with(under_cuts("", FollowerRules::Correct))
             .describe("a client that hears the log waits for a proof that two equal heads agree")
         }),
         Check::violates(CATCHES_UP, move || {
@@ -396,6 +402,7 @@ fn reader_bugs() -> Vec<Check> {
         }),
         Check::violates(ONE_FORM, move || {
             reads("ignores-trailing-digests", 2, Tree::IgnoresTrailingDigests)
+                .compared_with(reads("", 2, Tree::Correct))
                 .describe("digests at the end of a path are ignored if the root is reached before")
         }),
         Check::violates(ONE_LIST, || {

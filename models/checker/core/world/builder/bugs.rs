@@ -1,5 +1,7 @@
 //! Seeds a bug into the machines of a world.
 
+use std::sync::Arc;
+
 use quorate_machine::Machine;
 
 use crate::world::World;
@@ -8,8 +10,31 @@ use crate::world::node::{downcast_machines, erase_machines};
 use crate::world::variant::{Modification, Variant};
 
 /// # Seeded bugs
+impl<M: Machine, G: Ghost<M>> World<M, G> {
+    /// Says that this world is `original` with a mistake in the settings of its machines, such as
+    /// a small quorum or a flag that switches a bug on. Traces then mark each step in which a node
+    /// of `original` would act otherwise. If there is none, they name the settings that differ.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol>(with_quorum: fn(usize) -> WorldOf<P>) -> WorldOf<P> {
+    /// with_quorum(1).compared_with(with_quorum(2))
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn compared_with(self, original: Self) -> Self {
+        self.with(|world| {
+            if world.len() != original.len() {
+                let mistake = "`compared_with` needs a world with the same number of nodes";
+                world.mistakes.push(mistake.to_owned());
+            }
+            world.compare_with(&Arc::new(original.into()));
+        })
+    }
+}
+
 impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
-    /// Seeds a bug into every node. Traces mark the first step at which a node deviates from the
+    /// Seeds a bug into every node. Traces mark each step at which a node deviates from the
     /// correct machine.
     ///
     /// [`World::drop_obsolete`] hides a bug that reacts to obsolete messages. Use

@@ -1,0 +1,63 @@
+//! The steps that a counterexample marks, if its world is compared with a correct one.
+
+use quorate_checker::counterexample::Counterexample;
+use quorate_checker::prelude::*;
+
+const SMALL: &str = "the count is small";
+
+state! {
+    /// Counts the ticks of a timer, and stops at `limit`.
+    struct Ticker { limit: u8 }
+}
+
+impl Protocol for Ticker {
+    type Call = ();
+    type Reply = ();
+    type Message = ();
+    type Timer = ();
+    type Durable = u8;
+    type Volatile = ();
+
+    fn on_start(&self, node: &mut Node<Self>) {
+        node.set_timer(());
+    }
+
+    fn on_call(&self, _: &mut Node<Self>, _: CallId, (): ()) {}
+
+    fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
+
+    fn on_timer(&self, node: &mut Node<Self>, (): ()) {
+        node.durable = self.limit.min(node.durable + 1);
+        node.set_timer(());
+    }
+}
+
+fn world(limit: u8) -> WorldOf<Ticker> {
+    World::of("ticker", 1, Ticker { limit }).always(SMALL, |state| {
+        state.durable_states().all(|(_, count)| *count < 3)
+    })
+}
+
+fn run_compared_with(original: fn() -> WorldOf<Ticker>) -> Counterexample {
+    let check = Check::violates(SMALL, move || world(5).compared_with(original()));
+    check.trace_to("ticker", SMALL).unwrap().unwrap().data
+}
+
+fn marks(run: &Counterexample) -> Vec<bool> {
+    run.all_steps().map(|step| step.correct.is_some()).collect()
+}
+
+#[test]
+fn a_wrong_setting_is_marked_and_a_wider_bound_is_not() {
+    let run = run_compared_with(|| world(2).timers_fire_if("one tick", |it, ()| it.durable < 1));
+    assert_eq!(marks(&run), [false, false, true]);
+    assert!(run.findings.is_empty());
+}
+
+#[test]
+fn a_setting_that_changes_no_step_is_named() {
+    let run = run_compared_with(|| world(4));
+    assert_eq!(marks(&run), [false; 3]);
+    let findings = run.findings.concat();
+    assert!(findings.ends_with(": limit: 4 -> 5."), "{findings}");
+}
