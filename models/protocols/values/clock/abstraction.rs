@@ -68,6 +68,13 @@ impl<R: Rules<Clock: Scalar<R::Stamp>>> Scalars<R> {
         let (node, time) = R::Clock::read(event, stamp);
         view.fact("stamped", (node, event.number, time));
     }
+
+    fn add_not_after(one: EventId, other: EventId, view: &mut View<'_>) {
+        view.fact(
+            "not_after",
+            (one.node, one.number, other.node, other.number),
+        );
+    }
 }
 
 impl<R: Rules<Clock: Scalar<R::Stamp>>> Abstraction for Scalars<R> {
@@ -82,7 +89,9 @@ impl<R: Rules<Clock: Scalar<R::Stamp>>> Abstraction for Scalars<R> {
         Self::add_stamped(message.sent, &message.stamp, view);
     }
 
-    fn event(&self, event: &Event<R::Stamp>, _: &Step<'_, Process<R>>, view: &mut View<'_>) {
+    /// A process itself never compares stamps, but its user does. So a receipt also says how the
+    /// code orders its stamp and that of the message.
+    fn event(&self, event: &Event<R::Stamp>, step: &Step<'_, Process<R>>, view: &mut View<'_>) {
         if let Event::Stamped {
             event,
             cause,
@@ -91,6 +100,13 @@ impl<R: Rules<Clock: Scalar<R::Stamp>>> Abstraction for Scalars<R> {
         {
             Self::add_stamped(*event, stamp, view);
             add_received(*event, *cause, view);
+            if let Some((_, message)) = step.received {
+                if step.machine.rules.compare(&message.stamp, stamp) == Relation::Before {
+                    Self::add_not_after(message.sent, *event, view);
+                } else {
+                    Self::add_not_after(*event, message.sent, view);
+                }
+            }
         }
     }
 }

@@ -27,6 +27,7 @@ pub(super) enum Bug {
     EqualIsConcurrent,
     LaterMembersDropped,
     // Bugs of hybrid clocks.
+    GreaterForAtLeast,
     Naive,
     PhysicalTime,
     CounterNotReset,
@@ -112,6 +113,11 @@ impl Rules for Buggy<HybridRules> {
         now: u64,
         sent: &HybridTime,
     ) -> Option<HybridTime> {
+        if self.bug == Bug::GreaterForAtLeast {
+            let time = receive_as_specified(clock.latest(), now, *sent);
+            *clock = Hybrid::from(time);
+            return Some(time);
+        }
         if self.bug != Bug::PhysicalTime {
             *clock = Hybrid::from(clock.latest().max(*sent));
         }
@@ -120,6 +126,25 @@ impl Rules for Buggy<HybridRules> {
 
     fn is_counted(stamp: &HybridTime, causes: &mut dyn Iterator<Item = &HybridTime>) -> bool {
         HybridRules::is_counted(stamp, causes)
+    }
+}
+
+/// The receive rule of the TLA+ specification that goes with the paper on hybrid clocks. It
+/// compares with `>` where the paper has "equal to the maximum", that is `>=`.
+fn receive_as_specified(last: HybridTime, now: u64, sent: HybridTime) -> HybridTime {
+    let is_ahead = last.physical > now;
+    let counter = if is_ahead && last.physical == sent.physical {
+        last.counter.max(sent.counter) + 1
+    } else if is_ahead {
+        last.counter + 1
+    } else if last.physical < sent.physical {
+        sent.counter + 1
+    } else {
+        0
+    };
+    HybridTime {
+        physical: now.max(last.physical).max(sent.physical),
+        counter,
     }
 }
 

@@ -26,7 +26,7 @@ use siblings::{Dotted, Replica, Versioning, nothing_is_kept, nothing_is_lost};
 use timestamping::{
     Bounds, Durable, EventId, HybridRules, LamportRules, Message, Process, Rules, VectorRules,
 };
-use tla_abstraction::{Abstraction, AreOrdered, ReceiveRule};
+use tla_abstraction::{Abstraction, AreOrdered};
 
 use crate::prelude::*;
 
@@ -208,30 +208,13 @@ fn faulty_clock(name: &str, rules: HybridRules) -> Processes<HybridRules> {
         })
 }
 
-/// The constants N, STOP and EPS of the TLA+ specification.
-#[derive(Clone, Copy)]
-struct Constants {
-    processes: u64,
-    stop: u64,
-    skew: u64,
-}
-
-/// The world of the TLA+ specification of hybrid clocks, with the given constants and receive rule.
-fn abstraction(
-    name: &str,
-    Constants {
+/// The world of the TLA+ specification of hybrid clocks.
+fn abstraction(name: &str, machine: Abstraction) -> World<Abstraction, AreOrdered> {
+    let Abstraction {
         processes,
         stop,
         skew,
-    }: Constants,
-    rule: ReceiveRule,
-) -> World<Abstraction, AreOrdered> {
-    let machine = Abstraction {
-        processes,
-        stop,
-        skew,
-        rule,
-    };
+    } = machine;
     World::new(name, vec![machine], AreOrdered(true))
         .picture(picture::of_abstraction)
         .outside_specification("one node plays all processes, and no message is sent")
@@ -398,35 +381,32 @@ fn hybrid_worlds() -> Vec<Check> {
         Check::holds(|| {
             abstraction(
                 "hybrid-paper-2-4-2",
-                Constants {
+                Abstraction {
                     processes: 2,
                     stop: 4,
                     skew: 2,
                 },
-                ReceiveRule::Paper,
             )
         })
         .cross_checked(),
         Check::holds(|| {
             abstraction(
                 "hybrid-paper-2-5-3",
-                Constants {
+                Abstraction {
                     processes: 2,
                     stop: 5,
                     skew: 3,
                 },
-                ReceiveRule::Paper,
             )
         }),
         Check::holds(|| {
             abstraction(
                 "hybrid-paper-3-4-2",
-                Constants {
+                Abstraction {
                     processes: 3,
                     stop: 4,
                     skew: 2,
                 },
-                ReceiveRule::Paper,
             )
         })
         .deep(),
@@ -513,17 +493,8 @@ fn hybrid_bugs() -> Vec<Check> {
         hybrid(name, bounds(2, 2, 2), Buggy { correct, bug })
     };
     vec![
-        Check::violates(CLOCK_CONDITION, || {
-            abstraction(
-                "greater-for-at-least",
-                Constants {
-                    processes: 2,
-                    stop: 4,
-                    skew: 2,
-                },
-                ReceiveRule::Specification,
-            )
-            .describe(
+        Check::violates(CLOCK_CONDITION, move || {
+            buggy("greater-for-at-least", Bug::GreaterForAtLeast).describe(
                 "hybrid clocks: > in place of >=, as in the specification that goes with the paper",
             )
         }),

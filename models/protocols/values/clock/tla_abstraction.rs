@@ -1,6 +1,6 @@
 //! The TLA+ specification that goes with the paper on hybrid clocks (Kulkarni et al.), ported so
 //! that state counts can be compared with TLC. The counts are equal once the specification uses the
-//! paper's receive rule.
+//! paper's receive rule. Its own rule is the seeded bug `greater-for-at-least`.
 //!
 //! The specification keeps all processes in one state, so they are one machine here. Physical
 //! clocks stay within ε of each other. Each process has an inbox for one message, which the next
@@ -12,38 +12,6 @@ use quorate_values::clock::{Hybrid, HybridTime};
 
 use crate::prelude::*;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-pub(super) enum ReceiveRule {
-    /// The rule of [`Hybrid`], and of the paper.
-    Paper,
-    /// The rule of the published specification: it compares with `>` where the paper has "equal to
-    /// the maximum", that is `>=`.
-    Specification,
-}
-
-impl ReceiveRule {
-    fn receive(self, last: HybridTime, now: u64, sent: HybridTime) -> HybridTime {
-        if self == Self::Paper {
-            let received = Hybrid::from(last).receive(now, sent, u64::MAX);
-            return received.expect("the counter has room, and any drift is allowed");
-        }
-        let is_ahead = last.physical > now;
-        let counter = if is_ahead && last.physical == sent.physical {
-            last.counter.max(sent.counter) + 1
-        } else if is_ahead {
-            last.counter + 1
-        } else if last.physical < sent.physical {
-            sent.counter + 1
-        } else {
-            0
-        };
-        HybridTime {
-            physical: now.max(last.physical).max(sent.physical),
-            counter,
-        }
-    }
-}
-
 /// A machine that simulates all processes. The fields' comments give the specification's names for
 /// them in parentheses.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -54,7 +22,6 @@ pub(super) struct Abstraction {
     pub(super) stop: u64,
     /// The largest difference between physical clocks (EPS).
     pub(super) skew: u64,
-    pub(super) rule: ReceiveRule,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -116,7 +83,9 @@ impl Machine for Abstraction {
         let (received, time) = match step {
             Step::Receive(_) => {
                 let message = process.message;
-                (Some(message), self.rule.receive(last, now, message))
+                let time = Hybrid::from(last).receive(now, message, u64::MAX);
+                let time = time.expect("the counter has room, and any drift is allowed");
+                (Some(message), time)
             }
             Step::Send(..) => {
                 let sent = Hybrid::from(last).tick(now);
