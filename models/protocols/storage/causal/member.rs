@@ -40,7 +40,7 @@ impl fmt::Debug for Message {
 pub struct Volatile {
     pub(super) store: causal::Volatile,
     /// Calls whose token has not arrived.
-    early: Vec<Call>,
+    pub(super) early: Vec<Call>,
 }
 
 impl Machine for Member {

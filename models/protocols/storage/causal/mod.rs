@@ -151,7 +151,7 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal
     };
     let machines = members.iter().map(member).collect();
     let world = World::new(name, machines, History::default()).picture(picture::draw);
-    with_survivors(scripts.into_iter().fold(world, Model::client)).refines(refinement())
+    with_survivors(scripts.into_iter().fold(world, Model::client)).refines(refinement::<Member>())
 }
 
 fn broadcasts(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal>) -> Model {

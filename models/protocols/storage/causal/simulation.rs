@@ -68,7 +68,7 @@ impl Subject for SimulatedCausal {
     }
 
     fn oracle(&self) -> Option<Arc<dyn Oracle<Causal>>> {
-        Some(Arc::new(refinement()))
+        Some(Arc::new(refinement::<Causal>()))
     }
 
     fn call(&self, attempt: Attempt<'_, Self>) -> Call {
