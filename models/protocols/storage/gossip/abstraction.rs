@@ -44,14 +44,17 @@ pub(super) struct OneKey {
     writes: BTreeMap<Value, Write>,
     /// The versions that the node had before the step, which include those of earlier batches.
     fetched: Cell,
+    /// The value that the step's call writes to the key. The specification is told of no other
+    /// call, so a write can be made only in the step of its call.
+    requested: Option<Value>,
 }
 
 impl Abstraction for OneKey {
     type Machine = Gossip;
 
     /// The last batch of an answer leaves out the keys of the earlier ones, and does not say which
-    /// those were. Its receiver is trusted to have stored them.
-    const TRUSTED: &'static [Trusted] = &[Trusted::Name("obsolete")];
+    /// those were. Its receiver is trusted to have stored them. A step knows only its own call.
+    const TRUSTED: &'static [Trusted] = &[Trusted::Name("obsolete"), Trusted::Name("requested")];
 
     fn instance(&self) -> Value {
         hashed(&self.key)
@@ -114,16 +117,26 @@ impl Abstraction for OneKey {
         if let Some(write) = self.acknowledged(event, step) {
             view.fact("written", self.name(&write));
         }
+        if let (Event::Got { values, .. }, Some(Call::Get { key, .. })) = (event, step.call)
+            && self.key.as_ref() == Some(key)
+        {
+            self.add_reply(values, view);
+        }
     }
 
     fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool> {
         let write = self.writes.get(arguments.first()?)?;
-        (name == "tombstone").then_some(write.value.is_none())
+        match name {
+            "tombstone" => Some(write.value.is_none()),
+            "requested" => Some(self.requested == Some(hashed(&write.value))),
+            _ => None,
+        }
     }
 
     fn function(&self, name: &str, arguments: &[Value]) -> Option<Value> {
         let write = self.writes.get(arguments.first()?)?;
         let result = match (name, arguments) {
+            ("value", _) => return Some(hashed(&write.value)),
             ("origin", _) => write.dot.node.0,
             ("time", _) => write.dot.counter,
             ("past", &[_, node]) => self.past(write, NodeId(node.try_into().ok()?)),
@@ -135,6 +148,8 @@ impl Abstraction for OneKey {
 
 impl OneKey {
     fn new(key: Option<&Key>, step: &Step<'_, Gossip>) -> Self {
+        let written = step.call.and_then(write_of);
+        let requested = written.filter(|(named, _)| key == Some(*named));
         let mut this = Self {
             key: key.cloned(),
             me: step.node,
@@ -143,6 +158,7 @@ impl OneKey {
             conflicts: step.machine.conflicts,
             writes: BTreeMap::new(),
             fetched: Cell::default(),
+            requested: requested.map(|(_, value)| hashed(&value)),
         };
         let stored = [&step.before, &step.after].map(|state| this.stored(state));
         let updates = exchanged(step).chain(kept(step));
@@ -193,6 +209,18 @@ impl OneKey {
             // Of two writes with one time, that of the higher node wins.
             Conflicts::LastWriterWins if node < write.dot.node => write.dot.counter,
             Conflicts::LastWriterWins => write.dot.counter.saturating_sub(1),
+        }
+    }
+
+    /// Adds the values that a get returns, and that it leaves out all others that the step knows.
+    fn add_reply(&self, values: &[String], view: &mut View<'_>) {
+        for value in values {
+            view.fact("returned", (self.me, hashed(&Some(value))));
+        }
+        for write in self.writes.values() {
+            if write.value.as_ref().is_none_or(|it| !values.contains(it)) {
+                view.fact("omitted", (self.me, hashed(&write.value)));
+            }
         }
     }
 
@@ -318,7 +346,12 @@ fn is_within(write: &Write, update: &Update) -> bool {
 fn keys<'a>(step: &Step<'a, Gossip>) -> BTreeSet<&'a Key> {
     let before = &step.before.durable.cells;
     let after = &step.after.durable.cells;
-    let mut keys = BTreeSet::from_iter(step.call.and_then(write_of).map(|(key, _)| key));
+    let mut keys = BTreeSet::new();
+    if let Some(Call::Put { key, .. } | Call::Delete { key, .. } | Call::Get { key, .. }) =
+        step.call
+    {
+        keys.insert(key);
+    }
     keys.extend(after.changed_since(before).map(|(key, _)| key));
     keys.extend(after.removed_since(before));
     for update in exchanged(step).collect::<BTreeSet<_>>() {

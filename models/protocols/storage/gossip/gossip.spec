@@ -10,6 +10,7 @@
 
 sort node
 sort write
+sort value
 ordered sort time
 
 # A write overwrites the writes of each node up to some time. If the last writer wins, these are
@@ -17,10 +18,12 @@ ordered sort time
 immutable function origin(write): node
 immutable function time(write): time
 immutable function past(write, node): time
+immutable function value(write): value
 immutable relation tombstone(write)           # the write is a delete
+immutable relation requested(write)           # a client has made this put or delete
 definition overwrites(v: write, w: write) = time(w) <= past(v, origin(w))
 
-local relation holds(node, write)             # a get returns these, except the tombstones
+local relation holds(node, write)             # the versions of the key
 local function seen(node, node): time         # the digest, which all keys share
 definition covers(n: node, w: write) = time(w) <= seen(n, origin(w))
 definition hides(n: node, w: write) = exists V. holds(n, V) & overwrites(V, w)
@@ -30,6 +33,8 @@ fact written(write)
 fact obsolete(node, time.., ..time)           # nobody needs that node's writes in the interval
 fact silent(node, time.., ..time)             # that node will never have written in the interval
 fact acknowledged(node, ..time)               # the node's digest covers all writes up to the time
+fact returned(node, value)                    # the reply to a get has this value,
+fact omitted(node, value)                     # or does not have it
 
 # What a version keeps out must stay out when w replaces that version. This is so if the last writer
 # wins, and with siblings if each client returns a context that it was given.
@@ -38,7 +43,8 @@ definition inherits(n: node, w: write) = forall V, O. holds(n, V) & overwrites(w
 
 # A put or a delete takes a time that is later than every time that its node knows.
 action write(n: node, w: write) {
-    require origin(w) = n & seen(n, O) < time(w) & (holds(n, V) -> time(V) < time(w))
+    require requested(w) & origin(w) = n
+    require seen(n, O) < time(w) & (holds(n, V) -> time(V) < time(w))
     require past(w, O) <= time(w) & !overwrites(w, w) & inherits(n, w)
     holds(n, V) := V = w | holds(n, V) & !overwrites(w, V)
     seen(n, n) := time(w);  emit written(w)
@@ -88,14 +94,33 @@ action free(n: node, w: write) {
     holds(n, w) := false
 }
 
+# A get returns the values of all versions but the tombstones, and leaves out every other value.
+action return_value(n: node, w: write) {
+    require holds(n, w) & !tombstone(w)
+    emit returned(n, value(w))
+}
+action omit_value(n: node, x: value) {
+    require holds(n, W) & value(W) = x -> tombstone(W)
+    emit omitted(n, x)
+}
+
 # Ghosts record the past, and no action reads them.
 ghost relation stored(node, write)            # the node has held the write at some time
 ghost relation overwritten(write)             # by a write that some node has made
+ghost relation misread                        # a get has returned too much or too little
+definition is_due(n: node, w: write) = stored(n, w) & !tombstone(w) & !overwritten(w)
 before write { stored(n, w) := true;  overwritten(W) := overwritten(W) | overwrites(w, W) }
 before store { stored(n, w) := true }
+before return_value {
+    misread := misread | tombstone(w) | !requested(w) | exists V. stored(n, V) & overwrites(V, w)
+}
+before omit_value { misread := misread | exists W. is_due(n, W) & value(W) = x }
 #
 # Once a node has stored a write, it never again holds what that write overwrites or deletes.
 safety [no_resurrection] stored(N, V) & overwrites(V, W) -> !holds(N, W)
 # A node misses no write that its digest covers, and keeps each value, until that is overwritten.
 safety [nothing_missed] written(W) & covers(N, W) & !overwritten(W) -> stored(N, W)
-safety [values_stay] stored(N, W) & !tombstone(W) & !overwritten(W) -> holds(N, W)
+safety [values_stay] is_due(N, W) -> holds(N, W)
+# A get returns each such value, only what a client has put, and nothing that its node has seen
+# overwritten or deleted.
+safety [gets_are_true] !misread
