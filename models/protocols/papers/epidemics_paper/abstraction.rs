@@ -5,7 +5,7 @@ use quorate_machine::NodeId;
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_papers::epidemics::{Call, Entry, Epidemics, Key, Message, Timestamp};
 use quorate_proofs::{
-    Abstraction, Refinement, Specification, Value, View, hashed, pair, specification,
+    Abstraction, Refinement, Specification, Trusted, Value, View, hashed, pair, specification,
 };
 
 /// The specification of replicas that keep the entry with the larger timestamp.
@@ -15,15 +15,29 @@ type Site = Member<Epidemics>;
 
 /// The oracle for each site's steps.
 pub(super) fn refinement() -> Refinement<Database> {
-    Refinement::new(&SPECIFICATION, |_: &Step<'_, Site>| [Database]).among_other_worlds()
+    Refinement::new(&SPECIFICATION, |step: &Step<'_, Site>| {
+        let write = match step.call {
+            Some(Numbered(_, Call::Update(key, value))) => Some([hashed(key), hashed(value)]),
+            Some(Numbered(_, Call::Read(_))) | None => None,
+        };
+        [Database { write }]
+    })
+    .among_other_worlds()
 }
 
 /// The abstraction of one site. Which rumors are hot matters only for progress.
 #[derive(Debug, Hash)]
-pub(super) struct Database;
+pub(super) struct Database {
+    /// The key and the value that the step's call writes. The specification is told of no other
+    /// call, so an old value cannot pass for an update by getting a new timestamp.
+    write: Option<[Value; 2]>,
+}
 
 impl Abstraction for Database {
     type Machine = Site;
+
+    /// A step knows only its own call.
+    const TRUSTED: &'static [Trusted] = &[Trusted::Name("client_writes")];
 
     fn state(&self, state: &StateRef<'_, Site>, view: &mut View<'_>) {
         for (key, entry) in state.durable {
@@ -61,6 +75,10 @@ impl Abstraction for Database {
         if let Call::Update(_, value) = call {
             view.fact("entry", (hashed(key), latest, hashed(value)));
         }
+    }
+
+    fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool> {
+        (name == "client_writes").then(|| self.write.is_some_and(|it| it == arguments))
     }
 
     fn function(&self, name: &str, arguments: &[Value]) -> Option<Value> {

@@ -13,6 +13,7 @@ ordered sort timestamp
 
 immutable constant nil: value                 # of a key that is deleted, or was never written
 immutable function site(timestamp): node      # a timestamp contains the name of a site
+immutable relation client_writes(key, value)  # the calls that clients make
 
 local function latest(node, key): timestamp   # of the site's entry; 0 if it has none
 local relation stores(node, key, value)
@@ -23,11 +24,11 @@ fact replied(node, key, timestamp, value)
 # An update takes a timestamp that is later than that of the entry which it replaces. A deletion is
 # an update with the value nil: a death certificate, which stays and keeps the old values out.
 action update(n: node, k: key, t: timestamp, x: value) {
-    require latest(n, k) < t & site(t) = n
+    require client_writes(k, x) & latest(n, k) < t & site(t) = n
     latest(n, k) := t;  stores(n, k, X) := X = x;  emit entry(k, t, x)
 }
 
-# A site takes an entry that is news to it, from whichever site it comes.
+# A site takes an entry that is news to it, from whichever site it comes. The timestamp stays.
 action take(n: node, k: key, t: timestamp, x: value) {
     require entry(k, t, x) & latest(n, k) < t
     latest(n, k) := t;  stores(n, k, X) := X = x
@@ -48,5 +49,6 @@ before take { had(n, k, t) := true }
 safety [never_back] had(N, K, T) -> T <= latest(N, K)
 # Sites whose entries have the same timestamp have the same value, so comparing timestamps suffices.
 safety [one_value] latest(N, K) = latest(M, K) & stores(N, K, X) -> stores(M, K, X)
-# A client gets a value that was written, or nil from a site that has never heard of the key.
+# A reply has a value that a client has written, or nil if the site has never heard of the key.
 safety [replies_are_entries] replied(N, K, T, X) -> entry(K, T, X) | T = 0 & X = nil
+safety [nothing_invented] entry(K, T, X) -> client_writes(K, X)

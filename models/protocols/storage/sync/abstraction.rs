@@ -4,7 +4,7 @@
 
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_proofs::{
-    Abstraction, Refinement, Specification, Value, View, hashed, pair, specification,
+    Abstraction, Refinement, Specification, Trusted, Value, View, hashed, pair, specification,
 };
 use quorate_storage::sync::{Call, Entry, Event, Message, Sync};
 use quorate_values::clock::Stamp;
@@ -19,15 +19,29 @@ type Replica = Sync<SymbolicHash>;
 
 /// The oracle for each replica's steps.
 pub(super) fn refinement() -> Refinement<Entries> {
-    Refinement::new(&SPECIFICATION, |_: &Step<'_, Replica>| [Entries]).among_other_worlds()
+    Refinement::new(&SPECIFICATION, |step: &Step<'_, Replica>| {
+        let write = match step.call {
+            Some(Call::Put { key, value, .. }) => Some([hashed(key), hashed(value)]),
+            Some(Call::Get { .. }) | None => None,
+        };
+        [Entries { write }]
+    })
+    .among_other_worlds()
 }
 
 /// The abstraction of one replica.
 #[derive(Hash)]
-pub(super) struct Entries;
+pub(super) struct Entries {
+    /// The key and the value that the step's call writes. The specification is told of no other
+    /// call, so an old value cannot pass for an update by getting a new timestamp.
+    write: Option<[Value; 2]>,
+}
 
 impl Abstraction for Entries {
     type Machine = Replica;
+
+    /// A step knows only its own call.
+    const TRUSTED: &'static [Trusted] = &[Trusted::Name("client_writes")];
 
     fn state(&self, state: &StateRef<'_, Replica>, view: &mut View<'_>) {
         for (key, entry) in &state.durable.entries {
@@ -58,6 +72,10 @@ impl Abstraction for Entries {
             }
             (Event::Done { .. } | Event::Got { .. } | Event::Refused { .. }, _) => {}
         }
+    }
+
+    fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool> {
+        (name == "client_writes").then(|| self.write.is_some_and(|it| it == arguments))
     }
 
     fn function(&self, name: &str, arguments: &[Value]) -> Option<Value> {
