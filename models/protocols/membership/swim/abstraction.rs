@@ -5,7 +5,7 @@
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::NodeId;
 use quorate_membership::swim::{Event, MemberState, MemberStates, Message, Status, Swim};
-use quorate_proofs::{Abstraction, Refinement, Specification, View};
+use quorate_proofs::{Abstraction, Refinement, Specification, Trusted, Value, View};
 
 /// The beliefs of SWIM's members, with the proof that old news never overrides newer news.
 pub static SPECIFICATION: Specification = Specification::new(
@@ -17,7 +17,10 @@ pub static SPECIFICATION: Specification = Specification::new(
 /// Ties [`Swim`] to [`SPECIFICATION`], for any members and settings.
 pub(super) fn refinement() -> Refinement<Beliefs> {
     Refinement::new(&SPECIFICATION, |step: &Step<'_, Swim>| {
-        [Beliefs { me: step.node }]
+        [Beliefs {
+            me: step.node,
+            is_boot: step.before.volatile.is_none(),
+        }]
     })
     .among_other_worlds()
 }
@@ -26,15 +29,24 @@ pub(super) fn refinement() -> Refinement<Beliefs> {
 #[derive(Hash)]
 pub(super) struct Beliefs {
     me: NodeId,
+    /// The specification is told that the member is started only in the step of a boot. Otherwise
+    /// a crash within the step would explain a refutation that also forgets who is dead.
+    is_boot: bool,
 }
 
 impl Abstraction for Beliefs {
     type Machine = Swim;
 
+    /// A step knows only whether it is a boot itself.
+    const TRUSTED: &'static [Trusted] = &[Trusted::Name("is_started")];
+
     fn state(&self, state: &StateRef<'_, Swim>, view: &mut View<'_>) {
         let states = state.volatile.map(|volatile| &volatile.view);
-        // A member that is down counts as restarted already, in the incarnation of its next boot.
         let own = states.and_then(|states| states.get(&self.me).copied());
+        if own.is_some() {
+            view.local("running", ());
+        }
+        // A member that is down counts as restarted already, in the incarnation of its next boot.
         let own = own.unwrap_or(MemberState::alive(state.durable.next));
         view.local("current", own.incarnation);
         view.fact("began", (self.me, own.incarnation));
@@ -64,17 +76,35 @@ impl Abstraction for Beliefs {
         }
     }
 
-    fn event(&self, event: &Event, _: &Step<'_, Swim>, view: &mut View<'_>) {
+    fn event(&self, event: &Event, step: &Step<'_, Swim>, view: &mut View<'_>) {
         match event {
             Event::Began { incarnation } => view.fact("began", (self.me, *incarnation)),
             Event::Refuted {
                 accusation,
                 incarnation,
             } => view.fact("refuted", (self.me, accusation.incarnation, *incarnation)),
-            Event::Changed { node, member_state } => add_rumour(*node, *member_state, view),
-            Event::Members { states, .. } => add_rumours(states, view),
+            Event::Changed { node, member_state } => self.add_told(*node, *member_state, view),
+            Event::Members { states, .. } => {
+                add_rumours(states, view);
+                // To leave a member out is to say that it is not known, which is the least state.
+                for member in step.nodes.difference(self.me.into()) {
+                    let state = states.get(&member).copied();
+                    self.add_told(member, state.unwrap_or(MemberState::alive(0)), view);
+                }
+            }
             Event::Suspected { .. } | Event::Left { .. } => {}
         }
+    }
+
+    fn relation(&self, name: &str, _: &[Value]) -> Option<bool> {
+        (name == "is_started").then_some(self.is_boot)
+    }
+}
+
+impl Beliefs {
+    fn add_told(&self, member: NodeId, state: MemberState, view: &mut View<'_>) {
+        let status = position(state.status);
+        view.fact("told", (self.me, member, state.incarnation, status));
     }
 }
 

@@ -12,6 +12,9 @@ sort node
 ordered sort incarnation
 sort status = {alive, suspect, dead, left}    # in this order
 
+immutable relation is_started(node)           # by its operator, after each crash
+
+local relation running(node)
 local function current(node): incarnation     # the member's own incarnation, which is on its disk
 local relation has_left(node)
 # The state that a member holds of another. The least state is alive in incarnation 0. It is the
@@ -23,6 +26,7 @@ fact rumour(node, incarnation, ..status)      # somebody has said at least this 
 fact began(node, incarnation)                 # only the member itself says these three
 fact refuted(node, incarnation, incarnation)  # a rumour of the first, by beginning the second
 fact departed(node, incarnation)
+fact told(node, node, incarnation, status)    # the first member tells this to its application
 
 init { emit began(N, 0) where true;  emit rumour(N, 0, alive) where true }
 
@@ -31,6 +35,10 @@ definition is_news(n, m: node, i: incarnation, s: status) =
     incarnation(n, m) < i | incarnation(n, m) = i & status(n, m) < s
 ghost relation believed(node, node, incarnation, status)   # since the first member's last crash
 safety [never_back] believed(N, M, I, S) -> !is_news(N, M, I, S)
+
+# Nor is an application told of an older state than its member has believed.
+ghost relation told_old_news
+safety [reports_are_current] !told_old_news
 
 # So whoever has held a member dead believes it alive again only in a later incarnation. That member
 # has begun the incarnation itself, and nobody else can say that it has left.
@@ -59,6 +67,11 @@ action believe(n, m: node, i: incarnation, s: status) {
     require rumour(m, i, s) & is_news(n, m, i, s)
     incarnation(n, m) := i;  status(n, m) := s
 }
+# A member reports each change to its application, and its whole view when it is asked.
+action tell(n, m: node, i: incarnation, s: status) {
+    require i = incarnation(n, m) & s = status(n, m)
+    emit told(n, m, i, s)
+}
 # A member hears that it is suspected or dead. To say "alive" again would override nothing, so it
 # begins an incarnation after that of the rumour. No other member may do that for it.
 action refute(n: node, i, j: incarnation, s: status) {
@@ -75,13 +88,18 @@ action leave(n: node) {
 action restart(n: node, j: incarnation) {
     require current(n) < j
     current(n) := j;  has_left(n) := false;  incarnation(n, M) := 0;  status(n, M) := alive
-    emit began(n, j);  emit rumour(n, j, alive)
+    running(n) := false;  emit began(n, j);  emit rumour(n, j, alive)
 }
+# It runs again once it is started. So a member that keeps running has no excuse to forget anything.
+action boot(n: node) { require is_started(n);  running(n) := true }
 
 # The ghosts record the past for the promises. No action depends on them.
 before suspect_member { believed(n, m, incarnation(n, m), suspect) := true }
 before declare_dead { believed(n, m, incarnation(n, m), dead) := true }
 before believe { believed(n, m, i, s) := true }
+before tell {
+    told_old_news := told_old_news | exists I, S. believed(n, m, I, S) & (i < I | i = I & s < S)
+}
 before refute { outdated := outdated | exists I. rumour(n, I, alive) & j <= I }
 before restart {
     outdated := outdated | exists I. rumour(n, I, alive) & j <= I
