@@ -186,7 +186,7 @@ impl<M: Clocked> Abstraction for Node<M> {
             }
             Some(Event::Refused { epoch }) => view.fact("fenced", epoch.0),
             Some(Event::Done { outcome, .. }) => {
-                self.add_outcome(*outcome, lease_state(&step.before).volatile, view);
+                self.add_outcome(*outcome, &lease_state(&step.before), view);
             }
             Some(
                 Event::Requested { .. }
@@ -215,16 +215,20 @@ impl<M: Clocked> Abstraction for Node<M> {
 }
 
 impl<M> Node<M> {
-    /// Adds what a reply says. The reply to a write is for the last one that the holder had begun.
-    fn add_outcome(&self, outcome: Outcome, before: Option<&Holder>, view: &mut View<'_>) {
-        let holding = before.and_then(|holder| holder.holding.as_ref());
+    /// Adds what a reply says. It is for the last write or renewal that the holder had begun.
+    fn add_outcome(&self, outcome: Outcome, before: &StateRef<'_, Lease>, view: &mut View<'_>) {
+        let holding = before.volatile.and_then(|holder| holder.holding.as_ref());
         let (token, number) = holding.map_or((0, 0), |it| (it.epoch.0, it.writes));
         match outcome {
             Outcome::Acquired(epoch) => view.fact("acquired", (self.me, epoch.0)),
             Outcome::Written => view.fact("done", (self.me, token, number)),
             Outcome::Fenced => view.fact("fenced", token),
-            Outcome::Renewed
-            | Outcome::GaveUp
+            Outcome::Renewed => {
+                let renewing = holding.and_then(|it| it.renewing.as_ref());
+                let request = renewing.map_or(0, |it| pair(before.durable.incarnation, it.number));
+                view.fact("renewed", (self.me, request, token));
+            }
+            Outcome::GaveUp
             | Outcome::Unknown
             | Outcome::NotHolding
             | Outcome::Busy

@@ -39,6 +39,7 @@ local function last(node): number         # and its number
 fact asks(node, request, token)           # names the lease to renew, or 0 for a new one
 fact grant(node, request, token)
 fact acquired(node, token)                # the holder has told its client so
+fact renewed(node, request, token)        # and so it has of a renewal
 fact write(node, token, number)
 fact accepted(node, token, number)
 fact written(token, number)               # the resource's answers
@@ -57,7 +58,8 @@ safety [one_owner] acquired(N, T) & accepted(M, T, K) -> N = M
 safety [tokens_rise] !reissued
 safety [no_interleaving] !overtaken
 
-# The answers to a write are true.
+# The answers to a renewal and to a write are true.
+safety [renewal_is_granted] renewed(N, R, T) -> grant(N, R, T)
 safety [done_is_accepted] done(N, T, K) -> accepted(N, T, K)
 safety [only_stale_is_fenced] fenced(T) -> T < fence(resource)
 
@@ -88,6 +90,7 @@ action acquire(n: node, t: token) {
 }
 action renew(n: node) {
     require grant(n, awaited(n), held(n))
+    emit renewed(n, awaited(n), held(n))
     held_for(n) := awaited_for(n);  awaited(n) := 0;  awaited_for(n) := 0
 }
 
