@@ -36,9 +36,10 @@ fact returned(node, epoch, serial, call, index)             # the same two, as a
 fact returned_rejected(node, epoch, serial, call)
 
 ghost relation called(node, epoch, serial, call, item)      # the serial that a call was given
-ghost relation has_outcome(node, epoch, serial)            # the server has appended or rejected it
+ghost relation has_outcome(node, epoch, serial)             # the server has appended or rejected it
 # No item is appended twice, and no index is given to two items.
 safety [once] placed(B, E, S, I) & placed(B, E, S, J) -> I = J
+safety [one_item] placed(A, E, S, I) & placed(B, F, T, I) -> A = B & E = F & S = T
 safety [one_log] entry(I, X) & entry(I, Y) -> X = Y
 # The items of a batcher are appended in the order of their calls, even across its crashes. A crash
 # can lose the last items of an epoch, but none is left out before one that is appended.
