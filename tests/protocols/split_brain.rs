@@ -1,7 +1,7 @@
 //! Split-brain prevention: the resolvers on all views of up to five members, and the laws of the
 //! machine.
 
-mod known_faults;
+mod stale_reports;
 
 use quorate_machine::{Input, Machine, Map, NodeId, NodeSet, State, Step, boot};
 use quorate_models::split_brain::TIMING;
@@ -296,12 +296,13 @@ fn no_node_stays_while_too_many_join_or_without_members() {
 }
 
 #[test]
-fn a_margin_is_sound_if_others_have_stepped_aside_before_it_ends() {
+fn timing_is_sound_if_each_wait_outlasts_what_it_waits_for() {
     assert!(TIMING.is_sound());
-    let mut unsound = [TIMING; 3];
+    let mut unsound = [TIMING; 4];
     unsound[0].margin_ms -= 1;
     unsound[1].settle_ms = TIMING.limit_ms;
     unsound[2].missing_ms = TIMING.heartbeat_ms;
+    unsound[3].settle_ms -= 1;
     for timing in unsound {
         assert!(!timing.is_sound(), "{timing:?}");
     }
@@ -346,7 +347,11 @@ impl Simulated {
         let from = NodeId(from);
         let reachable = set(reachable);
         let stages = stages.clone();
-        let message = Message::Heartbeat { reachable, stages };
+        let message = Message::Heartbeat {
+            reachable,
+            stages,
+            is_settled: true,
+        };
         self.handle(Input::Message { from, message })
     }
 
@@ -449,6 +454,10 @@ fn a_new_member_serves_once_it_counts_and_a_removed_one_does_not() {
         .receives(0, &[0, 1, 2], &stages);
     assert_eq!(joiner.stage(2), Some(Stage::Up), "all members know");
     joiner.handle(Input::Timer(Timer::Settle));
+    assert_eq!(joiner.events, [], "the reports are of the earlier stage");
+    joiner
+        .receives(1, &[0, 1, 2], &ups(3))
+        .receives(0, &[0, 1, 2], &ups(3));
     assert_eq!(joiner.events, [Event::StatusChanged(Status::Whole)]);
     stages.insert(NodeId(2), Stage::Removed);
     joiner.receives(1, &[0, 1], &stages);
@@ -473,7 +482,8 @@ fn some_timer() -> impl Strategy<Value = Timer> {
 fn one_move() -> impl Strategy<Value = Move<SplitBrain>> {
     let stage = any_of! { Stage::Joining, Stage::Up, Stage::Leaving, Stage::Removed };
     let stages = vec((0..70_u64, stage), 0..3);
-    let message = (0..5_u64, vec(0..64_u64, 0..4), stages).prop_map(|(from, reachable, stages)| {
+    let fields = (0..5_u64, vec(0..64_u64, 0..4), stages, any::<bool>());
+    let message = fields.prop_map(|(from, reachable, stages, is_settled)| {
         let reachable = reachable.into_iter().map(NodeId).collect();
         let stages = stages
             .into_iter()
@@ -481,15 +491,23 @@ fn one_move() -> impl Strategy<Value = Move<SplitBrain>> {
         let stages = stages.collect();
         Move::Input(Input::Message {
             from: NodeId(from),
-            message: Message::Heartbeat { reachable, stages },
+            message: Message::Heartbeat {
+                reachable,
+                stages,
+                is_settled,
+            },
         })
     });
-    let of_a_member = (0..4_u64).prop_map(|from| {
+    let of_a_member = (0..4_u64, any::<bool>()).prop_map(|(from, is_settled)| {
         let reachable = NodeSet::first(4);
         let stages = ups(4);
         Move::Input(Input::Message {
             from: NodeId(from),
-            message: Message::Heartbeat { reachable, stages },
+            message: Message::Heartbeat {
+                reachable,
+                stages,
+                is_settled,
+            },
         })
     });
     let change = (any::<u64>(), 0..6_u64, any::<bool>()).prop_map(|(call_id, node, joins)| {

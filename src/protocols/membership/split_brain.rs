@@ -18,12 +18,10 @@
 //!   lasts, the side that the [`Strategy`] selects takes over. Once all nodes reach each other,
 //!   every member serves again.
 //! - **Assumes.** Synchrony: a heartbeat arrives within one heartbeat interval or never, clocks
-//!   agree, and timers fire in their ranges. [`Timing::is_sound`] tests whether the margin is long
-//!   enough under these assumptions. Where time cannot be trusted, a takeover needs a
-//!   [lease](crate::lease) with a fencing token. Nodes crash and restart, and are not Byzantine.
-//!   Each node's disk keeps the list of members. These assumptions are not always enough: a node
-//!   that misses some heartbeats can rely on a report that is no longer true. The book's page
-//!   describes two such runs, under *Known faults*.
+//!   agree, and timers fire in their ranges. [`Timing::is_sound`] tests whether the settling time
+//!   and the margin are long enough under these assumptions. Where time cannot be trusted, a
+//!   takeover needs a [lease](crate::lease) with a fencing token. Nodes crash and restart, and are
+//!   not Byzantine. Each node's disk keeps the list of members.
 //! - **Leaves out.** Removing members that are gone permanently: a member can leave only while it
 //!   is running. Contending for a lease: under [`Strategy::LeaseMajority`] this machine steps
 //!   aside, and [`singleton`](crate::singleton) contends. Choosing between nodes that reach each
@@ -36,23 +34,32 @@
 //!
 //! # An example
 //!
-//! Three nodes use [`Strategy::KeepMajority`]. Each heartbeat lists the nodes that its sender
-//! hears. The columns show each node's [`Status`]. A node serves in every status but `Aside`.
+//! Three nodes use [`Strategy::KeepMajority`]. Each heartbeat has a *report*: the nodes that its
+//! sender hears. The sender marks its report as *settled* once that has not changed for the
+//! settling time, and a node decides only if all reports in its view are settled. The columns show
+//! each node's [`Status`]. A node serves in every status but `Aside`.
 //!
 //! ```text
 //! n0, n1     n2
 //! Whole      Whole      Every heartbeat lists n0, n1 and n2. Then n2 is cut off.
 //! Undecided  Undecided  The timers `Missing` fire. Each node sets `Settle` and `Limit`.
-//! Undecided  Undecided  n0 and n1 hear that the other has lost n2 too, which restarts `Settle`.
-//! Stays      Aside      `Settle` fires. n0 and n1 are two of three, and n2 is one of three.
+//! Undecided  Aside      `Settle` fires. n2 has no report to wait for, and is one of three.
+//! Stays      Aside      n0 and n1 get each other's settled reports. They are two of three.
 //! TookOver   Aside      `TakeOver` fires at n0 and n1, one margin later.
 //! Undecided  Aside      The partition heals, and heartbeats change every view.
-//! Whole      Whole      `Settle` fires, and all three reach each other.
+//! Whole      Whole      All reports have settled again, and list all three.
 //! ```
 //!
-//! n0 and n1 cannot see that n2 has stepped aside. They rely on time: even if n2's view had kept
-//! changing, so that [`Timer::Settle`] never fired, [`Timer::Limit`] would have made n2 step aside
-//! before their margin was over. [`Timing::is_sound`] has the calculation.
+//! n0 and n1 cannot see that n2 has stepped aside. They rely on time, in two ways:
+//!
+//! 1. n2 cannot decide to stay while their decision stands. Its side would need n0 or n1, which
+//!    would have to settle on another report. That takes so long that every copy of the old report
+//!    has timed out, and with it every decision that rested on it.
+//! 2. n2 cannot serve for long without a decision. Even if its view never settles,
+//!    [`Timer::Limit`] makes it step aside before their margin is over.
+//!
+//! Only the sender can tell that a report has settled. A receiver may get the same report again and
+//! again, and miss the heartbeats in between, which tell another side something else.
 //!
 //! # The files
 //!
@@ -97,14 +104,14 @@ pub struct SplitBrain {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Timing {
     /// The interval between two heartbeats. Safety assumes that no heartbeat is in flight for
-    /// longer than this. A longer interval needs a longer margin.
+    /// longer than this. A longer interval needs a longer settling time and margin.
     pub heartbeat_ms: u64,
     /// The time without a heartbeat after which a node counts as unreachable. Too short a time
-    /// mistakes a lost heartbeat for a partition. A longer time needs a longer margin.
+    /// mistakes a lost heartbeat for a partition. A longer time needs a longer settling time.
     pub missing_ms: u64,
-    /// The settling time: a view that has not changed for this long is stable. Too short a time
-    /// makes nodes decide before they have seen the whole partition. A longer time delays each
-    /// decision.
+    /// The settling time: a node's report is settled once it has not changed for this long. If the
+    /// time is shorter than [`Timing::is_sound`] requires, two sides may count the same node. A
+    /// longer time delays each decision.
     pub settle_ms: u64,
     /// The longest time for which a node with an incomplete view serves without a decision. Too
     /// short a limit stops all nodes while the network flaps. A longer limit needs a longer margin.
@@ -119,22 +126,19 @@ impl Timing {
     /// True if these durations ensure that every unreachable node has stepped aside before another
     /// node takes over from it.
     ///
-    /// Node A takes over from node B no sooner than the settling time plus the margin after A last
-    /// heard from B. B may have received A's last heartbeat one heartbeat interval later. Since
-    /// each timer may fire one interval late, B then needs at most `missing_ms` plus an interval to
-    /// notice the partition, and at most `limit_ms` plus another interval to decide. B cannot
-    /// decide to stay, because its side would have to share a node with A's side, and that node's
-    /// heartbeats would have revealed the overlap. That last step fails if the shared node reports
-    /// one side to A and another to B, and each misses the heartbeats that the other receives.
+    /// - The settling time outlasts every copy of the sender's previous report. A heartbeat is in
+    ///   flight for up to one interval, and its receiver keeps the report for `missing_ms`, by a
+    ///   timer that may fire one interval late.
+    /// - The margin outlasts the limit, whose timer may also fire one interval late.
+    ///
+    /// The other two conditions are for availability: a heartbeat is due before it is missed,
+    /// and a report can settle within the limit.
     pub fn is_sound(&self) -> bool {
-        let intervals = self.heartbeat_ms.saturating_mul(3);
-        let until_aside = self
-            .missing_ms
-            .saturating_add(self.limit_ms)
-            .saturating_add(intervals);
-        self.heartbeat_ms < self.missing_ms
+        let two_intervals = self.heartbeat_ms.saturating_mul(2);
+        self.missing_ms.saturating_add(two_intervals) < self.settle_ms
+            && self.limit_ms.saturating_add(self.heartbeat_ms) < self.margin_ms
+            && self.heartbeat_ms < self.missing_ms
             && self.settle_ms < self.limit_ms
-            && until_aside < self.settle_ms.saturating_add(self.margin_ms)
     }
 }
 
@@ -167,6 +171,8 @@ pub enum Message {
         reachable: NodeSet,
         /// Each member's stage, as far as the sender knows.
         stages: Stages,
+        /// True if the sender has run for the settling time without a change of the other fields.
+        is_settled: bool,
     },
 }
 
@@ -177,7 +183,7 @@ pub enum Timer {
     Heartbeat,
     /// Marks a node unreachable, because its heartbeats are missing.
     Missing(NodeId),
-    /// Decides, because the view has been stable for the settling time.
+    /// Marks this node's report as settled, because it has not changed for the settling time.
     Settle,
     /// Steps aside, because the view has not settled within the limit.
     Limit,
@@ -240,6 +246,8 @@ pub struct Volatile {
     pub reports: Map<NodeId, NodeSet>,
     /// The nodes whose last heartbeat had exactly the stages that this node knows.
     pub agreeing: NodeSet,
+    /// The nodes whose reports are settled, among the agreeing nodes and this one.
+    pub settled: NodeSet,
 }
 
 impl Machine for SplitBrain {
@@ -261,6 +269,8 @@ impl Machine for SplitBrain {
             status: Status::Aside,
             reports: Map::new(),
             agreeing: NodeSet::EMPTY,
+            // Other nodes may still hold a report from before the crash.
+            settled: NodeSet::EMPTY,
         }
     }
 
@@ -294,7 +304,11 @@ impl Machine for SplitBrain {
         message: Message,
         out: &mut Outbox<Self>,
     ) {
-        let Message::Heartbeat { reachable, stages } = message;
+        let Message::Heartbeat {
+            reachable,
+            stages,
+            is_settled,
+        } = message;
         let is_known = state.durable.roster().known().contains(from);
         // A new node learns that it is joining from the heartbeats of the members.
         let is_invited = state.durable.stages.is_empty() && stages.contains_key(&self.me);
@@ -306,14 +320,14 @@ impl Machine for SplitBrain {
             return; // This heartbeat has shown that its sender was removed.
         }
         out.set_timer(Timer::Missing(from));
-        if state.volatile.reports.insert(from, reachable) != Some(reachable) {
-            Self::on_view_change(state, out);
-        }
-        if stages == state.durable.stages {
+        let agrees = stages == state.durable.stages;
+        if agrees {
             state.volatile.agreeing.insert(from);
         } else {
             state.volatile.agreeing.remove(from);
         }
+        // Two nodes with different members could find different sides in the same reports.
+        self.on_report(state, from, reachable, is_settled && agrees, out);
         self.advance(state, out);
     }
 
@@ -321,19 +335,26 @@ impl Machine for SplitBrain {
         match timer {
             Timer::Heartbeat => {
                 out.set_timer(Timer::Heartbeat);
-                let reachable = self.reachable(state);
-                let stages = state.durable.stages.clone();
+                let heartbeat = Message::Heartbeat {
+                    reachable: self.reachable(state),
+                    stages: state.durable.stages.clone(),
+                    is_settled: state.volatile.settled.contains(self.me),
+                };
                 let known = state.durable.roster().known();
                 let others = known.iter().filter(|node| *node != self.me);
-                out.broadcast(others, &Message::Heartbeat { reachable, stages });
+                out.broadcast(others, &heartbeat);
             }
             Timer::Missing(node) => {
                 if state.volatile.reports.remove(&node).is_some() {
                     state.volatile.agreeing.remove(node);
-                    Self::on_view_change(state, out);
+                    state.volatile.settled.remove(node);
+                    self.unsettle(state, out);
                 }
             }
-            Timer::Settle => self.on_settle(state, out),
+            Timer::Settle => {
+                state.volatile.settled.insert(self.me);
+                self.decide(state, out);
+            }
             Timer::Limit => {
                 if state.volatile.status == Status::Undecided {
                     set_status(state, Status::Aside, out);
@@ -369,11 +390,13 @@ impl Machine for SplitBrain {
             status,
             reports,
             agreeing,
+            settled,
         } = &state.volatile;
         let known = state.durable.roster().known();
         let is_member = |node: &NodeId| *node != self.me && known.contains(*node);
         reports.keys().all(is_member)
             && agreeing.iter().all(|node| reports.contains_key(&node))
+            && settled.is_subset(agreeing.union(self.me.into()))
             && (*status == Status::Aside || state.durable.counts(self.me))
             && match status {
                 Status::TookOver(side) => {
@@ -400,7 +423,7 @@ impl Machine for SplitBrain {
 
 impl SplitBrain {
     /// A node with the settings of a deployment: the side with a majority stays active, and takes
-    /// over about five seconds after a partition. No heartbeat may be in flight for over 200 ms.
+    /// over about six seconds after a partition. No heartbeat may be in flight for over 200 ms.
     pub fn new(me: NodeId, members: NodeSet) -> Self {
         Self {
             me,
@@ -409,9 +432,9 @@ impl SplitBrain {
             timing: Timing {
                 heartbeat_ms: 200,
                 missing_ms: 1_000,
-                settle_ms: 1_000,
-                limit_ms: 2_000,
-                margin_ms: 3_000,
+                settle_ms: 1_500,
+                limit_ms: 3_000,
+                margin_ms: 3_300,
             },
         }
     }
@@ -440,9 +463,44 @@ impl SplitBrain {
         }
     }
 
-    /// Reacts to a changed view: restarts the settling time, and withdraws a decision.
-    fn on_view_change(state: &mut State<Self>, out: &mut Outbox<Self>) {
+    /// The view, if all its reports are settled. No decision may rest on any other view.
+    fn settled_view(&self, state: &State<Self>) -> Option<View> {
+        (state.volatile.settled == self.reachable(state)).then(|| self.view(state))
+    }
+
+    /// Stores the report of another node, and decides anew if that changes the view.
+    fn on_report(
+        &self,
+        state: &mut State<Self>,
+        from: NodeId,
+        reachable: NodeSet,
+        is_settled: bool,
+        out: &mut Outbox<Self>,
+    ) {
+        let was_settled = state.volatile.settled.contains(from);
+        if is_settled {
+            state.volatile.settled.insert(from);
+        } else {
+            state.volatile.settled.remove(from);
+        }
+        let previous = state.volatile.reports.insert(from, reachable);
+        if previous.is_none() {
+            self.unsettle(state, out);
+        } else if previous != Some(reachable) || was_settled != is_settled {
+            Self::withdraw(state, out);
+            self.decide(state, out);
+        }
+    }
+
+    /// Restarts the settling time, because this node's own report has changed.
+    fn unsettle(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        state.volatile.settled.remove(self.me);
         out.set_timer(Timer::Settle);
+        Self::withdraw(state, out);
+    }
+
+    /// Withdraws a decision, because the view has changed.
+    fn withdraw(state: &mut State<Self>, out: &mut Outbox<Self>) {
         out.cancel_timer(Timer::TakeOver);
         match state.volatile.status {
             // The limit keeps running, so that a view that never settles ends with a decision.
@@ -454,9 +512,11 @@ impl SplitBrain {
         }
     }
 
-    /// Decides whether this node stays or steps aside, now that its view is stable.
-    fn on_settle(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
-        let view = self.view(state);
+    /// Decides whether this node stays or steps aside, if its view has settled.
+    fn decide(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
+        let Some(view) = self.settled_view(state) else {
+            return;
+        };
         out.cancel_timer(Timer::Limit);
         if !state.durable.counts(self.me) {
             // Not a member yet, or not any more.
@@ -481,7 +541,9 @@ impl SplitBrain {
 
     /// Takes over, if the view still allows it.
     fn on_take_over(&self, state: &mut State<Self>, out: &mut Outbox<Self>) {
-        let view = self.view(state);
+        let Some(view) = self.settled_view(state) else {
+            return;
+        };
         let counts = state.durable.counts(self.me);
         let stays = counts && resolve(&self.strategy, &view) == Verdict::Stay;
         if let Some(side) = view.side().filter(|_| stays && !view.is_whole()) {

@@ -28,7 +28,9 @@ pub(super) enum Bug {
     NoMargin,
     /// A node decides at once, and takes over at once.
     NoSettling,
-    /// A changed view does not withdraw the decision to stay.
+    /// A heartbeat does not say whether its report has settled, so the receiver relies on any.
+    UnsettledReports,
+    /// A changed view does not withdraw a takeover, which lasts until the next decision.
     OldDecision,
     /// A node serves as soon as it boots, before it has a view.
     ServesAsItBoots,
@@ -107,19 +109,24 @@ impl Modification<SplitBrain> for Bug {
                 Some(input)
             }
             (Self::NoLimit, Input::Timer(Timer::Limit)) => None,
-            // Only timers lead to decisions.
-            (_, Input::Timer(timer)) => match self.strategy(correct, state) {
+            (Self::UnsettledReports, Input::Message { message, .. }) => {
+                let Message::Heartbeat { is_settled, .. } = message;
+                *is_settled = true;
+                Some(input)
+            }
+            // No call leads to a decision.
+            (_, Input::Call(_)) => Some(input),
+            _ => match self.strategy(correct, state) {
                 Some(strategy) => {
                     let misled = SplitBrain {
                         strategy,
                         ..correct.clone()
                     };
-                    misled.on_timer(state, *timer, out);
+                    quorate_machine::handle(&misled, state, input, out);
                     None
                 }
                 None => Some(input),
             },
-            _ => Some(input),
         }
     }
 
@@ -127,7 +134,7 @@ impl Modification<SplitBrain> for Bug {
         &self,
         _: &SplitBrain,
         before: &State<SplitBrain>,
-        _: &mut State<SplitBrain>,
+        after: &mut State<SplitBrain>,
         mut outputs: Vec<Output<SplitBrain>>,
     ) -> Vec<Output<SplitBrain>> {
         match self {
@@ -136,7 +143,12 @@ impl Modification<SplitBrain> for Bug {
                 _ => true,
             }),
             Self::OldDecision => {
-                outputs.retain(|output| *output != Output::CancelTimer(Timer::TakeOver));
+                let had_taken_over = matches!(before.volatile.status, Status::TookOver(_));
+                if had_taken_over && after.volatile.status == Status::Undecided {
+                    after.volatile.status = before.volatile.status;
+                    let withdrawal = Output::Event(Event::StatusChanged(Status::Undecided));
+                    outputs.retain(|output| *output != withdrawal);
+                }
             }
             Self::SilentAfterSteppingAside => {
                 if outputs.contains(&Output::Event(Event::StatusChanged(Status::Aside))) {
@@ -160,8 +172,7 @@ impl Modification<SplitBrain> for Bug {
 impl Bug {
     /// The strategy by which the buggy node decides, or `None` if it uses the correct strategy.
     fn strategy(self, correct: &SplitBrain, state: &State<SplitBrain>) -> Option<Strategy> {
-        let side = correct.view(state).side();
-        let size = side.map_or(0, NodeSet::len);
+        let size = state.volatile.reports.len() + 1;
         let stays = match self {
             Self::AnyQuorum => size >= 2,
             Self::MajorityOfTheReachable => true,

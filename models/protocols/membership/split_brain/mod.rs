@@ -36,19 +36,18 @@ const REJOIN: &str = "rejoin";
 
 type Model = World<TimedCluster<Synchronous>, History>;
 
-/// The durations in milliseconds, where one millisecond is one tick. The margin is the smallest one
-/// that is safe in a real cluster.
+/// The durations in milliseconds, where one millisecond is one tick. They are the smallest ones
+/// that are sound in a real cluster.
 pub const TIMING: Timing = Timing {
     heartbeat_ms: 1,
     missing_ms: 2,
-    settle_ms: 2,
-    limit_ms: 3,
-    margin_ms: 7,
+    settle_ms: 5,
+    limit_ms: 6,
+    margin_ms: 8,
 };
 
-/// The smallest margin that is safe for two nodes in this model. A real cluster needs one heartbeat
-/// interval more, because here all nodes send their heartbeats at the same moment, and another tick
-/// more, because here time is discrete.
+/// The smallest margin that is safe for two nodes in this model. It is less than a real cluster
+/// needs, because here heartbeats arrive at once, and time is discrete.
 const NEEDED_MS: u64 = 5;
 
 /// The maximum number of steps without a further fault until every node has taken over or stepped
@@ -111,6 +110,20 @@ fn with_margin(margin_ms: u64) -> Bounds {
             ..TIMING
         },
         ..majority(2, 8)
+    }
+}
+
+/// The bounds in which a report can be out of date at one node and not at another. While n1 does
+/// not hear n2, the oldest node n0 takes over from both. The other cut hides from n0 that this link
+/// has healed.
+fn one_way() -> Bounds {
+    let [n0, n1, n2] = [0, 1, 2].map(NodeId);
+    Bounds {
+        cuts: vec![
+            Cut::OneWay { from: n2, to: n1 },
+            Cut::OneWay { from: n1, to: n0 },
+        ],
+        ..bounds(3, Strategy::KeepOldest(vec![n0, n1, n2], Alone::Stays), 2)
     }
 }
 
@@ -258,6 +271,12 @@ fn correct(name: &str, bounds: Bounds) -> Model {
 fn worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
+            correct("two", majority(2, 1).crashing()).describe(
+                "two nodes, of which the lower one stays active; one cut of any shape, \
+                 and one crash",
+            )
+        }),
+        Check::holds(|| {
             correct("two-crash", majority(2, 2).crashing()).describe(
                 "two nodes, of which the lower one stays active; two cuts of any shape, \
                  and one crash",
@@ -299,6 +318,12 @@ fn worlds() -> Vec<Check> {
             )
         })
         .deep(),
+        Check::holds(|| {
+            correct("one-way", one_way()).describe(
+                "three nodes, of which the oldest one's side stays active; two cuts, each of one \
+                 direction of one link",
+            )
+        }),
         Check::holds(|| {
             correct("joins", changing(Stage::Joining))
                 .describe("two members, and a third that joins; one cut of any shape")
@@ -367,7 +392,7 @@ fn bugs_of_sides() -> Vec<Check> {
     ]
 }
 
-/// Seeded bugs that wait for too short a time, and a margin that is too short.
+/// Seeded bugs that wait for too short a time, and settings that are too short.
 fn bugs_of_time() -> Vec<Check> {
     vec![
         Check::violates(ONE_SIDE, || {
@@ -378,8 +403,18 @@ fn bugs_of_time() -> Vec<Check> {
                 .describe("a node decides at once, and takes over at once")
         }),
         Check::violates(ONE_SIDE, || {
-            buggy(Bug::OldDecision, majority(2, 2))
-                .describe("a changed view does not withdraw the decision to stay")
+            buggy(Bug::UnsettledReports, one_way())
+                .describe("a node relies on a report that has not settled at its sender")
+        }),
+        Check::violates(ONE_SIDE, || {
+            let mut hasty = one_way();
+            hasty.timing.settle_ms = hasty.timing.missing_ms;
+            correct("short-settling", hasty)
+                .describe("a new report settles before all copies of the old one have timed out")
+        }),
+        Check::violates(ONE_SIDE, || {
+            buggy(Bug::OldDecision, majority(2, 1))
+                .describe("a changed view does not withdraw a takeover")
         }),
         Check::violates(ONE_SIDE, || {
             let second = NodeId(1);
@@ -388,12 +423,7 @@ fn bugs_of_time() -> Vec<Check> {
                     Cut::Mute(NodeSet::from_iter([second])),
                     Cut::Isolate(second),
                 ],
-                timing: Timing {
-                    settle_ms: 4,
-                    limit_ms: 5,
-                    ..TIMING
-                },
-                ..majority(2, 6)
+                ..majority(2, 3)
             };
             buggy(Bug::NoLimit, flapping)
                 .describe("a node serves as long as its view does not settle")

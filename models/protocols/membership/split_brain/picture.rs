@@ -21,10 +21,11 @@ pub(super) fn draw(node: &Drawn<'_, TimedCluster<Synchronous>>) -> Picture {
     };
     for (id, member) in model.nodes.iter().zip(&cluster.nodes) {
         let heard = member.volatile.reports.keys().copied().chain([id]);
-        let mut tiles = vec![
-            status(member.volatile.status),
-            Tile::new(format!("hears{}", letters(heard.collect()))),
-        ];
+        let mut report = Tile::new(format!("hears{}", letters(heard.collect())));
+        if member.volatile.settled.contains(id) {
+            report = report.note("settled");
+        }
+        let mut tiles = vec![status(member.volatile.status), report];
         if !model.changes.is_empty() {
             tiles.extend(roster(member));
         }

@@ -103,7 +103,7 @@ impl SplitBrain {
             Stage::Leaving => before == Some(Stage::Up),
             Stage::Up | Stage::Removed => false,
         };
-        if !is_next || !self.is_settled(state) {
+        if !is_next || !self.all_agree(state) {
             return Answer::NotNow;
         }
         if stage == Stage::Leaving && state.durable.roster().up == NodeSet::from(node) {
@@ -147,7 +147,7 @@ impl SplitBrain {
         let Roster {
             joining, leaving, ..
         } = state.durable.roster();
-        if joining.union(leaving).is_empty() || !self.is_settled(state) {
+        if joining.union(leaving).is_empty() || !self.all_agree(state) {
             return;
         }
         for node in joining {
@@ -160,7 +160,7 @@ impl SplitBrain {
 
     /// True if all known members reach each other and have reported exactly the stages that this
     /// node knows.
-    fn is_settled(&self, state: &State<Self>) -> bool {
+    fn all_agree(&self, state: &State<Self>) -> bool {
         let mut agreeing = state.volatile.agreeing;
         agreeing.insert(self.me);
         let known = state.durable.roster().known();
@@ -177,11 +177,12 @@ impl SplitBrain {
         state.durable.stages.insert(node, stage);
         // The reports of the other nodes refer to the old stages.
         state.volatile.agreeing = NodeSet::EMPTY;
+        state.volatile.settled = NodeSet::EMPTY;
         if stage == Stage::Removed {
             state.volatile.reports.remove(&node);
             out.cancel_timer(Timer::Missing(node));
         }
-        Self::on_view_change(state, out);
+        self.unsettle(state, out);
         if node == self.me && stage == Stage::Removed {
             set_status(state, Status::Aside, out);
         }

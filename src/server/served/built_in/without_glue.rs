@@ -48,7 +48,7 @@ pub(crate) fn factories() -> [Factory<AnyMachine>; 16] {
         machine_in(Plain, ("swim", 1), 2..=64, |me, members| {
             Swim::new(me, members.into())
         }),
-        machine_in(Plain, ("split_brain", 1), 2..=64, SplitBrain::new),
+        machine_in(Plain, ("split_brain", 2), 2..=64, SplitBrain::new),
         machine_in(Plain, ("lease", 1), 3..=64, Lease::new),
         machine_in(Plain, ("service", 1), 2..=64, |me, _| Service::new(me)),
         machine_in(Plain, ("backoff", 1), 2..=64, |me, _| Backoff::new(me)),

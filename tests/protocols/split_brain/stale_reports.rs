@@ -1,0 +1,109 @@
+//! Runs in which a node holds a report that is no longer true, with the settings of a deployment.
+//! Unlike in the worlds, heartbeats take time here, and the nodes send them at different moments.
+
+use std::time::Duration;
+
+use quorate_checker::action::Cut;
+use quorate_machine::{NodeId, NodeSet};
+use quorate_protocols::membership::split_brain::{SplitBrain, Status};
+use quorate_simulation::{FAST, Simulation};
+
+use super::set;
+
+/// Long enough for any partition to be resolved.
+const RESOLVED: Duration = Duration::from_secs(10);
+
+/// A cluster in which all members reach each other and serve.
+fn deployed(count: usize, seed: u64) -> Simulation<SplitBrain> {
+    let members = NodeSet::first(count);
+    assert!(SplitBrain::new(NodeId(0), members).timing.is_sound());
+    let machines = members.iter().map(|me| SplitBrain::new(me, members));
+    let mut cluster = Simulation::new(machines, FAST, seed);
+    cluster.run_for(RESOLVED);
+    cluster
+}
+
+fn status(cluster: &Simulation<SplitBrain>, node: u64) -> Status {
+    cluster.members[&NodeId(node)].state.volatile.status
+}
+
+/// Runs the cluster, and requires all along that no node serves outside a side that has taken over.
+fn keeps_one_side(cluster: &mut Simulation<SplitBrain>, duration: Duration) {
+    cluster.run_until(cluster.now + duration, |cluster, _, _| {
+        let statuses = || {
+            cluster
+                .members
+                .keys()
+                .map(|node| (*node, status(cluster, node.0)))
+        };
+        let serving = statuses().filter(|(_, status)| *status != Status::Aside);
+        let serving: NodeSet = serving.map(|(node, _)| node).collect();
+        for (node, status) in statuses() {
+            if let Status::TookOver(side) = status {
+                assert!(
+                    serving.is_subset(side),
+                    "{serving} serve, and {node} has {side}"
+                );
+            }
+        }
+    });
+}
+
+/// n0 and n2 have lost each other. n1 restarts again and again, and reaches each of them in turn.
+/// Its heartbeats are never missing for long, and each of the two only ever hears that n1 is on its
+/// side alone.
+#[test]
+fn no_side_counts_a_member_that_keeps_changing_sides() {
+    let mut cluster = deployed(3, 0);
+    for cut_off in [0, 2].map(NodeId).into_iter().cycle().take(40) {
+        cluster.lose(move |from, to, _| from == cut_off || to == cut_off);
+        cluster.restart(NodeId(1));
+        keeps_one_side(&mut cluster, Duration::from_millis(300));
+    }
+    assert_eq!(
+        [0, 2].map(|node| status(&cluster, node)),
+        [Status::Aside; 2]
+    );
+    keeps_one_side(&mut cluster, RESOLVED);
+    assert_eq!(status(&cluster, 0), Status::TookOver(set(&[0, 1])));
+}
+
+/// n2 does not hear n3, so both step aside, and n0 takes over. That link heals, and before n2 can
+/// report this, n0 stops hearing n2. So n0 learns of nothing until the old report times out.
+#[test]
+fn no_member_serves_again_before_the_side_that_took_over_notices() {
+    let [n0, n2, n3] = [0, 2, 3].map(NodeId);
+    for seed in 0..100 {
+        let mut cluster = deployed(4, seed);
+        cluster.cut(&Cut::OneWay { from: n3, to: n2 });
+        cluster.run_for(RESOLVED);
+        assert_eq!(status(&cluster, 2), Status::Aside);
+        assert_eq!(status(&cluster, 0), Status::TookOver(set(&[0, 1])));
+        cluster.heal();
+        cluster.within(Duration::from_secs(1), |cluster| {
+            let reports = &cluster.members[&n2].state.volatile.reports;
+            reports.contains_key(&n3)
+        });
+        cluster.cut(&Cut::OneWay { from: n2, to: n0 });
+        keeps_one_side(&mut cluster, RESOLVED);
+    }
+}
+
+/// A decision waits for the reports of the others, which must not use up the limit.
+#[test]
+fn a_majority_serves_without_a_break_while_reports_settle() {
+    for seed in 0..20 {
+        let mut cluster = deployed(3, seed);
+        let majority_serves = |cluster: &mut Simulation<SplitBrain>| {
+            cluster.run_until(cluster.now + RESOLVED, |cluster, _, _| {
+                assert!((0..2).all(|node| status(cluster, node) != Status::Aside));
+            });
+        };
+        cluster.cut(&Cut::Isolate(NodeId(2)));
+        majority_serves(&mut cluster);
+        assert_eq!(status(&cluster, 0), Status::TookOver(set(&[0, 1])));
+        cluster.heal();
+        majority_serves(&mut cluster);
+        assert_eq!(status(&cluster, 2), Status::Whole);
+    }
+}
