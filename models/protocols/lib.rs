@@ -142,6 +142,7 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&cache::SPECIFICATION, &["cache"]),
         of(&swim::SPECIFICATION, &["swim"]),
         of(&lease::SPECIFICATION, &["lease"]),
+        of(&split_brain::SPECIFICATION, &["split_brain"]),
     ]
 }
 

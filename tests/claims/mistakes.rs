@@ -251,6 +251,21 @@ const MISTAKES: &[Mistake] = &[
         wrong: "d < term",
         run: "ask, lend, acquire, tick, tick, tick, expire, ask, lend, acquire",
     },
+    // A side needs only a majority of the nodes that it reaches, which every side has.
+    Mistake {
+        specification: "split-brain",
+        right: " & winning(s) M. on_side(w, n, M)",
+        wrong: "",
+        run: "notice, notice, tick, stay, stay, serve, wait, tick, take_over",
+    },
+    // A new report counts at once, although copies of the old one are left.
+    Mistake {
+        specification: "split-brain",
+        right: " & max_age < d",
+        wrong: "",
+        run: "notice, notice, notice, notice, send, receive, stay, serve, notice, stay, wait, \
+              tick, take_over",
+    },
 ];
 
 pub(super) fn tests() -> Vec<Trial> {

@@ -29,7 +29,8 @@ const SHARED_PAGES: [(&str, &str); 5] = [
 ];
 
 /// The limits of a specification that the names of its promises do not show.
-const LIMITS: [(&str, &str); 3] = [
+const LIMITS: [(&str, &str); 4] = [
+    ("split-brain", "under its timing"),
     ("raft", "with fixed voters"),
     ("raft-reads", "with fixed voters"),
     (
@@ -39,11 +40,13 @@ const LIMITS: [(&str, &str); 3] = [
 ];
 
 /// The protocols of which only a part is checked against a specification.
-const PARTS: [(&str, &str); 1] = [("cap", "in consistent mode")];
+const PARTS: [(&str, &str); 2] = [
+    ("cap", "in consistent mode"),
+    ("split_brain", "with fixed members"),
+];
 
 /// The protocols without a specification, each with the reason. A specification knows only safety.
-const UNPROVED: [(&str, &str); 3] = [
-    ("split_brain", "nothing: **it has two known faults**"),
+const UNPROVED: [(&str, &str); 2] = [
     ("detector", "nothing: its promises are about time"),
     ("backoff", "nothing: its promise is about progress"),
 ];

@@ -12,6 +12,7 @@ use quorate_membership::split_brain::{
     Alone, Durable, SplitBrain, Stage, Status, Strategy, Timing, Verdict, resolve,
 };
 
+mod abstraction;
 mod bugs;
 pub mod comparison;
 mod history;
@@ -19,6 +20,7 @@ mod picture;
 mod synchronous;
 pub mod views;
 
+pub use abstraction::SPECIFICATION;
 use bugs::Bug;
 use history::History;
 use synchronous::{Change, Cluster, Synchronous, TimedState};
@@ -194,12 +196,13 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
         )
         .sometimes(observed("everybody serves"), |seen| seen.ghost.is_whole());
     if !is_changing {
-        return world;
+        return world.refines(abstraction::refinement());
     }
     // The side that stays active depends on which nodes know of the change, so the property that
     // predicts this side is left out.
     world
         .except(STAYS_ACTIVE)
+        .outside_specification("the members change")
         .sometimes(observed("a member joins or leaves"), |seen| {
             seen.ghost.has_changed
         })
@@ -284,9 +287,11 @@ fn worlds() -> Vec<Check> {
         })
         .cross_checked(),
         Check::holds(|| {
-            correct("needed-margin", with_margin(NEEDED_MS)).describe(
-                "two nodes, with the least margin that they need; eight cuts of any shape",
-            )
+            correct("needed-margin", with_margin(NEEDED_MS))
+                .outside_specification("the margin is shorter than a real cluster needs")
+                .describe(
+                    "two nodes, with the least margin that they need; eight cuts of any shape",
+                )
         })
         .deep(),
         Check::holds(|| {

@@ -8,7 +8,7 @@
 //! The checker sees the whole cluster as a single node, n0. To avoid confusion with that node,
 //! traces call the cluster's nodes A, B, C.
 
-use quorate_checker::timed::{ClusterStep, SystemModel, TimedNodeOf};
+use quorate_checker::timed::{ClusterStep, SystemModel, TimedCluster, TimedNodeOf};
 use quorate_membership::split_brain::{
     Call, Event, Message, Roster, SplitBrain, Stage, Status, Timer, View,
 };
@@ -56,6 +56,8 @@ pub(super) enum Action {
     Ask(NodeId),
     /// A client asks a node to add or remove a member.
     Change(Change),
+    /// The first part of a tick, before any timer fires. Only [`replay_tick`] takes it alone.
+    CountDown,
 }
 
 /// The maximum number of nodes in a cluster.
@@ -113,6 +115,7 @@ impl fmt::Debug for Action {
             Self::Tick => "Tick".to_owned(),
             Self::Fire(node, timer) => format!("{timer:?} of {node}"),
             Self::Cut(links) => format!("Cut {links:?}"),
+            Self::CountDown => "CountDown".to_owned(),
             Self::Heal => "Heal".to_owned(),
             Self::Restart(node) => format!("Restart of {node}"),
             Self::Ask(node) => format!("MayServe at {node}"),
@@ -179,18 +182,41 @@ impl Synchronous {
 /// Ticks the clock, and fires all timers that must fire by now, heartbeats first.
 fn tick(step: &mut ClusterStep<'_, Synchronous>) {
     step.tick();
-    loop {
-        let nodes = (0..).map(NodeId).zip(&step.state.nodes);
-        let due = nodes.flat_map(|(node, state)| {
-            let due = state.timers.running().filter(|(_, left)| left.must_fire());
-            due.map(move |(timer, _)| (*timer, node))
-        });
-        // `Timer::Heartbeat` sorts before all other timers, so `min` picks heartbeats first.
-        let Some((timer, node)) = due.min() else {
-            return;
-        };
+    while let Some((timer, node)) = next_due(step.state) {
         step.handle(node, Input::Timer(timer));
     }
+}
+
+/// The next timer that must fire, with its node.
+fn next_due(cluster: &Cluster) -> Option<(Timer, NodeId)> {
+    let nodes = (0..).map(NodeId).zip(&cluster.nodes);
+    let due = nodes.flat_map(|(node, state)| {
+        let due = state.timers.running().filter(|(_, left)| left.must_fire());
+        due.map(move |(timer, _)| (*timer, node))
+    });
+    // `Timer::Heartbeat` sorts before all other timers, so `min` picks heartbeats first.
+    due.min()
+}
+
+/// Takes a tick in parts. Returns what `observe` sees once the clock has moved and after each
+/// timer, and the cluster at the end.
+pub(super) fn replay_tick<T>(
+    machine: &TimedCluster<Synchronous>,
+    cluster: &Cluster,
+    observe: impl Fn(&Cluster) -> T,
+) -> (Vec<T>, Cluster) {
+    let mut state = State {
+        durable: (),
+        volatile: cluster.clone(),
+    };
+    let mut seen = Vec::new();
+    let mut next = Some(Action::CountDown);
+    while let Some(action) = next {
+        state = quorate_machine::step(machine, state, Input::Timer(action)).state;
+        seen.push(observe(&state.volatile));
+        next = next_due(&state.volatile).map(|(timer, node)| Action::Fire(node, timer));
+    }
+    (seen, state.volatile)
 }
 
 fn to_usize(index: u64) -> usize {
@@ -255,6 +281,7 @@ impl SystemModel for Synchronous {
         let call_id = 0;
         match action {
             Action::Tick => tick(step),
+            Action::CountDown => step.tick(),
             Action::Fire(node, timer) => step.handle(node, Input::Timer(timer)),
             Action::Cut(links) => {
                 step.state.cut = Some(links.index);
@@ -301,7 +328,7 @@ impl SystemModel for Synchronous {
         // never reaches.
         let micros = match action {
             Action::Fire(..) => 300..400,
-            Action::Tick => 1_000..1_001,
+            Action::Tick | Action::CountDown => 1_000..1_001,
             Action::Heal => 1_000 * HEALS_AFTER..1_000 * HEALS_AFTER + 1,
             Action::Cut(_) | Action::Restart(_) | Action::Ask(_) | Action::Change(_) => {
                 3_600_000_000..3_600_000_001
