@@ -30,7 +30,7 @@ pub enum Remark {
         relation: String,
         /// The position of the argument, from 1.
         position: usize,
-        /// That value: 0, or a member of an enumeration.
+        /// The value: 0, or a member of an enumeration.
         value: String,
     },
     /// No action, promise or axiom reads this immutable symbol.

@@ -40,9 +40,9 @@ struct Opening<'f> {
 /// A way in which a reader could misunderstand a quantifier.
 #[derive(Clone, Copy)]
 enum Misreading {
-    /// It seems to end at this offset, after which its variables are not used.
+    /// The quantifier seems to end at this offset, after which its variables are not used.
     EndsAt(usize),
-    /// It is an `exists` whose variables are used beyond an arrow, so it cannot end before that.
+    /// The variables of an `exists` are used beyond an arrow, so it cannot end before that.
     PremiseUnderExists,
 }
 
