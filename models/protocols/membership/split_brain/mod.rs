@@ -415,6 +415,7 @@ fn bugs_of_time() -> Vec<Check> {
             let mut hasty = one_way();
             hasty.timing.settle_ms = hasty.timing.missing_ms;
             correct("short-settling", hasty)
+                .compared_with(correct("", one_way()))
                 .describe("a new report settles before all copies of the old one have timed out")
         }),
         Check::violates(ONE_SIDE, || {
