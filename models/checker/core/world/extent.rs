@@ -157,11 +157,11 @@ impl AnyWorld {
         if self.plans().any(Plan::hides_calls) {
             unchecked.push("the values that new calls return".to_owned());
         }
-        unchecked.extend(
-            self.only_within_bounds
-                .iter()
-                .map(|name| format!("{name:?}")),
-        );
+        for property in self.properties.iter().filter(|it| it.kind == Kind::Always) {
+            if self.only_within_bounds.contains(&property.name) {
+                unchecked.push(format!("{:?}", property.name));
+            }
+        }
         let unchecked = (!unchecked.is_empty())
             .then(|| format!("not checked along that schedule: {}", unchecked.join(", ")));
         [progress].into_iter().chain(unchecked).collect()

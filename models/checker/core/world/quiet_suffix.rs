@@ -619,6 +619,9 @@ impl<'a> Schedule<'a> {
         let now = self.now;
         let advice = if self.world.expects_violation {
             ""
+        } else if self.world.is_enlarged {
+            " If it only takes longer, raise the bound. If it is promised only within the world's \
+             bounds, which this run may exceed, say so by `.only_within_bounds(..)`."
         } else {
             " If it only takes longer, raise the bound."
         };

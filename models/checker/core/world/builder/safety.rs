@@ -103,14 +103,17 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.property(Kind::Sometimes, name.with_condition(condition))
     }
 
-    /// Declares that the safety property `name` is promised only within the world's bounds. The
-    /// verdict says so.
+    /// Declares that the property `name` is promised only within the world's bounds. A verdict
+    /// that leaves it out says so.
     ///
     /// A [quiet suffix](crate::world::quiet_suffix) lifts the bounds, and must otherwise keep every
     /// safety property. Exempt a property that reads the bounds themselves, or the remaining budget
     /// of faults, which a quiet suffix does not keep. Random runs, and the search in which the ids
     /// of calls descend, leave the property out too. So also exempt one that counts the scripted
     /// calls, or names their ids.
+    ///
+    /// A `recovers` property is still checked from each state of the search. Exempt one whose goal
+    /// or deadline assumes a bound, such as that no timer fires early.
     #[must_use]
     pub fn only_within_bounds(self, name: &'static str) -> Self {
         self.with(|world| {

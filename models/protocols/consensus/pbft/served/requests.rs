@@ -169,21 +169,24 @@ fn sending(
         .quiet_suffix_machines(whole().chain(clients).collect())
         .fires_only_in_quiet_suffix("all timers", |_| true)
         .never(kind!(deliver Message::Read));
-    with_served_safety(world, &replicas[0]).recovers_with(
-        NOT_DEPOSED,
-        Duration::from_secs(1),
-        |now| is_undisturbed(&now.nodes().collect::<Vec<_>>()),
-        |suffix| {
-            suffix
-                .without_messages()
-                .without_history()
-                .despite(1, N3.into())
-                // The goal includes the view, so there is no further value to watch.
-                .then_keeps(Duration::from_secs(5), |_| ())
-                // The client sends its requests again, after their execution.
-                .then_reaches(OUTSIDER.into(), call(0, 1, get("x")), is_undisturbed)
-        },
-    )
+    with_served_safety(world, &replicas[0])
+        .recovers_with(
+            NOT_DEPOSED,
+            Duration::from_secs(1),
+            |now| is_undisturbed(&now.nodes().collect::<Vec<_>>()),
+            |suffix| {
+                suffix
+                    .without_messages()
+                    .without_history()
+                    .despite(1, N3.into())
+                    // The goal includes the view, so there is no further value to watch.
+                    .then_keeps(Duration::from_secs(5), |_| ())
+                    // The client sends its requests again, after their execution.
+                    .then_reaches(OUTSIDER.into(), call(0, 1, get("x")), is_undisturbed)
+            },
+        )
+        // Beyond the bounds, a timer that fires early deposes the primary without any client's help.
+        .only_within_bounds(NOT_DEPOSED)
 }
 
 /// A request in which the client has chosen all fields except the signature.
