@@ -1,7 +1,7 @@
 //! Published crates under quorate's checker: `cargo run -- list`, `check` and `trace`.
 
 #[cfg(test)]
-#[path = "../../tests/foreign/asynchronous.rs"]
+#[path = "../tools/checker/hosting/tests/asynchronous.rs"]
 mod asynchronous;
 mod automerge;
 mod common;
@@ -16,7 +16,6 @@ mod raft_io;
 mod renet;
 mod sctp_proto;
 #[cfg(test)]
-#[path = "../../tests/foreign/libraries.rs"]
 mod tests;
 mod y_octo;
 

@@ -10,7 +10,7 @@
 //! each seed proves two-phase commit, the register, PBFT, and nine of the twelve classic
 //! specifications.
 
-#[path = "../inference/suite.rs"]
+#[path = "../../models/tools/prover/inference/tests/suite.rs"]
 mod suite;
 
 use std::process::ExitCode;
@@ -59,7 +59,7 @@ fn main() -> ExitCode {
         .iter()
         .find(|name| suite::all().all(|it| it.name != *name))
     {
-        eprintln!("{unknown} is not in tests/inference/suite.rs");
+        eprintln!("{unknown} is not in models/tools/prover/inference/tests/suite.rs");
         return ExitCode::from(2);
     }
     let chosen =

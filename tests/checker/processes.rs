@@ -1,5 +1,5 @@
 //! The division of a search among processes, on random worlds. Threads stand in for the processes
-//! and memory for the network; `tests/distributed-search` has real ones.
+//! and memory for the network; `models/tools/checker/distributed-search/tests` has real ones.
 
 use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};

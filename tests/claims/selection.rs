@@ -25,7 +25,7 @@ use super::sizes::by_size;
 use super::{BEGIN, root};
 
 /// The files that cite the mistakes of the chapter, and the published bugs of real systems.
-const CITING: [&str; 2] = [chapter::PAGE, "models/atlas/real_bugs.toml"];
+const CITING: [&str; 2] = [chapter::PAGE, "models/tools/drawing/atlas/real_bugs.toml"];
 
 /// The part of a protocol's checks that a plain `cargo test` runs.
 pub(super) struct Selection {

@@ -76,7 +76,7 @@ fn cited_worlds_and_bugs_exist() {
 fn every_counter_names_tests_that_exist() {
     let list =
         fs::read_to_string(root().join("models/book/internals/counters.md")).expect("the list");
-    let code = [sources("tests"), sources("models/simulator")].concat();
+    let code = [sources("tests"), sources("models/tools/simulation/servers")].concat();
     let code: String = code.iter().map(|(_, text)| text.to_lowercase()).collect();
     let registry = quorate_models::registry();
     for last_column in list.lines().filter_map(|line| line.rsplit('|').nth(1)) {

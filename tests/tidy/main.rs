@@ -22,6 +22,16 @@ fn pure() -> Vec<(PathBuf, String)> {
         .concat()
 }
 
+/// The sources of the libraries and the programs, without their suites of tests.
+fn without_suites() -> Vec<(PathBuf, String)> {
+    let mut all = ["src", "models"].map(sources).concat();
+    all.retain(|(path, _)| {
+        let within = path.strip_prefix(root()).expect("it was found there");
+        within.iter().all(|folder| folder != "tests")
+    });
+    all
+}
+
 #[test]
 fn protocols_name_no_std_no_float_and_no_hash_map() {
     let banned = [
@@ -62,9 +72,8 @@ fn im_is_imported_by_one_module() {
 fn unit_tests_are_in_crates_that_run_them() {
     // A crate with unit tests is compiled twice, so the larger crates set `test = false`. A test in
     // one of those would silently never run.
-    for (path, text) in ["src", "models"].map(sources).concat() {
-        let is_integration_test = path.starts_with(root().join("models/examples/tests"));
-        if is_integration_test || !code(&text).any(|line| line == "#[test]") {
+    for (path, text) in without_suites() {
+        if !code(&text).any(|line| line == "#[test]") {
             continue;
         }
         let mut manifests = path.ancestors().map(|folder| folder.join("Cargo.toml"));
@@ -75,8 +84,11 @@ fn unit_tests_are_in_crates_that_run_them() {
             path.file_name().unwrap_or_default().display().to_string()
         );
         let sections = || manifest.split("\n\n");
-        let binary = sections().find(|it| it.starts_with("[[bin]]") && it.contains(&program));
-        let target = binary.or_else(|| sections().find(|it| it.starts_with("[lib]")));
+        let binaries = || sections().filter(|it| it.starts_with("[[bin]]"));
+        let target = binaries()
+            .find(|it| it.contains(&program))
+            .or_else(|| sections().find(|it| it.starts_with("[lib]")))
+            .or_else(|| binaries().next());
         assert!(
             target.is_some_and(|it| !it.lines().any(|line| line.starts_with("test = false"))),
             "the tests in {} never run: remove `test = false` from its target in Cargo.toml",
@@ -88,7 +100,7 @@ fn unit_tests_are_in_crates_that_run_them() {
 #[test]
 fn no_library_gives_stateright_a_timeout() {
     // stateright calls a search done when its timeout has ended it.
-    for (path, text) in ["src", "models"].map(sources).concat() {
+    for (path, text) in without_suites() {
         let has_timeout = code(&text).any(|line| line.contains(".timeout("));
         assert!(!has_timeout, "{} sets a timeout", path.display());
     }

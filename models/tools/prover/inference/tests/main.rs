@@ -1,0 +1,40 @@
+//! The search for invariants, and the command `prove`.
+//!
+//! - `proofs.rs`: the proofs that it finds are accepted later, and can be read.
+//! - `mistakes.rs`: a specification with a classic mistake is never proved.
+//! - `help.rs`: it goes on from a partial proof, and claims only what is proved when it gives up.
+//! - `command.rs`: what a user of the command reads, and what it writes.
+//!
+//! The benchmark `inference` measures the whole of `suite.rs`, with several seeds.
+
+mod command;
+mod help;
+mod mistakes;
+mod proofs;
+mod suite;
+#[path = "../../tests/prover/texts.rs"]
+mod texts;
+
+use quorate_proofs::{Finding, SearchOptions, Specification};
+
+use texts::{ELECTION, ELECTION_PROOF, ENDLESS, edited};
+
+/// The limit of a search that is to succeed: the one that a user gets.
+const NO_HURRY: u32 = SearchOptions::DEFAULT_LIMIT;
+
+fn text_of(name: &str) -> &'static str {
+    suite::all().find(|it| it.name == name).expect(name).text
+}
+
+/// Searches with some units of work. Returns the finding, and the specification with its addition.
+#[track_caller]
+fn search(text: &str, proof: &str, limit: u32) -> (Finding, Specification) {
+    let given = Specification::from_text("test", text, proof);
+    let options = SearchOptions {
+        limit,
+        ..SearchOptions::default()
+    };
+    let finding = quorate_inference::search(&given, &options).unwrap();
+    let extended = given.extended(&finding.addition);
+    (finding, extended)
+}
