@@ -334,6 +334,33 @@ fn the_readme_quotes_real_code() {
     }
 }
 
+#[test]
+fn the_readme_of_each_top_folder_lists_its_folders_and_tools() {
+    for top in ["src", "models", "tests"] {
+        let folder = root().join(top);
+        let readme = fs::read_to_string(folder.join("README.md")).expect("it has a README");
+        let rows = readme.lines().filter_map(|line| line.strip_prefix("| ["));
+        let names = rows.filter_map(|row| row.split(']').next());
+        let mut listed: BTreeSet<PathBuf> = names.map(|name| folder.join(name)).collect();
+        listed.retain(|path| !path.is_file());
+
+        let entries = fs::read_dir(&folder).expect("the folder can be listed");
+        let mut present: BTreeSet<PathBuf> = entries.flatten().map(|it| it.path()).collect();
+        for (file, _) in files(top, "toml") {
+            if file.starts_with(folder.join("tools")) && file.ends_with("Cargo.toml") {
+                present.extend(file.parent().map(Path::to_owned));
+            }
+        }
+        present.retain(|it| it.is_dir() && !it.ends_with("target") && !it.ends_with("tests"));
+
+        let wrong: Vec<_> = listed.symmetric_difference(&present).collect();
+        assert!(
+            wrong.is_empty(),
+            "add or remove rows of {top}/README.md: {wrong:#?}"
+        );
+    }
+}
+
 /// The gate names the suites that a plain `cargo test` leaves out, so a new one could be forgotten.
 #[test]
 fn every_suite_is_in_a_stage_of_the_gate() {
