@@ -185,7 +185,7 @@ fn sending(
                     .then_reaches(OUTSIDER.into(), call(0, 1, get("x")), is_undisturbed)
             },
         )
-        // Beyond the bounds, a timer that fires early deposes the primary without any client's help.
+        // Beyond the bounds, a timer may fire early, and then a replica leaves its view.
         .only_within_bounds(NOT_DEPOSED)
 }
 
