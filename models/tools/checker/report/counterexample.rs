@@ -200,7 +200,11 @@ fn describe_quiet_suffix(describer: &mut Describer<'_>, log: &Log) -> QuietSuffi
     };
     let faults = match &log.cut {
         Some(cut) => format!("From here on, {cut}. {running}, and every other message arrives."),
-        None => format!("No further fault happens. {running}, and every message arrives."),
+        None if log.down.is_empty() => {
+            format!("No further fault happens. {running}, and every message arrives.")
+        }
+        // The schedule may begin with the crashes of the nodes that stay down.
+        None => format!("From here on, {running}, and every message arrives."),
     };
     let fate = match (log.delivers, log.loses_some) {
         (false, _) => "are lost",

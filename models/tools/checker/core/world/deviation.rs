@@ -93,8 +93,8 @@ impl AnyWorld {
         for (original, own) in originals.flat_map(|it| &it.machines).zip(&self.machines) {
             for mut change in changes(&print(&**original), &print(&**own)) {
                 // The rest of the path only names the wrappers of the machine.
-                if let Some((_, name)) = change.field.rsplit_once('.') {
-                    change.field = name.to_owned();
+                if let Some(dot) = change.field.rfind('.') {
+                    change.field.drain(..=dot);
                 }
                 if !distinct.contains(&change) {
                     distinct.push(change);
