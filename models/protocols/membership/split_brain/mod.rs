@@ -260,7 +260,7 @@ pub fn protocol() -> Suite {
         name: "split_brain",
         summary: "split-brain prevention: each node decides alone which side of a partition stays \
             active",
-        worlds: worlds(),
+        worlds: worlds().into_iter().chain(changing_worlds()).collect(),
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: Vec::new(),
     }
@@ -330,6 +330,16 @@ fn worlds() -> Vec<Check> {
             )
         }),
         Check::holds(|| {
+            correct("four", majority(4, 1))
+                .describe("four nodes, of which a majority stays active; one cut of any shape")
+        })
+        .deep(),
+    ]
+}
+
+fn changing_worlds() -> Vec<Check> {
+    vec![
+        Check::holds(|| {
             correct("joins", changing(Stage::Joining))
                 .describe("two members, and a third that joins; one cut of any shape")
         }),
@@ -342,11 +352,6 @@ fn worlds() -> Vec<Check> {
             correct("joins-crash", changing(Stage::Joining).crashing()).describe(
                 "two members, and a third that joins; one cut of any shape, and one crash",
             )
-        })
-        .deep(),
-        Check::holds(|| {
-            correct("four", majority(4, 1))
-                .describe("four nodes, of which a majority stays active; one cut of any shape")
         })
         .deep(),
     ]
