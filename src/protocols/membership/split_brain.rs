@@ -21,12 +21,13 @@
 //!   agree, and timers fire in their ranges. [`Timing::is_sound`] tests whether the settling time
 //!   and the margin are long enough under these assumptions. Where time cannot be trusted, a
 //!   takeover needs a [lease](crate::lease) with a fencing token. Nodes crash and restart, and are
-//!   not Byzantine. Each node's disk keeps the list of members.
+//!   not Byzantine. Each node's disk keeps the list of members. All nodes have the same strategy,
+//!   timing and initial members.
 //! - **Leaves out.** Removing members that are gone permanently: a member can leave only while it
 //!   is running. Contending for a lease: under [`Strategy::LeaseMajority`] this machine steps
 //!   aside, and [`singleton`](crate::singleton) contends. Choosing between nodes that reach each
 //!   other only indirectly: as in Akka, both ends of a broken link step aside, so one broken link
-//!   stops a whole cluster of three nodes until it heals. [`membership`](crate) has no such limit,
+//!   leaves no majority of three nodes until it heals. [`membership`](crate) has no such limit,
 //!   because SWIM probes around the link and a lease excludes a second side.
 //!
 //! The book's page `models/book/protocols/split_brain.md` has all properties and the limits of the
@@ -132,7 +133,8 @@ impl Timing {
     /// - The margin outlasts the limit, whose timer may also fire one interval late.
     ///
     /// The other two conditions are for availability: a heartbeat is due before it is missed,
-    /// and a report can settle within the limit.
+    /// and a report can settle within the limit. They are not enough if flights vary, since two
+    /// heartbeats can then arrive two intervals apart. So let `missing_ms` be several intervals.
     pub fn is_sound(&self) -> bool {
         let two_intervals = self.heartbeat_ms.saturating_mul(2);
         self.missing_ms.saturating_add(two_intervals) < self.settle_ms

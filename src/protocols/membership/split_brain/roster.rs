@@ -2,8 +2,9 @@
 //!
 //! A member's stages have one order: joining, up, leaving, removed. A node advances a member only
 //! if all known members reach each other and have reported exactly the stages that this node knows.
-//! So no member advances twice before all nodes know of the first step: two nodes differ by at most
-//! one step of each member, whatever the partition. [`resolve`](super::resolve) relies on this.
+//! So no member advances twice before all nodes know of the first step: two nodes that nobody has
+//! removed differ by at most one step of each member, whatever the partition.
+//! [`resolve`](super::resolve) relies on this.
 
 use alloc::vec::Vec;
 

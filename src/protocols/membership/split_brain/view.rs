@@ -10,8 +10,9 @@ use quorate_machine::{Map, NodeId, NodeSet};
 /// subset of them, and with more than this many it finds no side that may stay.
 pub const CHANGES_MAX: usize = 8;
 
-/// The members that one node knows, in three disjoint sets. The rosters of two nodes differ by at
-/// most one [`Stage`](super::Stage) for each member, even across a partition.
+/// The members that one node knows, in three disjoint sets. The rosters of two nodes that nobody
+/// has removed differ by at most one [`Stage`](super::Stage) for each member, even across a
+/// partition.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
 )]
@@ -106,8 +107,8 @@ pub enum Strategy {
     /// sides.
     KeepMajority,
     /// The side of the oldest member stays active. The list orders the members by age, oldest
-    /// first. Every side stops if the oldest member [leaves when it is alone](Alone::Leaves) and
-    /// the other members are not all on one side.
+    /// first. Every side stops if the oldest member is alone, [leaves](Alone::Leaves) for that
+    /// reason, and the other members are not all on one side.
     KeepOldest(Vec<NodeId>, Alone),
     /// Every side stops as soon as any member is unreachable.
     DownAll,
