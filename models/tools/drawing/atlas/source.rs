@@ -192,7 +192,7 @@ impl File {
             // check only if it is in an element of a list.
             let is_listed = outline.elements.contains(lines);
             let declares = |name: &Name| {
-                name.text == "violates"
+                name.text.starts_with("violates")
                     && (is_listed || matches!(name.qualifier, Qualifier::Path(_)))
             };
             outline.names_in(lines).iter().any(declares)

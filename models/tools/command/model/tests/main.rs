@@ -174,15 +174,32 @@ fn the_site_is_small_and_every_link_leads_somewhere() {
             };
             assert!(exists, "{path:?} links to {link}");
         }
-        let has_code = !html.contains("class=deviation") || html.contains("The marked lines");
-        assert!(
-            has_code,
-            "{path:?}: the check should name its variant of `Bug`"
-        );
     }
     // A cell without a trace is shown as one that holds.
     let refuted = pages[&SITE.join("matrix/index.html")].matches("<a class=\"fails\"");
     assert_eq!(refuted.count(), matrix::REFUTED.len());
+}
+
+#[test]
+fn a_page_that_marks_a_step_shows_the_lines_of_its_bug() {
+    let pages = files(&SITE, "html");
+    let mut marked = 0;
+    for protocol in registry() {
+        for bug in &protocol.bugs {
+            let path = SITE.join(format!("{}/{}.html", protocol.name, bug.name()));
+            let Some(html) = pages.get(&path).filter(|it| it.contains("class=deviation")) else {
+                continue;
+            };
+            marked += 1;
+            assert!(html.contains("The lines that differ"), "{path:?}");
+            // A wrong setting or a lying disk has no lines besides those of its check.
+            assert!(
+                html.contains("The marked lines") || !bug.world().has_seeded_code(),
+                "{path:?}: the check should name its variant of `Bug`"
+            );
+        }
+    }
+    assert!(marked > 500, "the pages are found");
 }
 
 #[test]

@@ -2,7 +2,7 @@
 const property = "prepared certificates are unique", opened = location.hash;
 const steps = all(".path-list li a").slice(2).map(it => it.textContent.trim());
 expect(violated().includes(property), "the counterexample violates its property");
-expect(all(".lanes b")[0].textContent === "n0 Byzantine", "the Byzantine node is marked");
+expect(all(".lanes b")[0].textContent === "n0 Byzantine replica", "the Byzantine node is marked");
 await click(".path-list a", "Init");
 expect(violated().length === 0, "the first state violates nothing");
 for (const at of [1, 0, 3]) await take(steps[at]);
