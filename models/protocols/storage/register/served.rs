@@ -5,7 +5,7 @@ use quorate_storage::register::{Call, Reads, Register, Timer};
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::script::Op::{Get, Put};
 use super::script::Script;
-use super::{Bug, Cluster, FAIR_RUNS, Model, world};
+use super::{Bug, Cluster, FAIR_RUNS, Model, scripted};
 use crate::prelude::*;
 use crate::probes::{self, PROMPT};
 
@@ -25,7 +25,8 @@ fn served(replicas: usize, clients: &[Script], make: Make<'_, Register>) -> Mode
         write: all.majority(),
         reads: Reads::Atomic,
     };
-    world("", cluster, clients, make).recovers_with(
+    // The promise is about the calls that the scripts have left, and random calls would leave none.
+    scripted("", cluster, clients, make).recovers_with(
         PROMPT,
         0,
         |state| nobody_waits(state.clients),
