@@ -90,7 +90,11 @@ impl Members<'_> {
     pub(super) fn lose_disk(&mut self, tally: &mut Tally) -> Result<Option<usize>, String> {
         let id = self.rng.usize(..self.plan.members);
         let is_drawn = self.rng.u32(..4) == 0 && !tally.faults.contains_key(LOST_DISKS);
-        let is_tolerated = self.plan.members >= 3;
+        // Until the others reject it, the member takes calls. One that the cluster cannot do
+        // without, such as the tail of a chain, may answer them from its empty disk.
+        let workload = self.plan.protocol.workload();
+        let is_dispensable = workload.is_none_or(|it| it.dispensable.contains(NodeId(id as u64)));
+        let is_tolerated = self.plan.members >= 3 && is_dispensable;
         if !(is_drawn && is_tolerated && self.reaches_all(id)) {
             return Ok(None);
         }
