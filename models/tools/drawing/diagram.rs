@@ -149,6 +149,14 @@ pub struct Arrow {
     pub name: String,
 }
 
+impl Arrow {
+    /// True if a straight line could meet the dot of another step, and seem to be relayed there.
+    /// Such an arrow first crosses the lanes, and then runs down beside that of its receiver.
+    pub(crate) fn passes_other_steps(&self) -> bool {
+        self.received.is_some_and(|at| at > self.sent + 1) && self.from.abs_diff(self.to) > 1
+    }
+}
+
 /// The nodes at one moment.
 #[derive(Clone)]
 struct Frame {

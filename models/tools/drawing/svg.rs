@@ -304,14 +304,11 @@ impl Canvas<'_> {
             None if !is_folded => ("lost", (2 * start + 3 * goal) / 5, top + 8),
             Some(_) | None => return String::new(),
         };
-        // A straight arrow through the dot of another step would seem to be relayed there. So an
-        // arrow that passes other steps first crosses the lanes, and then runs down beside its own.
-        let bend = match arrow.received {
-            Some(at) if at > arrow.sent + 1 && arrow.from.abs_diff(arrow.to) > 1 => {
-                let beside = if start < x { x - BESIDE } else { x + BESIDE };
-                format!("{beside} {} ", top + BESIDE)
-            }
-            Some(_) | None => String::new(),
+        let bend = if arrow.passes_other_steps() {
+            let beside = if start < x { x - BESIDE } else { x + BESIDE };
+            format!("{beside} {} ", top + BESIDE)
+        } else {
+            String::new()
         };
         format!("<path class=\"{class}\" d=\"M{start} {top} {bend}{x} {y}\"/>\n")
     }

@@ -152,9 +152,16 @@ impl Grid<'_> {
         };
         let is_forged = self.diagram.rows[received].kind == StepKind::Forge;
         let bottom = self.rows[received];
+        let opening = if arrow.passes_other_steps() {
+            // The bend is half a lane from the receiver.
+            let parts = 2 * arrow.from.abs_diff(arrow.to);
+            let bend = (start + (parts - 1) * goal) / parts;
+            format!("<line x1={start}% x2={bend}% y2=15 /><line x1={bend}% y1=15")
+        } else {
+            format!("<line x1={start}%")
+        };
         format!(
-            "<svg class={} style=grid-row:{top}/{bottom}>\
-             <line x1={start}% x2={goal}% y2={} /></svg>",
+            "<svg class={} style=grid-row:{top}/{bottom}>{opening} x2={goal}% y2={} /></svg>",
             if is_forged { "forged" } else { "sent" },
             if top == bottom { "0" } else { "100%" }
         )
