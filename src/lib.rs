@@ -36,16 +36,16 @@ pub use quorate_checker as checker;
 pub use quorate_machine as machine;
 #[cfg(feature = "papers")]
 pub use quorate_papers as papers;
-#[cfg(feature = "proofs")]
-pub use quorate_proofs as proofs;
 #[cfg(feature = "protocols")]
 pub use quorate_protocols as protocols;
+#[cfg(feature = "proofs")]
+pub use quorate_prover as proofs;
 #[cfg(feature = "runtime")]
 pub use quorate_runtime as runtime;
 #[cfg(feature = "server")]
 pub use quorate_server as server;
 #[cfg(feature = "deploy")]
-pub use quorate_simulator as simulator;
+pub use quorate_server_simulation as simulator;
 
 /// The names that a protocol of your own needs. Those for checking it need the feature `checker`,
 /// those for a state machine on Raft need `protocols`, and those for a specification need `proofs`.
@@ -57,12 +57,12 @@ pub mod prelude {
     #[cfg(feature = "proofs")]
     pub use quorate_machine::protocol::{Answer, Member, Numbered};
     pub use quorate_machine::{Map, Seq, state};
-    #[cfg(feature = "proofs")]
-    pub use quorate_proofs::{
-        Abstraction, Quorum, Refinement, Specification, Trusted, Value, View, specification,
-    };
     #[cfg(feature = "protocols")]
     pub use quorate_protocols::consensus::raft::{Previous, StateMachine};
+    #[cfg(feature = "proofs")]
+    pub use quorate_prover::{
+        Abstraction, Quorum, Refinement, Specification, Trusted, Value, View, specification,
+    };
     pub use serde;
 
     #[cfg(feature = "checker")]

@@ -6,7 +6,7 @@ use quorate_checker::calls::WorldOf;
 use quorate_checker::check::Check;
 use quorate_machine::protocol::Protocol;
 #[cfg(feature = "proofs")]
-use quorate_proofs::Specification;
+use quorate_prover::Specification;
 #[cfg(feature = "protocols")]
 use {
     crate::state_machine::Replica, quorate_checker::calls::AnsweringWorld,
@@ -75,7 +75,7 @@ impl<P: Protocol> Main for WorldOf<P> {
         let original = std::sync::Arc::new(quorate_checker::world::AnyWorld::clone(&self));
         let others = others.into_iter().map(|it| it.compared_with(&original));
         #[cfg(feature = "deploy")]
-        return main(|| quorate_simulator::program::main_of_protocol(self, others));
+        return main(|| quorate_server_simulation::program::main_of_protocol(self, others));
         #[cfg(not(feature = "deploy"))]
         main(|| check(self.into(), others))
     }
@@ -88,7 +88,7 @@ impl<S: StateMachine> Main for AnsweringWorld<Replica<S>> {
         #[cfg(feature = "deploy")]
         return main(|| {
             let factory = quorate_server::served::state::factory::<S>;
-            quorate_simulator::program::main_of_world(self, others, factory)
+            quorate_server_simulation::program::main_of_world(self, others, factory)
         });
         #[cfg(not(feature = "deploy"))]
         main(|| check(self.into(), others))
@@ -117,7 +117,7 @@ fn command() -> Option<String> {
 #[cfg(feature = "proofs")]
 fn prove_if_asked(specifications: &[&'static Specification]) -> Option<ExitCode> {
     use clap::Parser;
-    use quorate_proofs::cli::{BuiltIn, Prove};
+    use quorate_prover::cli::{BuiltIn, Prove};
 
     #[derive(Parser)]
     enum Command {
@@ -135,7 +135,7 @@ fn prove_if_asked(specifications: &[&'static Specification]) -> Option<ExitCode>
         protocols: &[],
     });
     #[cfg(feature = "inference")]
-    let search: Option<quorate_proofs::Search> = Some(quorate_inference::search);
+    let search: Option<quorate_prover::Search> = Some(quorate_inference::search);
     #[cfg(not(feature = "inference"))]
     let search = None;
     Some(prove.run(&built_in.collect::<Vec<_>>(), search))
@@ -166,7 +166,7 @@ fn check(
     let parser = cli::parser(&suites);
     // Only for the list in `--help`: `prove_if_asked` has run this command already.
     #[cfg(feature = "proofs")]
-    let parser = parser.subcommand(<quorate_proofs::cli::Prove as clap::Args>::augment_args(
+    let parser = parser.subcommand(<quorate_prover::cli::Prove as clap::Args>::augment_args(
         clap::Command::new("prove"),
     ));
     let parser = parser.after_help(format!(

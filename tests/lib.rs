@@ -1,4 +1,6 @@
-//! The allocator and the settings that several suites of tests share.
+//! The allocator, the settings and the models that several suites of tests share.
+
+pub mod published;
 
 /// The allocator of `cargo model`. Searches make and drop many small values.
 #[global_allocator]

@@ -19,7 +19,7 @@ use crate::error::Error;
 const LIBRARIES: [&str; 4] = [
     "quorate_checker",
     "quorate_machine",
-    "quorate_proofs",
+    "quorate_prover",
     "serde",
 ];
 

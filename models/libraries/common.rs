@@ -3,10 +3,10 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use quorate_foreign::checker::check::Suite;
-pub use quorate_foreign::checker::prefix::{N0, N1, N2};
-use quorate_foreign::log::{Call, Entry, LogWorld, View};
-use quorate_foreign::prelude::*;
+use quorate_hosting::checker::check::Suite;
+pub use quorate_hosting::checker::prefix::{N0, N1, N2};
+use quorate_hosting::log::{Call, Entry, LogWorld, View};
+use quorate_hosting::prelude::*;
 
 /// The longest election timeout of every replicated log here.
 pub const TIMEOUT: Duration = Duration::from_secs(1);

@@ -21,7 +21,7 @@ mod y_octo;
 
 use std::process::ExitCode;
 
-use quorate_foreign::checker::check::Suite;
+use quorate_hosting::checker::check::Suite;
 
 fn registry() -> [Suite; 12] {
     [
@@ -41,5 +41,5 @@ fn registry() -> [Suite; 12] {
 }
 
 fn main() -> ExitCode {
-    quorate_foreign::checker::main(&registry())
+    quorate_hosting::checker::main(&registry())
 }

@@ -7,11 +7,11 @@ use std::path::Path;
 use std::time::Instant;
 use std::{env, fs};
 
-use quorate_foreign::checker::check::{Check, Depth, Report, Settings};
-use quorate_foreign::checker::engine::ignore_progress;
-use quorate_foreign::checker::property::Kind;
-use quorate_foreign::prelude::{Fallible, Input, Network};
-use quorate_foreign::replicas::CONVERGENCE;
+use quorate_hosting::checker::check::{Check, Depth, Report, Settings};
+use quorate_hosting::checker::engine::ignore_progress;
+use quorate_hosting::checker::property::Kind;
+use quorate_hosting::prelude::{Fallible, Input, Network};
+use quorate_hosting::replicas::CONVERGENCE;
 
 use crate::common::{N0, N1};
 use crate::sctp_proto::glue::End;

@@ -25,7 +25,7 @@ pub use quorate_commit_models::{paxos_commit, two_phase_commit};
 pub use quorate_consensus_models::{keyspace, pbft, raft, vsr};
 pub use quorate_membership_models::{detector, lease, membership, singleton, split_brain, swim};
 pub use quorate_papers_models::{cap, epidemics_paper, matrix, paxos_paper, pbft_paper};
-use quorate_proofs::cli::BuiltIn;
+use quorate_prover::cli::BuiltIn;
 use quorate_simulation::Simulated;
 pub use quorate_storage_models::{
     causal, database, gossip, rebalance, register, replace, store, sync,

@@ -1,8 +1,8 @@
 //! The event loop of a node, on any socket, disk and clock.
 //!
-//! [`start`](crate::start) runs the loop on a real socket, disk and clock, and `quorate-simulator`
-//! runs it on simulated ones. The socket and the disk are trait objects, so that the loop is
-//! compiled once for each machine, whatever it runs on.
+//! [`start`](crate::start) runs the loop on a real socket, disk and clock, and
+//! `quorate-server-simulation` runs it on simulated ones. The socket and the disk are trait
+//! objects, so that the loop is compiled once for each machine, whatever it runs on.
 //!
 //! # The disk before the network
 //!

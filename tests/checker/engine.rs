@@ -17,7 +17,7 @@ use quorate_checker::trace::replay;
 use quorate_checker::world::AnyWorld;
 use quorate_models::counts::Table;
 use quorate_models::register;
-use quorate_published_models::{Stage, two_phase};
+use quorate_tests::published::{Stage, two_phase};
 use stateright::{Checker, Model as _};
 
 use crate::random_worlds::{Plan, RETURNS, RETURNS_BY_SNAPSHOT, as_brute_force, comparing, plan};

@@ -3,7 +3,7 @@
 use quorate_checker::check::{Check, Expected, Size, Suite};
 use quorate_checker::cli::cheapest_first;
 use quorate_checker::engine::Subsumed;
-use quorate_published_models::two_phase;
+use quorate_tests::published::two_phase;
 
 fn check(name: &'static str, expected: Expected) -> Check {
     let mut check = Check::holds(move || two_phase(1).named(name));

@@ -21,7 +21,7 @@ use quorate_checker::value::{Shared, fingerprint};
 use quorate_checker::world::{AnyWorld, World};
 use quorate_checker::{fusion, obsolete, symmetry};
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
-use quorate_published_models::paxos::{
+use quorate_tests::published::paxos::{
     AGREEMENT, CHOSEN, Chosen, Message, Paxos, Proposers, is_obsolete, paxos,
 };
 

@@ -7,7 +7,7 @@ use quorate_checker::property::Kind;
 use quorate_checker::stored::{self, Ending};
 use quorate_checker::world::AnyWorld;
 use quorate_models::register;
-use quorate_published_models::{Stage, two_phase};
+use quorate_tests::published::{Stage, two_phase};
 
 fn sampling(nodes: Option<usize>, rounds: Option<usize>, seeds: Range<u64>) -> Sampling {
     let mut sampling = Sampling::of(seeds);

@@ -19,8 +19,8 @@ use quorate_checker::world::AnyWorld;
 use quorate_machine::NodeSet;
 use quorate_models::counts::Table;
 use quorate_models::{raft, register};
-use quorate_published_models::paxos::{AGREEMENT, Proposers, paxos};
-use quorate_published_models::{Stage, two_phase};
+use quorate_tests::published::paxos::{AGREEMENT, Proposers, paxos};
+use quorate_tests::published::{Stage, two_phase};
 
 use crate::random_worlds::{Plan, comparing, is_within, plan};
 

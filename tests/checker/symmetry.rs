@@ -16,7 +16,7 @@ use quorate_checker::trace::replay;
 use quorate_checker::value::fingerprint;
 use quorate_checker::world::{AnyWorld, World};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
-use quorate_published_models::two_phase;
+use quorate_tests::published::two_phase;
 use serde::{Deserialize, Serialize};
 
 use crate::random_worlds::{as_brute_force, comparing, is_within};

@@ -16,7 +16,7 @@ use quorate_checker::trace::{Source, page, replay};
 use quorate_checker::value::{AnyValue, fingerprint};
 use quorate_checker::world::{AnyWorld, Byzantine, DiskModel, NO_PANIC, World};
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
-use quorate_published_models::{Message, Stage, Timer, TwoPhase, two_phase};
+use quorate_tests::published::{Message, Stage, Timer, TwoPhase, two_phase};
 use serde::{Deserialize, Serialize};
 use stateright::{Checker as _, Model as _};
 

@@ -4,7 +4,7 @@
 
 use libtest_mimic::{Failed, Trial};
 use quorate_models::specifications;
-use quorate_proofs::{Specification, Verdict};
+use quorate_prover::{Specification, Verdict};
 
 /// An edit of the text of a specification.
 struct Mistake {

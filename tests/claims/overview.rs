@@ -9,8 +9,8 @@ use quorate_checker::check::{Check, Depth, Expected, Suite};
 use quorate_checker::property::Kind;
 use quorate_checker::world::AnyWorld;
 use quorate_models::specifications;
-use quorate_proofs::Specification;
-use quorate_proofs::cli::BuiltIn;
+use quorate_prover::Specification;
+use quorate_prover::cli::BuiltIn;
 
 use super::root;
 use super::tables::file_of_model;

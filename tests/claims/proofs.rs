@@ -17,9 +17,9 @@ use quorate_checker::{simulation, stored};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_models::raft::abstraction::{CHANGING_VOTERS, RaftAbstraction, Voters};
 use quorate_models::{simulations, specifications};
-use quorate_proofs::cli::BuiltIn;
-use quorate_proofs::{Verdict, pair};
 use quorate_protocols::consensus::raft::Raft;
+use quorate_prover::cli::BuiltIn;
+use quorate_prover::{Verdict, pair};
 
 use super::second_opinion::violates_safety;
 use super::trace_of;

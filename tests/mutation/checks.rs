@@ -51,7 +51,7 @@ pub struct Programs {
     pub worlds: PathBuf,
     /// The tests in `tests/protocols`.
     pub tests: PathBuf,
-    /// `cargo simulator`.
+    /// `cargo servers`.
     pub simulator: PathBuf,
 }
 

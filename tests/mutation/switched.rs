@@ -57,7 +57,7 @@ pub fn build(folder: &Path, wanted: &BTreeSet<&str>) -> Result<Switched> {
     let mut cargo = cargo_in(&workspace, &folder.join("target"));
     // Without `-p`, the dependencies have the features of `cargo test`. The intermediate files go
     // where that command has its own, so they and the checker are compiled only once for both.
-    cargo.args(["build", "--bin", "check-world", "--bin", "simulator"]);
+    cargo.args(["build", "--bin", "check-world", "--bin", "servers"]);
     cargo.args(["--features", "quorate-models/check-world"]);
     cargo.args(["--test", "protocols"]);
     cargo.env("CARGO_BUILD_BUILD_DIR", crate::root().join("target"));
@@ -79,7 +79,7 @@ pub fn build(folder: &Path, wanted: &BTreeSet<&str>) -> Result<Switched> {
     let programs = Programs {
         worlds: program("bin", "check-world")?,
         tests: program("test", "protocols")?,
-        simulator: program("bin", "simulator")?,
+        simulator: program("bin", "servers")?,
     };
     Ok(Switched { programs, numbers })
 }

@@ -8,8 +8,8 @@ use quorate_protocols::storage::causal::{
     Update, VALUE_BYTES_MAX, Version, WAITING_MAX,
 };
 use quorate_protocols::values::clock::{Relation, Vector};
-use quorate_published_models::causal_broadcast::{causal_broadcast, repeated_broadcast};
 use quorate_simulation::Manual;
+use quorate_tests::published::causal_broadcast::{causal_broadcast, repeated_broadcast};
 
 use crate::prelude::*;
 

@@ -4,8 +4,8 @@
 use quorate_checker::engine::{Options, ignore_progress, search};
 use quorate_checker::world::AnyWorld;
 use quorate_models::two_phase_commit::specification::{Stage, refines};
-use quorate_published_models::paxos_commit::paxos_commit;
-use quorate_published_models::two_phase;
+use quorate_tests::published::paxos_commit::paxos_commit;
+use quorate_tests::published::two_phase;
 
 fn states(world: &AnyWorld) -> usize {
     let outcome = search(world, Options::default(), &mut ignore_progress);
@@ -29,13 +29,13 @@ fn paxos_commit_has_the_states_that_tlc_counts() {
 #[test]
 fn two_phase_commit_refines_the_specification() {
     let world = two_phase(3);
-    let stage = |stage: &quorate_published_models::Stage| match stage {
-        quorate_published_models::Stage::Working => Some(Stage::Working),
-        quorate_published_models::Stage::Prepared => Some(Stage::Prepared),
-        quorate_published_models::Stage::Committed => Some(Stage::Committed),
-        quorate_published_models::Stage::Aborted => Some(Stage::Aborted),
-        quorate_published_models::Stage::Deciding(_)
-        | quorate_published_models::Stage::Decided(..) => None,
+    let stage = |stage: &quorate_tests::published::Stage| match stage {
+        quorate_tests::published::Stage::Working => Some(Stage::Working),
+        quorate_tests::published::Stage::Prepared => Some(Stage::Prepared),
+        quorate_tests::published::Stage::Committed => Some(Stage::Committed),
+        quorate_tests::published::Stage::Aborted => Some(Stage::Aborted),
+        quorate_tests::published::Stage::Deciding(_)
+        | quorate_tests::published::Stage::Decided(..) => None,
     };
     let refined = refines(&world, |state| {
         world.view(state, |snapshot| {

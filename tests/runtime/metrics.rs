@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use quorate_server::command::loopback::free_addresses;
 use quorate_server::member::CommandMetrics;
-use quorate_simulator::recordings::{Protocols, check_history, replay};
+use quorate_server_simulation::recordings::{Protocols, check_history, replay};
 
 use crate::members::{Finished, Members, eventually, http, profile};
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 use quorate_checker::action::Cut;
 use quorate_machine::NodeId;
 use quorate_server::served::BuiltIn;
-use quorate_simulator::cluster::Subject;
-use quorate_simulator::nemesis::{Plan, cuts, outage, round};
-use quorate_simulator::recordings::Protocols;
+use quorate_server_simulation::cluster::Subject;
+use quorate_server_simulation::nemesis::{Plan, cuts, outage, round};
+use quorate_server_simulation::recordings::Protocols;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 const PLAN: Plan = Plan {

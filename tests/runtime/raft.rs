@@ -1,6 +1,6 @@
 //! A cluster of Raft: partitions, membership changes and snapshots.
 
-use quorate_simulator::recordings::Protocols;
+use quorate_server_simulation::recordings::Protocols;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -180,7 +180,7 @@ fn recordings_have_bytes_deadlines_and_transactions() {
     eventually("its expiry", || {
         ask(&mut client, "MGET a n") == "(nothing)\n1"
     });
-    let report = quorate_simulator::recordings::check_history(
+    let report = quorate_server_simulation::recordings::check_history(
         &members.stop_recording(),
         0,
         &Protocols::built_in(),

@@ -9,7 +9,7 @@ use std::time::Duration;
 use fastrand::Rng;
 use quorate_server::member::Value;
 use quorate_server::ports::redis::remote::{Remote, display};
-use quorate_simulator::recordings::{Protocols, check_history, examine};
+use quorate_server_simulation::recordings::{Protocols, check_history, examine};
 
 use crate::SetOnDrop;
 use crate::members::{Finished, Members, eventually, quorate, run};

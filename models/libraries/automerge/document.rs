@@ -2,7 +2,7 @@
 
 use automerge::transaction::Transaction;
 use automerge::{ActorId, Automerge, AutomergeError};
-use quorate_foreign::prelude::*;
+use quorate_hosting::prelude::*;
 
 /// A fixed name for the author at a node. By default, the library would draw a random one.
 pub fn actor(id: NodeId) -> ActorId {

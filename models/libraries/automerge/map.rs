@@ -2,8 +2,8 @@
 
 use automerge::transaction::Transactable;
 use automerge::{Automerge, ROOT, ReadDoc, ScalarValue};
-use quorate_foreign::prelude::*;
-use quorate_foreign::replicas::Replica;
+use quorate_hosting::prelude::*;
+use quorate_hosting::replicas::Replica;
 
 use super::document::{self, commit};
 

@@ -5,10 +5,10 @@ mod map;
 mod sync;
 mod text;
 
-use quorate_foreign::checker::check::Suite;
-use quorate_foreign::prelude::*;
-use quorate_foreign::replicas::Delivery::{self, AnyOrder, Causal};
-use quorate_foreign::replicas::Replicas;
+use quorate_hosting::checker::check::Suite;
+use quorate_hosting::prelude::*;
+use quorate_hosting::replicas::Delivery::{self, AnyOrder, Causal};
+use quorate_hosting::replicas::Replicas;
 
 use crate::common::protocol;
 

@@ -3,7 +3,7 @@
 use automerge::sync::{Message, State, SyncDoc};
 use automerge::transaction::Transactable;
 use automerge::{Automerge, ROOT, ReadDoc};
-use quorate_foreign::prelude::*;
+use quorate_hosting::prelude::*;
 
 use super::document::{actor, commit};
 

@@ -1,8 +1,8 @@
 //! The glue for `List`, a sequence that has operations but cannot merge states.
 
 use crdts::{CmRDT, list};
-use quorate_foreign::prelude::*;
-use quorate_foreign::replicas::Replica;
+use quorate_hosting::prelude::*;
+use quorate_hosting::replicas::Replica;
 
 /// An edit at an index.
 #[derive(Clone, Debug, PartialEq)]

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crdts::{CmRDT, CvRDT, MVReg, map};
-use quorate_foreign::prelude::*;
-use quorate_foreign::replicas::Replica;
+use quorate_hosting::prelude::*;
+use quorate_hosting::replicas::Replica;
 
 #[derive(Clone, Debug, PartialEq)]
 pub enum Edit {

@@ -5,10 +5,10 @@ mod map;
 mod register;
 mod set;
 
-use quorate_foreign::checker::check::Suite;
-use quorate_foreign::prelude::*;
-use quorate_foreign::replicas::Delivery::{self, AnyOrder, Causal, PerAuthor, StatesOnly};
-use quorate_foreign::replicas::{CONVERGENCE, Replicas};
+use quorate_hosting::checker::check::Suite;
+use quorate_hosting::prelude::*;
+use quorate_hosting::replicas::Delivery::{self, AnyOrder, Causal, PerAuthor, StatesOnly};
+use quorate_hosting::replicas::{CONVERGENCE, Replicas};
 
 use crate::common::protocol;
 

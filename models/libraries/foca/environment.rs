@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::Ipv4Addr;
 
 use foca::{Notification, Timer};
-use quorate_foreign::prelude::*;
+use quorate_hosting::prelude::*;
 
 use super::View;
 

@@ -2,7 +2,7 @@
 //! and the checker treats each sequence of inputs to a node as a different state.
 
 use foca::{Codec, Config, Foca, Header, Member, PostcardCodec};
-use quorate_foreign::prelude::*;
+use quorate_hosting::prelude::*;
 
 use super::environment::{Address, Generator, Instance, Notes, Runtime, Submitted, address};
 use super::{Leave, View};

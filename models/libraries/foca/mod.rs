@@ -4,8 +4,8 @@ mod environment;
 mod glue;
 
 use foca::{Config, Member, State, Timer};
-use quorate_foreign::checker::check::Suite;
-use quorate_foreign::prelude::*;
+use quorate_hosting::checker::check::Suite;
+use quorate_hosting::prelude::*;
 
 use crate::common::protocol;
 use environment::{Address, Submitted, address, node};

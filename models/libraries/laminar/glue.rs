@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::time::Instant;
 
 use laminar::{Config, Connection, ConnectionMessenger, Packet, SocketEvent, VirtualConnection};
-use quorate_foreign::channel::{Call, Payload, View};
-use quorate_foreign::prelude::*;
+use quorate_hosting::channel::{Call, Payload, View};
+use quorate_hosting::prelude::*;
 
 use crate::common::PEER;
 

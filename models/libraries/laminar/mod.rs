@@ -4,9 +4,9 @@ mod glue;
 
 use std::time::Instant;
 
-use quorate_foreign::channel::{ARRIVAL, Call, ChannelWorld, INTEGRITY, Order, RELEASE};
-use quorate_foreign::checker::check::Suite;
-use quorate_foreign::prelude::*;
+use quorate_hosting::channel::{ARRIVAL, Call, ChannelWorld, INTEGRITY, Order, RELEASE};
+use quorate_hosting::checker::check::Suite;
+use quorate_hosting::prelude::*;
 
 use crate::common::{N0, protocol};
 use glue::{Glue, Tick};

@@ -1,6 +1,6 @@
 //! The bugs that are seeded into the application of `noraft`.
 
-use quorate_foreign::prelude::*;
+use quorate_hosting::prelude::*;
 
 use super::application::{Body, Durable, Host};
 use super::glue::Glue;

@@ -1,8 +1,8 @@
 //! Adapts `noraft` to the checker. The library has no linearizable reads.
 
 use noraft::Message;
-use quorate_foreign::log::{Call, Entry, View};
-use quorate_foreign::prelude::*;
+use quorate_hosting::log::{Call, Entry, View};
+use quorate_hosting::prelude::*;
 
 use super::application::{Body, Durable, Host};
 use crate::common::{Timer, set_timer_of_role};

@@ -4,9 +4,9 @@ mod application;
 mod bugs;
 mod glue;
 
-use quorate_foreign::checker::check::Suite;
-use quorate_foreign::log::Call::{Add, Compact, Remove, Write};
-use quorate_foreign::prelude::*;
+use quorate_hosting::checker::check::Suite;
+use quorate_hosting::log::Call::{Add, Compact, Remove, Write};
+use quorate_hosting::prelude::*;
 
 use crate::common::*;
 use glue::Glue;

@@ -9,8 +9,8 @@ use std::rc::Rc;
 use omnipaxos::messages::Message;
 use omnipaxos::util::LogEntry;
 use omnipaxos::{ClusterConfig, OmniPaxos, ServerConfig};
-use quorate_foreign::log::{Call, Entry, View};
-use quorate_foreign::prelude::*;
+use quorate_hosting::log::{Call, Entry, View};
+use quorate_hosting::prelude::*;
 
 use super::storage::{Durable, Shared, Value};
 use crate::common::TIMEOUT;

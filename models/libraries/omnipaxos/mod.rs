@@ -10,11 +10,11 @@ mod storage;
 use omnipaxos::messages::Message;
 use omnipaxos::messages::sequence_paxos::PaxosMsg;
 use omnipaxos::storage::Storage as _;
-use quorate_foreign::checker::check::Suite;
-use quorate_foreign::checker::prefix::{PrefixStep, deliver, fire};
-use quorate_foreign::log::Call::{Compact, Remove, Write};
-use quorate_foreign::log::{AGREEMENT, Call, LogWorld, PROGRESS, SURVIVAL};
-use quorate_foreign::prelude::*;
+use quorate_hosting::checker::check::Suite;
+use quorate_hosting::checker::prefix::{PrefixStep, deliver, fire};
+use quorate_hosting::log::Call::{Compact, Remove, Write};
+use quorate_hosting::log::{AGREEMENT, Call, LogWorld, PROGRESS, SURVIVAL};
+use quorate_hosting::prelude::*;
 
 use crate::common::*;
 use glue::{Glue, Timer};

@@ -15,8 +15,8 @@ use openraft::storage::{RaftSnapshotBuilder, RaftStateMachine};
 use openraft::type_config::alias::{EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf};
 use openraft::type_config::alias::{StoredMembershipOf, VoteOf};
 use openraft::{BasicNode, EntryPayload, Membership, RaftNetworkFactory, RaftNetworkV2};
-use quorate_foreign::asynchronous::Peers;
-use quorate_foreign::prelude::{NodeId, NodeSet};
+use quorate_hosting::asynchronous::Peers;
+use quorate_hosting::prelude::{NodeId, NodeSet};
 
 openraft::declare_raft_types!(pub Types: D = u8, R = ());
 

@@ -6,9 +6,9 @@ use std::sync::Arc;
 use openraft::async_runtime::WatchReceiver;
 use openraft::type_config::alias::VoteOf;
 use openraft::{Config, EntryPayload, Raft, ReadPolicy};
-use quorate_foreign::asynchronous::{Packet, Runtime};
-use quorate_foreign::log::{Call, Entry, View};
-use quorate_foreign::prelude::*;
+use quorate_hosting::asynchronous::{Packet, Runtime};
+use quorate_hosting::log::{Call, Entry, View};
+use quorate_hosting::prelude::*;
 
 use super::application::{Connector, Disk, Reply, Request, Store, Types};
 use crate::common::{TIMEOUT, Timer, set_timer_of_role};

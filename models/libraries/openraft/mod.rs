@@ -4,12 +4,12 @@ mod application;
 mod glue;
 
 use openraft::EntryPayload;
-use quorate_foreign::asynchronous::Packet;
-use quorate_foreign::checker::check::Suite;
-use quorate_foreign::checker::prefix::{PrefixStep, deliver, fire};
-use quorate_foreign::log::Call::{Read, Write};
-use quorate_foreign::log::LogWorld;
-use quorate_foreign::prelude::*;
+use quorate_hosting::asynchronous::Packet;
+use quorate_hosting::checker::check::Suite;
+use quorate_hosting::checker::prefix::{PrefixStep, deliver, fire};
+use quorate_hosting::log::Call::{Read, Write};
+use quorate_hosting::log::LogWorld;
+use quorate_hosting::prelude::*;
 
 use crate::common::*;
 use application::{Disk, Reply, Request};

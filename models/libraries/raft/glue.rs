@@ -1,8 +1,8 @@
 //! Adapts the crate `raft` to the checker. The library's node ids count from 1, and the checker's
 //! from 0.
 
-use quorate_foreign::log::{Call, Entry, View};
-use quorate_foreign::prelude::*;
+use quorate_hosting::log::{Call, Entry, View};
+use quorate_hosting::prelude::*;
 use raft::StateRole::{Candidate, Leader};
 use raft::prelude::ConfChangeType::{AddNode, RemoveNode};
 use raft::prelude::{ConfChangeTransition::Auto, Config, EntryType, Message};

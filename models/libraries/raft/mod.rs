@@ -3,13 +3,13 @@
 mod application;
 mod glue;
 
-use quorate_foreign::checker::check::Suite;
-use quorate_foreign::checker::prefix::{PrefixStep, deliver, fire};
-use quorate_foreign::log::Call::{Add, Compact, Read, Remove, Write};
-use quorate_foreign::log::{
+use quorate_hosting::checker::check::Suite;
+use quorate_hosting::checker::prefix::{PrefixStep, deliver, fire};
+use quorate_hosting::log::Call::{Add, Compact, Read, Remove, Write};
+use quorate_hosting::log::{
     AGREEMENT, Call, LINEARIZABLE_READS, LogWorld, ONE_LEADER, PROGRESS, SURVIVAL,
 };
-use quorate_foreign::prelude::*;
+use quorate_hosting::prelude::*;
 use raft::prelude::{Message, MessageType};
 
 use crate::common::*;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use quorate_foreign::log::{Call, Entry, View};
-use quorate_foreign::prelude::*;
+use quorate_hosting::log::{Call, Entry, View};
+use quorate_hosting::prelude::*;
 use raft_io::{
     Action, Event, LogEntry, MemoryLog, Message, RaftConfig, RaftLog, RaftNode, TimeoutNow,
 };

@@ -5,9 +5,9 @@
 
 mod glue;
 
-use quorate_foreign::checker::check::Suite;
-use quorate_foreign::log::Call::{Read, Write};
-use quorate_foreign::prelude::*;
+use quorate_hosting::checker::check::Suite;
+use quorate_hosting::log::Call::{Read, Write};
+use quorate_hosting::prelude::*;
 
 use crate::common::*;
 use glue::Glue;

@@ -1,7 +1,7 @@
 //! The glue for one end of a `renet` connection that has a single reliable channel.
 
-use quorate_foreign::channel::{Call, Order, Payload, View};
-use quorate_foreign::prelude::*;
+use quorate_hosting::channel::{Call, Order, Payload, View};
+use quorate_hosting::prelude::*;
 use renet::{ChannelConfig, ConnectionConfig, RenetClient, SendType};
 
 /// The time between two ticks, and also the time after which the library resends.

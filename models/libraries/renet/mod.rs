@@ -2,9 +2,9 @@
 
 mod glue;
 
-use quorate_foreign::channel::{Call, ChannelWorld, Order};
-use quorate_foreign::checker::check::Suite;
-use quorate_foreign::prelude::*;
+use quorate_hosting::channel::{Call, ChannelWorld, Order};
+use quorate_hosting::checker::check::Suite;
+use quorate_hosting::prelude::*;
 
 use crate::common::{N0, protocol};
 use glue::{Glue, PERIOD, Tick};

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Instant;
 
-use quorate_foreign::channel::{Call, Payload, View};
-use quorate_foreign::prelude::*;
+use quorate_hosting::channel::{Call, Payload, View};
+use quorate_hosting::prelude::*;
 use sctp_proto::{
     Association, AssociationError, ClientConfig, DatagramEvent, Endpoint, Event,
     PayloadProtocolIdentifier, TransportConfig,

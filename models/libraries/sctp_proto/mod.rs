@@ -4,9 +4,9 @@ pub mod glue;
 
 use std::time::Instant;
 
-use quorate_foreign::channel::{ARRIVAL, CLOSE_COMES_LAST, Call, ChannelWorld, Order, RELEASE};
-use quorate_foreign::checker::check::Suite;
-use quorate_foreign::prelude::*;
+use quorate_hosting::channel::{ARRIVAL, CLOSE_COMES_LAST, Call, ChannelWorld, Order, RELEASE};
+use quorate_hosting::checker::check::Suite;
+use quorate_hosting::prelude::*;
 
 use crate::common::{N0, protocol};
 use glue::{Glue, Timeout};

@@ -1,7 +1,7 @@
 //! The glue for one key of a map in a `y-octo` document.
 
-use quorate_foreign::prelude::*;
-use quorate_foreign::replicas::Replica;
+use quorate_hosting::prelude::*;
+use quorate_hosting::replicas::Replica;
 use y_octo::{Doc, DocOptions};
 
 const KEY: &str = "key";

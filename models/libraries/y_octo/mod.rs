@@ -2,10 +2,10 @@
 
 mod glue;
 
-use quorate_foreign::checker::check::Suite;
-use quorate_foreign::prelude::*;
-use quorate_foreign::replicas::Delivery::{self, Causal, StatesOnly};
-use quorate_foreign::replicas::{ALL_ARRIVE, CONVERGENCE, Replicas};
+use quorate_hosting::checker::check::Suite;
+use quorate_hosting::prelude::*;
+use quorate_hosting::replicas::Delivery::{self, Causal, StatesOnly};
+use quorate_hosting::replicas::{ALL_ARRIVE, CONVERGENCE, Replicas};
 
 use crate::common::{N0, protocol};
 use glue::{Map, Write};

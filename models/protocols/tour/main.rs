@@ -13,7 +13,7 @@ use quorate_checker::engine::{self, Options, example, ignore_progress, search};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::state::FailureKind;
 use quorate_checker::trace::{replay, with_mistakes_early};
-use quorate_proofs::Verdict;
+use quorate_prover::Verdict;
 use quorate_tour::raft_paper::properties::STATE_MACHINE_SAFETY;
 use quorate_tour::raft_paper::{self, FIGURE_8, SPECIFICATION};
 

@@ -1003,8 +1003,8 @@ impl Check {
         Ok(())
     }
 
-    /// Finds a counterexample, and converts it to a script that `quorate-simulator` replays in real
-    /// processes. Returns `None` if the world has no counterexample.
+    /// Finds a counterexample, and converts it to a script that `quorate-server-simulation` replays
+    /// in real processes. Returns `None` if the world has no counterexample.
     ///
     /// # Errors
     ///

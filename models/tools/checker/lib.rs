@@ -76,6 +76,6 @@ pub use report::{counterexample, stored, trace};
 // Public for this repository's atlas and for the tests of its tables of results.
 #[doc(hidden)]
 pub use report::{export, record};
-// Public for this repository's tests and for `quorate-simulator`, which replays traces.
+// Public for this repository's tests and for `quorate-server-simulation`, which replays traces.
 #[doc(hidden)]
 pub use report::{growth, replay};

@@ -15,7 +15,7 @@
 //! sequential function:
 //!
 //! ```
-//! use quorate_histories::{History, Limits, OperationId, Verdict, check_function};
+//! use quorate_linearizability::{History, Limits, OperationId, Verdict, check_function};
 //!
 //! // A register that keeps, and returns, the largest number that it was given.
 //! let maximum = |largest: &mut u32, number: &u32| {
@@ -31,7 +31,7 @@
 //! let report = check_function(0, maximum, |_| (), &history.operations(), Limits::default());
 //! assert_eq!(report.verdict(), Verdict::Invalid);
 //! assert_eq!(report.violations[0].conflict, [a, b]);
-//! # Ok::<(), quorate_histories::Misuse>(())
+//! # Ok::<(), quorate_linearizability::Misuse>(())
 //! ```
 //!
 //! Deciding linearizability is NP-complete (Gibbons & Korach, *Testing shared memories*, SIAM J.

@@ -13,7 +13,7 @@
 //! Each node votes once, so two nodes cannot both have the votes of a majority:
 //!
 //! ```
-//! use quorate_proofs::{Specification, Verdict};
+//! use quorate_prover::{Specification, Verdict};
 //!
 //! const ELECTION: &str = "
 //!     sort node

@@ -24,7 +24,7 @@ build() {
     cd "$root"
     rm -rf "$folder"/{package,ours,without-deploy}
     cargo package -q --no-verify --allow-dirty --exclude-lockfile --target-dir "$folder" \
-        -pquorate{,-machine,-papers,-protocols,-runtime,-server,-checker{,-core,-stateright},-distributed-search,-drawing,-histories,-check-history,-inference,-proofs,-simulation,-simulator,-tour} \
+        -pquorate{,-machine,-papers,-protocols,-runtime,-server,-checker{,-core,-stateright},-distributed-search,-drawing,-linearizability,-check-history,-inference,-prover,-simulation,-server-simulation,-tour} \
         -pquorate-{clients,commit,consensus,membership,storage,values}{,-models} -pquorate-{,common-,papers-}models
     mkdir "$folder/ours"
     enter
@@ -56,7 +56,7 @@ build() {
     mkdir ../without-deploy
     cp ../target/debug/{chain,lock} ../without-deploy
     needless=$(cargo tree -q -e normal,build,dev --prefix none |
-        grep -E '^(quorate-(protocols|runtime|server|simulator|check-history|proofs)|quinn|rustls|tokio) ' || true)
+        grep -E '^(quorate-(protocols|runtime|server|server-simulation|check-history|prover)|quinn|rustls|tokio) ' || true)
     [[ -z $needless ]] || { echo "checking and testing alone compile: $needless"; exit 1; }
 
     measure "quorate: adding the feature proofs" cargo build -q --bin election --features quorate/proofs

@@ -19,7 +19,7 @@ use quorate_server::served::FromSettings as _;
 use quorate_server::served::pbft::KeyRing;
 use quorate_server::served::pbft::watermarks;
 use quorate_server::settings::keys::{SecretKey, read_key};
-use quorate_simulator::recordings::{Protocols, check_history, replay};
+use quorate_server_simulation::recordings::{Protocols, check_history, replay};
 
 use super::Machine;
 use super::byzantine::ByzantineReplica;

@@ -5,7 +5,7 @@
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_clients::batch::{Batch, Call, Event, Message, Outcome};
 use quorate_machine::NodeId;
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Refinement, Specification, Suggestions, Trusted, Value, View, hashed,
     specification,
 };

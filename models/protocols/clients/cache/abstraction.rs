@@ -5,7 +5,7 @@ use quorate_clients::cache::{
     Age, Cache, Call, Durable, Event, Fallback, Message, Need, Reach, RequestId, Volatile, Waiting,
 };
 use quorate_machine::{CallId, NodeId};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Refinement, Specification, Suggestions, Trusted, Value, View, hashed, pair,
     specification,
 };

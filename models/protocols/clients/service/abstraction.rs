@@ -8,7 +8,7 @@ use quorate_clients::service::{
     Add, Call, Counting, Event, Message, Outcome, Request, RequestId, Service, Work,
 };
 use quorate_machine::{CallId, NodeId};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Refinement, Specification, Trusted, Value, View, hashed, pair, specification,
 };
 

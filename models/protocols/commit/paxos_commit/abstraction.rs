@@ -8,7 +8,7 @@ use quorate_commit::paxos_commit::{
 };
 use quorate_commit::two_phase_commit::{Branch, Call, Event, Outcome, Transaction, Vote};
 use quorate_machine::Quorums;
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Argument, Quorum, Refinement, Specification, Value, View, hashed, pair,
     specification,
 };

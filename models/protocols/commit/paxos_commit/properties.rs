@@ -2,7 +2,7 @@
 
 use quorate_checker::refinement::Step;
 use quorate_commit::paxos_commit::{Ballot, PaxosCommit, Phase};
-use quorate_proofs::Refinement;
+use quorate_prover::Refinement;
 
 use super::abstraction::{SPECIFICATION, instances};
 use super::cluster::Cluster;

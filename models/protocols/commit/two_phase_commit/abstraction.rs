@@ -6,7 +6,7 @@ use quorate_checker::refinement::{StateRef, Step};
 use quorate_commit::two_phase_commit::{
     Branch, Call, Commit, Event, Message, Outcome, Transaction, Vote,
 };
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Argument, Refinement, Specification, Value, View, hashed, specification,
 };
 

@@ -10,7 +10,7 @@ use quorate_consensus::pbft::{
     Prepare, Sequence, Signed, Sizes, Stable, Stage, Statement, ViewChange, ViewStatus, Volatile,
 };
 use quorate_machine::{NodeId, NodeSet};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Argument as _, Quorum, Refinement, Specification, Suggestions, Trusted, Value,
     View, hashed, specification,
 };

@@ -3,7 +3,7 @@
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_consensus::pbft::{Event, Keys, Message, Pbft, Reading, Request, Signed, Sizes};
 use quorate_machine::{NodeId, NodeSet};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Argument as _, Quorum, Refinement, Specification, Value, View, hashed,
     specification,
 };

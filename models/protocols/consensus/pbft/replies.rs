@@ -7,7 +7,7 @@ use quorate_checker::refinement::{StateRef, Step};
 use quorate_consensus::pbft::{
     Answer, Client, Event, Keys, Message, Pbft, Reads, Request, Sizes, client,
 };
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Argument as _, Quorum, Refinement, Specification, Trusted, Value, View, hashed,
     specification,
 };

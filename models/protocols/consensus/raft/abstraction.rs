@@ -15,7 +15,7 @@ use quorate_consensus::raft::{
     Membership, Message, Position, Raft, Role, Term, Volatile,
 };
 use quorate_machine::{Machine, NodeId, NodeSet};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Quorum, Refinement, Specification, Suggestions, Value, View, hashed, pair,
     specification,
 };

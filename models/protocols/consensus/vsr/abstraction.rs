@@ -13,7 +13,7 @@ use quorate_consensus::vsr::{
 };
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_machine::{NodeId, NodeSet};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Quorum, Refinement, Specification, Value, View, hashed, specification,
 };
 use quorate_values::kv::Reply;

@@ -13,7 +13,7 @@ use quorate_checker::error::CheckError;
 use quorate_checker::refinement::{Conclusion, Oracle, Refusal, StateRef, Step};
 use quorate_checker::timed::TimedCluster;
 use quorate_membership::split_brain::{self, Roster, SplitBrain, Status, Timer, Verdict, resolve};
-use quorate_proofs::{Abstraction, Quorum, Refinement, Specification, Suggestions, Value, View};
+use quorate_prover::{Abstraction, Quorum, Refinement, Specification, Suggestions, Value, View};
 
 use super::synchronous::{Cluster, NodeEvent, Synchronous, TimedState, replay_tick};
 use crate::prelude::*;

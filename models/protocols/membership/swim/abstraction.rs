@@ -5,7 +5,7 @@
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::NodeId;
 use quorate_membership::swim::{Event, MemberState, MemberStates, Message, Status, Swim};
-use quorate_proofs::{Abstraction, Refinement, Specification, Trusted, Value, View};
+use quorate_prover::{Abstraction, Refinement, Specification, Trusted, Value, View};
 
 /// The beliefs of SWIM's members, with the proof that old news never overrides newer news.
 pub static SPECIFICATION: Specification = Specification::new(

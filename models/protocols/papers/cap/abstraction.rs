@@ -9,7 +9,7 @@ use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_machine::{CallId, NodeId, NodeSet};
 use quorate_papers::cap::{Call, Cap, Key, Message, Operation, Phase, Record};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Quorum, Refinement, Specification, Trusted, Value, View, hashed, pair,
     specification,
 };

@@ -4,7 +4,7 @@ use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::NodeId;
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_papers::epidemics::{Call, Entry, Epidemics, Key, Message, Timestamp};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Refinement, Specification, Trusted, Value, View, hashed, pair, specification,
 };
 

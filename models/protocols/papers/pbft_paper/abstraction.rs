@@ -9,7 +9,7 @@ use quorate_machine::{NodeId, NodeSet, Signed};
 use quorate_papers::pbft::{
     Assignment, Certificate, Durable, Message, NewView, Pbft, Phase, ViewChange, primary, quorum,
 };
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Argument as _, Quorum, Refinement, Specification, Suggestions, Value, View,
     hashed, specification,
 };

@@ -3,7 +3,7 @@
 use std::marker::PhantomData;
 
 use quorate_checker::refinement::{Contains, StateRef, Step};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Refinement, Specification, Suggestions, Trusted, Value, View, hashed, pair,
     specification,
 };

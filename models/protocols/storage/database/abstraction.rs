@@ -12,7 +12,7 @@ use std::marker::PhantomData;
 
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::{Machine, NodeId, NodeSet, Seq};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Quorum, Refinement, Specification, Suggestions, Trusted, Value, View, hashed,
     pair, specification,
 };

@@ -6,7 +6,7 @@
 //! an interval. What else the node stores for those keys makes no difference to the step.
 
 use quorate_checker::refinement::{StateRef, Step};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Refinement, Specification, Trusted, Value, View, hashed, specification,
 };
 use quorate_storage::gossip::{

@@ -2,7 +2,7 @@
 //! [`ring_change`](super::ring_change) takes over from there.
 
 use quorate_checker::refinement::{StateRef, Step};
-use quorate_proofs::Refinement;
+use quorate_prover::Refinement;
 use quorate_storage::database::{self, Database};
 use quorate_storage::rebalance::{Call, Durable, Event, Message, Rebalance};
 

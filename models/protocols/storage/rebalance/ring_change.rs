@@ -5,7 +5,7 @@
 //! steps is a property of its own.
 
 use quorate_checker::refinement::{StateRef, Step};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Argument as _, Quorum, Refinement, Specification, Suggestions, Trusted, Value,
     View, hashed, specification,
 };

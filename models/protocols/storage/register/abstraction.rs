@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::{CallId, NodeId, NodeSet, Quorums};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Quorum, Refinement, Specification, Trusted, Value, View, hashed, pair,
 };
 use quorate_storage::register::{

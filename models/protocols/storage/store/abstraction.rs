@@ -8,7 +8,7 @@ use std::hash::{Hash, Hasher};
 
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::{CallId, Element, Machine, Map, NodeId, NodeSet};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Quorum, Refinement, Specification, Suggestions, Trusted, Value, View, hashed,
     pair, specification,
 };

@@ -3,7 +3,7 @@
 //! The trees only decide which entries are sent, so the specification knows nothing of them.
 
 use quorate_checker::refinement::{StateRef, Step};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Refinement, Specification, Trusted, Value, View, hashed, pair, specification,
 };
 use quorate_storage::sync::{Call, Entry, Event, Message, Sync};

@@ -4,7 +4,7 @@ use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_papers::raft::{Entry, Index, Message, Raft, Role};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Quorum, Refinement, Specification, Suggestions, Value, View, hashed, specification,
 };
 

@@ -4,7 +4,7 @@
 use std::marker::PhantomData;
 
 use quorate_checker::refinement::{StateRef, Step};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Refinement, Specification, Value, View, hashed, pair, specification,
 };
 use quorate_values::clock::{Hybrid, HybridTime, Lamport, Relation, Stamp, Vector};

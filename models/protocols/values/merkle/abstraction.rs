@@ -4,7 +4,7 @@
 //! proof has, and the specification decides whether they lead to what the client has accepted.
 
 use quorate_checker::refinement::{StateRef, Step};
-use quorate_proofs::{
+use quorate_prover::{
     Abstraction, Refinement, Specification, Suggestions, Value, View, hashed, pair, specification,
 };
 use quorate_values::merkle::Head;

@@ -159,7 +159,7 @@ fn describe_writers(hosts: &[String]) -> String {
 
 /// The message of a panic, given the payload that [`std::panic::catch_unwind`] returned.
 ///
-/// Public for `quorate-foreign`, which catches the panics of the libraries that it wraps.
+/// Public for `quorate-hosting`, which catches the panics of the libraries that it wraps.
 #[doc(hidden)]
 pub fn panic_message(payload: &(dyn Any + Send)) -> String {
     // `panic!` has a `String` as its payload if it formats arguments, and a `&str` otherwise.
@@ -215,7 +215,7 @@ pub enum Rule {
     UnorderedIds,
     /// Messages that the world drops as obsolete never have an effect again.
     Obsolete,
-    /// Two states of a library that `quorate-foreign` checks behave alike if they have the same
+    /// Two states of a library that `quorate-hosting` checks behave alike if they have the same
     /// digest, which is the text by which the search identifies such a state.
     CompleteDigest,
     /// The specification that a world refines is proved.

@@ -19,7 +19,7 @@ pub mod world;
 
 #[doc(inline)]
 pub use oracles::{brute_force, contract};
-pub use quorate_histories as histories;
+pub use quorate_linearizability as histories;
 #[doc(inline)]
 pub use reductions::{fusion, obsolete, subsumption, symmetry};
 pub use world::network::Network;

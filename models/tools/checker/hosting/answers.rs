@@ -23,7 +23,7 @@ use crate::{Cluster, History, Hosted, Io, Library, Observer, Opaque, Plain};
 /// Build its worlds with [`Cluster::answering_world`].
 ///
 /// ```
-/// use quorate_foreign::prelude::*;
+/// use quorate_hosting::prelude::*;
 ///
 /// struct Counter;
 ///

@@ -7,8 +7,8 @@
 //! lengths that the scripts have.
 //!
 //! ```
-//! use quorate_foreign::channel::{Call, ChannelWorld, Order, View};
-//! use quorate_foreign::prelude::*;
+//! use quorate_hosting::channel::{Call, ChannelWorld, Order, View};
+//! use quorate_hosting::prelude::*;
 //!
 //! #[derive(Clone, Debug, PartialEq)]
 //! struct Resend;
@@ -120,7 +120,7 @@ impl Payload {
     /// Recognises the bytes that the library hands over. Returns `None` if no payload has them.
     ///
     /// ```
-    /// use quorate_foreign::channel::Payload;
+    /// use quorate_hosting::channel::Payload;
     ///
     /// let payload = Payload::new(7, 300);
     /// let mut bytes = payload.bytes();

@@ -177,7 +177,7 @@ impl<L: Library> Cluster<L> {
     /// them, in place of the scripts. The ready worlds do so without this method.
     ///
     /// ```
-    /// # use quorate_foreign::prelude::*;
+    /// # use quorate_hosting::prelude::*;
     /// # fn calls<L: Library<Call = u64>>(cluster: Cluster<L>) -> Cluster<L> {
     /// cluster.random_calls(|draw| draw.dice.below(10))
     /// # }
@@ -213,7 +213,7 @@ impl<L: Library> Cluster<L> {
     /// names the wrong timers. A simulation has no budgets.
     ///
     /// ```
-    /// # use quorate_foreign::prelude::*;
+    /// # use quorate_hosting::prelude::*;
     /// # #[derive(Clone, Debug, PartialEq)]
     /// # enum Timer { Election, Ping(NodeId) }
     /// # fn bound<L: Library<Timer = Timer>>(cluster: Cluster<L>) -> Cluster<L> {
@@ -240,7 +240,7 @@ impl<L: Library> Cluster<L> {
     /// has no such limit.
     ///
     /// ```
-    /// # use quorate_foreign::prelude::*;
+    /// # use quorate_hosting::prelude::*;
     /// # fn bound<L: Library>(cluster: Cluster<L>) -> Cluster<L> {
     /// cluster.timers_fire_if("only n0 and n1 time out", |node, _view, _timer| node < NodeId(2))
     /// # }
@@ -269,7 +269,7 @@ impl<L: Library> Cluster<L> {
     /// node at any time, in their own names.
     ///
     /// ```
-    /// # use quorate_foreign::prelude::*;
+    /// # use quorate_hosting::prelude::*;
     /// # fn lie<L: Library<Message = bool>>(cluster: Cluster<L>) -> Cluster<L> {
     /// // n3 may tell each node either value, or both.
     /// cluster.byzantine_any_of(NodeId(3), [false, true])
@@ -296,7 +296,7 @@ impl<L: Library> Cluster<L> {
     /// Name all Byzantine nodes in one call. A second call is reported when the world is checked.
     ///
     /// ```
-    /// # use quorate_foreign::prelude::*;
+    /// # use quorate_hosting::prelude::*;
     /// # fn lie<L: Library>(cluster: Cluster<L>) -> Cluster<L> {
     /// // n3 may pass any message that it has seen on to n0, in its own name.
     /// cluster.byzantine(NodeId(3), |_me, seen| {

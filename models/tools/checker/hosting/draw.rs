@@ -34,7 +34,7 @@ pub(crate) struct Undecided {
 /// outcomes of them together, end the check without a verdict.
 ///
 /// ```
-/// use quorate_foreign::prelude::*;
+/// use quorate_hosting::prelude::*;
 ///
 /// fn gossip<L: Library>(peers: &[NodeId], rumour: L::Message, io: &mut Io<L>) {
 ///     io.send(peers[choose(peers.len())], rumour);

@@ -14,7 +14,7 @@
 //! With the feature `tokio`, the module `asynchronous` makes a core of an async library.
 //!
 //! ```
-//! use quorate_foreign::prelude::*;
+//! use quorate_hosting::prelude::*;
 //!
 //! /// Spreads the highest number that any node has been given.
 //! struct Maximum;

@@ -7,8 +7,8 @@
 //! draws only their kinds of calls.
 //!
 //! ```
-//! use quorate_foreign::log::{Call, LogWorld, View};
-//! use quorate_foreign::prelude::*;
+//! use quorate_hosting::log::{Call, LogWorld, View};
+//! use quorate_hosting::prelude::*;
 //!
 //! #[derive(Clone, Debug, PartialEq)]
 //! enum Timer {

@@ -57,7 +57,7 @@ fn table() -> MutexGuard<'static, BTreeMap<u128, Opaque>> {
 /// disks differ.
 ///
 /// ```
-/// let call = quorate_foreign::Opaque::new(7_u8);
+/// let call = quorate_hosting::Opaque::new(7_u8);
 /// assert_eq!(*call.get::<u8>(), 7);
 /// ```
 #[derive(Clone)]

@@ -6,8 +6,8 @@
 //! call strong convergence ("Conflict-free Replicated Data Types", 2011).
 //!
 //! ```
-//! use quorate_foreign::prelude::*;
-//! use quorate_foreign::replicas::{Delivery, Replica, Replicas};
+//! use quorate_hosting::prelude::*;
+//! use quorate_hosting::replicas::{Delivery, Replica, Replicas};
 //!
 //! struct Counter(i32);
 //!

@@ -7,7 +7,7 @@ mod remarks;
 
 use std::time::Instant;
 
-use quorate_histories::{
+use quorate_linearizability::{
     self as histories, CasRegister, Limits, Operation, OperationId, Specification, Verdict,
 };
 

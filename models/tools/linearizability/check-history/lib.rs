@@ -5,7 +5,7 @@
 //!
 //! ```
 //! use quorate_check_history::{Options, check, parse};
-//! use quorate_histories::Verdict;
+//! use quorate_linearizability::Verdict;
 //!
 //! let history = parse(
 //!     b"{:process 0, :type :invoke, :f :write, :value 1}
@@ -20,7 +20,7 @@
 //! ```
 //!
 //! A history need not come from a file: [`specifications`] has the objects of the command's models,
-//! whose linearizability [`quorate_histories::check`] decides.
+//! whose linearizability [`quorate_linearizability::check`] decides.
 
 mod check;
 mod edn;

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use lexopt::{Arg, Parser, ValueExt};
 use quorate_check_history::{MODELS, Model, Options, check, history_file, parse_value, read};
-use quorate_histories::Verdict;
+use quorate_linearizability::Verdict;
 
 use watchdog::{MIB, Stage, Watchdog};
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_histories::{CasCall, CasReply};
+use quorate_linearizability::{CasCall, CasReply};
 
 use crate::error::ModelError;
 use crate::history::Record;

@@ -5,7 +5,7 @@ mod page;
 use std::collections::BTreeMap;
 use std::fmt::{self, Display};
 
-use quorate_histories::{Limit, Verdict};
+use quorate_linearizability::{Limit, Verdict};
 use serde_json::{Value as Json, json};
 
 use crate::history::{History, Outcome, Record};

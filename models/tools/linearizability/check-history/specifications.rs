@@ -1,5 +1,5 @@
 //! The sequential specifications of the command's models, apart from the registers, which
-//! `quorate_histories` has.
+//! `quorate_linearizability` has.
 
 mod collections;
 mod counter;

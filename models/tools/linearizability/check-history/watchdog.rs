@@ -9,7 +9,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{process, thread};
 
-use quorate_histories::{Limit, Limits};
+use quorate_linearizability::{Limit, Limits};
 use serde_json::json;
 
 /// The exit status for the verdict unknown.

@@ -5,8 +5,8 @@
 
 use std::cell::Cell;
 
-use quorate_proofs::SearchOptions;
-use quorate_proofs::toolkit::Meter;
+use quorate_prover::SearchOptions;
+use quorate_prover::toolkit::Meter;
 
 // These are in units of work, each of which takes about a second.
 /// A search that ends before this shows no progress.

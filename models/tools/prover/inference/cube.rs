@@ -4,7 +4,7 @@
 //! variables, numbered 0 and 1, and two literals: the feature `vote` is true for the arguments
 //! `[0, 1]`, and the feature `voted` is false for `[0]`.
 
-use quorate_proofs::toolkit::SortId;
+use quorate_prover::toolkit::SortId;
 
 use crate::features::{Feature, FeatureId, Hazard, Traits};
 

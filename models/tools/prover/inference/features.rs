@@ -23,7 +23,7 @@ mod traits;
 use std::collections::{BTreeSet, HashSet};
 use std::ops::RangeBounds;
 
-use quorate_proofs::toolkit::{
+use quorate_prover::toolkit::{
     Action, Assigned, Binder, Comparison, Extent, Formula, Kind, NODE, Predicate, SortId, SymbolId,
     System, Term, Update, VariableId,
 };

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use quorate_proofs::toolkit::{Lit, Meter, Step, SymbolicStep, System, TooLarge, rows};
+use quorate_prover::toolkit::{Lit, Meter, Step, SymbolicStep, System, TooLarge, rows};
 
 use crate::candidates::CandidateId;
 use crate::cube::Cube;

@@ -13,7 +13,7 @@
 
 use std::collections::HashSet;
 
-use quorate_proofs::{
+use quorate_prover::{
     Cause, Effort, Failure, Finding, Report, SpecificationError, Unfinished, Verdict, toolkit,
 };
 

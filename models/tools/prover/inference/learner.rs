@@ -18,7 +18,7 @@
 
 mod set;
 
-use quorate_proofs::toolkit::{Block, Meter, SortId, System, rows};
+use quorate_prover::toolkit::{Block, Meter, SortId, System, rows};
 
 use crate::cube::{Cube, Literal, Variable};
 use crate::features::{Feature, FeatureId};

@@ -1,10 +1,10 @@
 //! Finds the invariants that prove the specification of a distributed protocol safe.
 //!
-//! [`search`] returns the text of a proof, which the prover of `quorate-proofs` has checked as it
+//! [`search`] returns the text of a proof, which the prover of `quorate-prover` has checked as it
 //! checks any other. So nothing in this crate is trusted, and it knows no protocol.
 //!
 //! ```
-//! use quorate_proofs::{SearchOptions, Specification, Verdict};
+//! use quorate_prover::{SearchOptions, Specification, Verdict};
 //!
 //! const CONSENSUS: &str = "
 //!     sort node
@@ -25,7 +25,7 @@
 //! assert!(finding.addition.contains("vote(N, V) & vote(N, W) -> V = W"));
 //! assert!(finding.addition.contains("vote(N, V) -> voted(N)"));
 //! assert_eq!(unproved.extended(&finding.addition).prove()?.verdict(), Verdict::Proved);
-//! # Ok::<(), quorate_proofs::SpecificationError>(())
+//! # Ok::<(), quorate_prover::SpecificationError>(())
 //! ```
 //!
 //! # The method, on that example
@@ -62,7 +62,7 @@
 //! one of Koenig et al., "First-Order Quantified Separators", PLDI 2020. The search invents no
 //! lemma, and no ghost that records the past.
 //!
-//! All that the search needs from the prover is in [`quorate_proofs::toolkit`].
+//! All that the search needs from the prover is in [`quorate_prover::toolkit`].
 
 mod budget;
 mod candidates;
@@ -78,8 +78,8 @@ mod search;
 mod sizes;
 mod stop;
 
-use quorate_proofs::toolkit::{self, Meter};
-use quorate_proofs::{
+use quorate_prover::toolkit::{self, Meter};
+use quorate_prover::{
     Failure, Finding, SearchOptions, Specification, SpecificationError, Unfinished,
 };
 

@@ -4,7 +4,7 @@
 use std::process::ExitCode;
 
 use clap::Parser;
-use quorate_proofs::cli::Prove;
+use quorate_prover::cli::Prove;
 
 #[derive(Parser)]
 #[command(name = "quorate-prove", version)]

@@ -11,8 +11,8 @@ mod writer;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_proofs::SpecificationError;
-use quorate_proofs::toolkit::{Invariant, System};
+use quorate_prover::SpecificationError;
+use quorate_prover::toolkit::{Invariant, System};
 
 use crate::candidates::CandidateId;
 use crate::cube::Cube;

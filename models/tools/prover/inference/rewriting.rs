@@ -1,6 +1,6 @@
 //! Small rewritings of formulas, from which the features are derived.
 
-use quorate_proofs::toolkit::{Binder, Comparison, Formula, SymbolId, Term, VariableId};
+use quorate_prover::toolkit::{Binder, Comparison, Formula, SymbolId, Term, VariableId};
 
 /// Replaces each term for which `change` has a replacement. Terms within such a term are not asked.
 pub(crate) fn map_terms(

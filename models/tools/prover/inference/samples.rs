@@ -3,7 +3,7 @@
 //! A sample is known only by the truths of the features in it. 64 samples form a block, with one
 //! machine word for each feature and each row of arguments. So one `&` tests a literal in all 64.
 
-use quorate_proofs::toolkit::{Block, LANES, Lanes, Meter, SortId, System};
+use quorate_prover::toolkit::{Block, LANES, Lanes, Meter, SortId, System};
 
 use crate::cube::{Cube, Literal, Variable};
 use crate::features::Feature;

@@ -8,8 +8,8 @@
 use std::cell::OnceCell;
 
 use fastrand::Rng;
-use quorate_proofs::toolkit::{self, Block, Formula, RandomRuns, Step, System, TooLarge};
-use quorate_proofs::{Failure, Specification};
+use quorate_prover::toolkit::{self, Block, Formula, RandomRuns, Step, System, TooLarge};
+use quorate_prover::{Failure, Specification};
 
 use crate::budget::Budget;
 use crate::candidates::{CandidateId, Candidates};

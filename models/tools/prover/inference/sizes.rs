@@ -1,6 +1,6 @@
 //! The sizes of the sorts in the instances of a search.
 
-use quorate_proofs::toolkit::{AllowedSizes, NODE, System};
+use quorate_prover::toolkit::{AllowedSizes, NODE, System};
 
 /// The sizes that are wanted of an instance. The axioms may force others.
 #[derive(Clone, Copy)]

@@ -1,7 +1,7 @@
 //! The ways in which an attempt ends without a proof.
 
-use quorate_proofs::Failure;
-use quorate_proofs::toolkit::TooLarge;
+use quorate_prover::Failure;
+use quorate_prover::toolkit::TooLarge;
 
 use crate::candidates::CandidateId;
 

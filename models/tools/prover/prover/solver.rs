@@ -32,7 +32,7 @@ const CLAUSES_MAX: u64 = 500_000;
 /// The limit of the prover's work, and who is told of a slow obligation.
 ///
 /// ```
-/// use quorate_proofs::{Effort, Specification};
+/// use quorate_prover::{Effort, Specification};
 ///
 /// let idle = Specification::new("idle", "sort node  fact done  safety [never] !done", "");
 /// let effort = Effort::default().limit(5).on_slow(|notice| eprintln!("{notice}"));

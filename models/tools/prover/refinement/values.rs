@@ -17,7 +17,7 @@ pub type Value = u128;
 /// The value of a pair, such as a round and a node. Pairs compare by `high` first.
 ///
 /// ```
-/// use quorate_proofs::pair;
+/// use quorate_prover::pair;
 ///
 /// assert!(pair(1, 9) < pair(2, 0));
 /// assert_eq!(pair(0, 0), 0);
@@ -133,7 +133,7 @@ tuples! {
 ///
 /// ```
 /// use quorate_machine::NodeSet;
-/// use quorate_proofs::Quorum;
+/// use quorate_prover::Quorum;
 ///
 /// // Joint consensus needs a majority of the old voters, and one of the new voters.
 /// let (old, new) = (NodeSet::from(0..3), NodeSet::from(2..5));

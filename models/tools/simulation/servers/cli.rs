@@ -1,4 +1,4 @@
-//! The commands of `cargo simulator`, as a library.
+//! The commands of `cargo servers`, as a library.
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -24,14 +24,14 @@ pub enum Command {
     /// and check the history of its clients. The first failing seed is shrunk, and printed as
     /// steps. With 200 runs or more, a rare event that never happens is a failure too.
     #[command(
-        after_help = "Examples:\n  cargo simulator simulate-cluster raft --cpu-seconds 180\n  \
-                      cargo simulator simulate-cluster raft --seeds 1 --from 7 --log\n  \
-                      cargo simulator simulate-cluster log --bug no-flush"
+        after_help = "Examples:\n  cargo servers simulate-cluster raft --cpu-seconds 180\n  \
+                      cargo servers simulate-cluster raft --seeds 1 --from 7 --log\n  \
+                      cargo servers simulate-cluster log --bug no-flush"
     )]
     SimulateCluster(SimulateArguments),
     /// Simulate scripted faults that stalled clusters in earlier versions.
     #[cfg(feature = "built-in")]
-    #[command(after_help = "Example: cargo simulator scenario dead-spare --log")]
+    #[command(after_help = "Example: cargo servers scenario dead-spare --log")]
     Scenario {
         /// The scenarios [default: all]
         #[arg(value_enum)]
@@ -42,13 +42,13 @@ pub enum Command {
     },
     /// Inject faults into real clusters, round after round, and check the history of their clients.
     #[command(after_help = "Example, where `cargo build` has built the members:\n  \
-                      cargo simulator nemesis raft --minutes 10")]
+                      cargo servers nemesis raft --minutes 10")]
     Nemesis(NemesisArguments),
     /// Replay recordings, and check that the machines give the recorded outputs. Replay saved
     /// counterexamples of the model checker, FILE.txt, and say whether they still fail. With
     /// --live, replay counterexamples with real processes.
-    #[command(after_help = "Examples:\n  cargo simulator replay n0.recording\n  \
-                      cargo simulator replay --live tests/traces/register/no-write-back.txt")]
+    #[command(after_help = "Examples:\n  cargo servers replay n0.recording\n  \
+                      cargo servers replay --live tests/traces/register/no-write-back.txt")]
     Replay {
         /// Files that `quorate serve --record` wrote; with --live, files of tests/traces, or names
         /// of seeded bugs.
@@ -64,7 +64,7 @@ pub enum Command {
     /// first member that the cluster can do without. More than five seconds without service is a
     /// violation.
     #[cfg(feature = "built-in")]
-    #[command(after_help = "Example: cargo simulator lasting-cuts store")]
+    #[command(after_help = "Example: cargo servers lasting-cuts store")]
     LastingCuts {
         /// The protocol, as in `quorate serve --protocol`.
         protocol: String,
@@ -74,7 +74,7 @@ pub enum Command {
     /// The exit status is 2 for a violation or an unusable recording, and 3 if no reply could have
     /// shown a violation, as in a dead cluster.
     #[command(
-        after_help = "Example: cargo simulator check-history n0.recording n1.recording n2.recording"
+        after_help = "Example: cargo servers check-history n0.recording n1.recording n2.recording"
     )]
     CheckHistory {
         /// Files that `quorate serve --record` wrote: one for every boot of every member.
@@ -261,7 +261,7 @@ fn run_simulation(arguments: SimulateArguments, protocols: &Protocols) -> Result
     #[cfg(not(feature = "built-in"))]
     if let Some(protocol) = chosen.iter().find_map(Subject::built_in) {
         return Err(format!(
-            "only `cargo simulator` simulates {}",
+            "only `cargo servers` simulates {}",
             protocol.name()
         ));
     }

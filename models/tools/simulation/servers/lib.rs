@@ -5,7 +5,7 @@
 //! - [`workload`] describes the clients of a protocol of your own.
 //! - [`recordings`] replays what members recorded, and checks the history of their clients.
 //!
-//! The other tests are commands of such a program, or of `cargo simulator`:
+//! The other tests are commands of such a program, or of `cargo servers`:
 //!
 //! - `simulate-cluster` simulates whole clusters in one thread, with clock, network and disks drawn
 //!   from a seed.
@@ -15,7 +15,7 @@
 //! Check the recordings of two members whose clocks differ by at most 500 microseconds:
 //!
 //! ```no_run
-//! use quorate_simulator::recordings::{Protocols, RecordingsError, examine};
+//! use quorate_server_simulation::recordings::{Protocols, RecordingsError, examine};
 //!
 //! let files = ["n0.recording".into(), "n1.recording".into()];
 //! let checked = examine(&files, 500, &Protocols::built_in())?;
@@ -34,7 +34,7 @@ pub mod recordings;
 mod signer;
 pub mod workload;
 
-// These modules implement the commands. They are public only because `cargo simulator` and the
+// These modules implement the commands. They are public only because `cargo servers` and the
 // repository's tests call them, and may change in any release.
 #[doc(hidden)]
 pub mod cli;

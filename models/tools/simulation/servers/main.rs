@@ -1,10 +1,10 @@
-//! `cargo simulator`: tests the deployed runtime under faults.
+//! `cargo servers`: tests the deployed runtime under faults.
 
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
-use quorate_simulator::cli::Command;
-use quorate_simulator::recordings::Protocols;
+use quorate_server_simulation::cli::Command;
+use quorate_server_simulation::recordings::Protocols;
 
 /// A simulation spends an eighth of its time in the system's allocator.
 #[global_allocator]
@@ -12,14 +12,14 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 /// Tests the deployed runtime under faults: in simulated clusters, and with real processes.
 #[derive(Parser)]
-#[command(name = "cargo simulator", bin_name = "cargo simulator", version)]
+#[command(name = "cargo servers", bin_name = "cargo servers", version)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
 }
 
 fn main() -> ExitCode {
-    quorate_checker::trace::set_program("cargo simulator");
+    quorate_checker::trace::set_program("cargo servers");
     let protocols = Protocols::built_in();
     let matches = Command::offer(Arguments::command(), &protocols).get_matches();
     let arguments = Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());

@@ -12,7 +12,7 @@ use quorate_consensus::raft::{
     Application, Call, Event, Index, Leader, Membership, Message, Raft, Reads, Role, Term, Volatile,
 };
 use quorate_machine::{CallId, Machine, NodeId};
-use quorate_proofs::{Abstraction, Quorum, Refinement, Suggestions, Trusted, Value, View, hashed};
+use quorate_prover::{Abstraction, Quorum, Refinement, Suggestions, Trusted, Value, View, hashed};
 
 use super::{HasRaft, READ_INDEX, RaftAbstraction, Voters};
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_machine::CallId;
-use quorate_proofs::{Value, hashed};
+use quorate_prover::{Value, hashed};
 use quorate_values::kv::{Operation, Reply};
 
 /// One call of a client. A command of the specification is a list of these.

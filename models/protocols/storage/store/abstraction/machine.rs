@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::{CallId, Machine, Map, NodeSet};
-use quorate_proofs::{Value, pair};
+use quorate_prover::{Value, pair};
 use quorate_storage::store::server::{self, Server};
 use quorate_storage::store::{
     self, Action, Call, Durable, Event, Message, Operation, Purpose, Record, Status, Store, Term,

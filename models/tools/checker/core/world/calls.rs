@@ -7,7 +7,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
-use quorate_histories::{
+use quorate_linearizability::{
     Event, History, Limits, Operation, OperationId, Report, Verdict, check_function,
 };
 use quorate_machine::protocol::{Answer, Member, Numbered, Protocol};

@@ -434,7 +434,7 @@ impl AnyWorld {
         (&**self.machines.first()? as &dyn Any).downcast_ref()
     }
 
-    /// The machine of a node, for a process of `quorate-simulator` that replays a trace.
+    /// The machine of a node, for a process of `quorate-server-simulation` that replays a trace.
     #[doc(hidden)]
     pub fn encoded_machine(&self, node: usize) -> Option<Arc<dyn EncodedMachine>> {
         self.machines

@@ -1,7 +1,7 @@
 //! Refinement: the property that each step of each node follows a specification.
 //!
 //! The checker knows no language of specifications. It hands each [`Step`] to an [`Oracle`], such
-//! as the `Refinement` of the crate `quorate-proofs`. A step is checked alone, without the run that
+//! as the `Refinement` of the crate `quorate-prover`. A step is checked alone, without the run that
 //! led to it. So refinement adds no states to a world, and all reductions still apply.
 //!
 //! A check of the world also asks the oracle before the search, for the proof of the specification,

@@ -7,10 +7,7 @@ use std::process::ExitCode;
 use quorate_checker::check::{Check, Counts, Suite};
 use quorate_models::counts::Table;
 use quorate_models::register;
-use quorate_published_models::two_phase;
-
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use quorate_tests::published::two_phase;
 
 /// One check for each way in which states are found and told apart, and some seeded bugs.
 fn small() -> Suite {

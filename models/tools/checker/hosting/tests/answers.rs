@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_checker::calls::RETURNS_ONCE;
-use quorate_foreign::prelude::*;
+use quorate_hosting::prelude::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -5,9 +5,9 @@ use std::cell::Cell;
 use std::pin::Pin;
 use std::rc::Rc;
 
-use quorate_foreign::asynchronous::{Disconnected, Packet, Peers, Runtime};
-use quorate_foreign::checker::world::NO_PANIC;
-use quorate_foreign::prelude::*;
+use quorate_hosting::asynchronous::{Disconnected, Packet, Peers, Runtime};
+use quorate_hosting::checker::world::NO_PANIC;
+use quorate_hosting::prelude::*;
 use tokio::sync::watch;
 use tokio::task::{spawn_blocking, spawn_local, yield_now};
 use tokio::time::{Instant, sleep, timeout};

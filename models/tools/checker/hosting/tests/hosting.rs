@@ -9,7 +9,7 @@ use quorate_checker::error::Rule;
 use quorate_checker::prefix::crash;
 use quorate_checker::world::NO_PANIC;
 
-use quorate_foreign::prelude::*;
+use quorate_hosting::prelude::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -1,7 +1,7 @@
 //! The ready-made digest: the list of the inputs that were not ignored.
 
 use quorate_checker::error::Rule;
-use quorate_foreign::prelude::*;
+use quorate_hosting::prelude::*;
 
 /// n0 sends each number that it is given to n1, which ignores duplicates. A core shows only how
 /// many numbers it has, until a call of 0 reveals their order.

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use quorate_checker::error::Rule;
 use quorate_checker::simulation::{Enlarged, Plan as _};
 use quorate_checker::world::Enlargement;
-use quorate_foreign::prelude::*;
+use quorate_hosting::prelude::*;
 
 thread_local! {
     static SHARED: Cell<u8> = const { Cell::new(0) };

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_checker::action::Action;
 use quorate_checker::world::DiskModel;
-use quorate_foreign::Opaque;
-use quorate_foreign::prelude::*;
+use quorate_hosting::Opaque;
+use quorate_hosting::prelude::*;
 
 const VALIDITY: &str = "only a proposed value is accepted";
 

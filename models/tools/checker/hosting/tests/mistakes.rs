@@ -2,10 +2,10 @@
 
 use std::marker::PhantomData;
 
-use quorate_foreign::Plain;
-use quorate_foreign::prelude::*;
-use quorate_foreign::replicas::Delivery::{Causal, StatesOnly};
-use quorate_foreign::replicas::{Replica, Replicas};
+use quorate_hosting::Plain;
+use quorate_hosting::prelude::*;
+use quorate_hosting::replicas::Delivery::{Causal, StatesOnly};
+use quorate_hosting::replicas::{Replica, Replicas};
 
 /// Implements `Replica` for a new counter, with no optional methods but the given ones.
 macro_rules! counter {

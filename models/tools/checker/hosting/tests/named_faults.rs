@@ -7,12 +7,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::marker::PhantomData;
 
-use quorate_foreign::Plain;
-use quorate_foreign::channel::{Order, Payload};
-use quorate_foreign::checker::check::Report;
-use quorate_foreign::prelude::*;
-use quorate_foreign::replicas::Delivery::{self, AnyOrder, Causal, PerAuthor, StatesOnly};
-use quorate_foreign::replicas::{Replica, Replicas};
+use quorate_hosting::Plain;
+use quorate_hosting::channel::{Order, Payload};
+use quorate_hosting::checker::check::Report;
+use quorate_hosting::prelude::*;
+use quorate_hosting::replicas::Delivery::{self, AnyOrder, Causal, PerAuthor, StatesOnly};
+use quorate_hosting::replicas::{Replica, Replicas};
 
 const PERIOD: Duration = Duration::from_secs(1);
 

@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_foreign::channel::{Call, ChannelWorld, Order, Payload, View};
-use quorate_foreign::prelude::*;
+use quorate_hosting::channel::{Call, ChannelWorld, Order, Payload, View};
+use quorate_hosting::prelude::*;
 
 const PERIOD: Duration = Duration::from_secs(1);
 

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use quorate_foreign::prelude::*;
-use quorate_foreign::replicas::Delivery::{self, AnyOrder, Causal, PerAuthor, StatesOnly};
-use quorate_foreign::replicas::{
+use quorate_hosting::prelude::*;
+use quorate_hosting::replicas::Delivery::{self, AnyOrder, Causal, PerAuthor, StatesOnly};
+use quorate_hosting::replicas::{
     ALL_ARRIVE, CONTENT_VARIES, CONVERGENCE, OVERTAKING, REPETITION, Replica, ReplicaWorld,
     Replicas,
 };

@@ -1,8 +1,8 @@
 //! Each property of a replicated log holds for a primary and its backup, and catches a seeded bug.
 
 use quorate_checker::stored::{self, Ending};
-use quorate_foreign::log::{Call, Entry, LogWorld, View};
-use quorate_foreign::prelude::*;
+use quorate_hosting::log::{Call, Entry, LogWorld, View};
+use quorate_hosting::prelude::*;
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 

@@ -9,7 +9,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use quorate_histories::Verdict;
+use quorate_linearizability::Verdict;
 
 use super::{Model, echoes};
 use crate::history::{Outcome, Record};

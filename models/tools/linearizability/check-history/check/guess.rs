@@ -7,7 +7,7 @@
 use std::collections::HashMap;
 use std::time::Instant;
 
-use quorate_histories::{Limit, Verdict};
+use quorate_linearizability::{Limit, Verdict};
 
 use super::{Model, Options, check_model};
 use crate::history::{History, Outcome, Record};

@@ -6,7 +6,7 @@
 
 use std::collections::{BTreeSet, HashMap};
 
-use quorate_histories::{self as histories, Limits, Operation, OperationId};
+use quorate_linearizability::{self as histories, Limits, Operation, OperationId};
 
 use super::{conclude, index_of};
 use crate::error::ModelError;

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::hash::Hash;
 use std::marker::PhantomData;
 
-use quorate_histories::{Effect, OperationOf, Specification};
+use quorate_linearizability::{Effect, OperationOf, Specification};
 
 use super::treap::Treap;
 

@@ -3,7 +3,7 @@
 use std::collections::HashSet;
 
 use foldhash::fast::FixedState;
-use quorate_histories::{Effect, OperationOf, Specification};
+use quorate_linearizability::{Effect, OperationOf, Specification};
 
 /// The kind of an update that adds a positive number, or 0.
 pub(super) const UP: u8 = 1;

@@ -3,7 +3,7 @@
 use std::hash::Hash;
 use std::marker::PhantomData;
 
-use quorate_histories::{Effect, OperationOf, Specification};
+use quorate_linearizability::{Effect, OperationOf, Specification};
 
 use super::collections::{Queue, QueueCall, places, places_of};
 use super::treap::Treap;

@@ -1,6 +1,6 @@
 //! A lock with fencing tokens.
 
-use quorate_histories::{Effect, Specification};
+use quorate_linearizability::{Effect, Specification};
 
 /// A lock that is free at first, is not reentrant and does not expire. Each fencing token is larger
 /// than all before it, by any amount (the sequencers of Burrows, *The Chubby lock service*, OSDI

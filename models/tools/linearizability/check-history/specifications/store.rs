@@ -6,7 +6,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 
 use foldhash::fast::FixedState;
-use quorate_histories::{Effect, Operation, OperationOf, Specification};
+use quorate_linearizability::{Effect, Operation, OperationOf, Specification};
 
 use super::counter::{
     Counter, CounterCall, DOWN, UP, direction, exclude_impossible_sums, may_reach,

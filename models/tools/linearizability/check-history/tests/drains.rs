@@ -5,7 +5,7 @@ use std::collections::{BTreeSet, VecDeque};
 use fastrand::Rng;
 use quorate_check_history::specifications::{DrainStep, DrainedCall, DrainedQueue, QueueCall};
 use quorate_check_history::{Model, Options, check, parse};
-use quorate_histories::{Limit, Operation, OperationId, Verdict, verdicts_by_strategy};
+use quorate_linearizability::{Limit, Operation, OperationId, Verdict, verdicts_by_strategy};
 
 use crate::command::{expect, log};
 use crate::generate::{Size, generate};

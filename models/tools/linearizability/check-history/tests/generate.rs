@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use fastrand::Rng;
 use quorate_check_history::specifications::{StoreCall, StoreReply};
-use quorate_histories::{CasCall, Operation, OperationId, Specification};
+use quorate_linearizability::{CasCall, Operation, OperationId, Specification};
 
 /// An operation that owns its call and its reply.
 #[derive(Clone, Debug)]

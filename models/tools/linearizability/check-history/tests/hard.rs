@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use fastrand::Rng;
 use quorate_check_history::specifications::*;
-use quorate_histories::*;
+use quorate_linearizability::*;
 
 use crate::generate::{
     Owned, Size, borrowed, cas_call, make_stale, register_call, run, store_call,

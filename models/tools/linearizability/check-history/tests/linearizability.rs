@@ -6,7 +6,7 @@ use std::fmt::Debug;
 
 use fastrand::Rng;
 use quorate_check_history::specifications::*;
-use quorate_histories::*;
+use quorate_linearizability::*;
 
 use crate::generate::{Owned, Size, borrowed, generate};
 

@@ -8,7 +8,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_proofs::toolkit::{Assigned, Binder, Extent, Formula, Kind, VariableId};
+use quorate_prover::toolkit::{Assigned, Binder, Extent, Formula, Kind, VariableId};
 
 use super::{Builder, Side, Write};
 use crate::rewriting::{

@@ -4,7 +4,7 @@
 //! a quorum has voted for it, or has not yet left its ballot. That formula follows from the guard
 //! "a quorum has voted", if each vote is replaced by the conditions under which it can be cast.
 
-use quorate_proofs::toolkit::{
+use quorate_prover::toolkit::{
     Action, Assigned, Comparison, Extent, Formula, Kind, SymbolId, Term,
 };
 

@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_proofs::toolkit::{
+use quorate_prover::toolkit::{
     Binder, Comparison, Formula, Kind, NODE, SortId, SymbolId, System, Term,
 };
 

@@ -4,7 +4,7 @@
 //! `vote(N, term(N), C) & !voted(N, C)`. It then becomes `vote(N, term(N), C) -> voted(N, C)`, with
 //! the name `vote_implies_voted`.
 
-use quorate_proofs::toolkit::{Comparison, Formula, Kind, SymbolId, Term, Vocabulary};
+use quorate_prover::toolkit::{Comparison, Formula, Kind, SymbolId, Term, Vocabulary};
 
 use crate::rewriting::{at_most, substituted, symbols_of, variable_of};
 

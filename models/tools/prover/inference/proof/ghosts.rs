@@ -5,7 +5,7 @@
 //! `view_above(M, V)` says the same, and asks for no new element (Padon, Losa, Sagiv and Shoham,
 //! *Paxos Made EPR*, OOPSLA 2017, §4).
 
-use quorate_proofs::toolkit::{
+use quorate_prover::toolkit::{
     Assigned, Comparison, Formula, Kind, SymbolId, System, Term, Update, VariableId,
 };
 

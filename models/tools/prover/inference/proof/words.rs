@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use quorate_proofs::Specification;
-use quorate_proofs::toolkit::{SortId, System};
+use quorate_prover::Specification;
+use quorate_prover::toolkit::{SortId, System};
 
 /// The width at which a formula or a comment is wrapped.
 const WIDTH: usize = 100;

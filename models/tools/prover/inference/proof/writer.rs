@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_proofs::SpecificationError;
-use quorate_proofs::toolkit::{
+use quorate_prover::SpecificationError;
+use quorate_prover::toolkit::{
     self, Column, Extent, Formula, Kind, Symbol, SymbolId, System, Term, VariableId,
 };
 

@@ -1,6 +1,6 @@
 //! The search goes on from a partial proof, and claims only what is proved when it gives up.
 
-use quorate_proofs::{Cause, Effort, Finding, Verdict};
+use quorate_prover::{Cause, Effort, Finding, Verdict};
 
 use crate::{ELECTION, ELECTION_PROOF, NO_HURRY, edited, search, text_of};
 

@@ -15,7 +15,7 @@ mod suite;
 #[path = "../../tests/prover/texts.rs"]
 mod texts;
 
-use quorate_proofs::{Finding, SearchOptions, Specification};
+use quorate_prover::{Finding, SearchOptions, Specification};
 
 use texts::{ELECTION, ELECTION_PROOF, ENDLESS, edited};
 

@@ -1,6 +1,6 @@
 //! A specification with its protocol's classic mistake is never proved.
 
-use quorate_proofs::Verdict;
+use quorate_prover::Verdict;
 
 use crate::suite::{CLASSIC, SHIPPED};
 use crate::{NO_HURRY, edited, search, text_of};

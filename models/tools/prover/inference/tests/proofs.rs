@@ -1,6 +1,6 @@
 //! The proofs that the search finds are accepted later, and can be read.
 
-use quorate_proofs::Verdict;
+use quorate_prover::Verdict;
 
 use crate::{ELECTION, NO_HURRY, search, text_of};
 

@@ -8,7 +8,7 @@
 
 use std::ops::Range;
 
-use quorate_proofs::{Cause, Failure, Report, Run, Specification, Verdict};
+use quorate_prover::{Cause, Failure, Report, Run, Specification, Verdict};
 
 use crate::brute_force::{Goal, Sizes, Space};
 use crate::generator::{generate, generate_with_enumeration};

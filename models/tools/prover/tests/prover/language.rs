@@ -1,7 +1,7 @@
 //! Enumerations have exactly their values, three quorums meet only if an axiom says so, and the
 //! book's examples of vectors and of shared state are proved.
 
-use quorate_proofs::{Cause, Failure, Specification};
+use quorate_prover::{Cause, Failure, Specification};
 
 use crate::edited;
 

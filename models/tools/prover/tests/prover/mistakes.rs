@@ -1,7 +1,7 @@
 //! A wrong text is refused with its line and a remedy, and no text makes the prover panic.
 
 use fastrand::Rng;
-use quorate_proofs::{Specification, SpecificationError, Verdict};
+use quorate_prover::{Specification, SpecificationError, Verdict};
 
 use crate::{ELECTION, ELECTION_PROOF, edited};
 

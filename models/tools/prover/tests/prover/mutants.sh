@@ -36,8 +36,8 @@ sed -i.old '1i\
 
 # The test of the list fails in the copy, whose text has changed.
 run() {
-    MUTANT=$1 cargo test -q -p quorate-proofs --no-default-features --test prover \
-        --config profile.dev.package.quorate-proofs.opt-level=1 -- --skip mutants:: "${@:2}"
+    MUTANT=$1 cargo test -q -p quorate-prover --no-default-features --test prover \
+        --config profile.dev.package.quorate-prover.opt-level=1 -- --skip mutants:: "${@:2}"
 }
 
 run none

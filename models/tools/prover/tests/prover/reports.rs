@@ -1,6 +1,6 @@
 //! The verdicts, and the words that go with them.
 
-use quorate_proofs::{Cause, Failure, GuardReport, Report, Specification, Verdict};
+use quorate_prover::{Cause, Failure, GuardReport, Report, Specification, Verdict};
 
 use crate::{ELECTION, ELECTION_PROOF, ENDLESS, edited};
 

@@ -1,6 +1,6 @@
 //! Honest slips that an induction alone calls proved, or cannot tell from a missing invariant.
 
-use quorate_proofs::{Cause, Failure, Report, Specification, Verdict};
+use quorate_prover::{Cause, Failure, Report, Specification, Verdict};
 
 use crate::edited;
 

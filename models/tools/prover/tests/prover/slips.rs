@@ -1,7 +1,7 @@
 //! Slips that make an unsafe protocol safe for a dull reason. Each must be refused as VACUOUS, or
 //! be named in the first ten lines of the verdict.
 
-use quorate_proofs::{Assumption, Remark, Report, Specification, Verdict};
+use quorate_prover::{Assumption, Remark, Report, Specification, Verdict};
 
 use crate::{ELECTION, ELECTION_PROOF, edited};
 

@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use quorate_proofs::{Effort, Report, Specification, Verdict};
+use quorate_prover::{Effort, Report, Specification, Verdict};
 
 use crate::edited;
 

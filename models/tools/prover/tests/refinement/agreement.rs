@@ -8,7 +8,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use fastrand::Rng;
 use quorate_machine::{NodeId, NodeSet};
-use quorate_proofs::Value;
+use quorate_prover::Value;
 
 use crate::brute_force::{Sizes, Space, State, Values};
 use crate::generator::{generate, generate_with_enumeration};

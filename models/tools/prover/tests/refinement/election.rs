@@ -3,7 +3,7 @@
 use quorate_checker::prelude::*;
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::protocol::{Answer, Member, Numbered};
-use quorate_proofs::{Abstraction, Quorum, Refinement, Specification, Value, View};
+use quorate_prover::{Abstraction, Quorum, Refinement, Specification, Value, View};
 
 pub(crate) const TEXT: &str = "\
 sort node

@@ -1,7 +1,7 @@
 //! An abstraction gives a value of an enumeration by its name or its position, and no other.
 
 use quorate_machine::NodeSet;
-use quorate_proofs::{Argument, Value};
+use quorate_prover::{Argument, Value};
 
 use crate::literal::{Literal, Row};
 use crate::{assert_says, leaked};

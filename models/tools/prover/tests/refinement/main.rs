@@ -23,7 +23,7 @@ mod steps;
 mod tree;
 mod worlds;
 
-use quorate_proofs::Specification;
+use quorate_prover::Specification;
 
 /// A specification without a proof, for a `Refinement`, which needs one that lives forever.
 fn leaked(text: &str) -> &'static Specification {

@@ -2,7 +2,7 @@
 
 use fastrand::Rng;
 use quorate_machine::{NodeId, NodeSet};
-use quorate_proofs::{Specification, Value};
+use quorate_prover::{Specification, Value};
 
 use crate::literal::Literal;
 

@@ -10,10 +10,10 @@ use quorate_machine::NodeId;
 use quorate_protocols::storage::register::Register;
 use quorate_server::member::recording::{self, Recording, RecordingError, replay};
 use quorate_server::served::{BuiltIn, Factory, FromSettings, Visitor};
-use quorate_simulator::cluster::{
+use quorate_server_simulation::cluster::{
     Budget, Bug, Plan, Scenario, Violation, follow, run, run_seeds, shrink, visit_simulated,
 };
-use quorate_simulator::recordings::{Protocols, check_history};
+use quorate_server_simulation::recordings::{Protocols, check_history};
 use tempfile::TempDir;
 
 /// The seeds of each protocol, unless `CLUSTER_SEEDS` says otherwise.
@@ -36,7 +36,7 @@ fn survives_faults(protocol: BuiltIn) {
         if let Some((seed, violation)) = report.violations.first() {
             panic!(
                 "seed {seed} of {name}: {violation}\n\
-                 To shrink it: cargo simulator simulate-cluster {name} --from {seed} --seeds 1"
+                 To shrink it: cargo servers simulate-cluster {name} --from {seed} --seeds 1"
             );
         }
         let missing = report.tally.missing().into_iter();
@@ -88,7 +88,7 @@ survive_faults! {
 fn every_scenario_ends_in_service() {
     for scenario in Scenario::value_variants() {
         let violation = scenario.run(false).violation;
-        assert_eq!(violation, None, "cargo simulator scenario {scenario} --log");
+        assert_eq!(violation, None, "cargo servers scenario {scenario} --log");
     }
 }
 
@@ -132,7 +132,7 @@ fn a_run_is_a_function_of_its_seed() {
 /// A protocol that catches each seeded bug, and the seeds among which one does. The bugs of
 /// protocols take minutes to find, so their seeds are known ones. If a change of the protocol or of
 /// the workload loses such a seed, find another with
-/// `cargo simulator simulate-cluster --bug NAME --cpu-seconds 300`.
+/// `cargo servers simulate-cluster --bug NAME --cpu-seconds 300`.
 fn caught_by(bug: Bug) -> (BuiltIn, Range<u64>) {
     let known = |seed| (bug.protocol().unwrap(), seed..seed + 1);
     match bug {

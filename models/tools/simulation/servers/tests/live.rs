@@ -3,9 +3,9 @@
 use std::process::Command;
 
 use quorate_checker::cli::{find, find_check};
-use quorate_simulator::trace_replay::{NodeArguments, replay};
+use quorate_server_simulation::trace_replay::{NodeArguments, replay};
 
-const SIMULATOR: &str = env!("CARGO_BIN_EXE_simulator");
+const SIMULATOR: &str = env!("CARGO_BIN_EXE_servers");
 
 #[test]
 fn processes_replay_traces() {

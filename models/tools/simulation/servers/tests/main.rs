@@ -5,6 +5,6 @@ mod live;
 mod recordings;
 mod served;
 
-/// The allocator of `cargo simulator`. A simulation spends an eighth of its time in the system's.
+/// The allocator of `cargo servers`. A simulation spends an eighth of its time in the system's.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;

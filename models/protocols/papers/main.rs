@@ -2,7 +2,7 @@
 //! shares the unoptimised build of `cargo tour`, so it starts sooner, and searches more slowly.
 
 // The crate that has this module depends on the models of all protocols.
-#[path = "../../../protocols/counts.rs"]
+#[path = "../counts.rs"]
 pub mod counts;
 
 use std::path::Path;
@@ -11,13 +11,13 @@ use std::process::ExitCode;
 use clap::{Args as _, FromArgMatches as _};
 use quorate_checker::cli::{self, Extras};
 use quorate_papers_models::{cap, epidemics_paper, paxos_paper, pbft_paper};
-use quorate_proofs::cli::{BuiltIn, Prove};
+use quorate_prover::cli::{BuiltIn, Prove};
 use quorate_tour::raft_paper;
 
 use crate::counts::Table;
 
 /// The stored counterexamples of the checkout in which this program was built.
-const TRACES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../../tests/traces");
+const TRACES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/traces");
 
 fn main() -> ExitCode {
     quorate_checker::trace::set_program("cargo papers");

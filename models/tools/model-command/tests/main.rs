@@ -116,7 +116,7 @@ fn the_schema_in_the_repository_is_the_generated_one() {
 #[test]
 fn the_commands_of_the_guide_print_what_the_schema_says() {
     let commands: Vec<_> = between(
-        include_str!("../../../../book/reference/json.md"),
+        include_str!("../../../book/reference/json.md"),
         "| `cargo model ",
         '`',
     )
@@ -254,7 +254,7 @@ fn real_bugs_are_distinct_and_have_a_source_a_nearness_and_a_sentence() {
 
 #[test]
 fn any_world_has_an_atlas_which_overwrites_nothing_else() {
-    let world = quorate_published_models::two_phase(2)
+    let world = quorate_tests::published::two_phase(2)
         .named("../a <b>")
         .always("<i>", |state| state.messages().count() < 2);
     let all = [quorate_checker::check::Suite::new(world.into(), [])];

@@ -1,6 +1,6 @@
 //! The pictures and the outputs in the book, against the commands that print them.
 
-#[path = "../../../../examples/tests/tutorial/quoted.rs"]
+#[path = "../../../examples/tests/tutorial/quoted.rs"]
 mod quoted;
 
 use std::fs;

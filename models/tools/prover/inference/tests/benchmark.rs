@@ -10,13 +10,13 @@
 //! each seed proves two-phase commit, the register, PBFT, and nine of the twelve classic
 //! specifications.
 
-#[path = "../../models/tools/prover/inference/tests/suite.rs"]
+#[path = "suite.rs"]
 mod suite;
 
 use std::process::ExitCode;
 use std::time::Instant;
 
-use quorate_proofs::{SearchOptions, Specification, Verdict};
+use quorate_prover::{SearchOptions, Specification, Verdict};
 
 use suite::{CLASSIC, Case};
 

@@ -9,7 +9,7 @@ use quorate_checker::check::Suite;
 use quorate_checker::cli::Extras;
 use quorate_checker::export::ExportError;
 use quorate_models::ROOT;
-use quorate_proofs::cli::Prove;
+use quorate_prover::cli::Prove;
 
 /// A fast allocator. A search spends a tenth of its time allocating and freeing small values.
 #[global_allocator]
