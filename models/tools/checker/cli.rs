@@ -195,8 +195,8 @@ fn run(registry: &[Suite], command: Command, extras: Extras<'_>) -> Result<ExitC
             explore::of_file(registry, target.protocol.as_ref(), extras.traces, address)
         }
         Command::Explore { target, address } => {
-            let is_named = target.world.is_some()
-                || selection::omitted_protocol(registry, &target.protocol).is_some();
+            // The name of the only protocol is also the default, and so asks for no special world.
+            let is_named = target.world.is_some() || find(registry, &target.protocol).is_err();
             let is_only = registry.len() == 1;
             explore::explore(selected(target)?, is_named, is_only, extras.traces, address)
         }

@@ -136,28 +136,21 @@ pub(super) struct Selection {
 }
 
 impl Selection {
-    /// The names of the protocol and of the world, as far as they are given.
-    fn names<'a>(&'a self, registry: &[Suite]) -> (Option<&'a str>, Option<&'a str>) {
-        let first = self.protocol.as_deref();
-        match (registry, first, &self.world) {
-            // The only protocol is often named after its first world. The name then means that
-            // world, since no name is needed to select all.
-            ([only], Some(name), None) if name != only.name || only.check(name).is_some() => {
-                (None, first)
-            }
-            _ => (first, self.world.as_deref()),
-        }
-    }
-
     /// Each selected protocol, with the check that is named, or else with those that are wanted.
     pub(super) fn checks<'a>(
         &self,
         registry: &'a [Suite],
         is_wanted: impl Fn(&Check) -> bool,
     ) -> Result<Vec<(&'a Suite, Vec<&'a Check>)>, UnknownName> {
-        let (protocol, world) = self.names(registry);
+        let (protocol, world) = match &self.protocol {
+            Some(first) => {
+                let (protocol, world) = names(registry, first, self.world.clone());
+                (Some(protocol), world)
+            }
+            None => (None, None),
+        };
         let with_checks = |protocol: &'a Suite| {
-            let checks = match world {
+            let checks = match &world {
                 Some(name) => vec![find_check(protocol, name)?],
                 None => protocol.checks().filter(|it| is_wanted(it)).collect(),
             };
@@ -168,12 +161,20 @@ impl Selection {
     }
 }
 
-/// The only protocol of the registry, if the user has left out its name. The `first` name on the
-/// command line is then that of a check.
-pub(super) fn omitted_protocol<'a>(registry: &'a [Suite], first: &str) -> Option<&'a Suite> {
-    match registry {
-        [only] if only.name != first => Some(only),
-        _ => None,
+/// The names of the protocol and of the check, given the one or two names of a command line.
+///
+/// In a program with one protocol, a single name is that of a check, unless only the protocol has
+/// it. Such a protocol is often named after its first world, and the name then means that world.
+pub(super) fn names<'a>(
+    registry: &[Suite],
+    first: &'a str,
+    second: Option<String>,
+) -> (&'a str, Option<String>) {
+    match (registry, &second) {
+        ([only], None) if only.check(first).is_some() || find(registry, first).is_err() => {
+            (only.name, Some(first.to_owned()))
+        }
+        _ => (first, second),
     }
 }
 
@@ -188,10 +189,8 @@ pub fn select<'a>(
     protocol: &str,
     name: Option<String>,
 ) -> Result<(&'a Suite, &'a Check), SelectError> {
-    let (protocol, name) = match omitted_protocol(registry, protocol) {
-        Some(only) => (only, Some(protocol.to_owned())),
-        None => (find(registry, protocol)?, name),
-    };
+    let (protocol, name) = names(registry, protocol, name);
+    let protocol = find(registry, protocol)?;
     let check = match name {
         Some(name) => find_check(protocol, &name)?,
         None => protocol.checks().next().ok_or(SelectError::NoWorlds {

@@ -13,7 +13,7 @@ use quorate_simulation::{Failure, Options, Simulated, Tally};
 use super::explore::{self, listen, serve};
 use super::printing::{no_verdict, print_wrapped};
 use super::saved::{print_next_commands, save};
-use super::selection::select;
+use super::selection::{names, select};
 use super::verdict::{Shown, count_runs, failed, not_caught, print_row, sampled};
 use crate::check::{Check, Expected, RUNS_MIN, Sampling, Suite};
 use crate::report::explorer::Session;
@@ -133,9 +133,9 @@ impl Simulate {
             let lines = bugs.map(|(bug, about)| format!("\nIts simulation has {bug}: {about}"));
             format!("{error}{}", lines.collect::<String>())
         })?;
-        // A program with one protocol may get the name of a world in place of the protocol's.
-        let names_world = registry.len() == 1 && self.protocol == Some(check.name());
-        if self.world.is_some() || names_world || protocol.worlds.is_empty() {
+        let first = self.protocol.as_deref();
+        let world = first.and_then(|first| names(registry, first, self.world.clone()).1);
+        if world.is_some() || protocol.worlds.is_empty() {
             return Ok(Chosen::Named(protocol, check));
         }
         Ok(Chosen::Protocol(protocol))

@@ -489,8 +489,10 @@ fn run_nemesis(arguments: NemesisArguments, protocols: &Protocols) -> Result<Exi
 fn replay_trace(registry: &[check::Suite], trace: &Path) -> Result<(), String> {
     let bug = trace.file_stem().unwrap_or_default().to_string_lossy();
     let folder = trace.parent().and_then(Path::file_name);
-    let protocol = folder.map_or(bug.clone(), |folder| folder.to_string_lossy());
-    let (protocol, check) = select(registry, &protocol, Some(bug.to_string()))?;
+    let (protocol, check) = match folder {
+        Some(folder) => select(registry, &folder.to_string_lossy(), Some(bug.to_string()))?,
+        None => select(registry, &bug, None)?,
+    };
     let none = || format!("{bug} violates nothing, so it has no trace");
     let property = match check.expected {
         check::Expected::Holds { .. } => return Err(none()),
