@@ -242,7 +242,7 @@ fn a_violation_is_announced_and_keeps_a_trace_if_the_search_for_a_shortest_one_i
     };
     let mut announced = Vec::new();
     let mut watch = |progress: &Progress| {
-        announced.extend(progress.violation.map(|it| (it.property, it.has_trace)));
+        announced.extend(progress.violation.map(|it| it.has_trace));
         if announced.len() < 2 {
             ControlFlow::Continue(())
         } else {
@@ -250,7 +250,8 @@ fn a_violation_is_announced_and_keeps_a_trace_if_the_search_for_a_shortest_one_i
         }
     };
     let report = check.run("paxos", &settings, &mut watch).unwrap();
-    assert_eq!(announced, [(AGREEMENT, false), (AGREEMENT, true)]);
+    assert_eq!(announced, [false, true]);
+    assert_eq!(report.refuted, Some(AGREEMENT));
     assert!(report.trace.unwrap().contains("others may be shorter"));
 }
 

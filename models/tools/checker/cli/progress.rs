@@ -81,10 +81,6 @@ impl<'a> Display<'a> {
     }
 
     /// Says at once that a property is violated, since the search for a trace may take minutes.
-    ///
-    /// The property is not named, because the verdict may name another. The search for a shortest
-    /// trace may meet another violation first. And a quiet suffix that violates safety counts
-    /// against its progress property, until a later search finds the safety property to blame.
     pub(super) fn announce(&mut self, progress: &Progress) {
         let is_news = |it: &Violation| {
             self.announced

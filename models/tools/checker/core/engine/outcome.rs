@@ -196,10 +196,12 @@ pub struct Progress {
 }
 
 /// A violation whose trace is still being looked for.
+///
+/// The property is not named, because the verdict may name another. The search for a shortest
+/// trace may meet another violation first. And a quiet suffix that violates safety counts against
+/// its progress property, until a later search finds the safety property to blame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Violation {
-    /// The name of the property.
-    pub property: &'static str,
     /// True if some trace is known, which is the result if the search is stopped now.
     pub has_trace: bool,
 }

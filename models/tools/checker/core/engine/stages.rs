@@ -159,7 +159,7 @@ impl Stages<'_, '_> {
     /// `TRACE_STATES_MAX` states.
     fn add_trace(&mut self, mut outcome: Outcome, property: usize) -> Result<Outcome, SearchError> {
         let world = self.world;
-        let _ = announce(self.watch, &outcome, property, false);
+        let _ = announce(self.watch, &outcome, false);
         let mut search = Search::new(world, self.options, 1);
         let Some(path) = search.long_trace(property, self.watch)? else {
             if search.tally.is_halted {
@@ -173,7 +173,7 @@ impl Stages<'_, '_> {
         };
         drop(search);
         self.has_trace = true;
-        let _ = announce(self.watch, &outcome, property, true);
+        let _ = announce(self.watch, &outcome, true);
         let first = self.first_states(TRACE_STATES_MAX, Stop::AtUnexpectedViolation)?;
         if first.trace.is_some() && self.is_settled(&first) {
             return Ok(first);
@@ -188,24 +188,15 @@ impl Stages<'_, '_> {
     }
 }
 
-/// Tells `watch` that the search with this `outcome` has found the property with the index
-/// `property` violated.
-fn announce(
-    watch: &mut Watch<'_>,
-    outcome: &Outcome,
-    property: usize,
-    has_trace: bool,
-) -> ControlFlow<()> {
+/// Tells `watch` that the search with this `outcome` has found a violation.
+fn announce(watch: &mut Watch<'_>, outcome: &Outcome, has_trace: bool) -> ControlFlow<()> {
     watch(&Progress {
         unique: outcome.unique,
         resumed: 0,
         depth: outcome.depth,
         megabytes_elsewhere: None,
         elapsed: outcome.elapsed,
-        violation: Some(Violation {
-            property: outcome.findings[property].property,
-            has_trace,
-        }),
+        violation: Some(Violation { has_trace }),
     })
 }
 
@@ -266,10 +257,10 @@ fn breadth_first(
         .filter(|_| !options.without_trace);
     let mut outcome = tally.outcome(properties, started.elapsed(), search.bytes());
     if let Some((steps, at)) = violation {
-        let _ = announce(watch, &outcome, at, has_trace);
+        let _ = announce(watch, &outcome, has_trace);
         let mut was_stopped = false;
         let mut is_stopped = || {
-            was_stopped = has_trace && announce(watch, &outcome, at, true).is_break();
+            was_stopped = has_trace && announce(watch, &outcome, true).is_break();
             was_stopped
         };
         // A fused step stands for several actions, so its level is not the length of the trace.
