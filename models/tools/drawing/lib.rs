@@ -20,7 +20,7 @@ pub use counterexample::{
     QuietSuffix, Refusal, Remark, Sent, Status, Step, StepKind, Updated, Witness, WitnessKind,
 };
 pub use picture::{Painter, Picture, Tile};
-pub use value::{Change, changes, fields};
+pub use value::{Change, Field, changes, fields};
 pub use words::name;
 
 /// Escapes text for the content of an element of HTML or SVG, and abbreviates its digests.

@@ -185,6 +185,8 @@ impl<'a> Tree<'a> {
 /// One field in which two states of a node differ.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
+    /// The part of the node that has the field: `durable`, `volatile` or `timers`.
+    pub part: &'static str,
     /// The path of the field, such as `log.entries`.
     pub field: String,
     /// The value in the first state. `None` for an element that only the second state has.
@@ -225,14 +227,22 @@ pub fn changes(old: &Node, new: &Node) -> Vec<Change> {
             let old = Tree::parse("", old);
             let new = Tree::parse("", new);
             let has_fields = new.is_struct() && old.head == new.head && old.tail == new.tail;
-            compare(if has_fields { "" } else { part }, &old, &new, &mut found);
+            let field = if has_fields { "" } else { part };
+            compare(part, field, &old, &new, &mut found);
         }
     }
     found
 }
 
-fn compare(field: &str, old: &Tree<'_>, new: &Tree<'_>, found: &mut Vec<Change>) {
+fn compare(
+    part: &'static str,
+    field: &str,
+    old: &Tree<'_>,
+    new: &Tree<'_>,
+    found: &mut Vec<Change>,
+) {
     let change = |old: Option<String>, new: Option<String>| Change {
+        part,
         field: field.to_owned(),
         old,
         new,
@@ -268,28 +278,40 @@ fn compare(field: &str, old: &Tree<'_>, new: &Tree<'_>, found: &mut Vec<Change>)
             key if field.is_empty() => key.to_owned(),
             key => format!("{field}.{key}"),
         };
-        compare(&inner, before, child, found);
+        compare(part, &inner, before, child, found);
     }
 }
 
-/// The fields of a node's durable and volatile state, each as its path and its value. A long struct
-/// is replaced by its own fields.
+/// One field of a node's state. A durable and a volatile field may have the same path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Field<'a> {
+    /// The part of the node that has the field: `durable` or `volatile`.
+    pub part: &'static str,
+    /// The path within that part, such as `log.entries`.
+    pub path: String,
+    /// The value, as `Debug` prints it.
+    pub value: &'a str,
+}
+
+/// The fields of a node's durable and volatile state. A long struct is replaced by its own fields.
 ///
 /// ```
 /// use quorate_drawing::{Node, fields};
 ///
 /// let node = Node { durable: Some("Disk { term: 1, log: [A] }".into()), ..Node::default() };
-/// assert_eq!(fields(&node), [("term".to_owned(), "1"), ("log".to_owned(), "[A]")]);
+/// let found: Vec<_> = fields(&node).into_iter().map(|it| (it.path, it.value)).collect();
+/// assert_eq!(found, [("term".to_owned(), "1"), ("log".to_owned(), "[A]")]);
 /// ```
-pub fn fields(node: &Node) -> Vec<(String, &str)> {
-    fn add<'a>(path: &str, tree: &Tree<'a>, found: &mut Vec<(String, &'a str)>) {
+pub fn fields(node: &Node) -> Vec<Field<'_>> {
+    fn add<'a>(part: &'static str, path: &str, tree: &Tree<'a>, found: &mut Vec<Field<'a>>) {
         for field in &tree.children {
             let path = format!("{path}{}", field.key);
             // A variant of an enum is a struct too, but its name would be lost.
             if field.has_fields() && field.children.len() > 3 {
-                add(&format!("{path}."), field, found);
+                add(part, &format!("{path}."), field, found);
             } else {
-                found.push((path, field.text));
+                let value = field.text;
+                found.push(Field { part, path, value });
             }
         }
     }
@@ -298,18 +320,23 @@ pub fn fields(node: &Node) -> Vec<(String, &str)> {
         let Some(text) = text else { continue };
         let tree = Tree::parse("", text);
         if tree.has_fields() {
-            add("", &tree, &mut found);
+            add(part, "", &tree, &mut found);
         } else {
-            found.push((part.to_owned(), tree.text));
+            found.push(Field {
+                part,
+                path: part.to_owned(),
+                value: tree.text,
+            });
         }
     }
     found
 }
 
-/// The innermost fields in which two values differ.
+/// The innermost fields in which two values differ. They belong to no part of a node.
 pub(crate) fn differences(old: &str, new: &str) -> Vec<Change> {
     let mut found = Vec::new();
-    compare("", &Tree::parse("", old), &Tree::parse("", new), &mut found);
+    let [old, new] = [old, new].map(|text| Tree::parse("", text));
+    compare("", "", &old, &new, &mut found);
     found
 }
 

@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 
 use super::{Picture, Tile};
 use crate::counterexample::Node;
-use crate::value::{Tree, fields};
+use crate::value::{Field, Tree, fields};
 use crate::words::plain;
 
 /// The most characters of one tile.
@@ -77,12 +77,15 @@ impl Painter {
     }
 }
 
-/// The fields of a state. A volatile one with the path of a durable one gets a path of its own.
+/// The name and the value of each field. The name is the field's path, after its part if an earlier
+/// field has the same path, since two rows must not share a label.
 fn distinct_fields(state: &Node) -> Vec<(String, &str)> {
-    let mut all = fields(state);
-    for at in 0..all.len() {
-        if all[..at].iter().any(|(path, _)| *path == all[at].0) {
-            all[at].0.insert_str(0, "volatile.");
+    let mut all = Vec::new();
+    for Field { part, path, value } in fields(state) {
+        if all.iter().any(|(name, _)| *name == path) {
+            all.push((format!("{part}.{path}"), value));
+        } else {
+            all.push((path, value));
         }
     }
     all

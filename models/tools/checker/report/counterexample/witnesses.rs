@@ -276,7 +276,7 @@ impl Inquiry<'_> {
     ///
     /// The types of the states are erased, so the other values are made by changing single bytes of
     /// the encoded state, and decoding it again.
-    fn add_fields_read(&self, place: usize, start: &AnyNode, read: &mut BTreeSet<String>) {
+    fn add_fields_read(&self, place: usize, start: &AnyNode, read: &mut BTreeSet<ReadField>) {
         let Some(answer) = self.holds_with(place, start) else {
             return;
         };
@@ -293,11 +293,10 @@ impl Inquiry<'_> {
                         continue;
                     };
                     let changes = changes(&printed, &other);
-                    let paths = changes.iter().map(|it| without_indices(&it.field));
-                    let paths: BTreeSet<String> = paths.collect();
+                    let changed: BTreeSet<_> = changes.iter().map(ReadField::of).collect();
                     // A change of a length can shift other fields, and then proves nothing.
-                    if paths.len() == 1 {
-                        read.extend(paths);
+                    if changed.len() == 1 {
+                        read.extend(changed);
                     }
                 }
             }
@@ -324,61 +323,69 @@ fn neighbours(node: &AnyNode, part: usize, bytes: &[u8], at: usize) -> Vec<AnyNo
     found
 }
 
+/// A field that the property has been seen to read.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ReadField {
+    part: &'static str,
+    path: String,
+}
+
+impl ReadField {
+    fn of(change: &Change) -> Self {
+        Self {
+            part: change.part,
+            path: without_indices(&change.field),
+        }
+    }
+}
+
 /// A node that the violation needs.
 struct Reading {
     node: u64,
     state: Node,
-    /// The paths of the fields that the property has been seen to read at this node.
-    read: BTreeSet<String>,
+    read: BTreeSet<ReadField>,
 }
 
 impl Reading {
     /// True if the property reads this field, or a field inside it.
-    fn has_read(&self, path: &str) -> bool {
+    fn has_read(&self, part: &str, path: &str) -> bool {
         let path = without_indices(path);
-        self.read.iter().any(|read| is_within(read, &path))
+        let mut of_part = self.read.iter().filter(|read| read.part == part);
+        of_part.any(|read| is_within(&read.path, &path))
     }
 
     /// The first fields that the property reads, with their whole values.
     fn witnesses(&self) -> Vec<Witness> {
-        let all = fields(&self.state);
-        // A durable and a volatile field may share a name, so a read belongs to the longest path.
-        let owner = |read: &String| {
-            let outer = all.iter().filter(|(path, _)| is_within(read, path));
-            outer
-                .max_by_key(|(path, _)| path.len())
-                .map(|(path, _)| path)
-        };
-        let owners: Vec<&String> = self.read.iter().filter_map(owner).collect();
-        let shown = all
+        fields(&self.state)
             .iter()
-            .filter(|(path, _)| owners.contains(&path))
-            .take(FIELDS_MAX);
-        shown
-            .map(|(path, value)| field(self.node, path, value))
+            .filter(|it| self.has_read(it.part, &it.path))
+            .take(FIELDS_MAX)
+            .map(|it| field(self.node, &it.path, it.value))
             .collect()
     }
 
     /// The whole value of a field.
-    fn value(&self, path: &str) -> Option<String> {
-        let found = fields(&self.state).into_iter().find(|(own, _)| own == path);
-        found.map(|(_, value)| value.to_owned())
+    fn value(&self, part: &str, path: &str) -> Option<String> {
+        let all = fields(&self.state);
+        let found = all.iter().find(|it| it.part == part && it.path == path)?;
+        Some(found.value.to_owned())
     }
 }
 
 /// The values of the fields that the property reads, and in which two nodes differ.
 fn differing_fields(one: &Reading, other: &Reading) -> Vec<Witness> {
     let mut differences = Vec::new();
-    for Change { field, old, new } in changes(&one.state, &other.state) {
-        let is_read = [one, other].map(|reading| reading.has_read(&field));
-        match old.zip(new) {
+    for change in changes(&one.state, &other.state) {
+        let Change { part, field, .. } = change;
+        let is_read = [one, other].map(|reading| reading.has_read(part, &field));
+        match change.old.zip(change.new) {
             Some((ours, theirs)) if is_read == [true; 2] => {
                 differences.push((field, [ours, theirs]));
             }
             // Only one node has the element, so the whole collections are shown. An empty one has
             // no byte to change, and so is never seen to be read.
             None if is_read.contains(&true) && differences.iter().all(|(it, _)| *it != field) => {
-                if let Some(values) = one.value(&field).zip(other.value(&field)) {
+                if let Some(values) = one.value(part, &field).zip(other.value(part, &field)) {
                     differences.insert(0, (field, values.into()));
                 }
             }
