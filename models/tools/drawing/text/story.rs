@@ -154,7 +154,8 @@ impl Page<'_> {
     }
 }
 
-/// Pieces as words, such as `leader, term 2 | log: [A t1] (B t2); no longer (C t1)`.
+/// Pieces as words, such as `leader, term 2 | log: [A t1] (B t2); no longer (C t1)`. Each lost
+/// fact has a "no longer" of its own, since "no longer A, B" could also mean that B is new.
 fn pieces(pieces: &[Piece]) -> String {
     let mut parts = Vec::new();
     for part in Piece::parts(pieces) {
@@ -165,16 +166,16 @@ fn pieces(pieces: &[Piece]) -> String {
             match piece {
                 Piece::Label(text) => label = Some(text),
                 Piece::Fact(fact) => present.push(fact.clone()),
-                Piece::LostFact(fact) => lost.push(fact.clone()),
+                Piece::LostFact(fact) => lost.push(format!("no longer “{fact}”")),
                 Piece::Tile(tile) | Piece::KeptTile(tile) => present.push(tile.to_string()),
+                Piece::LostTile(tile) if lost.is_empty() => lost.push(format!("no longer {tile}")),
                 Piece::LostTile(tile) => lost.push(tile.to_string()),
             }
         }
         let joint = match (present.is_empty(), lost.is_empty()) {
             (true, true) => "empty",
-            (true, false) => "no longer ",
-            (false, true) => "",
-            (false, false) => "; no longer ",
+            (true, false) | (false, true) => "",
+            (false, false) => "; ",
         };
         let separator = if label.is_some() { " " } else { ", " };
         let [present, lost] = [present, lost].map(|words| words.join(separator));
