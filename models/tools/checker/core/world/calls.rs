@@ -16,6 +16,7 @@ use quorate_machine::{CallId, Machine, NodeId, NodeSet, Value};
 use crate::reductions::permutation::Permutation;
 use crate::world::World;
 use crate::world::action::Cut;
+use crate::world::explanation::explain;
 use crate::world::ghost::Ghost;
 use crate::world::node::{AnyMachine, downcast_machines, erase_machines};
 use crate::world::property::Within;
@@ -566,13 +567,12 @@ impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
                     .iter()
                     .zip(&replies)
                     .map(|(one, reply)| one.with(one.call, reply.as_ref()));
-                check(
-                    &erased.collect::<Vec<_>>(),
-                    AnyValue::new,
-                    Limits::default(),
-                )
-                .verdict()
-                    == Verdict::Valid
+                let erased: Vec<_> = erased.collect();
+                let verdict = check(&erased, AnyValue::new, Limits::default()).verdict();
+                if matches!(verdict, Verdict::Unknown(_)) {
+                    explain(|| "The history is too hard to decide, so it may be correct.".into());
+                }
+                verdict == Verdict::Valid
             })
     }
 }
