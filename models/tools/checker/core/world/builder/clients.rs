@@ -7,7 +7,7 @@ use quorate_machine::{CallId, Machine, NodeSet};
 use crate::world::ghost::Ghost;
 use crate::world::rerun::NEW_CALL;
 use crate::world::scope::observed;
-use crate::world::state::{Client, WorldState};
+use crate::world::state::Client;
 use crate::world::value::AnyValue;
 use crate::world::{AnyWorld, World};
 
@@ -108,13 +108,5 @@ impl AnyWorld {
     /// if its script has ended.
     pub fn call(&self, client: usize, at: Client) -> Option<&AnyValue> {
         self.scripts.get(client)?.get(at.next as usize)
-    }
-
-    /// True if every call of every script was made, and has returned or was lost in a crash.
-    pub fn is_finished(&self, state: &WorldState) -> bool {
-        let mut clients = state.environment.clients.iter().zip(&self.scripts);
-        clients.all(|(client, script)| {
-            client.waiting.is_none() && client.next as usize == script.len()
-        })
     }
 }
