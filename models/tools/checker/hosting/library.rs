@@ -24,6 +24,9 @@ pub(crate) struct Mistake(pub(crate) &'static str);
 
 /// Ends the check without a verdict, and with this advice. An error or a panic would instead be a
 /// counterexample, and so blame the library for a mistake in the world.
+///
+/// This is for what shows only in a step, such as a method that the glue lacks. A wrong setting is
+/// known earlier, and goes to `World::mistaken`. Both end as `CheckError::InvalidWorld`.
 pub(crate) fn mistake(advice: &'static str) -> ! {
     resume_unwind(Box::new(Mistake(advice)))
 }

@@ -178,6 +178,9 @@ impl<R: Replica> Replicas<R> {
     }
 
     /// Lets only these replicas edit, such as `0..2`. The others still receive and pass on states.
+    ///
+    /// A single author makes no concurrent edits, so [`ALL_ARRIVE`] refutes such a world as too
+    /// weak. If you mean it, add `.except(ALL_ARRIVE)` to the world.
     pub fn authors(mut self, authors: impl Into<NodeSet>) -> Self {
         self.authors = authors.into();
         self

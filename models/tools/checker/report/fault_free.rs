@@ -1,7 +1,9 @@
 //! A run in which nothing goes wrong, for a picture of how a protocol is meant to work.
 //!
 //! The shortest run in which all calls return is seldom that one, since it loses every message that
-//! it can do without, and may well end with a timeout.
+//! it can do without, and may well end with a timeout. Nor is it a quiet suffix, in which all
+//! clients call at once, bounds are lifted, and the run ends as soon as some goal is met. A picture
+//! needs one call at a time, and a path that the world itself allows.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -96,7 +98,11 @@ impl Schedule {
         None
     }
 
-    /// A message that has come too early to have an effect, and now lets the waiting call return.
+    /// The delivery of a skipped message, if it lets the waiting call return.
+    ///
+    /// [`Self::delivery`] skips a message that cannot arrive when its turn comes, for example
+    /// because the world withholds a vote until its receiver waits for one. Without this second
+    /// chance, a call that needs such a message would have to wait for a timer.
     fn awaited(&self) -> Option<Action> {
         let state = self.run.state();
         if nobody_waits(&state.environment.clients) {
