@@ -322,13 +322,6 @@ fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
         move || between(&root().join(COUNTS_PAGE), &tables::summary(&shared)),
     )];
     for (at, protocol) in registry.iter().enumerate() {
-        if overview::has_list(protocol) {
-            let page = format!("models/book/protocols/{}.md", protocol.name);
-            let shared = Arc::clone(registry);
-            tests.push(Trial::test(format!("documents::{page}"), move || {
-                between(&root().join(page), &overview::properties(&shared[at]))
-            }));
-        }
         if overview::quotes_promises(protocol.name) {
             let name = protocol.name;
             let page = root().join(format!("models/book/protocols/{name}.md"));

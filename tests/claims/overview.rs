@@ -1,12 +1,10 @@
-//! The README's table of protocols, the book's table of specifications, and the promises and the
-//! list of properties on a protocol's page in the book.
+//! The README's table of protocols, the book's table of specifications, and the promises on a
+//! protocol's page in the book.
 
-use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::path::PathBuf;
 
-use quorate_checker::check::{Check, Depth, Expected, Suite};
-use quorate_checker::property::Kind;
+use quorate_checker::check::{Check, Depth, Suite};
 use quorate_checker::world::AnyWorld;
 use quorate_models::specifications;
 use quorate_prover::Specification;
@@ -322,42 +320,4 @@ pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
         }
     }
     Ok(text)
-}
-
-/// True if the protocol's page in the book has the table of [`properties`]. The pages of the short
-/// implementations in `src/papers` have none.
-pub(super) fn has_list(protocol: &Suite) -> bool {
-    !protocol.name.ends_with("_paper") && !["cap", "matrix"].contains(&protocol.name)
-}
-
-/// Every promise that the default worlds of a protocol check, with a seeded bug that breaks it.
-pub(super) fn properties(protocol: &Suite) -> String {
-    let mut promises: BTreeMap<(bool, &str), usize> = BTreeMap::new();
-    for world in default_worlds(protocol) {
-        for property in world.properties() {
-            let is_progress = match property.kind {
-                Kind::Always => false,
-                Kind::Recovers { .. } | Kind::Eventually => true,
-                Kind::Sometimes => continue,
-            };
-            *promises.entry((is_progress, property.name)).or_default() += 1;
-        }
-    }
-    let mut text = String::from(
-        "| property | kind | worlds that check it | a seeded bug that violates it |\n\
-         |---|---|--:|---|\n",
-    );
-    for ((is_progress, name), worlds) in promises {
-        let bug = protocol.bugs.iter().find(
-            |bug| matches!(bug.expected, Expected::Violates { property, .. } if property == name),
-        );
-        let bug = bug.map_or_else(String::new, |bug| {
-            let folder = protocol.name;
-            let bug = bug.name();
-            format!("[`{bug}`](../../../tests/traces/{folder}/{bug}.txt)")
-        });
-        let kind = if is_progress { "progress" } else { "safety" };
-        let _ = writeln!(text, "| *{name}* | {kind} | {worlds} | {bug} |");
-    }
-    text
 }

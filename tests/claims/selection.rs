@@ -21,8 +21,8 @@ use quorate_checker::property::Kind;
 
 use super::catchers::Catchers;
 use super::chapter::{self, words};
+use super::root;
 use super::sizes::by_size;
-use super::{BEGIN, root};
 
 /// The files that cite the mistakes of the chapter, and the published bugs of real systems.
 const CITING: [&str; 2] = [chapter::PAGE, "models/tools/drawing/atlas/real_bugs.toml"];
@@ -121,12 +121,10 @@ fn broken_by_catcher<'a>(
 /// The seeded bugs that the book cites, and those that a replay cannot show.
 fn bugs(protocol: &Suite) -> Vec<String> {
     let read = |file: &str| fs::read_to_string(root().join(file)).unwrap_or_default();
-    // The page of a protocol cites the bugs from its literature. The generated table at its end
-    // does not count, and the CAP matrix has no page.
+    // The page of a protocol cites the bugs from its literature. The CAP matrix has no page.
     let page = read(&format!("models/book/protocols/{}.md", protocol.name));
-    let prose = page.split(BEGIN).next().unwrap_or_default();
     let elsewhere = CITING.map(read).concat();
-    let cited_on_page = words(prose);
+    let cited_on_page = words(&page);
     let cited_anywhere = &cited_on_page | &words(&elsewhere);
     let mut names = Vec::new();
     for world in protocol.bugs.iter().map(Check::world) {

@@ -1,6 +1,6 @@
 //! The tables of the documents, as the registry and the record of deep runs give them.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
@@ -174,10 +174,11 @@ fn bounds(world: &AnyWorld) -> String {
 
 const DEEP: &str = "[deep](../../deep/README.md)";
 
-/// The worlds and the seeded bugs of a protocol.
+/// The properties, the worlds and the seeded bugs of a protocol.
 pub(super) fn page(protocol: &Suite, catchers: &Catchers) -> String {
     let mut text = format!("# {}\n\n{}.\n", protocol.name, protocol.summary);
     if !protocol.worlds.is_empty() {
+        text += &properties(protocol);
         text += &worlds(protocol);
         text += &unshown(protocol, &Selection::new(protocol, catchers));
     }
@@ -243,19 +244,51 @@ pub(super) fn file_of_model(protocol: &str, file: &str) -> Option<String> {
         .find(|path| root().join(path).exists())
 }
 
-fn worlds(protocol: &Suite) -> String {
+/// Every promise that the default worlds of a protocol check, with a seeded bug that breaks it.
+fn properties(protocol: &Suite) -> String {
+    let mut promises: BTreeMap<(bool, &str), usize> = BTreeMap::new();
+    let checks = protocol.worlds.iter();
+    for check in checks.filter(|check| check.depth == Depth::Default) {
+        for property in check.world().properties() {
+            let is_progress = match property.kind {
+                Kind::Always => false,
+                Kind::Recovers { .. } | Kind::Eventually => true,
+                Kind::Sometimes => continue,
+            };
+            *promises.entry((is_progress, property.name)).or_default() += 1;
+        }
+    }
     let mut text = String::new();
     let mut files = ["properties.rs", "mod.rs"].into_iter();
     if let Some(file) = files.find_map(|file| file_of_model(protocol.name, file)) {
         text += &format!("\nThe properties are defined in [{file}](../../../{file}).\n");
     }
-    text += "\n## Worlds\n\n[`cargo test` or `cargo test-long`]\
+    text += "\n## Properties\n\n\
+        | property | kind | worlds that check it | a seeded bug that violates it |\n\
+        |---|---|--:|---|\n";
+    for ((is_progress, name), worlds) in promises {
+        let bug = protocol.bugs.iter().find(
+            |bug| matches!(bug.expected, Expected::Violates { property, .. } if property == name),
+        );
+        let bug = bug.map_or_else(String::new, |bug| {
+            let bug = bug.name();
+            format!("[`{bug}`]({bug}.txt)")
+        });
+        let kind = if is_progress { "progress" } else { "safety" };
+        let _ = writeln!(text, "| *{name}* | {kind} | {worlds} | {bug} |");
+    }
+    text
+}
+
+fn worlds(protocol: &Suite) -> String {
+    let mut text = "\n## Worlds\n\n[`cargo test` or `cargo test-long`]\
         (../../../models/book/internals/tests.md#what-cargo-test-runs) exhausts each of these with \
         quorate's own engine, unless it is deep: it visits every state, or the maximal states of a \
         [search by subsumption](../../../models/book/concepts/reductions.md#subsumption). In the \
         same command, stateright verifies the safety properties of the marked ones again. A \
         *scenario* is a script with a little branching.\n\n\
-        | world | | properties | searched | stateright |\n|---|---|---:|---:|---|\n";
+        | world | | properties | searched | stateright |\n|---|---|---:|---:|---|\n"
+        .to_owned();
     for check in &protocol.worlds {
         if let Expected::Holds(size) = check.expected {
             let size = match check.depth {

@@ -6,6 +6,18 @@ use std::fs;
 use quorate_checker::check::{Check, Expected};
 use quorate_tidy::{all_sources, files, root, sources};
 
+/// A protocol's page in the book, with the table of its checked properties if it links to that.
+fn promises_in_book(protocol: &str) -> String {
+    let read = |path: &str| fs::read_to_string(root().join(path)).expect(path);
+    let mut page = read(&format!("models/book/protocols/{protocol}.md"));
+    let generated = format!("tests/traces/{protocol}/README.md");
+    if page.contains(&format!("{generated}#properties")) {
+        let text = read(&generated);
+        page.extend(text.split("\n## ").find(|it| it.starts_with("Properties")));
+    }
+    page
+}
+
 #[test]
 fn every_protocol_page_says_what_it_guarantees() {
     let headings = [
@@ -34,9 +46,8 @@ fn every_protocol_page_says_what_it_guarantees() {
         for heading in headings {
             assert!(page.contains(heading), "{} has no {heading}", protocol.name);
         }
-        // Each property that a seeded bug violates is guaranteed here, or on the page in the book.
-        let book = root().join(format!("models/book/protocols/{}.md", protocol.name));
-        let page = page + &fs::read_to_string(book).expect("each protocol has a page in the book");
+        // Each property that a seeded bug violates is guaranteed here, or in the book.
+        let page = page + &promises_in_book(protocol.name);
         for bug in &protocol.bugs {
             if let Expected::Violates { property, .. } = bug.expected {
                 let words = format!("*{property}*");

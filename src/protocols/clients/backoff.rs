@@ -24,7 +24,7 @@
 //! - **Leaves out.** Giving up, deadlines and budgets, which [`crate::service`] has; more than one
 //!   server.
 //!
-//! The book's page `models/book/protocols/backoff.md` has all properties and the limits of the
+//! The book's page `models/book/protocols/backoff.md` has the promises and the limits of the
 //! check, and says what frees each thing that a node stores.
 //!
 //! # An example

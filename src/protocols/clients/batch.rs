@@ -26,7 +26,7 @@
 //!   order; giving up, after which a batcher needs a new incarnation; forgetting batchers that are
 //!   gone. Compression is a matter of the transport.
 //!
-//! The book's page `models/book/protocols/batch.md` has all properties and the limits of the check,
+//! The book's page `models/book/protocols/batch.md` has the promises and the limits of the check,
 //! and says what frees each thing that a node stores.
 //!
 //! # An example

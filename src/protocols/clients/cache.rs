@@ -22,7 +22,7 @@
 //! - **Leaves out.** Eviction: a dropped value is fetched again, which is always correct. Retries
 //!   of puts and gets (see [`crate::service`]). A store of several nodes.
 //!
-//! The book's page `models/book/protocols/cache.md` has all properties and the limits of the check,
+//! The book's page `models/book/protocols/cache.md` has the promises and the limits of the check,
 //! and says what frees each thing that a node stores.
 //!
 //! # An example

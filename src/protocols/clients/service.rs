@@ -30,7 +30,7 @@
 //!   [`Machine::delay`], and the checker tries every order of timers ([`crate::backoff`] shows why
 //!   delays must be random).
 //!
-//! The book's page `models/book/protocols/service.md` has all properties and the limits of the
+//! The book's page `models/book/protocols/service.md` has the promises and the limits of the
 //! check, and says what frees each thing that a node stores.
 //!
 //! # An example

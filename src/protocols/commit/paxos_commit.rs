@@ -25,7 +25,7 @@
 //!   transaction. *Faster Paxos Commit* (§4.3), which saves one message delay at the cost of more
 //!   messages. Reads, and waiting for locks.
 //!
-//! The book's page `models/book/protocols/paxos_commit.md` has all properties, assumptions and
+//! The book's page `models/book/protocols/paxos_commit.md` has the promises, assumptions and
 //! limits, and says what frees each thing that a node stores.
 //!
 //! # An example

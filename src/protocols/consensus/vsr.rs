@@ -19,7 +19,7 @@
 //!   only grows, and view change and recovery send it in one message, so they fail once it outgrows
 //!   the 5 MiB that the runtime sends.
 //!
-//! The book's page `models/book/protocols/vsr.md` has all properties, assumptions and limits, and
+//! The book's page `models/book/protocols/vsr.md` has the promises, assumptions and limits, and
 //! says what frees each thing that a node stores.
 //!
 //! # An example

@@ -25,7 +25,7 @@
 //!   heartbeat interval matters. Broken links: a node is suspected for as long as the link from it
 //!   is down.
 //!
-//! The book's page `models/book/protocols/detector.md` has all properties and the limits of the
+//! The book's page `models/book/protocols/detector.md` has the promises and the limits of the
 //! check, and says what frees each thing that a node stores.
 //!
 //! # An example

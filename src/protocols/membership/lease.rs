@@ -27,7 +27,7 @@
 //! - **Leaves out.** Releasing a lease before its term is over; reads of the resource; a replicated
 //!   authority, which would be a replicated log with the messages of this machine as its commands.
 //!
-//! The book's page `models/book/protocols/lease.md` has all properties and the limits of the check,
+//! The book's page `models/book/protocols/lease.md` has the promises and the limits of the check,
 //! and says what frees each thing that a node stores.
 //!
 //! # An example

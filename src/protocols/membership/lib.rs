@@ -27,7 +27,7 @@
 //!   to run, and the lease then admits only one of them. Replicas of the authority and of the
 //!   resource: the service runs nowhere while no worker of the majority reaches both.
 //!
-//! The book's page `models/book/protocols/membership.md` has all properties and the limits of the
+//! The book's page `models/book/protocols/membership.md` has the promises and the limits of the
 //! check, and says what frees each thing that a node stores.
 //!
 //! # An example

@@ -25,7 +25,7 @@
 //!   [`membership`](crate). Releasing the lease: a node that steps aside lets it run out. Links
 //!   that work only now and then: the service may move each time that one fails or returns.
 //!
-//! The book's page `models/book/protocols/singleton.md` has all properties and the limits of the
+//! The book's page `models/book/protocols/singleton.md` has the promises and the limits of the
 //! check, and says what frees each thing that a node stores.
 //!
 //! # An example

@@ -30,7 +30,7 @@
 //!   leaves no majority of three nodes until it heals. [`membership`](crate) has no such limit,
 //!   because SWIM probes around the link and a lease excludes a second side.
 //!
-//! The book's page `models/book/protocols/split_brain.md` has all properties and the limits of the
+//! The book's page `models/book/protocols/split_brain.md` has the promises and the limits of the
 //! check, and says what frees each thing that a node stores.
 //!
 //! # An example

@@ -28,7 +28,7 @@
 //!   Addresses, and forgetting dead members. Inquiries with partial views: a member that wrongly
 //!   believes another one dead, and has no link to it, may keep that belief until the link heals.
 //!
-//! The book's page `models/book/protocols/swim.md` has all properties and the limits of the check,
+//! The book's page `models/book/protocols/swim.md` has the promises and the limits of the check,
 //! and says what frees each thing that a node stores.
 //!
 //! # An example

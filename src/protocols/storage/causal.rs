@@ -24,7 +24,7 @@
 //! - **Leaves out.** Changing the members: one unreachable member keeps every log from shrinking.
 //!   Deletes and transactions. A put that a client retries may be executed twice.
 //!
-//! The book's page `models/book/protocols/causal.md` has all properties, assumptions and limits,
+//! The book's page `models/book/protocols/causal.md` has the promises, assumptions and limits,
 //! and says what frees each thing that a node stores.
 //!
 //! # An example

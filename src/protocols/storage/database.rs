@@ -31,7 +31,7 @@
 //!   even its own client's write. Clock drift is not bounded, so without agreement a later write at
 //!   another coordinator may get an older stamp, and lose.
 //!
-//! The book's page `models/book/protocols/database.md` has all properties, assumptions and limits,
+//! The book's page `models/book/protocols/database.md` has the promises, assumptions and limits,
 //! and says what frees each thing that a node stores.
 //!
 //! # An example

@@ -25,7 +25,7 @@
 //! - **Leaves out.** Changing the members, and sessions: a client that moves between nodes may read
 //!   an older value than before, which [`crate::causal`] prevents.
 //!
-//! The book's page `models/book/protocols/gossip.md` has all properties, assumptions and limits,
+//! The book's page `models/book/protocols/gossip.md` has the promises, assumptions and limits,
 //! and says what frees each thing that a node stores. [`Gossip::new`] states the costs.
 //!
 //! # An example

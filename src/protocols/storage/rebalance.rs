@@ -21,7 +21,7 @@
 //! - **Leaves out.** Aborting a change by a timeout: an operator decides that a joining node is
 //!   lost. Siblings and sloppy quorums. A ring that can change collects no tombstones.
 //!
-//! The book's page `models/book/protocols/rebalance.md` has all properties, assumptions and limits,
+//! The book's page `models/book/protocols/rebalance.md` has the promises, assumptions and limits,
 //! and says what frees each thing that a node stores.
 //!
 //! # An example

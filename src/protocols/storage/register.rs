@@ -16,7 +16,7 @@
 //! - **Leaves out.** Changing the members, deleting a key, and compare-and-swap, which needs
 //!   consensus.
 //!
-//! The book's page `models/book/protocols/register.md` has all properties, assumptions and limits,
+//! The book's page `models/book/protocols/register.md` has the promises, assumptions and limits,
 //! and says what frees each thing that a node stores.
 //!
 //! # An example

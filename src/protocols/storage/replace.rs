@@ -21,7 +21,7 @@
 //! - **Leaves out.** Writes and hints that only the lost disk had; a client's token or context that
 //!   counts such a write must be discarded, as its dot is used again. Two lost disks at once.
 //!
-//! The book's page `models/book/protocols/replace.md` has all properties, assumptions and limits.
+//! The book's page `models/book/protocols/replace.md` has the promises, assumptions and limits.
 //!
 //! # An example
 //!

@@ -29,7 +29,7 @@
 //! - **Leaves out.** Writes of several keys, changing the members, and removing the records of
 //!   deleted keys. A member whose own link to the leader is down serves no call.
 //!
-//! The book's page `models/book/protocols/store.md` has all properties, assumptions and limits, and
+//! The book's page `models/book/protocols/store.md` has the promises, assumptions and limits, and
 //! says what frees each thing that a node stores.
 //!
 //! # An example

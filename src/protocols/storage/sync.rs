@@ -17,7 +17,7 @@
 //! - **Leaves out.** Collecting tombstones, which takes proof that all replicas have them: see
 //!   [`crate::gossip`]. Membership changes: peers are fixed.
 //!
-//! The book's page `models/book/protocols/sync.md` has all properties, assumptions and limits, and
+//! The book's page `models/book/protocols/sync.md` has the promises, assumptions and limits, and
 //! says what frees each thing that a node stores.
 //!
 //! # An example

@@ -21,7 +21,7 @@
 //!   Both take time in proportion to the number of keys, though far less than removing the keys one
 //!   by one.
 //!
-//! The book's page `models/book/protocols/keyspace.md` has all properties and the limits of the
+//! The book's page `models/book/protocols/keyspace.md` has the promises and the limits of the
 //! check, and says what frees each thing that a node stores.
 //!
 //! # An example

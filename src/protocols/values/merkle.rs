@@ -25,7 +25,7 @@
 //!   merge delay of Certificate Transparency. Proofs for several entries at once. Proofs of
 //!   absence, which need a tree sorted by key.
 //!
-//! The book's page `models/book/protocols/merkle.md` has all properties and the limits of the
+//! The book's page `models/book/protocols/merkle.md` has the promises and the limits of the
 //! check, and says what is stored.
 //!
 //! # An example
