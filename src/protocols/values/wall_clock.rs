@@ -339,10 +339,7 @@ impl Comparison {
         witnesses: Witnesses,
     ) -> Result<u64, Doubt> {
         let vouching = self.vouching(clock, uptime, witnesses)?;
-        let is_confirmed = |time: u64| {
-            let fresh = vouching.iter().filter(|it| first_round <= it.round);
-            witnesses.are_enough(fresh.filter(|it| self.agrees(**it, time, uptime)).count())
-        };
+        let is_confirmed = |time| self.confirms(&vouching, first_round, time, uptime, witnesses);
         if !is_confirmed(clock) {
             return Err(Doubt::Uncompared);
         }
@@ -356,6 +353,34 @@ impl Comparison {
         let time = clock.max(earliest).min(latest);
         // The median also counts readings from before the batch, which a freeze may have outdated.
         Ok(if is_confirmed(time) { time } else { clock })
+    }
+
+    /// True if [`Self::stamp`] would fail with [`Doubt::Uncompared`], so that a batch has a reason
+    /// to wait. This computes no stamp.
+    pub fn lacks_readings(
+        &self,
+        first_round: u64,
+        clock: u64,
+        uptime: u64,
+        witnesses: Witnesses,
+    ) -> bool {
+        match self.vouching(clock, uptime, witnesses) {
+            Ok(vouching) => !self.confirms(&vouching, first_round, clock, uptime, witnesses),
+            Err(doubt) => doubt == Doubt::Uncompared,
+        }
+    }
+
+    /// True if enough of these readings are from `first_round` or later, and agree with `time`.
+    fn confirms(
+        &self,
+        vouching: &[Reading],
+        first_round: u64,
+        time: u64,
+        uptime: u64,
+        witnesses: Witnesses,
+    ) -> bool {
+        let fresh = vouching.iter().filter(|it| first_round <= it.round);
+        witnesses.are_enough(fresh.filter(|it| self.agrees(**it, time, uptime)).count())
     }
 
     /// Like [`Self::check`], but returns the readings that vouch for the clock.

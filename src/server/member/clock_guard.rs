@@ -148,8 +148,16 @@ impl ClockGuard {
         shared.unwrap_or(now)
     }
 
+    /// True if the readings from `first_round` on are still too few for a verdict on the clock.
+    pub(crate) fn lacks_readings(&self, first_round: u64) -> bool {
+        !clock::is_error_forced()
+            && self
+                .comparison
+                .lacks_readings(first_round, self.clock, self.uptime, self.witnesses)
+    }
+
     /// The time that the readings from `first_round` on confirm, if they confirm one.
-    pub(crate) fn confirm(&self, first_round: u64) -> Result<u64, Doubt> {
+    fn confirm(&self, first_round: u64) -> Result<u64, Doubt> {
         if clock::is_error_forced() {
             return Ok(self.clock);
         }

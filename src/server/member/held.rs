@@ -100,7 +100,7 @@ impl<M: Served> Member<M> {
     pub(super) fn due(&self, held: &Held) -> Duration {
         let mut due = Duration::ZERO;
         if let (Some(guard), Some(wait)) = (&self.clock_guard, held.for_clocks)
-            && guard.confirm(wait.first_round) == Err(Doubt::Uncompared)
+            && guard.lacks_readings(wait.first_round)
         {
             due = wait.until;
         }
