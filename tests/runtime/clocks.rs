@@ -3,6 +3,7 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
+use quorate_protocols::values::wall_clock::ROUND_TRIP_MS_MAX;
 use quorate_server::ports::redis::remote::display;
 
 use crate::members::{AGREED, LONG_DEADLINE, Members, eventually};
@@ -181,6 +182,19 @@ fn a_member_of_the_database_that_is_cut_off_ignores_a_step_of_its_clock() {
     eventually("the later write", || {
         members.ask(2, "GET colour@ALL") == "green"
     });
+}
+
+/// No reading ever arrives. So a write with a wait of its own would always use all of it.
+#[test]
+fn the_writes_at_a_member_that_is_alone_share_one_wait_for_the_other_clocks() {
+    let mut members = Members::prepare("database", 3, LONG_DEADLINE);
+    members.serve(0, "");
+    let wait = Duration::from_millis(ROUND_TRIP_MS_MAX);
+    eventually("a write that does not wait", || {
+        let sent = Instant::now();
+        members.ask(0, "SET colour@ONE red") == "OK" && sent.elapsed() < wait / 2
+    });
+    assert_eq!(members.info(0, "clock"), "uncompared");
 }
 
 #[test]
