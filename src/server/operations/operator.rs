@@ -43,9 +43,13 @@ pub enum OperatorError {
 use OperatorError::{Invalid, Unavailable};
 
 /// The reply to `INFO`.
-pub(crate) struct Info(pub(crate) String);
+pub(crate) struct Info(String);
 
 impl Info {
+    fn new(reply: &Value) -> Self {
+        Self(display(reply))
+    }
+
     pub(crate) fn get(&self, name: &str) -> Option<&str> {
         self.0
             .lines()
@@ -137,7 +141,7 @@ fn status_unless_down(cluster: &Cluster, node: NodeId) -> Result<Option<Info>, S
     });
     let why = match reply {
         Ok(Ok(Value::Error(why))) => return Err(why),
-        Ok(Ok(info)) => return Ok(Some(Info(display(&info)))),
+        Ok(Ok(info)) => return Ok(Some(Info::new(&info))),
         Ok(Err(RemoteError::Unreachable(_, error) | RemoteError::Lost(error)))
             if matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::WouldBlock) =>
         {
@@ -384,13 +388,13 @@ impl<'a> Operator<'a> {
     }
 
     pub(crate) fn info(&mut self, node: NodeId) -> Result<Info, OperatorError> {
-        Ok(Info(display(&self.ask(node, &["INFO"])?)))
+        Ok(Info::new(&self.ask(node, &["INFO"])?))
     }
 
     /// The bytes that the quota still allows, or `None` if the protocol has no quota.
     pub(crate) fn free_quota(&mut self) -> Result<Option<u64>, OperatorError> {
         let reply = self.retry("reading the quota", |it| it.at_any(&["INFO"]))?;
-        let info = Info(display(&reply));
+        let info = Info::new(&reply);
         let number = |name| info.get(name)?.parse::<u64>().ok();
         let figures = number("maxmemory").zip(number("used_memory"));
         Ok(figures.map(|(quota, used)| quota.saturating_sub(used)))
