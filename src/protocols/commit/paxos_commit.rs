@@ -300,30 +300,13 @@ impl Machine for PaxosCommit {
     }
 
     fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
-        let Call::Begin { call_id, branches } = call else {
-            return out.emit(state.durable.branches.on_key(call));
-        };
-        if let Some(refusal) = refusal(self.members, state.volatile.pending.len(), &branches) {
-            out.emit(Event::Refused { call_id, refusal });
-            return;
+        let local = &mut state.durable.branches;
+        match call {
+            Call::Begin { call_id, branches } => self.on_begin(state, call_id, branches, out),
+            Call::Get { call_id, key } => out.emit(local.on_get(call_id, &key)),
+            Call::Veto { call_id, key } => out.emit(local.on_veto(call_id, &key)),
+            Call::Allow { call_id, key } => out.emit(local.on_allow(call_id, &key)),
         }
-        let transaction = Transaction {
-            coordinator: self.me,
-            incarnation: state.durable.incarnation,
-            number: state.volatile.next,
-        };
-        state.volatile.next += 1;
-        let pending = Pending { call_id, branches };
-        let ballot_0 = Leading::ballot_0(pending.participants());
-        state.volatile.leading.insert(transaction, ballot_0);
-        state.volatile.pending.insert(transaction, pending);
-        out.emit(Event::Begun {
-            call_id,
-            transaction,
-        });
-        out.set_timer(Timer::Retry(transaction));
-        out.set_timer(Timer::Lead(transaction));
-        self.send_prepares(state, transaction, out);
     }
 
     fn on_message(
@@ -454,6 +437,37 @@ impl Machine for PaxosCommit {
 }
 
 impl PaxosCommit {
+    /// Begins a transaction, with this node as its coordinator.
+    fn on_begin(
+        &self,
+        state: &mut State<Self>,
+        call_id: CallId,
+        branches: Map<NodeId, Writes>,
+        out: &mut Outbox<Self>,
+    ) {
+        if let Some(refusal) = refusal(self.members, state.volatile.pending.len(), &branches) {
+            out.emit(Event::Refused { call_id, refusal });
+            return;
+        }
+        let transaction = Transaction {
+            coordinator: self.me,
+            incarnation: state.durable.incarnation,
+            number: state.volatile.next,
+        };
+        state.volatile.next += 1;
+        let pending = Pending { call_id, branches };
+        let ballot_0 = Leading::ballot_0(pending.participants());
+        state.volatile.leading.insert(transaction, ballot_0);
+        state.volatile.pending.insert(transaction, pending);
+        out.emit(Event::Begun {
+            call_id,
+            transaction,
+        });
+        out.set_timer(Timer::Retry(transaction));
+        out.set_timer(Timer::Lead(transaction));
+        self.send_prepares(state, transaction, out);
+    }
+
     /// Sends the request to prepare to every participant.
     fn send_prepares(
         &self,

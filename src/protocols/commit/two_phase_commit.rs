@@ -352,40 +352,13 @@ impl Machine for Commit {
     }
 
     fn on_call(&self, state: &mut State<Self>, call: Call, out: &mut Outbox<Self>) {
-        let Call::Begin { call_id, branches } = call else {
-            return out.emit(state.durable.branches.on_key(call));
-        };
-        if let Some(refusal) = refusal(self.members, state.volatile.voting.len(), &branches) {
-            out.emit(Event::Refused { call_id, refusal });
-            return;
+        let local = &mut state.durable.branches;
+        match call {
+            Call::Begin { call_id, branches } => self.on_begin(state, call_id, branches, out),
+            Call::Get { call_id, key } => out.emit(local.on_get(call_id, &key)),
+            Call::Veto { call_id, key } => out.emit(local.on_veto(call_id, &key)),
+            Call::Allow { call_id, key } => out.emit(local.on_allow(call_id, &key)),
         }
-        let transaction = Transaction {
-            coordinator: self.me,
-            incarnation: state.durable.incarnation,
-            number: state.volatile.next,
-        };
-        state.volatile.next += 1;
-        let own = branches.get(&self.me).cloned();
-        let yes = NodeSet::EMPTY;
-        let voting = Voting {
-            call_id,
-            branches,
-            yes,
-        };
-        let participants = voting.participants();
-        state.volatile.voting.insert(transaction, voting);
-        out.emit(Event::Begun {
-            call_id,
-            transaction,
-        });
-        out.set_timer(Timer::Retry(transaction));
-        out.set_timer(Timer::TimeOut(transaction));
-        // The coordinator's own vote needs no message.
-        if let Some(writes) = own {
-            let vote = vote(&mut state.durable, transaction, participants, &writes, out);
-            self.on_vote(state, self.me, transaction, vote, out);
-        }
-        Self::send_prepares(state, transaction, out);
     }
 
     fn on_message(
@@ -506,6 +479,47 @@ impl Machine for Commit {
 }
 
 impl Commit {
+    /// Begins a transaction, with this node as its coordinator.
+    fn on_begin(
+        &self,
+        state: &mut State<Self>,
+        call_id: CallId,
+        branches: Map<NodeId, Writes>,
+        out: &mut Outbox<Self>,
+    ) {
+        if let Some(refusal) = refusal(self.members, state.volatile.voting.len(), &branches) {
+            out.emit(Event::Refused { call_id, refusal });
+            return;
+        }
+        let transaction = Transaction {
+            coordinator: self.me,
+            incarnation: state.durable.incarnation,
+            number: state.volatile.next,
+        };
+        state.volatile.next += 1;
+        let own = branches.get(&self.me).cloned();
+        let yes = NodeSet::EMPTY;
+        let voting = Voting {
+            call_id,
+            branches,
+            yes,
+        };
+        let participants = voting.participants();
+        state.volatile.voting.insert(transaction, voting);
+        out.emit(Event::Begun {
+            call_id,
+            transaction,
+        });
+        out.set_timer(Timer::Retry(transaction));
+        out.set_timer(Timer::TimeOut(transaction));
+        // The coordinator's own vote needs no message.
+        if let Some(writes) = own {
+            let vote = vote(&mut state.durable, transaction, participants, &writes, out);
+            self.on_vote(state, self.me, transaction, vote, out);
+        }
+        Self::send_prepares(state, transaction, out);
+    }
+
     /// Phase 1, at a participant: votes, or repeats its vote.
     fn on_prepare(
         &self,

@@ -7,9 +7,9 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use quorate_machine::{Map, NodeId, NodeSet};
+use quorate_machine::{CallId, Map, NodeId, NodeSet};
 
-use super::{Call, Event, Refusal};
+use super::{Event, Refusal};
 
 /// The maximum total size of the keys and values in one branch, in bytes. The limit lets the
 /// prepare request fit in one datagram.
@@ -189,25 +189,31 @@ impl Branches {
         true
     }
 
-    /// Answers a call that concerns one key of this participant. `Begin` is no such call.
-    pub(crate) fn on_key(&mut self, call: Call) -> Event {
-        let refused = |call_id, refusal| Event::Refused { call_id, refusal };
-        let (call_id, key) = match call {
-            Call::Begin { call_id, .. } => return refused(call_id, Refusal::Empty),
-            Call::Get { call_id, key } | Call::Veto { call_id, key } if self.is_locked(&key) => {
-                return refused(call_id, Refusal::Locked);
-            }
-            Call::Get { call_id, key } => (call_id, key),
-            Call::Veto { call_id, key } => {
-                self.vetoed.insert(key.clone(), ());
-                (call_id, key)
-            }
-            Call::Allow { call_id, key } => {
-                self.vetoed.remove(&key);
-                (call_id, key)
-            }
-        };
-        let value = self.values.get(&key).cloned();
+    /// Answers with the committed value of a key, unless the key is locked.
+    pub(crate) fn on_get(&self, call_id: CallId, key: &str) -> Event {
+        if self.is_locked(key) {
+            let refusal = Refusal::Locked;
+            return Event::Refused { call_id, refusal };
+        }
+        self.answer_with_value(call_id, key)
+    }
+
+    /// Vetoes a key unless it is locked, and answers like [`Self::on_get`].
+    pub(crate) fn on_veto(&mut self, call_id: CallId, key: &str) -> Event {
+        if !self.is_locked(key) {
+            self.vetoed.insert(key.into(), ());
+        }
+        self.on_get(call_id, key)
+    }
+
+    /// Lifts the veto of a key, and answers with its committed value.
+    pub(crate) fn on_allow(&mut self, call_id: CallId, key: &str) -> Event {
+        self.vetoed.remove(&key.into());
+        self.answer_with_value(call_id, key)
+    }
+
+    fn answer_with_value(&self, call_id: CallId, key: &str) -> Event {
+        let value = self.values.get(key).cloned();
         Event::Value { call_id, value }
     }
 
