@@ -331,7 +331,9 @@ impl<M: Served> RequestTable<M> {
         let sessions = machine.as_sessions().ok_or(ParseError::NoSessions)?;
         match hex::decode(token) {
             Ok(token) if sessions.resume(self.session(connection), &token) => Ok(()),
-            Ok(_) | Err(_) => Err(ParseError::Session { protocol: M::NAME }),
+            Ok(_) | Err(_) => Err(ParseError::Session {
+                protocol: machine.name(),
+            }),
         }
     }
 

@@ -8,8 +8,6 @@ use crate::ParseError;
 
 /// A machine that takes the commands of clients. Every served machine does.
 pub trait Calls: Machine {
-    /// The name of this type of machine.
-    const NAME: &'static str;
     /// True if call ids must differ from those of other members and of earlier boots.
     const UNIQUE_CALL_IDS: bool = false;
     /// True if [`Calls::answer`] also gets the events that report an unknown outcome.
@@ -23,9 +21,7 @@ pub trait Calls: Machine {
     fn session(unique: u64) -> Self::Session;
 
     /// The protocol's name in messages, `INFO` and the metrics.
-    fn name(&self) -> &'static str {
-        Self::NAME
-    }
+    fn name(&self) -> &'static str;
 
     /// Sets the consistency of the client's later commands that do not name one.
     ///
@@ -98,18 +94,17 @@ pub trait Audit<M: Machine> {
     }
 }
 
-/// The answer to a command that the protocol does not support.
-pub(super) fn unsupported<M: Calls>(command: &Command, why: &str) -> Answer {
-    lacks::<M>(command.name(), why)
+/// The answer to a command that the protocol with this name does not support.
+pub(super) fn unsupported(protocol: &str, command: &Command, why: &str) -> Answer {
+    lacks(protocol, command.name(), why)
 }
 
 /// Like [`unsupported`], for a command of which only the [name](Command::name) is left.
-pub(super) fn lacks<M: Calls>(what: &str, why: &str) -> Answer {
-    let name = M::NAME;
+pub(super) fn lacks(protocol: &str, what: &str, why: &str) -> Answer {
     let why = match what {
         "log" => "use log",
         "CALL" => "that is for protocols without Redis commands",
         _ => why,
     };
-    Answer::Refused(std::format!("{name} has no {what}: {why}"))
+    Answer::Refused(std::format!("{protocol} has no {what}: {why}"))
 }

@@ -58,14 +58,16 @@ fn refused(why: &str) -> Answer {
 /// The refusal of a command that is no operation on a key, or of an operation that this store
 /// cannot execute.
 pub(super) fn call<M: Calls<Call: FromOperation>>(
+    store: &M,
     call_id: CallId,
     command: Command,
     context: <M::Call as FromOperation>::Context,
 ) -> Result<M::Call, Answer> {
+    let name = store.name();
     let what = command.name();
-    let operation = operation(command).map_err(|other| unsupported::<M>(&other, "use raft"))?;
+    let operation = operation(command).map_err(|other| unsupported(name, &other, "use raft"))?;
     let call = M::Call::from_operation(call_id, operation, context);
-    call.ok_or_else(|| lacks::<M>(what, M::WHY_LACKING))
+    call.ok_or_else(|| lacks(name, what, M::WHY_LACKING))
 }
 
 /// Like [`operation`], but also converts a batch, for the protocols with a keyspace.

@@ -263,7 +263,6 @@ impl Health for AnyMachine {
 }
 
 impl Calls for AnyMachine {
-    const NAME: &'static str = "custom";
     const UNIQUE_CALL_IDS: bool = true;
     const TRANSLATES_UNKNOWN: bool = true;
     type Session = ();

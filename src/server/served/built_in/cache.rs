@@ -145,9 +145,12 @@ impl Served for Cache {
 }
 
 impl Calls for Cache {
-    const NAME: &'static str = "cache";
     const WHY_LACKING: &'static str = "it only puts and gets; use raft";
     type Session = Client;
+
+    fn name(&self) -> &'static str {
+        PROFILE.name
+    }
 
     fn session(_: u64) -> Client {
         Client {
@@ -186,7 +189,7 @@ impl Calls for Cache {
                 ));
             }
         }
-        let call = key_value::call::<Self>(call_id, command, freshness.demand())?;
+        let call = key_value::call(self, call_id, command, freshness.demand())?;
         // Only caches accept clients' commands, so the store redirects the client to a cache.
         if self.me == self.store {
             return Err(Answer::NotLeader(self.caches.iter().next()));

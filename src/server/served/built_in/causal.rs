@@ -63,9 +63,12 @@ impl Served for Causal {
 }
 
 impl Calls for Causal {
-    const NAME: &'static str = "causal";
     const WHY_LACKING: &'static str = "each member answers on its own; use raft";
     type Session = Vector;
+
+    fn name(&self) -> &'static str {
+        PROFILE.name
+    }
 
     fn session(_: u64) -> Vector {
         Vector::new()
@@ -78,7 +81,7 @@ impl Calls for Causal {
         _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        key_value::call::<Self>(call_id, command, token.clone())
+        key_value::call(self, call_id, command, token.clone())
     }
 
     fn answer(event: Event, session: &mut Vector, _: &State<Self>) -> Answer {

@@ -91,7 +91,7 @@ fn operation(mut command: Command) -> Result<(Operation, Option<Level>), Answer>
     let level = command.key_mut().map(take_level).transpose()?.flatten();
     match key_value::operation(command) {
         Ok(operation) => Ok((operation, level)),
-        Err(other) => Err(unsupported::<Rebalance>(&other, "use raft")),
+        Err(other) => Err(unsupported(PROFILE.name, &other, "use raft")),
     }
 }
 
@@ -230,8 +230,11 @@ impl Served for Rebalance {
 }
 
 impl Calls for Rebalance {
-    const NAME: &'static str = "database";
     type Session = Client;
+
+    fn name(&self) -> &'static str {
+        PROFILE.name
+    }
 
     fn session(_: u64) -> Client {
         Client {

@@ -74,9 +74,12 @@ impl Served for Gossip {
 }
 
 impl Calls for Gossip {
-    const NAME: &'static str = "gossip";
     const WHY_LACKING: &'static str = "each member answers on its own; use raft";
     type Session = ();
+
+    fn name(&self) -> &'static str {
+        PROFILE.name
+    }
 
     fn session(_: u64) {}
 
@@ -87,7 +90,7 @@ impl Calls for Gossip {
         _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        key_value::call::<Self>(call_id, command, Overwrites::Local)
+        key_value::call(self, call_id, command, Overwrites::Local)
     }
 
     fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {

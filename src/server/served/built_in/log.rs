@@ -62,8 +62,11 @@ impl Served for Batch {
 }
 
 impl Calls for Batch {
-    const NAME: &'static str = "log";
     type Session = ();
+
+    fn name(&self) -> &'static str {
+        PROFILE.name
+    }
 
     fn session(_: u64) {}
 
@@ -95,7 +98,8 @@ impl Calls for Batch {
             | Command::CompareAndSwap { .. }
             | Command::Delete { .. }
             | Command::Add { .. }
-            | Command::Exchange { .. } => Err(unsupported::<Self>(
+            | Command::Exchange { .. } => Err(unsupported(
+                PROFILE.name,
                 &command,
                 "use RPUSH log and LRANGE log",
             )),
@@ -103,7 +107,9 @@ impl Calls for Batch {
             | Command::Encoded(_)
             | Command::Members(_)
             | Command::Batch(_)
-            | Command::TransferLeadership(_) => Err(unsupported::<Self>(&command, "use raft")),
+            | Command::TransferLeadership(_) => {
+                Err(unsupported(PROFILE.name, &command, "use raft"))
+            }
         }
     }
 

@@ -54,8 +54,11 @@ impl Served for Membership {
 }
 
 impl Calls for Membership {
-    const NAME: &'static str = "membership";
     type Session = ();
+
+    fn name(&self) -> &'static str {
+        PROFILE.name
+    }
 
     fn session(_: u64) {}
 
@@ -78,7 +81,8 @@ impl Calls for Membership {
             | Command::Delete { .. }
             | Command::CompareAndSwap { .. }
             | Command::Add { .. }
-            | Command::Exchange { .. } => Err(unsupported::<Self>(
+            | Command::Exchange { .. } => Err(unsupported(
+                PROFILE.name,
                 &command,
                 "SET writes at the member that runs the service, and INFO at the last member shows \
                  the latest write",
@@ -89,7 +93,7 @@ impl Calls for Membership {
             | Command::Page { .. }
             | Command::Call(_)
             | Command::Encoded(_)
-            | Command::Batch(_) => Err(unsupported::<Self>(&command, "use raft")),
+            | Command::Batch(_) => Err(unsupported(PROFILE.name, &command, "use raft")),
         }
     }
 

@@ -204,9 +204,12 @@ impl<K: MemberKeys> Served for Pbft<K> {
 }
 
 impl<K: MemberKeys> Calls for Pbft<K> {
-    const NAME: &'static str = "pbft";
     const UNIQUE_CALL_IDS: bool = true;
     type Session = Serials;
+
+    fn name(&self) -> &'static str {
+        PROFILE.name
+    }
 
     fn session(unique: u64) -> Serials {
         Serials::new(unique)
@@ -219,7 +222,7 @@ impl<K: MemberKeys> Calls for Pbft<K> {
         state: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        let mut operation = operation::<K>(command)?;
+        let mut operation = operation(command)?;
         let request_id = serials.next(state.durable.service.executed.0);
         if let Operation::Batch(batch) = &mut operation {
             // A batch of several transactions is ordered even if it only reads. As an unordered
@@ -249,10 +252,10 @@ impl<K: MemberKeys> Calls for Pbft<K> {
 }
 
 /// Converts a command into an operation on the keyspace, or refuses it.
-fn operation<K: MemberKeys>(command: Command) -> Result<Operation, Answer> {
+fn operation(command: Command) -> Result<Operation, Answer> {
     key_value::operation_or_batch(command).map_err(|other| {
         let why = "its members never change, and its view determines the primary";
-        unsupported::<Pbft<K>>(&other, why)
+        unsupported(PROFILE.name, &other, why)
     })
 }
 
@@ -389,7 +392,7 @@ impl<K: MemberKeys> RequestIds<Self> for Pbft<K> {
         command: Command,
     ) -> Result<Call, Answer> {
         let request_id = id.request_id();
-        let operation = request_ids::logged(operation::<K>(command)?);
+        let operation = request_ids::logged(operation(command)?);
         if id.issuer == self.me {
             return Ok(Call {
                 call_id,

@@ -110,7 +110,7 @@ pub trait Front: Application<Query = <Self as Application>::Operation> {
 impl Front for Keyspace {
     fn operation(&self, command: Command) -> Result<(Operation, bool), Answer> {
         let operation = key_value::operation_or_batch(command);
-        let operation = operation.map_err(|other| unsupported::<Server>(&other, ""))?;
+        let operation = operation.map_err(|other| unsupported(PROFILE.name, &other, ""))?;
         let is_read = operation.is_read();
         Ok((operation, is_read))
     }
@@ -212,9 +212,12 @@ impl<A: Front> Served for Server<A> {
 }
 
 impl<A: Front> Calls for Server<A> {
-    const NAME: &'static str = "raft";
     const UNIQUE_CALL_IDS: bool = true;
     type Session = Serials;
+
+    fn name(&self) -> &'static str {
+        PROFILE.name
+    }
 
     fn session(unique: u64) -> Serials {
         Serials::new(unique)

@@ -51,10 +51,13 @@ impl Served for Register {
 }
 
 impl Calls for Register {
-    const NAME: &'static str = "register";
     const WHY_LACKING: &'static str = "a read/write register cannot support it (Herlihy 1991: its \
         consensus number is 1); use raft";
     type Session = ();
+
+    fn name(&self) -> &'static str {
+        PROFILE.name
+    }
 
     fn session(_: u64) {}
 
@@ -65,7 +68,7 @@ impl Calls for Register {
         _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        key_value::call::<Self>(call_id, command, ())
+        key_value::call(self, call_id, command, ())
     }
 
     fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {

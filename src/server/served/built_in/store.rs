@@ -68,9 +68,12 @@ impl Served for Server {
 }
 
 impl Calls for Server {
-    const NAME: &'static str = "store";
     const UNIQUE_CALL_IDS: bool = true;
     type Session = ();
+
+    fn name(&self) -> &'static str {
+        PROFILE.name
+    }
 
     fn session(_: u64) {}
 
@@ -81,7 +84,7 @@ impl Calls for Server {
         _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        key_value::call::<Self>(call_id, command, None)
+        key_value::call(self, call_id, command, None)
     }
 
     fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {
@@ -179,7 +182,7 @@ impl RequestIds<Self> for Server {
         _: &State<Self>,
         command: Command,
     ) -> Result<Call, Answer> {
-        key_value::call::<Self>(call_id, command, Some(id.request_id()))
+        key_value::call(self, call_id, command, Some(id.request_id()))
     }
 
     fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {
