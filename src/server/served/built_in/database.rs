@@ -205,7 +205,7 @@ impl Served for Rebalance {
     }
 
     fn warning(&self) -> Option<String> {
-        rack_warning(&self.first).filter(|_| !is_one_rack(&self.racks))
+        rack_warning(&self.first, None)
     }
 
     fn as_request_ids(&self) -> Option<&dyn RequestIds<Self>> {
@@ -503,8 +503,13 @@ fn racks(ring: &Ring) -> BTreeSet<NodeSet> {
     members.iter().map(rack_mates).collect()
 }
 
-/// The warning that the loss of one rack would leave keys without a quorum, if it would.
-fn rack_warning(ring: &Ring) -> Option<String> {
+/// The warning that the loss of one rack would leave keys without a quorum, if it would. An
+/// operator who keeps all members in one rack needs none, unless the `previous` ring had more.
+fn rack_warning(ring: &Ring, previous: Option<&Ring>) -> Option<String> {
+    let spans_racks = |ring: &Ring| 1 < racks(ring).len();
+    if !spans_racks(ring) && !previous.is_some_and(spans_racks) {
+        return None;
+    }
     let is_vital = |rack: &NodeSet| !has_all_quorums(ring, ring.members().difference(*rack));
     let vital = racks(ring).into_iter().filter(is_vital);
     let vital: Vec<String> = vital.map(|rack| rack.to_string()).collect();
@@ -518,15 +523,11 @@ fn rack_warning(ring: &Ring) -> Option<String> {
     })
 }
 
-/// The answer to a change of the ring that was agreed on. An operator who has put all members into
-/// one rack needs no warning about racks.
+/// The answer to a change of the ring that was agreed on.
 fn changed(view: &View) -> Answer {
-    let has_racks = [view.old(), view.next()].map(|ring| 1 < racks(ring).len());
-    match rack_warning(view.next()) {
-        Some(warning) if has_racks.contains(&true) => {
-            Answer::Value(Some(format!("OK, but {warning}")))
-        }
-        Some(_) | None => Answer::Done,
+    match rack_warning(view.next(), Some(view.old())) {
+        Some(warning) => Answer::Value(Some(format!("OK, but {warning}"))),
+        None => Answer::Done,
     }
 }
 
