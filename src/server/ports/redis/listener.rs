@@ -73,6 +73,7 @@ use patience::Patience;
 use pipeline::Pending;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::bytes::Bytes;
+pub use single_keys::command_of;
 use single_keys::{TEXT_NAMES, texts};
 
 mod buffers;

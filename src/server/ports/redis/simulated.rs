@@ -16,7 +16,7 @@ use quorate_runtime::Stop;
 use tokio::runtime::{Builder, Runtime};
 
 use super::listener::{ConnectionSettings, Listener, WAIT_MAX};
-pub use super::listener::{FORGOTTEN, NOT_THIS_ATTEMPT};
+pub use super::listener::{FORGOTTEN, NOT_THIS_ATTEMPT, command_of};
 use crate::member::requests::{CALL_TIMEOUT, Request};
 use crate::member::{CommandMetrics, Hosted as _, Member};
 use crate::ports::connections::Connections;

@@ -6,7 +6,8 @@
 use std::fmt;
 
 pub(super) use quorate_common_models::workload::Verb;
-use quorate_protocols::values::kv::{self, Presence};
+use quorate_protocols::values::kv;
+use quorate_server::ports::redis::simulated::command_of;
 use quorate_server::served::Command;
 use quorate_server::settings::profile::{Deduplication, Profile, Writes};
 
@@ -208,7 +209,8 @@ impl Operation {
 
     /// The command on one key. That of [`Verb::Own`] still lacks its text.
     fn request(&self, key: &str) -> Words {
-        let value = &self.written_text();
+        let written = self.written().map(|it| self.key.text(it));
+        let value = &written.unwrap_or_default();
         let expected = self.expected.map(|it| self.key.text(it));
         let mut request = match (self.form.verb, expected) {
             (Verb::Get, _) => words(["GET", key]),
@@ -236,47 +238,12 @@ impl Operation {
         request
     }
 
-    fn written_text(&self) -> String {
-        self.written()
-            .map_or_else(String::new, |it| self.key.text(it))
-    }
-
-    /// The command that a machine without a keyspace gets for the operation. That of
-    /// [`Verb::Own`] still lacks its text.
+    /// The operation's request as the port reads it for a machine without a keyspace. The operation
+    /// must have no time to live.
     pub(super) fn command(&self) -> Command {
-        let key = self.key_with_level();
-        let value = self.written_text();
-        match self.form.verb {
-            Verb::Get => Command::Get { key },
-            Verb::Set => Command::Set { key, value },
-            Verb::Delete => Command::Delete { key },
-            Verb::Replace => Command::Exchange {
-                key,
-                new: value,
-                presence: Presence::Present,
-            },
-            Verb::Exchange => Command::Exchange {
-                key,
-                new: value,
-                presence: Presence::Any,
-            },
-            Verb::Swap | Verb::Create => Command::CompareAndSwap {
-                key,
-                expected: self.expected.map(|it| self.key.text(it)),
-                new: value,
-            },
-            Verb::Add | Verb::Increment => Command::Add {
-                key,
-                by: self.amount(),
-            },
-            Verb::Append => Command::Append { key, value },
-            Verb::Page(first) => Command::Page {
-                key,
-                first,
-                count: PAGE,
-            },
-            Verb::Own => Command::Call(value),
-        }
+        let request = self.request(&self.key_with_level());
+        let words: Vec<&str> = request.iter().map(String::as_str).collect();
+        command_of(words[0], &words[1..]).expect("the port knows the commands of the workload")
     }
 }
 

@@ -58,6 +58,13 @@ impl Connection {
     }
 }
 
+/// The command that the port gives to a protocol without a keyspace, or `None` if it refuses the
+/// request. `name` is in capitals.
+pub fn command_of(name: &str, arguments: &[&str]) -> Option<Command> {
+    let (command, _) = parse(name, arguments).ok()??;
+    Some(command)
+}
+
 /// The protocol's command for a command of Redis, or `None` if no command has this name and this
 /// number of arguments.
 fn parse(name: &str, arguments: &[&str]) -> Result<Option<(Command, Conversion)>, &'static str> {
