@@ -393,7 +393,7 @@ impl<H: KeyHasher> Sync<H> {
     }
 
     /// Builds the tree over these entries.
-    pub fn tree_of(&self, entries: &Map<String, Entry>) -> KeyedTree<H::Digest> {
+    fn tree_of(&self, entries: &Map<String, Entry>) -> KeyedTree<H::Digest> {
         let leaves = entries
             .iter()
             .map(|(key, entry)| (key.clone(), self.leaf(key, entry)));

@@ -76,7 +76,7 @@ impl<A: Application> Progress<A> {
     /// do concern the probe. If the follower rejects the probe, `at` is the index before the
     /// probe's first entry. If the probe is lost, the follower rejects the next heartbeat, and `at`
     /// is the index of the probe's last entry.
-    pub fn is_conflict_outdated(&self, at: Index, round: u64) -> bool {
+    fn is_conflict_outdated(&self, at: Index, round: u64) -> bool {
         let precedes = |probe: &InFlight| {
             let previous = Index(probe.last.0.saturating_sub(probe.entries));
             round < probe.round || at > previous && at < probe.last

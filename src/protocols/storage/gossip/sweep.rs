@@ -86,7 +86,7 @@ impl Gossip {
 
     /// Computes the report on this node's side of the link to `neighbour`. With `None`, the report
     /// covers all members.
-    pub fn own_side(&self, state: &State<Self>, neighbour: Option<NodeId>) -> Side {
+    fn own_side(&self, state: &State<Self>, neighbour: Option<NodeId>) -> Side {
         let sweep = &state.volatile.sweep;
         let clock = Self::clock(state);
         let mut closed = clock;
