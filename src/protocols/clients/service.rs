@@ -694,7 +694,8 @@ impl<W: Work> Service<W> {
             out.emit(Event::Opened { generation });
             out.set_timer(Timer::Cool);
         }
-        // A retry needs a new permit from the breaker.
+        // A retry needs a new permit from the breaker. The budget is asked first, so that no permit
+        // for a probe is taken and left unused. A retry that the breaker refuses is not refunded.
         let again = pending.attempt < self.retry.attempts_max && self.spend(volatile, out);
         let permit = again
             .then(|| volatile.breaker.admit(self.breaker))
