@@ -18,7 +18,8 @@ use super::Exhausted;
 /// use quorate_values::clock::Hybrid;
 ///
 /// const DRIFT_MAX_MS: u64 = 500;
-/// let (mut fast, mut slow) = (Hybrid::default(), Hybrid::default());
+/// let mut fast = Hybrid::default();
+/// let mut slow = Hybrid::default();
 /// let sent = fast.tick(1_020)?;
 /// let received = slow.receive(1_000, sent, DRIFT_MAX_MS).expect("20 ms are no drift");
 /// assert!(sent < received);

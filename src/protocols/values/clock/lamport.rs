@@ -16,7 +16,8 @@ use quorate_machine::NodeId;
 /// use quorate_values::clock::Lamport;
 /// use quorate_machine::NodeId;
 ///
-/// let (mut here, mut there) = (Lamport::default(), Lamport::default());
+/// let mut here = Lamport::default();
+/// let mut there = Lamport::default();
 /// let sent = here.tick(NodeId(0))?;
 /// let received = there.receive(NodeId(1), sent)?;
 /// assert!(sent < received);

@@ -23,7 +23,8 @@ use quorate_machine::{Map, NodeId};
 /// use quorate_values::clock::{Relation, Vector};
 /// use quorate_machine::NodeId;
 ///
-/// let (mut here, mut there) = (Vector::default(), Vector::default());
+/// let mut here = Vector::default();
+/// let mut there = Vector::default();
 /// here.tick(NodeId(0))?;
 /// there.tick(NodeId(1))?;
 /// assert_eq!(here.compare(&there), Relation::Concurrent);

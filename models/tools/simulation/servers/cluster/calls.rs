@@ -191,7 +191,8 @@ pub(super) fn agree<'a>(reads: impl Iterator<Item = &'a Record>) -> bool {
 impl fmt::Display for Record {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { client, node, .. } = self;
-        let (called, ended) = (Time(self.called), Time(self.ended));
+        let called = Time(self.called);
+        let ended = Time(self.ended);
         write!(f, "{called} to {ended}  c{client} at n{node}: ")?;
         match self.verb() {
             Verb::Own => write!(f, "{} -> ", self.text)?,
