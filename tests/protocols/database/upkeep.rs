@@ -10,7 +10,7 @@ use quorate_protocols::storage::database::{
 };
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::values::clock::{HybridTime, Vector};
-use quorate_simulation::{FAST, Simulation};
+use quorate_simulation::{FAST, Simulation, Wait, ms};
 
 use super::collection::write;
 use crate::prelude::*;
@@ -178,10 +178,13 @@ fn littered_cluster(members: usize) -> Simulation<Database> {
 
 /// Runs until the first member has freed some tombstones, but far from all.
 fn await_first_collection(cluster: &mut Simulation<Database>) {
-    while cells_at(cluster, N0) == 120 {
-        assert!(cluster.now < 41 * SECOND, "nothing is collected");
-        cluster.run_for(Duration::from_millis(5));
-    }
+    let limit = (41 * SECOND).saturating_sub(cluster.now);
+    let time = Wait::at_most(limit).in_steps_of(ms(5)).until(
+        cluster,
+        |it, step| drop(it.run_for(step)),
+        |it| cells_at(it, N0) != 120,
+    );
+    assert!(time.is_some(), "nothing is collected");
     assert!(cells_at(cluster, N0) > 100, "one step does too much");
 }
 

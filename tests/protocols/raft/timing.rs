@@ -10,7 +10,7 @@ use std::time::Duration;
 use quorate_machine::{NodeId, NodeSet, State};
 use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server};
 use quorate_protocols::consensus::raft::{NO_WINDOW, Operation, RequestId, Role};
-use quorate_simulation::{Heartbeats, Simulation, Speed, Traffic, encoded_bytes, ms};
+use quorate_simulation::{Heartbeats, Simulation, Speed, Traffic, Wait, encoded_bytes, ms};
 
 const SEEDS: u64 = 300;
 const SECOND: Duration = Duration::from_secs(1);
@@ -76,13 +76,8 @@ impl Trio {
 
     /// Runs until the goal holds, and returns how long that took. Returns `None` at the limit.
     fn time_until(&mut self, limit: Duration, goal: impl Fn(&Self) -> bool) -> Option<Duration> {
-        let mut time = Duration::ZERO;
-        while !goal(self) {
-            let pause = ms(5).min(limit.checked_sub(time).filter(|it| !it.is_zero())?);
-            self.run(pause);
-            time += pause;
-        }
-        Some(time)
+        let wait = Wait::at_most(limit).in_steps_of(ms(5));
+        wait.until(self, Self::run, goal)
     }
 
     fn state(&self, node: NodeId) -> &State<Server> {

@@ -5,8 +5,8 @@ use std::fmt::Debug;
 use std::ops::DerefMut;
 use std::time::Duration;
 
+use quorate_checker_core::tooling::AnyWorld;
 use quorate_checker_core::value::AnyValue;
-use quorate_checker_core::world::AnyWorld;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, NodeId, NodeSet};
 
@@ -18,6 +18,7 @@ use crate::nemesis::AnyAdversary;
 use crate::network::AnySimulation;
 use crate::recording::Recording;
 use crate::subject::{Promises, Retries, Tolerance};
+use crate::wait::Wait;
 use crate::workload::{AnyWorkload, Record};
 
 /// The time on a right clock when a simulation begins, in milliseconds. Wrong clocks can be behind.
@@ -126,13 +127,6 @@ impl Clients {
         self.last_recorded = now.max(self.last_recorded + Duration::from_nanos(1));
         self.last_recorded
     }
-}
-
-/// The time for which a cluster runs before a goal is looked at again, or `None` if `limit` has
-/// elapsed. The goal is looked at less often the longer it takes.
-pub(crate) fn next_pause(elapsed: Duration, limit: Duration) -> Option<Duration> {
-    let left = limit.saturating_sub(elapsed);
-    (!left.is_zero()).then(|| (elapsed / 8).max(ms(1)).min(left))
 }
 
 /// A [`Cluster`](crate::Cluster) of any subject. The required methods are those that need the
@@ -376,14 +370,7 @@ impl dyn AnyCluster + '_ {
     }
 
     pub(crate) fn reaches(&mut self, limit: Duration, goal: impl Fn(&Self) -> bool) -> bool {
-        let start = self.now();
-        while !goal(self) {
-            let Some(pause) = next_pause(self.now().saturating_sub(start), limit) else {
-                return false;
-            };
-            self.run(pause);
-        }
-        true
+        Wait::at_most(limit).until(self, Self::run, goal).is_some()
     }
 
     fn on_event(&mut self, time: Duration, node: NodeId, event: &AnyValue) {

@@ -7,13 +7,13 @@ use std::ops::{Deref, DerefMut};
 use std::rc::Rc;
 use std::time::Duration;
 
+use quorate_checker_core::tooling::AnyWorld;
 use quorate_checker_core::value::AnyValue;
-use quorate_checker_core::world::AnyWorld;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet};
 
 use crate::Dice;
-use crate::clients::{AnyAttempt, AnyCluster, Clients, next_pause};
+use crate::clients::{AnyAttempt, AnyCluster, Clients};
 use crate::monitor::Monitor;
 use crate::nemesis::AnyAdversary;
 use crate::network::{AnySimulation, FAST};
@@ -21,6 +21,7 @@ use crate::recording::Recording;
 use crate::simulation::{Rules, Simulation};
 use crate::subject::{Adversary, Attempt, Observer as _, OperationOf, ReplyOf, Subject, Tolerance};
 use crate::tally::Tally;
+use crate::wait::Wait;
 use crate::workload;
 
 /// A simulated cluster of a [`Subject`], with [`Clients`].
@@ -156,14 +157,7 @@ impl<'a, S: Subject> Cluster<'a, S> {
 
     /// Runs until the goal is reached, or for the time `limit`. Returns true if it is reached.
     pub fn reaches(&mut self, limit: Duration, goal: impl Fn(&Self) -> bool) -> bool {
-        let start = self.simulation.now;
-        while !goal(self) {
-            let Some(pause) = next_pause(self.simulation.now.saturating_sub(start), limit) else {
-                return false;
-            };
-            self.run(pause);
-        }
-        true
+        Wait::at_most(limit).until(self, Self::run, goal).is_some()
     }
 
     /// Checks all replies so far by the workload's oracle, and that each journal restores its disk.

@@ -8,6 +8,7 @@ use quorate_machine::{CallId, Machine, NodeId, State};
 use crate::cluster::Cluster;
 use crate::ms;
 use crate::subject::{ReplyOf, Subject};
+use crate::wait::Wait;
 
 /// # Directed tests
 impl<S: Subject> Cluster<'_, S> {
@@ -20,11 +21,9 @@ impl<S: Subject> Cluster<'_, S> {
     /// [`Cluster::reaches`], this stops soon after the goal, however long that took.
     #[track_caller]
     pub fn within(&mut self, limit: Duration, goal: impl Fn(&Self) -> bool) {
-        let end = self.simulation.now + limit;
-        while !goal(self) {
-            assert!(self.simulation.now < end, "not within {limit:?}");
-            self.run(ms(2).max(limit / 200));
-        }
+        let wait = Wait::at_most(limit).in_steps_of(ms(2).max(limit / 200));
+        let time = wait.until(self, Self::run, goal);
+        assert!(time.is_some(), "not within {limit:?}");
     }
 
     /// Waits for at most `limit` until a call is answered. Returns the event that answers it.

@@ -44,6 +44,7 @@ mod simulation;
 mod subject;
 mod swarm;
 mod tally;
+mod wait;
 mod workload;
 
 pub use clients::Clients;
@@ -61,6 +62,7 @@ pub use subject::{
 };
 pub use swarm::{Options, Simulated};
 pub use tally::{Tally, kind_of};
+pub use wait::Wait;
 pub use workload::{Anomaly, Record, Requests, Workload};
 
 /// A duration in milliseconds.

@@ -23,6 +23,7 @@ use serde::de::DeserializeOwned;
 use crate::erased::{AnyInput, AnyOutput};
 use crate::monitor::{AnyTaken, Monitor, Observed};
 use crate::network::{AnySimulation, AnyStopped, Network, Speed, Stepped};
+use crate::wait::Wait;
 
 /// The repetition of heartbeats, by which the runtime hides a slow disk: a node whose messages wait
 /// for a flush sends its last heartbeat to each peer again.
@@ -256,12 +257,10 @@ impl<M: Machine> Simulation<M> {
         limit: Duration,
         goal: impl Fn(&Self) -> bool,
     ) -> Vec<(NodeId, M::Event)> {
-        let end = self.now + limit;
         let mut events = Vec::new();
-        while !goal(self) {
-            assert!(self.now < end, "not within {limit:?}");
-            events.extend(self.run_for(limit / 50));
-        }
+        let wait = Wait::at_most(limit).in_steps_of(limit / 50);
+        let time = wait.until(self, |it, step| events.extend(it.run_for(step)), goal);
+        assert!(time.is_some(), "not within {limit:?}");
         events
     }
 
