@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use quorate_machine::{NodeId, State};
-use quorate_models::pbft::Symbolic;
+use quorate_models::pbft::{Symbolic, signed};
 use quorate_protocols::consensus::pbft::{
     Digest, Keys, Message, Patch, Pbft, Piece, ROUNDS_MAX, Signature, Sizes, Start, Statement, View,
 };
@@ -11,7 +11,7 @@ use quorate_protocols::values::kv::Operation;
 use quorate_simulation::encoded_bytes;
 use serde::Serialize;
 
-use super::replicas::{OUTSIDER, Replica, Replicas, increment, put, request, signed, small};
+use super::replicas::{OUTSIDER, Replica, Replicas, increment, put, request, small};
 use crate::harness::is_ignored;
 
 const SOURCE: NodeId = NodeId(1);

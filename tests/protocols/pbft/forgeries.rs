@@ -8,6 +8,7 @@ use std::collections::HashSet;
 use std::mem::discriminant;
 
 use quorate_machine::{Input, NodeId, State};
+use quorate_models::pbft::signed;
 use quorate_protocols::consensus::pbft::{
     Answer, Assignment, Batch, Certificate, Checkpoint, Commit, Digest, Keys as _, Message,
     NewView, OPERATION_BYTES_MAX, Page, PrePrepare, Prepare, Proof, Reading, Request, Sequence,
@@ -15,9 +16,7 @@ use quorate_protocols::consensus::pbft::{
 };
 use quorate_protocols::values::kv::{self, Operation};
 
-use super::replicas::{
-    OUTSIDER, Replica, Replicas, Sent, get, increment, put, request, signed, small,
-};
+use super::replicas::{OUTSIDER, Replica, Replicas, Sent, get, increment, put, request, small};
 use crate::harness::{give, is_ignored};
 
 const FALSE_DIGEST: Digest = Digest([7; 32]);

@@ -1,15 +1,14 @@
 //! PBFT under load: who keeps a view and who loses it, and what a flood may cost.
 
 use quorate_machine::{Durable as _, NodeId};
+use quorate_models::pbft::{empty_view_change, signed};
 use quorate_protocols::consensus::pbft::{
     Checkpoint, Digest, Message, OPERATION_BYTES_MAX, Pbft, Sequence, Service, View,
 };
 use quorate_protocols::values::kv::Operation;
 use quorate_simulation::encoded_bytes;
 
-use super::replicas::{
-    OUTSIDER, Replicas, empty_view_change, get, increment, put, request, signed, small,
-};
+use super::replicas::{OUTSIDER, Replicas, get, increment, put, request, small};
 
 /// The backups always wait for some batch, for longer than the timeout of a view. The requests are
 /// exactly as large as the limits allow, alone and in batches.

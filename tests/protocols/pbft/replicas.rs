@@ -5,13 +5,12 @@ use std::ops::{Deref, DerefMut};
 use std::time::Duration;
 
 use quorate_machine::{CallId, NodeId, NodeSet, State};
-use quorate_models::pbft::{SimulatedPbft, Symbolic};
+use quorate_models::pbft::{SimulatedPbft, Symbolic, signed};
 use quorate_protocols::consensus::pbft::{
-    Call, Keys as _, Pbft, Request, Sequence, Signed, Sizes, Statement, Timeouts, View, ViewChange,
-    Watermarks,
+    Call, Pbft, Request, Sequence, Signed, Sizes, Timeouts, View, Watermarks,
 };
 use quorate_protocols::values::kv::{Operation, RequestId};
-use quorate_simulation::{Cluster, Speed};
+use quorate_simulation::{Cluster, Speed, Wait};
 
 pub(super) type Replica = Pbft<Symbolic>;
 
@@ -47,10 +46,6 @@ pub(super) fn small() -> Replica {
     }
 }
 
-pub(super) fn signed<T: Statement>(by: NodeId, value: T) -> Signed<T> {
-    Symbolic::Of(by).signed(by, value)
-}
-
 pub(super) fn increment() -> Operation {
     let key = "counter".into();
     Operation::Increment { key, by: 1 }
@@ -75,15 +70,6 @@ pub(super) fn request(client: u64, serial: u64, operation: Operation) -> Signed<
         operation,
     };
     signed(OUTSIDER, request)
-}
-
-pub(super) fn empty_view_change(by: NodeId, view: View) -> Signed<ViewChange> {
-    let change = ViewChange {
-        view,
-        stable: None,
-        prepared: Vec::new(),
-    };
-    signed(by, change)
 }
 
 /// A cluster that runs in ticks, so that a test can see and time each message.
@@ -183,14 +169,13 @@ impl Replicas {
         self.simulation.sent.replace(Vec::new()).unwrap_or_default()
     }
 
-    /// Runs until the condition is true, which must take at most `ms`.
+    /// Runs for at least one tick, until the condition is true, which must take at most `ms`.
     #[track_caller]
     pub(super) fn expect_within(&mut self, ms: u32, what: &str, is_true: impl Fn(&Self) -> bool) {
-        for _ in 0..ms {
-            self.tick();
-            if is_true(self) {
-                return;
-            }
+        self.tick();
+        let wait = Wait::at_most((ms - 1) * TICK).in_steps_of(TICK);
+        if wait.until(self, |it, _| drop(it.tick()), is_true).is_some() {
+            return;
         }
         let places = self
             .states()

@@ -24,7 +24,7 @@ use quorate_consensus::pbft::{
 use quorate_machine::{Map, NodeId};
 
 use super::Replica;
-use super::symbolic::{Symbolic, forged, signature};
+use super::symbolic::{Symbolic, empty_view_change, forged, signature, signed};
 
 /// A Byzantine node that is not a replica. The four replicas are nodes 0 to 3.
 pub(super) const OUTSIDER: NodeId = NodeId(4);
@@ -54,14 +54,6 @@ impl Byzantine<Variant<Replica>> for Forgeries {
 
 fn digest(batch: &Batch) -> Digest {
     Symbolic::Checked.digest(batch)
-}
-
-pub(super) fn signed<T: Statement>(by: NodeId, value: T) -> Signed<T> {
-    Signed {
-        by,
-        signature: signature(by, &value),
-        value,
-    }
 }
 
 /// A statement in the name of `by`, with a signature that does not verify.
@@ -322,12 +314,8 @@ fn view_change(view: View, checkpoint: Checkpoint) -> ViewChange {
 
 /// Lies and forgeries about the views after `checkpoint`. The lie is a view change for view 2.
 pub(super) fn about_views(faulty: NodeId, to: &Replica, checkpoint: Checkpoint) -> Vec<Message> {
-    let lie = ViewChange {
-        view: View(2),
-        stable: None,
-        prepared: Vec::new(),
-    };
-    let mut messages = vec![Message::ViewChange(signed(faulty, lie))];
+    let lie = empty_view_change(faulty, View(2));
+    let mut messages = vec![Message::ViewChange(lie)];
     messages.extend(false_view_changes(to, checkpoint));
     messages.extend(false_new_views(to, checkpoint));
     messages

@@ -25,8 +25,9 @@ use quorate_checker::ghost::Ghost;
 use quorate_checker::obsolete as reduction;
 use quorate_checker::scope::{observed, of_clients};
 use quorate_checker::state::nobody_waits;
+use quorate_checker::tooling::AnyWorld;
 use quorate_checker::variant::Variant;
-use quorate_checker::world::{AnyWorld, World};
+use quorate_checker::world::World;
 use quorate_consensus::pbft::{
     Batch, Call, Event, Pbft, Reads, Request, Sequence, Signature, Signed, Sizes, TimeoutReset,
     View, Watermarks,
@@ -64,7 +65,7 @@ pub use replies::REPLIES;
 use script::Op;
 use script::Op::{Get, Increment, Put};
 pub use simulation::SimulatedPbft;
-pub use symbolic::Symbolic;
+pub use symbolic::{Symbolic, empty_view_change, signed};
 
 /// No two correct replicas execute different batches at one sequence number.
 pub const AGREEMENT: &str = "Agreement";

@@ -23,9 +23,8 @@ use quorate_consensus::pbft::{
 use quorate_machine::NodeId;
 
 use super::bugs::Bug;
-use super::forgeries::signed;
 use super::history::History;
-use super::{Replica, Symbolic};
+use super::{Replica, Symbolic, signed};
 use crate::kv::RETRY;
 
 mod cuts;

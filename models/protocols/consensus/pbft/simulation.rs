@@ -5,8 +5,8 @@ use std::sync::Arc;
 use quorate_checker::refinement::Oracle;
 use quorate_consensus::pbft::{
     self, Assignment, Batch, Call, Checkpoint, Commit, Digest, Event, Keys as _, Message, Pbft,
-    PrePrepare, Prepare, Reading, Reads, Request, Sequence, Signed, Sizes, Statement, Timeouts,
-    View, ViewChange, Watermarks,
+    PrePrepare, Prepare, Reading, Reads, Request, Sequence, Signed, Sizes, Timeouts, View,
+    Watermarks,
 };
 use quorate_simulation::{
     Adversary, Attempt, Bug, Collection, Dice, Member, Promises, Retries, Simulation, Subject,
@@ -14,7 +14,7 @@ use quorate_simulation::{
 };
 use quorate_values::kv::{CLIENTS_MAX, Operation, Reply, RequestId};
 
-use super::{Symbolic, reads, refinement, replies};
+use super::{Symbolic, empty_view_change, reads, refinement, replies, signed};
 use crate::prelude::*;
 use crate::workload::{self, KeyValues};
 
@@ -268,10 +268,6 @@ impl Modification<Replica> for ReadWaitsForSlots {
     }
 }
 
-fn signed<T: Statement>(by: NodeId, value: T) -> Signed<T> {
-    Symbolic::Of(by).signed(by, value)
-}
-
 /// A write of a key that no correct client uses.
 fn forged_write() -> Operation {
     let key = "forged".into();
@@ -289,15 +285,6 @@ fn request(client: u64, serial: u64, since: u64) -> Signed<Request> {
         operation: forged_write(),
     };
     signed(OUTSIDER, request)
-}
-
-fn empty_view_change(by: NodeId, view: View) -> Signed<ViewChange> {
-    let change = ViewChange {
-        view,
-        stable: None,
-        prepared: Vec::new(),
-    };
-    signed(by, change)
 }
 
 /// A request with any id, or a claim to be far ahead.

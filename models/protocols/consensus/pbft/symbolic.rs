@@ -2,7 +2,9 @@
 //! accident.
 
 use quorate_checker::value::fingerprint;
-use quorate_consensus::pbft::{Digest, Keys, Proof, Signature, Statement};
+use quorate_consensus::pbft::{
+    Digest, Keys, Proof, Signature, Signed, Statement, View, ViewChange,
+};
 use quorate_machine::{NodeId, NodeSet};
 use serde::Serialize;
 
@@ -57,6 +59,21 @@ impl Keys for Named {
 pub(super) fn signature<T: Statement>(by: NodeId, statement: &T) -> Signature {
     let encoding = postcard::to_stdvec(statement).expect("statements can be encoded");
     Signature(fingerprint(&(by, T::KIND, encoding)).to_le_bytes().into())
+}
+
+/// Signs a statement with the key [`Symbolic::Of`] of its author.
+pub fn signed<T: Statement>(by: NodeId, value: T) -> Signed<T> {
+    Symbolic::Of(by).signed(by, value)
+}
+
+/// A [`signed`] view change that reports no checkpoint and no prepared batch.
+pub fn empty_view_change(by: NodeId, view: View) -> Signed<ViewChange> {
+    let change = ViewChange {
+        view,
+        stable: None,
+        prepared: Vec::new(),
+    };
+    signed(by, change)
 }
 
 /// A signature that does not verify.
