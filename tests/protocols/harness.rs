@@ -4,7 +4,9 @@ use std::convert::Infallible;
 
 use proptest::prelude::*;
 use quorate_checker::contract::Move;
-use quorate_machine::{Input, Machine, NodeId, Output, Sealed, State, boot, step};
+use quorate_machine::{
+    Input, Machine, NodeId, Output, Sealed, Signature, Signed, State, boot, step,
+};
 
 /// The outputs of a step, on a disk that never fails.
 pub(crate) fn released<M: Machine>(sealed: Sealed<M>) -> Vec<Output<M>> {
@@ -46,6 +48,15 @@ pub(crate) fn outputs_of<M: Machine>(
 
 pub(crate) fn events_in<M: Machine>(outputs: Vec<Output<M>>) -> Vec<M::Event> {
     pick!(outputs, Output::Event(event) => event)
+}
+
+/// A statement with an empty signature, for a machine whose keys accept that.
+pub(crate) fn in_name_of<T>(by: u64, value: T) -> Signed<T> {
+    Signed {
+        by: NodeId(by),
+        value,
+        signature: Signature::default(),
+    }
 }
 
 /// A datagram has 1,200 bytes, of which a frame takes less than a tenth.

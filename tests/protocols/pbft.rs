@@ -17,6 +17,8 @@ use quorate_protocols::consensus::pbft::{
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use serde::Serialize;
 
+use crate::harness::in_name_of;
+
 mod catching_up;
 mod forgeries;
 mod load;
@@ -421,14 +423,6 @@ fn request(client: u64, serial: u64) -> Signed<Request> {
     }
 }
 
-fn symbolic<T>(by: u64, value: T) -> Signed<T> {
-    Signed {
-        by: NodeId(by),
-        value,
-        signature: Signature::default(),
-    }
-}
-
 fn valid_proof() -> Proof {
     Symbolic::Checked.join(Vec::new())
 }
@@ -450,7 +444,7 @@ fn changes() -> impl Strategy<Value = Signed<ViewChange>> {
             stable: None,
             prepared: prepared.into_iter().map(certificate).collect(),
         };
-        symbolic(by, change)
+        in_name_of(by, change)
     })
 }
 
@@ -475,14 +469,15 @@ fn messages() -> impl Strategy<Value = Message> {
         (4_u64..7, 0_u64..3).prop_map(|(client, serial)| Message::Request(request(client, serial))),
         (0_u64..4, 0_u64..4, 0_u64..5, batches).prop_map(|(by, view, sequence, batch)| {
             let digest = Symbolic::Checked.digest(&batch);
-            let order = symbolic(by, PrePrepare(assignment(view, sequence, digest)));
+            let order = in_name_of(by, PrePrepare(assignment(view, sequence, digest)));
             Message::PrePrepare { order, batch }
         }),
         (0_u64..5, assignments())
-            .prop_map(|(by, one)| Message::Prepare(symbolic(by, Prepare(one)))),
-        (0_u64..5, assignments()).prop_map(|(by, one)| Message::Commit(symbolic(by, Commit(one)))),
+            .prop_map(|(by, one)| Message::Prepare(in_name_of(by, Prepare(one)))),
+        (0_u64..5, assignments())
+            .prop_map(|(by, one)| Message::Commit(in_name_of(by, Commit(one)))),
         (0_u64..5, pages.clone())
-            .prop_map(move |(by, page)| { Message::Checkpoint(symbolic(by, checkpoint(&page))) }),
+            .prop_map(move |(by, page)| { Message::Checkpoint(in_name_of(by, checkpoint(&page))) }),
         (4_u64..7, 0_u64..3).prop_map(|(client, serial)| {
             let mut read = request(client, serial);
             read.value.operation = Operation::Get { key: "x".into() };
@@ -511,7 +506,7 @@ fn messages() -> impl Strategy<Value = Message> {
                     .map(|one| (one, Signature::default()))
                     .collect(),
             };
-            Message::NewView(symbolic(view.0 % 4, new_view))
+            Message::NewView(in_name_of(view.0 % 4, new_view))
         }),
         (0_u64..4, any::<bool>(), 0_u64..5).prop_map(|(view, active, executed)| Message::Status {
             view: View(view),

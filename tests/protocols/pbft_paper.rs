@@ -8,7 +8,7 @@ use quorate_papers::pbft::{
     Request, Sequence, Timer, ViewChange, Volatile,
 };
 
-use crate::harness::give;
+use crate::harness::{give, in_name_of};
 
 type Replica = Member<Pbft>;
 
@@ -23,14 +23,6 @@ impl Signer for Trusting {
 
     fn verify(&self, _: NodeId, _: &[u8], _: &Signature) -> bool {
         true
-    }
-}
-
-fn signed<T>(by: u64, value: T) -> Signed<T> {
-    Signed {
-        by: NodeId(by),
-        value,
-        signature: Signature::default(),
     }
 }
 
@@ -51,7 +43,7 @@ fn request() -> Signed<Request> {
         operation: Operation::Read,
         timestamp: 1,
     };
-    signed(3, request)
+    in_name_of(3, request)
 }
 
 fn assignment(sequence: Sequence) -> Assignment {
@@ -63,9 +55,9 @@ fn assignment(sequence: Sequence) -> Assignment {
 }
 
 fn certificate(sequence: Sequence) -> Certificate {
-    let prepares = [2, 3].map(|by| signed(by, Prepare(assignment(sequence))));
+    let prepares = [2, 3].map(|by| in_name_of(by, Prepare(assignment(sequence))));
     Certificate {
-        pre_prepare: signed(0, PrePrepare(assignment(sequence))),
+        pre_prepare: in_name_of(0, PrePrepare(assignment(sequence))),
         prepares: prepares.into(),
     }
 }
@@ -73,7 +65,7 @@ fn certificate(sequence: Sequence) -> Certificate {
 /// True if n1 keeps a view-change message of n3 with these certificates for its new view.
 fn is_kept(certificates: &[Certificate]) -> bool {
     let prepared = certificates.iter().cloned().collect();
-    let view_change = signed(3, ViewChange { view: 1, prepared });
+    let view_change = in_name_of(3, ViewChange { view: 1, prepared });
     let (state, _) = receive(3, Message::ViewChange(view_change));
     !state.volatile.view_changes.is_empty()
 }
@@ -82,10 +74,10 @@ fn is_kept(certificates: &[Certificate]) -> bool {
 fn a_padded_view_change_is_rejected() {
     assert!(is_kept(&[certificate(1), certificate(2)]));
 
-    let mut signed_again = signed(3, Prepare(assignment(1)));
+    let mut signed_again = in_name_of(3, Prepare(assignment(1)));
     signed_again.signature = Signature(vec![1]);
-    let of_another_number = signed(1, Prepare(assignment(2)));
-    let of_the_primary = signed(0, Prepare(assignment(1)));
+    let of_another_number = in_name_of(1, Prepare(assignment(2)));
+    let of_the_primary = in_name_of(0, Prepare(assignment(1)));
     for padding in [signed_again, of_another_number, of_the_primary] {
         let mut padded = certificate(1);
         padded.prepares.insert(padding.clone());
@@ -102,7 +94,10 @@ fn a_null_request_is_rejected_outside_a_new_view() {
     let is_accepted = |digest| {
         let mut assignment = assignment(1);
         assignment.digest = digest;
-        let (state, _) = receive(0, Message::PrePrepare(signed(0, PrePrepare(assignment))));
+        let (state, _) = receive(
+            0,
+            Message::PrePrepare(in_name_of(0, PrePrepare(assignment))),
+        );
         state.durable.accepted(1).is_some()
     };
     assert!(is_accepted(Digest::Of(request())));

@@ -16,7 +16,7 @@ use quorate_protocols::membership::swim::{
 };
 use quorate_protocols::values::group::{Group, MEMBERS_MAX};
 
-use crate::harness::pick;
+use crate::harness::{node, pick};
 
 fn machine(me: u64, members: usize) -> Swim {
     Swim {
@@ -492,10 +492,6 @@ fn a_member_that_left_answers_pings_and_sends_none() {
         member.receive(1, ping).sent()[..],
         [(NodeId(1), Message::Ack { .. })]
     ));
-}
-
-fn node() -> impl Strategy<Value = NodeId> {
-    prop_oneof![8 => 0..4_u64, 1 => Just(64_u64), 1 => any::<u64>()].prop_map(NodeId)
 }
 
 fn member_state() -> impl Strategy<Value = MemberState> {

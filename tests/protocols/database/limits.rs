@@ -12,6 +12,7 @@ use quorate_protocols::values::clock::{HybridTime, Vector};
 use quorate_protocols::values::kv::{Operation, Presence};
 use quorate_protocols::values::merkle::keyed::Place;
 
+use super::collection::quorum_read;
 use crate::prelude::*;
 
 const PEER: NodeId = NodeId(1);
@@ -45,14 +46,6 @@ fn write(cells: &[(&str, usize)], level: Level) -> Call {
         writes: cells.iter().map(cell).collect(),
         level,
         context: Vector::new(),
-    }
-}
-
-fn read(key: &str) -> Call {
-    Call::Read {
-        call_id: 0,
-        key: key.into(),
-        level: Level::Quorum,
     }
 }
 
@@ -104,7 +97,7 @@ fn a_call_is_malformed_exactly_beyond_the_documented_sizes() {
             write(&[("a", half - 1), ("b", half - 1 + excess)], Level::One),
             write(&[(&long_key, 1)], Level::One),
             write(&[("a", long)], Level::One),
-            read(&long_key),
+            quorum_read(&long_key),
             set(&long_key, 1),
             set("a", long),
             command(Operation::Put {
@@ -139,7 +132,11 @@ fn a_call_is_refused_if_its_level_needs_a_suspected_replica() {
     };
     let unavailable = Some(Refusal::Unavailable);
     assert_eq!(suspecting(1, write(&[("a", 1)], Level::All)), unavailable);
-    for call in [write(&[("a", 1)], Level::Quorum), read("a"), set("a", 1)] {
+    for call in [
+        write(&[("a", 1)], Level::Quorum),
+        quorum_read("a"),
+        set("a", 1),
+    ] {
         assert_eq!(suspecting(2, call.clone()), unavailable);
         assert_eq!(suspecting(1, call), None);
     }
@@ -176,9 +173,13 @@ fn a_node_whose_peers_are_silent_keeps_a_bounded_number_of_calls_and_hints() {
     assert_eq!(left, [2], "only the batch stays");
 
     for _ in 0..4 {
-        assert_eq!(refusal(&machine, &mut state, read("a")), None);
+        assert_eq!(refusal(&machine, &mut state, quorum_read("a")), None);
     }
-    for call in [write(&[("a", 1)], Level::One), read("a"), set("a", 1)] {
+    for call in [
+        write(&[("a", 1)], Level::One),
+        quorum_read("a"),
+        set("a", 1),
+    ] {
         assert_eq!(refusal(&machine, &mut state, call), Some(Refusal::Busy));
     }
     assert!(machine.holds(&state), "a busy node would be stopped");
@@ -263,7 +264,7 @@ fn a_replica_stores_nothing_for_a_node_with_another_ring_or_other_limits() {
 #[test]
 fn a_node_that_is_no_replica_can_neither_answer_a_call_nor_raise_a_fence() {
     let (machine, mut state) = node(3);
-    give(&machine, &mut state, Input::Call(read("a")));
+    give(&machine, &mut state, Input::Call(quorum_read("a")));
     let data = |incarnation| Message::Data {
         operation: OperationId {
             incarnation,
