@@ -1,14 +1,39 @@
-//! Paxos as in its paper: the contract of every machine, whatever arrives.
+//! Paxos as in its paper: the contract of every machine, and the cost of missed rounds.
 
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
 use quorate_checker::contract;
-use quorate_machine::protocol::{Member, Numbered};
-use quorate_machine::{NodeId, NodeSet};
+use quorate_machine::protocol::{Answer, Member, Numbered};
+use quorate_machine::{Input, NodeId, NodeSet};
 use quorate_papers::paxos::{Call, Message, Number, Paxos, Proposal, Timer, Value};
+use quorate_simulation::Manual;
 
 use crate::harness::{any_move, any_of, call_id, node};
+
+/// No acceptor says that it ignores a request, so the proposer tries one round after the other.
+#[test]
+fn a_proposer_needs_one_timeout_for_each_round_that_it_has_missed() {
+    const ROUNDS: u64 = 5;
+    let mut cluster = Manual::new(3, |id| Member::new(Paxos, NodeId(id), NodeSet::first(3)));
+    // n2 has A chosen in the last of these rounds, and n0 hears nothing of them.
+    cluster.give(2, Input::Call(Numbered(1, Call::Propose('A'))));
+    for _ in 1..ROUNDS {
+        cluster.give(2, Input::Timer(Timer::Retry));
+    }
+    cluster.deliver(|_, to, _| to != 0);
+    cluster.in_flight.clear();
+    assert_eq!(cluster.events.pop(), Some(Numbered(1, Answer::Reply('A'))));
+
+    cluster.give(0, Input::Call(Numbered(2, Call::Propose('B'))));
+    for _ in 0..ROUNDS {
+        cluster.deliver(|_, _, _| true);
+        assert_eq!(cluster.events, []);
+        cluster.give(0, Input::Timer(Timer::Retry));
+    }
+    cluster.deliver(|_, _, _| true);
+    assert_eq!(cluster.events, [Numbered(2, Answer::Reply('A'))]);
+}
 
 fn number() -> impl Strategy<Value = Number> {
     let round = prop_oneof![60 => 0..4_u64, 1 => Just(u64::MAX)];

@@ -29,6 +29,7 @@ const CHAIN: &str = env!("CARGO_BIN_EXE_chain");
 const ELECTION: &str = env!("CARGO_BIN_EXE_election");
 const EPIDEMICS: &str = env!("CARGO_BIN_EXE_epidemics");
 const LOCK: &str = env!("CARGO_BIN_EXE_lock");
+const PAXOS: &str = env!("CARGO_BIN_EXE_paxos");
 const PBFT: &str = env!("CARGO_BIN_EXE_pbft");
 const RAFT: &str = env!("CARGO_BIN_EXE_raft");
 const ZYZZYVA: &str = env!("CARGO_BIN_EXE_zyzzyva");
@@ -377,6 +378,18 @@ fn the_epidemics_of_the_paper_carry_an_update_to_another_member() {
         read.output().unwrap().stdout.starts_with(br#""a""#)
     };
     assert!((0..300).any(has_arrived));
+}
+
+#[test]
+fn the_paxos_of_the_paper_is_exhausted_and_keeps_its_first_value_when_served() {
+    let paxos = Shell::new(PAXOS);
+    paxos.expect("check", 0, "EXHAUSTED");
+    paxos.init(3);
+    let _members = [0, 1, 2].map(|id| paxos.serve(id, ""));
+    for (at, value) in [(0, 'a'), (1, 'b')] {
+        let call = format!("call Propose {value} --at {at} --timeout 30 --config try/n{at}.toml");
+        paxos.expect(&call, 0, r#""a""#);
+    }
 }
 
 #[test]
