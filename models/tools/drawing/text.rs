@@ -31,18 +31,43 @@ const COMMENTS: [&str; 3] = ["actions of ", "! ", "* "];
 /// Wraps `text` at spaces into lines of at most `width` characters. The first line begins with
 /// `first`, and the others with `indent`.
 pub fn wrap(first: &str, indent: &str, text: &str, width: usize) -> String {
-    let mut lines = String::new();
-    let mut line = first.to_owned();
-    for (at, word) in text.split([' ', '\n']).enumerate() {
-        if at > 0 && line.chars().count() + word.chars().count() > width {
-            lines += line.trim_end();
-            lines.push('\n');
-            indent.clone_into(&mut line);
-        }
-        line += word;
-        line.push(' ');
+    let mut words = text.split([' ', '\n']);
+    let head = format!("{first}{}", words.next().unwrap_or_default());
+    let mut wrapped = String::new();
+    for line in lines_of([head.as_str()].into_iter().chain(words), indent, width) {
+        wrapped += line.trim_end();
+        wrapped.push('\n');
     }
-    lines + line.trim_end() + "\n"
+    wrapped
+}
+
+/// Joins pieces by spaces into lines of at most `width` characters. A piece is never broken, even
+/// if it is too long. Each line but the first begins with `indent`.
+///
+/// ```
+/// use quorate_drawing::text::lines_of;
+///
+/// let lines = lines_of(["emit", "vote(n, c)", "elected(n)"], "  ", 15);
+/// assert_eq!(lines, ["emit vote(n, c)", "  elected(n)"]);
+/// ```
+pub fn lines_of(
+    pieces: impl IntoIterator<Item: AsRef<str>>,
+    indent: &str,
+    width: usize,
+) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for piece in pieces {
+        let piece = piece.as_ref();
+        match lines.last_mut() {
+            Some(line) if line.chars().count() + piece.chars().count() < width => {
+                line.push(' ');
+                line.push_str(piece);
+            }
+            Some(_) => lines.push(format!("{indent}{piece}")),
+            None => lines.push(piece.to_owned()),
+        }
+    }
+    lines
 }
 
 #[derive(Default)]

@@ -6,6 +6,8 @@
 
 use std::fmt;
 
+use quorate_drawing::text::lines_of;
+
 use crate::source::{Source, Span};
 
 /// The width at which a list of remarks goes on in the next line.
@@ -155,16 +157,13 @@ pub(crate) fn lines(remarks: &[Remark]) -> Vec<String> {
 fn wrapped_at(remarks: &[Remark], width: usize) -> Vec<String> {
     let mut lines = Vec::new();
     for list in remarks.chunk_by(|one, next| one.heading() == next.heading()) {
-        let mut line = format!("  {}: {}", list[0].heading(), list[0].item());
-        for item in list[1..].iter().map(Remark::item) {
-            if line.len() + item.len() + ", ,".len() > width {
-                lines.push(line + ",");
-                line = format!("      {item}");
-            } else {
-                line += &format!(", {item}");
-            }
+        let mut items: Vec<String> = list.iter().map(|remark| remark.item() + ",").collect();
+        items[0] = format!("  {}: {}", list[0].heading(), items[0]);
+        lines.extend(lines_of(items, "      ", width));
+        // No comma follows the last item.
+        if let Some(last) = lines.last_mut() {
+            last.pop();
         }
-        lines.push(line);
     }
     lines
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeSet;
 
+use quorate_drawing::text::lines_of;
+
 use super::flat::Flat;
 use super::lowering::Theory;
 use super::obligations::Obligation;
@@ -256,7 +258,9 @@ fn table(title: &str, lines: &[Line], width: usize) -> String {
         title.into()
     }];
     for (name, cells) in lines {
-        let [before, after] = cells.each_ref().map(|words| wrap(words));
+        let [before, after] = cells
+            .each_ref()
+            .map(|words| lines_of(words, "", CELL_WIDTH));
         for place in 0..before.len().max(after.len()) {
             let name = if place == 0 {
                 format!("  {name}")
@@ -268,15 +272,4 @@ fn table(title: &str, lines: &[Line], width: usize) -> String {
         }
     }
     text.join("\n")
-}
-
-fn wrap(words: &[String]) -> Vec<String> {
-    let mut lines: Vec<String> = Vec::new();
-    for word in words {
-        match lines.last_mut() {
-            Some(line) if line.len() + word.len() < CELL_WIDTH => *line += &format!(" {word}"),
-            Some(_) | None => lines.push(word.clone()),
-        }
-    }
-    lines
 }

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use quorate_drawing::text::lines_of;
+
 use super::circuit::{Bit, of_lane};
 use super::goals::{Alternative, Goal};
 use super::instance::{Table, implied_atoms, members};
@@ -12,7 +14,7 @@ use crate::report::Run;
 use crate::source::Source;
 
 /// The width at which a list is wrapped.
-const WIDTH: usize = 96;
+const WIDTH: usize = 97;
 
 /// Tells a run that ends in a goal. A run for an action ends with a step of that action.
 pub(crate) fn tell(source: &Source, model: &mut Model<'_>, mut trace: Trace, goal: &Goal) -> Run {
@@ -64,7 +66,7 @@ pub(crate) fn tell(source: &Source, model: &mut Model<'_>, mut trace: Trace, goa
         let gap = if number == 1 { "\n\n" } else { "\n" };
         let head = format!("{number:>3}. {}", model.call(step));
         let effects = model.effects(&states[0], &states[1], goal);
-        text += &format!("{gap}{}", wrap(&head, &effects));
+        text += &format!("{gap}{}", list(&head, &effects));
     }
     let sorts = system.vocabulary.sorts.iter().map(|sort| sort.name.clone());
     let steps = moves.map(|it| (system.actions[it.action].name.clone(), it.arguments.clone()));
@@ -130,17 +132,17 @@ impl Model<'_> {
             let members: Vec<String> = (0..*size).map(|it| self.member(id, it)).collect();
             format!("{} = {{{}}}", sort.name, members.join(","))
         });
-        let mut lines = vec![wrap("sorts", &sorts.collect::<Vec<_>>())];
+        let mut lines = vec![list("sorts", &sorts.collect::<Vec<_>>())];
         for (id, symbol) in system.vocabulary.symbols.iter().enumerate() {
             let rows = instance.symbols[id].rows().filter(|it| state[it.1]);
             let atoms: Vec<String> = rows.map(|it| self.atom(id, &it.0, "=")).collect();
             if symbol.kind == Kind::Immutable && !atoms.is_empty() {
-                lines.push(wrap("immutable", &atoms));
+                lines.push(list("immutable", &atoms));
             }
         }
         for (kind, table) in system.quorums.iter().zip(&instance.quorums) {
             let sets = self.least_quorums(&kind.parameters, table, state);
-            lines.push(wrap(&format!("quorum {}", kind.name), &sets));
+            lines.push(list(&format!("quorum {}", kind.name), &sets));
         }
         lines.join("\n")
     }
@@ -214,16 +216,11 @@ impl Model<'_> {
 }
 
 /// A heading, with a list after it that goes on in further lines if need be.
-fn wrap(heading: &str, items: &[String]) -> String {
-    let mut lines = vec![heading.to_owned()];
-    for (place, item) in items.iter().enumerate() {
-        let last = lines.len() - 1;
-        lines[last] += if place == 0 { ":" } else { ";" };
-        if lines[last].len() + item.len() < WIDTH {
-            lines[last] += &format!(" {item}");
-        } else {
-            lines.push(format!("         {item}"));
-        }
-    }
-    lines.join("\n")
+fn list(heading: &str, items: &[String]) -> String {
+    let mut pieces = vec![format!("{heading}:")];
+    pieces.extend(items.iter().map(|item| format!("{item};")));
+    let mut text = lines_of(pieces, "         ", WIDTH).join("\n");
+    // No punctuation follows the last piece.
+    text.pop();
+    text
 }

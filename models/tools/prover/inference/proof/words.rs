@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use quorate_drawing::text::lines_of;
 use quorate_prover::Specification;
 use quorate_prover::toolkit::{SortId, System};
 
@@ -97,7 +98,7 @@ impl Letters {
 
 /// The lines of a comment.
 pub(super) fn comment(text: &str) -> String {
-    wrap(format!("# {text}").split(' '), "# ")
+    text_of(format!("# {text}").split(' '), "# ")
 }
 
 /// The lines of a declaration. They are broken before the conclusion if that is enough, or else
@@ -110,7 +111,7 @@ pub(super) fn declaration(head: &str, formula: &str) -> String {
     }
     layouts.push([head, formula]);
     for halves in layouts {
-        let text = wrap(halves.into_iter(), "    ");
+        let text = text_of(halves.into_iter(), "    ");
         if text.lines().all(|line| line.len() <= WIDTH) {
             return text;
         }
@@ -119,7 +120,7 @@ pub(super) fn declaration(head: &str, formula: &str) -> String {
     for sign in ["->", "&", "|"] {
         pieces = pieces.replace(&format!(" {sign} "), &format!("\n{sign} "));
     }
-    wrap(pieces.lines(), "    ")
+    text_of(pieces.lines(), "    ")
 }
 
 /// The place of the blank before the first `->` that stands in no brackets.
@@ -134,19 +135,10 @@ fn outermost_arrow(text: &str) -> Option<usize> {
 /// The lines of a list of names after some words.
 pub(super) fn list(head: &str, names: &[&str]) -> String {
     let names = names.join(", ");
-    wrap([head].into_iter().chain(names.split(' ')), "    ")
+    text_of([head].into_iter().chain(names.split(' ')), "    ")
 }
 
-/// Joins pieces by blanks, or by a line break and `indent` where a line would be too long.
-fn wrap<'p>(mut pieces: impl Iterator<Item = &'p str>, indent: &str) -> String {
-    let mut text = pieces.next().unwrap_or_default().to_owned();
-    for piece in pieces {
-        let used = text.lines().next_back().map_or(0, str::len);
-        text += &if used + piece.len() < WIDTH {
-            format!(" {piece}")
-        } else {
-            format!("\n{indent}{piece}")
-        };
-    }
-    text + "\n"
+/// Some pieces as whole lines of a proof.
+fn text_of<'p>(pieces: impl Iterator<Item = &'p str>, indent: &str) -> String {
+    lines_of(pieces, indent, WIDTH).join("\n") + "\n"
 }
