@@ -5,6 +5,7 @@
 //! `<->` or `else`, share their bound variables, but no copy ever stands inside another.
 
 mod parts;
+mod replacing;
 mod text;
 
 use std::collections::BTreeSet;

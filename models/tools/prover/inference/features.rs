@@ -29,7 +29,7 @@ use quorate_prover::toolkit::{
 };
 
 use crate::rewriting::{
-    all, at_most, equal, map_terms, substituted, symbols_of, variable_of, variables_in_order,
+    all, at_most, equal, substituted, symbols_of, variable_of, variables_in_order,
 };
 pub(crate) use traits::{Hazard, Traits, functions_of_members};
 
@@ -249,7 +249,7 @@ impl<'a> Builder<'a> {
             let renumber = &mut |term: &Term| number(&variable_of(term)?).map(Term::Variable);
             shape += &match part {
                 Formula::Atom(..) | Formula::Compare(..) => {
-                    format!("{:?}", map_terms(part, renumber))
+                    format!("{:?}", part.map_terms(renumber))
                 }
                 Formula::Not(_) => "!".into(),
                 Formula::And(parts) => format!("&{}", parts.len()),
@@ -470,7 +470,7 @@ impl<'a> Builder<'a> {
         free: &BTreeSet<VariableId>,
         known: &mut Vec<Frozen>,
     ) -> Formula {
-        map_terms(formula, &mut |term| {
+        formula.map_terms(&mut |term| {
             if !self.can_change(term) || !term.variables().is_subset(free) {
                 return None;
             }

@@ -2,41 +2,6 @@
 
 use quorate_prover::toolkit::{Binder, Comparison, Formula, SymbolId, Term, VariableId};
 
-/// Replaces each term for which `change` has a replacement. Terms within such a term are not asked.
-pub(crate) fn map_terms(
-    formula: &Formula,
-    change: &mut dyn FnMut(&Term) -> Option<Term>,
-) -> Formula {
-    let mut each = |parts: &[Formula]| parts.iter().map(|it| map_terms(it, change)).collect();
-    match formula {
-        Formula::And(parts) => Formula::And(each(parts)),
-        Formula::Or(parts) => Formula::Or(each(parts)),
-        Formula::Not(body) => map_terms(body, change).negated(),
-        Formula::Atom(symbol, terms) => Formula::Atom(*symbol, map_each(terms, change)),
-        Formula::Compare(by, left, right) => {
-            Formula::Compare(*by, map_term(left, change), map_term(right, change))
-        }
-        Formula::Quantified(binder, variables, body) => {
-            let mut binder = binder.clone();
-            if let Binder::Members(quorum) = &mut binder {
-                quorum.arguments = map_each(&quorum.arguments, change);
-            }
-            map_terms(body, change).quantified(binder, variables.clone())
-        }
-    }
-}
-
-pub(crate) fn map_term(term: &Term, change: &mut dyn FnMut(&Term) -> Option<Term>) -> Term {
-    change(term).unwrap_or_else(|| match term {
-        Term::Apply(symbol, terms) => Term::Apply(*symbol, map_each(terms, change)),
-        Term::Variable(_) | Term::Zero | Term::Value(..) => term.clone(),
-    })
-}
-
-fn map_each(terms: &[Term], change: &mut dyn FnMut(&Term) -> Option<Term>) -> Vec<Term> {
-    terms.iter().map(|term| map_term(term, change)).collect()
-}
-
 /// Weakens the claim that a formula has the truth `truth`. `weaken` gets each atom and comparison
 /// with the truth that the claim asks of it, and returns something that follows from that.
 pub(crate) fn weakened(
@@ -143,7 +108,7 @@ pub(crate) fn equal(left: &Term, right: &Term) -> Formula {
 }
 
 pub(crate) fn substituted(formula: &Formula, old: &Term, new: &Term) -> Formula {
-    map_terms(formula, &mut |it| (it == old).then(|| new.clone()))
+    formula.map_terms(&mut |it| (it == old).then(|| new.clone()))
 }
 
 pub(crate) fn variable_of(term: &Term) -> Option<VariableId> {
@@ -157,9 +122,12 @@ pub(crate) fn variable_of(term: &Term) -> Option<VariableId> {
 /// The variables of a formula, bound or free, in the order in which they first occur.
 pub(crate) fn variables_in_order(formula: &Formula) -> Vec<VariableId> {
     let mut order = Vec::new();
-    map_terms(formula, &mut |term| {
-        order.extend(variable_of(term).filter(|variable| !order.contains(variable)));
-        None
+    formula.visit(true, &mut |part, _| {
+        for term in part.own_terms() {
+            term.visit(&mut |inner| {
+                order.extend(variable_of(inner).filter(|variable| !order.contains(variable)));
+            });
+        }
     });
     order
 }

@@ -121,13 +121,8 @@ impl<'a> Context<'a> {
     }
 
     fn sort_of(&self, term: &Term) -> Option<SortId> {
-        let vocabulary = &self.system.vocabulary;
-        match term {
-            Term::Variable(it) => Some(vocabulary.sort_of(*it)).filter(|sort| *sort != UNKNOWN),
-            Term::Zero => None,
-            Term::Value(sort, _) => Some(*sort),
-            Term::Apply(symbol, _) => Some(vocabulary.symbols[*symbol].columns.last()?.sort),
-        }
+        let sort = self.system.vocabulary.sort_of_term(term);
+        sort.filter(|sort| *sort != UNKNOWN)
     }
 
     /// Requires a term to have a sort. A variable whose sort is still unknown takes it.

@@ -283,23 +283,11 @@ impl Context<'_> {
             Formula::And(parts) => Formula::And(each(parts)),
             Formula::Or(parts) => Formula::Or(each(parts)),
             Formula::Not(body) => self.substitute(body, replacements).negated(),
-            Formula::Atom(symbol, terms) => {
-                Formula::Atom(*symbol, replace_all(terms, replacements))
-            }
-            Formula::Compare(comparison, left, right) => {
-                let [left, right] = [left, right].map(|term| replace(term, replacements));
-                Formula::Compare(*comparison, left, right)
+            Formula::Atom(..) | Formula::Compare(..) => {
+                formula.map_terms(&mut |term| replacement(term, replacements))
             }
             Formula::Quantified(binder, variables, body) => {
-                let copy = |Quorum { kind, arguments }: &Quorum| Quorum {
-                    kind: *kind,
-                    arguments: replace_all(arguments, replacements),
-                };
-                let binder = match binder {
-                    Binder::Forall | Binder::Exists => binder.clone(),
-                    Binder::Members(quorum) => Binder::Members(copy(quorum)),
-                    Binder::Shared(quorums) => Binder::Shared(quorums.iter().map(copy).collect()),
-                };
+                let binder = binder.map_terms(&mut |term| replacement(term, replacements));
                 let mut copies = Vec::new();
                 for variable in variables {
                     let all = &mut self.system.vocabulary.variables;
@@ -314,16 +302,11 @@ impl Context<'_> {
     }
 }
 
-fn replace(term: &Term, replacements: &BTreeMap<VariableId, Term>) -> Term {
+fn replacement(term: &Term, replacements: &BTreeMap<VariableId, Term>) -> Option<Term> {
     match term {
-        Term::Variable(variable) => replacements.get(variable).unwrap_or(term).clone(),
-        Term::Zero | Term::Value(..) => term.clone(),
-        Term::Apply(symbol, terms) => Term::Apply(*symbol, replace_all(terms, replacements)),
+        Term::Variable(variable) => replacements.get(variable).cloned(),
+        Term::Zero | Term::Value(..) | Term::Apply(..) => None,
     }
-}
-
-fn replace_all(terms: &[Term], replacements: &BTreeMap<VariableId, Term>) -> Vec<Term> {
-    terms.iter().map(|it| replace(it, replacements)).collect()
 }
 
 fn size(formula: &Formula) -> usize {

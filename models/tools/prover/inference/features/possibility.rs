@@ -9,9 +9,7 @@ use quorate_prover::toolkit::{
 };
 
 use super::{Builder, Side, Spelling, Write};
-use crate::rewriting::{
-    all, any, at_most, equal, kept_if, map_term, map_terms, variable_of, weakened, with_truth,
-};
+use crate::rewriting::{all, any, at_most, equal, kept_if, variable_of, weakened, with_truth};
 
 /// The longest chain of actions that is followed back from a guard.
 const DEPTH_MAX: usize = 3;
@@ -157,13 +155,13 @@ impl Builder<'_> {
             if !leaf.free_variables().iter().all(is_fixed) {
                 return Formula::TRUE;
             }
-            weaken(&map_terms(leaf, &mut |term| required(&cells, term)), truth)
+            weaken(&leaf.map_terms(&mut |term| required(&cells, term)), truth)
         });
 
         let mut conditions = vec![guards];
         for cell in &cells {
             if cell.written.variables().iter().all(is_fixed) {
-                let written = map_term(cell.written, &mut |term| required(&cells, term));
+                let written = cell.written.map_terms(&mut |term| required(&cells, term));
                 conditions.push(self.can_cover(&written, cell));
             }
         }

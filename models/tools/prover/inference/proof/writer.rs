@@ -13,8 +13,7 @@ use super::words::{self, Letters, Names};
 use crate::cube::{Cube, Literal};
 use crate::features::{Feature, FeatureId, Spelling, functions_of_members};
 use crate::rewriting::{
-    all, any, at_most, conjuncts, map_terms, symbols_of, variable_of, variables_in_order,
-    with_truth,
+    all, any, at_most, conjuncts, symbols_of, variable_of, variables_in_order, with_truth,
 };
 use crate::search::Search;
 
@@ -193,7 +192,7 @@ impl<'a> Writer<'a> {
             Some(&symbol) => {
                 Formula::Atom(symbol, (0..literal.arguments.len()).map(argument).collect())
             }
-            None => map_terms(&feature.body, &mut |term| {
+            None => feature.body.map_terms(&mut |term| {
                 let variable = variable_of(term)?;
                 let place = feature.parameters.iter().position(|it| *it == variable)?;
                 Some(argument(place))

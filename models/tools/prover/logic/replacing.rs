@@ -1,0 +1,55 @@
+//! Copies of terms and formulas in which some terms are replaced.
+
+use super::{Binder, Formula, Quorum, Term};
+
+impl Formula {
+    /// Replaces each term for which `change` has a replacement. Terms within such a term are not
+    /// asked. The quantifiers keep their variables.
+    #[must_use]
+    pub fn map_terms(&self, change: &mut dyn FnMut(&Term) -> Option<Term>) -> Self {
+        let mut each = |parts: &[Self]| parts.iter().map(|it| it.map_terms(change)).collect();
+        match self {
+            Self::And(parts) => Self::And(each(parts)),
+            Self::Or(parts) => Self::Or(each(parts)),
+            Self::Not(body) => body.map_terms(change).negated(),
+            Self::Atom(symbol, terms) => Self::Atom(*symbol, map_each(terms, change)),
+            Self::Compare(by, left, right) => {
+                Self::Compare(*by, left.map_terms(change), right.map_terms(change))
+            }
+            Self::Quantified(binder, variables, body) => {
+                let binder = binder.map_terms(change);
+                body.map_terms(change).quantified(binder, variables.clone())
+            }
+        }
+    }
+}
+
+impl Term {
+    /// Replaces this term or some within it, as [`Formula::map_terms`] does.
+    #[must_use]
+    pub fn map_terms(&self, change: &mut dyn FnMut(&Self) -> Option<Self>) -> Self {
+        change(self).unwrap_or_else(|| match self {
+            Self::Apply(symbol, terms) => Self::Apply(*symbol, map_each(terms, change)),
+            Self::Variable(_) | Self::Zero | Self::Value(..) => self.clone(),
+        })
+    }
+}
+
+impl Binder {
+    /// Replaces terms in the arguments of the quorums, as [`Formula::map_terms`] does.
+    pub(crate) fn map_terms(&self, change: &mut dyn FnMut(&Term) -> Option<Term>) -> Self {
+        let mut copy = |quorum: &Quorum| Quorum {
+            kind: quorum.kind,
+            arguments: map_each(&quorum.arguments, change),
+        };
+        match self {
+            Self::Forall | Self::Exists => self.clone(),
+            Self::Members(quorum) => Self::Members(copy(quorum)),
+            Self::Shared(quorums) => Self::Shared(quorums.iter().map(copy).collect()),
+        }
+    }
+}
+
+fn map_each(terms: &[Term], change: &mut dyn FnMut(&Term) -> Option<Term>) -> Vec<Term> {
+    terms.iter().map(|term| term.map_terms(change)).collect()
+}
