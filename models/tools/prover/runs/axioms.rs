@@ -32,9 +32,9 @@ impl Axioms {
     /// For each immutable symbol that sorts the nodes into kinds, such as `honest`, the literal
     /// that it is *mixed*: that not all nodes are of one kind.
     fn mixtures(&mut self, instance: &mut Instance<'_>) -> Vec<Lit> {
-        let (vocabulary, circuit) = (&instance.system.vocabulary, &mut instance.circuit);
+        let vocabulary = &instance.system.vocabulary;
         let mut mixtures = Vec::new();
-        for (symbol, table) in vocabulary.symbols.iter().zip(&instance.symbols) {
+        for (symbol, table) in instance.tables() {
             let kinds = match (&symbol.columns[..], symbol.is_function) {
                 ([only], false) if only.sort == NODE => 1,
                 ([node, kind], true) if node.sort == NODE => {
@@ -45,6 +45,7 @@ impl Axioms {
             if symbol.kind != Kind::Immutable || kinds == 0 {
                 continue;
             }
+            let circuit = &mut instance.circuit;
             let mut is_mixed = Bit::FALSE;
             for kind in 0..kinds {
                 let nodes = || table.atoms().skip(kind).step_by(kinds).map(Bit::input);
@@ -112,11 +113,10 @@ impl Axioms {
         rng: &mut Rng,
     ) -> Option<Vec<bool>> {
         let mut wishes = Vec::new();
-        let symbols = instance.system.vocabulary.symbols.iter();
-        for (symbol, table) in symbols.zip(&instance.symbols) {
+        for (symbol, table) in instance.tables() {
             match (symbol.kind, symbol.is_function) {
-                (Kind::Immutable, true) => wish_for_results(table, rng, &mut wishes),
-                (Kind::Immutable, false) => wish_for_rows(table, rng, &mut wishes),
+                (Kind::Immutable, true) => wish_for_results(&table, rng, &mut wishes),
+                (Kind::Immutable, false) => wish_for_rows(&table, rng, &mut wishes),
                 (Kind::Local | Kind::Fact | Kind::Ghost, _) => {}
             }
         }

@@ -109,6 +109,12 @@ impl<'a> Instance<'a> {
         })
     }
 
+    /// Each symbol with its table. The tables are copies, so the caller may extend the circuit.
+    pub(crate) fn tables(&self) -> impl Iterator<Item = (&'a Symbol, Table)> + use<'a> {
+        let symbols = &self.system.vocabulary.symbols;
+        symbols.iter().zip(self.symbols.clone())
+    }
+
     pub(crate) fn spend(&mut self, work: usize) -> Result<(), TooLarge> {
         self.work += work;
         if self.work > WORK_MAX {
@@ -143,9 +149,9 @@ impl<'a> Instance<'a> {
     /// True if each immutable function has exactly one result. The others begin with one, and every
     /// update keeps that so.
     pub(crate) fn functions_have_results(&mut self, is_included: impl Fn(Kind) -> bool) -> Bit {
+        let tables = self.tables();
         let (circuit, mut rules) = (&mut self.circuit, Vec::new());
-        let symbols = self.system.vocabulary.symbols.iter().zip(&self.symbols);
-        for (_, table) in symbols.filter(|(it, _)| it.is_function && is_included(it.kind)) {
+        for (_, table) in tables.filter(|(it, _)| it.is_function && is_included(it.kind)) {
             let results = table.shape[table.shape.len() - 1];
             for first in table.atoms().step_by(results) {
                 let mut has_result = Bit::FALSE;

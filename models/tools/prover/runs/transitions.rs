@@ -135,7 +135,7 @@ pub(super) fn differs(circuit: &mut Circuit, changes: impl Iterator<Item = (usiz
 fn initial_state(instance: &mut Instance<'_>) -> Result<Vec<Bit>, TooLarge> {
     let system = instance.system;
     let mut state: Vec<Bit> = (0..instance.atoms).map(Bit::input).collect();
-    for (symbol, table) in system.vocabulary.symbols.iter().zip(&instance.symbols) {
+    for (symbol, table) in instance.tables() {
         for (row, atom) in table.rows().filter(|_| symbol.kind != Kind::Immutable) {
             state[atom] = Bit::constant(symbol.is_function && row.last() == Some(&0));
         }

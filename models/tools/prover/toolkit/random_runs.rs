@@ -147,9 +147,8 @@ impl<'a> RandomRuns<'a> {
     /// If a run breaks a promise or an invariant.
     pub fn sample_near(&mut self, state: &State) -> Result<Vec<Block>, Box<Failure>> {
         let instance = &self.model.instance;
-        let symbols = &instance.system.vocabulary.symbols;
         let mut is_astray = vec![false; instance.atoms];
-        for (symbol, table) in symbols.iter().zip(&instance.symbols) {
+        for (symbol, table) in instance.tables() {
             if symbol.kind == Kind::Fact {
                 for atom in table.atoms() {
                     is_astray[atom] = !state.atoms[atom];

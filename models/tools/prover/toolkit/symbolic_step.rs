@@ -221,10 +221,9 @@ fn is_well_formed(instance: &mut Instance<'_>) -> Result<Bit, TooLarge> {
     // The prover does not assume that there are any quorums, so no invariant may rely on it.
     let axioms = instance.assumptions_with(&[])?;
     let mut rules = vec![axioms, instance.functions_have_results(|_| true)];
-    let symbols = &instance.system.vocabulary.symbols;
-    for (symbol, table) in symbols.iter().zip(&instance.symbols) {
+    for (symbol, table) in instance.tables() {
         for (row, atom) in table.rows() {
-            for implied in implied_atoms(symbol, table, &row) {
+            for implied in implied_atoms(symbol, &table, &row) {
                 rules.push(instance.circuit.or(!Bit::input(atom), Bit::input(implied)));
             }
         }
@@ -235,8 +234,7 @@ fn is_well_formed(instance: &mut Instance<'_>) -> Result<Bit, TooLarge> {
 /// The literals that each atom is as in an empty state: first relations, then functions, then what
 /// is immutable, and the quorums last.
 fn blanks(instance: &Instance<'_>, atoms: &[Lit]) -> Vec<Lit> {
-    let symbols = &instance.system.vocabulary.symbols;
-    let mut tables: Vec<_> = symbols.iter().zip(&instance.symbols).collect();
+    let mut tables: Vec<_> = instance.tables().collect();
     tables.sort_by_key(|(symbol, _)| (symbol.kind == Kind::Immutable, symbol.is_function));
     let mut blanks = Vec::new();
     for (symbol, table) in tables {
