@@ -210,10 +210,11 @@ impl Prove {
         }
         let started = Instant::now();
         let finding = self.find(target.specification, search)?;
-        let (specification, report) = (
-            target.specification.extended(&finding.addition),
-            &finding.report,
-        );
+        let specification = match finding.addition.as_str() {
+            "" => target.specification,
+            addition => &target.specification.extended(addition),
+        };
+        let report = &finding.report;
         let (name, seconds) = (specification.name(), started.elapsed().as_secs_f64());
         let (obligations, runs) = (report.obligations, report.runs);
         writeln!(

@@ -105,13 +105,13 @@ impl<'a> Prover<'a> {
     /// If an obligation fails, `explain` may return the failures to report in place of all others.
     fn prove_or(mut self, explain: impl Fn(&Failure) -> Vec<Failure>) -> Report {
         let (source, system) = (self.source, self.system);
-        if !runs::has_cluster(system) {
-            let report = self.induction_alone();
-            if !report.failures.is_empty() {
-                return report;
-            }
-        }
-        let mut report = self.try_induction(explain);
+        // A small cluster shows that the axioms are satisfiable. Without one, the solver has to
+        // show that, and no run can explain a failure.
+        let mut report = if runs::has_cluster(system) {
+            self.try_induction(explain)
+        } else {
+            self.induction_alone()
+        };
         if !report.failures.is_empty() {
             return report;
         }
