@@ -215,8 +215,10 @@ impl Prove {
             addition => &target.specification.extended(addition),
         };
         let report = &finding.report;
-        let (name, seconds) = (specification.name(), started.elapsed().as_secs_f64());
-        let (obligations, runs) = (report.obligations, report.runs);
+        let name = specification.name();
+        let seconds = started.elapsed().as_secs_f64();
+        let obligations = report.obligations;
+        let runs = report.runs;
         writeln!(
             out,
             "{name:width$}  {obligations:>4} obligations  {runs:>2} runs  {seconds:>5.2} s  \

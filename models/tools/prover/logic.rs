@@ -480,7 +480,8 @@ impl Formula {
 
     /// The variables that no quantifier within this formula binds.
     pub fn free_variables(&self) -> BTreeSet<VariableId> {
-        let (mut used, mut bound) = (BTreeSet::new(), BTreeSet::new());
+        let mut used = BTreeSet::new();
+        let mut bound = BTreeSet::new();
         self.visit(true, &mut |formula, _| {
             used.extend(formula.own_terms().into_iter().flat_map(Term::variables));
             if let Self::Quantified(_, variables, _) = formula {

@@ -85,13 +85,15 @@ impl<'a> Prover<'a> {
     /// explains why it fails.
     pub(crate) fn prove(mut self) -> Report {
         self.needs = Some(Needs::default());
-        let (source, system) = (self.source, self.system);
+        let source = self.source;
+        let system = self.system;
         self.prove_or(|_| runs::refute(source, system))
     }
 
     /// As [`Prover::prove`], with the same verdict, but spends no work on remarks.
     pub(crate) fn prove_without_remarks(self) -> Report {
-        let (source, system) = (self.source, self.system);
+        let source = self.source;
+        let system = self.system;
         self.prove_or(|_| runs::refute(source, system))
     }
 
@@ -104,7 +106,8 @@ impl<'a> Prover<'a> {
 
     /// If an obligation fails, `explain` may return the failures to report in place of all others.
     fn prove_or(mut self, explain: impl Fn(&Failure) -> Vec<Failure>) -> Report {
-        let (source, system) = (self.source, self.system);
+        let source = self.source;
+        let system = self.system;
         // A small cluster shows that the axioms are satisfiable. Without one, the solver has to
         // show that, and no run can explain a failure.
         let mut report = if runs::has_cluster(system) {
@@ -121,7 +124,7 @@ impl<'a> Prover<'a> {
         report.failures = vacuity.failures(&limits);
         report.limited_sorts = limits
             .iter()
-            .map(|it| (sorts[it.0].name.clone(), it.1))
+            .map(|&(sort, limit)| (sorts[sort].name.clone(), limit))
             .collect();
         if !report.failures.is_empty() {
             return report;

@@ -258,14 +258,16 @@ impl<A: Abstraction> Refinement<A> {
             }
             view
         };
-        let (mut before, mut after) = (view_of(&step.before), view_of(&step.after));
+        let mut before = view_of(&step.before);
+        let mut after = view_of(&step.after);
         if step.before.volatile.is_none() && *step.before.durable == Default::default() {
             instance.check_initial(&mut before)?;
         }
         // The crash is checked without the step's outputs, since far fewer such crashes differ.
         let mut crash = Ok(());
         if step.may_crash {
-            let (durable, volatile) = (step.after.durable, None);
+            let durable = step.after.durable;
+            let volatile = None;
             let mut crashed = view_of(&StateRef { durable, volatile });
             crash = instance.check(
                 &mut after,

@@ -111,7 +111,8 @@ impl Report {
 
 impl Failure {
     pub(crate) fn new(step: &str, formula: &str, cause: Cause) -> Self {
-        let (step, formula) = (step.into(), formula.into());
+        let step = step.into();
+        let formula = formula.into();
         Self {
             step,
             formula,
@@ -121,7 +122,7 @@ impl Failure {
 
     /// The failure that a run breaks a promise, or else another invariant.
     pub(crate) fn of_run(run: Run, breaks_promise: bool) -> Self {
-        let step = run.steps.last().map_or("init", |it| &it.0).to_owned();
+        let step = run.steps.last().map_or("init", |(name, _)| name).to_owned();
         let formula = run.about.clone();
         let cause = if breaks_promise {
             Cause::Unsafe

@@ -370,7 +370,8 @@ impl<'a> Evidence<'a> {
 
     fn impossible_step(&self, run: &WrittenRun, possible: usize) -> Option<Failure> {
         let (action, span) = run.steps.get(possible)?;
-        let (name, action) = (&run.name, &self.system.actions[*action].name);
+        let name = &run.name;
+        let action = &self.system.actions[*action].name;
         let cause = Cause::Vacuous {
             headline: format!("the run `{name}` stops before `{action}`"),
             advice: format!(

@@ -11,8 +11,8 @@ const UNKNOWN: SortId = SortId::MAX;
 pub(super) struct Context<'a> {
     pub(super) source: &'a Source,
     pub(super) system: System,
-    /// Every relation, function, quorum, definition and value, with the place of its declaration.
-    meanings: Vec<(String, Meaning, Span)>,
+    /// Every relation, function, quorum, definition and value.
+    declared: Vec<Declared>,
     /// The parameters and the variables that are in scope, the innermost last.
     pub(super) scope: Vec<VariableId>,
     /// The variables of the current statement that no quantifier binds. `None` where the statement
@@ -37,6 +37,13 @@ pub(super) enum Meaning {
     Value(SortId, usize),
 }
 
+struct Declared {
+    name: String,
+    meaning: Meaning,
+    /// The place of the name in its declaration.
+    span: Span,
+}
+
 struct Compared {
     terms: [Term; 2],
     needs_order: bool,
@@ -48,7 +55,7 @@ impl<'a> Context<'a> {
         Self {
             source,
             system: System::default(),
-            meanings: Vec::new(),
+            declared: Vec::new(),
             scope: Vec::new(),
             implicit: None,
             untyped: Vec::new(),
@@ -57,24 +64,32 @@ impl<'a> Context<'a> {
         }
     }
 
+    fn find_declared(&self, name: &str) -> Option<&Declared> {
+        self.declared.iter().find(|known| known.name == name)
+    }
+
     pub(super) fn define(&mut self, name: &Name<'_>, meaning: Meaning) -> Result<(), Mistake> {
-        if let Some((_, _, span)) = self.meanings.iter().find(|known| known.0 == name.it) {
-            let place = self.source.place(*span);
+        if let Some(known) = self.find_declared(name.it) {
+            let place = self.source.place(known.span);
             let message = format!("`{}` is declared at {place} too: rename one", name.it);
             return Err(name.span.mistake(message));
         }
-        self.meanings.push((name.it.into(), meaning, name.span));
+        self.declared.push(Declared {
+            name: name.it.into(),
+            meaning,
+            span: name.span,
+        });
         Ok(())
     }
 
     pub(super) fn is_defined(&self, name: &str) -> bool {
-        self.meanings.iter().any(|known| known.0 == name)
+        self.find_declared(name).is_some()
     }
 
     /// Looks up a declared name. The `remedy` for an unknown one depends on where it stands.
     pub(super) fn meaning(&self, name: &Name<'_>, remedy: &str) -> Result<Meaning, Mistake> {
-        let found = self.meanings.iter().find(|known| known.0 == name.it);
-        found.map(|known| known.1).ok_or_else(|| {
+        let found = self.find_declared(name.it);
+        found.map(|known| known.meaning).ok_or_else(|| {
             if self.variable(name.it).is_some() {
                 let message = format!(
                     "`{}` is a parameter or a variable: name something that is declared",
@@ -84,7 +99,7 @@ impl<'a> Context<'a> {
             }
             let variables = &self.system.vocabulary.variables;
             let parameters = self.scope.iter().map(|it| variables[*it].name.as_str());
-            let known = self.meanings.iter().map(|known| known.0.as_str());
+            let known = self.declared.iter().map(|known| known.name.as_str());
             unknown(name, known.chain(parameters), remedy)
         })
     }
@@ -92,8 +107,7 @@ impl<'a> Context<'a> {
     /// The file that declares a symbol.
     pub(super) fn file_of(&self, symbol: SymbolId) -> Option<File> {
         let name = &self.system.vocabulary.symbols[symbol].name;
-        let found = self.meanings.iter().find(|known| known.0 == *name);
-        found.map(|known| known.2.file)
+        self.find_declared(name).map(|known| known.span.file)
     }
 
     pub(super) fn sort(&self, name: &Name<'_>) -> Result<SortId, Mistake> {
@@ -206,7 +220,9 @@ pub(super) fn unknown<'a>(
     remedy: &str,
 ) -> Mistake {
     let distances = known.map(|known| (strsim::damerau_levenshtein(name.it, known), known));
-    let nearest = distances.min().filter(|it| 3 * it.0 <= name.it.len());
+    let nearest = distances
+        .min()
+        .filter(|(edits, _)| 3 * edits <= name.it.len());
     let word = name.it;
     name.span.mistake(match (foreign::remedy(word), nearest) {
         (Some(instead), _) => {

@@ -154,7 +154,8 @@ impl Context<'_> {
     ) -> Result<(), Mistake> {
         let mut columns = Vec::new();
         for (written, extent) in arguments {
-            let (sort, extent) = (self.sort(written)?, *extent);
+            let sort = self.sort(written)?;
+            let extent = *extent;
             if extent != Extent::Exact {
                 self.expect_order(sort, written.span)?;
                 if kind != Kind::Fact {
@@ -337,7 +338,8 @@ impl Context<'_> {
         let index = self.action(name)?;
         let action = &mut self.system.actions[index];
         self.scope.clone_from(&action.parameters);
-        let (guards, updates) = (take(&mut action.guards), take(&mut action.updates));
+        let guards = take(&mut action.guards);
+        let updates = take(&mut action.updates);
         let mut block = Block::new(self, Place::Before, guards, updates);
         self.statements(body, &mut block)?;
         let action = &mut self.system.actions[index];

@@ -212,7 +212,9 @@ pub(super) fn token_from(text: &str, found: &Range<usize>) -> Option<Range<usize
             token.len() >= found.len() && !splits_word
         })
     };
-    let tokens = HABITS.iter().flat_map(|it| it.0.split_whitespace());
+    let tokens = HABITS
+        .iter()
+        .flat_map(|(words, _)| words.split_whitespace());
     let length = tokens.filter(is_there).map(str::len).max()?;
     Some(found.start..found.start + length)
 }

@@ -50,7 +50,8 @@ impl Context<'_> {
                 self.formula(premise)?.implies(self.formula(conclusion)?)
             }
             Connective::Equivalent(left, right) => {
-                let (left, right) = (self.formula(left)?, self.formula(right)?);
+                let left = self.formula(left)?;
+                let right = self.formula(right)?;
                 let forward = left.clone().implies(right.clone());
                 Formula::And(vec![forward, right.implies(left)])
             }
@@ -130,7 +131,8 @@ impl Context<'_> {
         [left, right]: [&Application<'_>; 2],
         span: Span,
     ) -> Result<Formula, Mistake> {
-        let (left, right) = (self.term(left)?, self.term(right)?);
+        let left = self.term(left)?;
+        let right = self.term(right)?;
         let needs_order = !matches!(operator, Operator::Equal | Operator::Unequal);
         self.expect_same([left.clone(), right.clone()], needs_order, span);
         Ok(match operator {

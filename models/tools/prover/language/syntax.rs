@@ -262,7 +262,8 @@ impl Cursor {
     ) -> Formula<'a> {
         match parts.as_slice() {
             [first, .., last] => {
-                let (start, end) = (first.span.start, last.span.end);
+                let start = first.span.start;
+                let end = last.span.end;
                 self.at(start, end, Box::new(connective(parts)))
             }
             _ => parts.remove(0),
@@ -278,7 +279,8 @@ impl Cursor {
         let Some(right) = right else {
             return left;
         };
-        let (start, end) = (left.span.start, right.span.end);
+        let start = left.span.start;
+        let end = right.span.end;
         self.at(start, end, Box::new(connective(left, right)))
     }
 }
@@ -470,7 +472,7 @@ peg::parser! {
 
         rule after_application() -> Rest<'input>
             = operator:operator() right:application() { Rest::Comparison(operator, right) }
-            / it:members() { Rest::Members(it.0, it.1) }
+            / it:members() { let (node, body) = it; Rest::Members(node, body) }
             / { Rest::Nothing }
 
         rule members() -> (Bound<'input>, Formula<'input>)
@@ -551,7 +553,8 @@ fn any_node<'a>(span: Span) -> (Bound<'a>, Formula<'a>) {
 }
 
 pub(super) fn parse(source: &Source, file: File) -> Result<Vec<At<Declaration<'_>>>, Mistake> {
-    let (text, depth) = (source.text(file), Cell::new(0));
+    let text = source.text(file);
+    let depth = Cell::new(0);
     grammar::file(text, &Cursor { file, depth }).map_err(|error| {
         let tried: Vec<&str> = error.expected.tokens().collect();
         let found = token_at(text, error.location.offset);

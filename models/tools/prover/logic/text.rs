@@ -77,7 +77,8 @@ impl Writer<'_> {
             (parts.join(sign), level)
         };
         let compare = |left: &Term, sign: &str, right: &Term| {
-            let (left, right) = (self.term(left), self.term(right));
+            let left = self.term(left);
+            let right = self.term(right);
             (format!("{left} {sign} {right}"), Level::Comparison)
         };
         if let Some((premise, conclusion)) = formula.as_implication() {

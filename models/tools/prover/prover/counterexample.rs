@@ -158,7 +158,7 @@ impl Page<'_> {
         let names = tables
             .iter()
             .flat_map(|(_, lines)| lines)
-            .map(|line| line.0.len() + 2);
+            .map(|(name, _)| name.len() + 2);
         let width = names.max().unwrap_or(0).max("immutable".len());
         let tables = tables
             .iter()

@@ -69,8 +69,8 @@ impl Flat {
     pub(super) fn renamed(&self, pairs: &[(VariableId, VariableId)]) -> Self {
         let rename = |variable: &VariableId| {
             // A variable is replaced once, so the result of one pair is never renamed by another.
-            let pair = pairs.iter().find(|pair| pair.0 == *variable);
-            pair.map_or(*variable, |pair| pair.1)
+            let pair = pairs.iter().find(|(old, _)| old == variable);
+            pair.map_or(*variable, |(_, new)| *new)
         };
         self.map_leaves(&mut |leaf| match leaf {
             Self::Atom(symbol, arguments) => {

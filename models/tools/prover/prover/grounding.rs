@@ -225,7 +225,8 @@ impl<'a> Grounding<'a> {
 
     /// Adds that one atom implies another of the same symbol if their arguments are equal.
     pub(super) fn add_congruence(&mut self, from: usize, to: usize) {
-        let (from, to) = (&self.atoms[from], &self.atoms[to]);
+        let from = &self.atoms[from];
+        let to = &self.atoms[to];
         assert_eq!(from.symbol, to.symbol);
         // Either some pair of arguments differs, or the first atom implies the second. This holds
         // for any two atoms of a symbol, so the caller cannot choose a wrong pair. To add it for
@@ -316,7 +317,8 @@ impl<'a> Grounding<'a> {
                     relation[&(from, to)],
                 ]
             };
-            let (forward, backward) = (chain(first, last), chain(last, first));
+            let forward = chain(first, last);
+            let backward = chain(last, first);
             self.add_clause(&forward);
             if is_ordered {
                 self.add_clause(&backward);

@@ -139,7 +139,8 @@ impl Theory {
             }
             // Two rows that differ only in this column.
             let row = self.new_row(id);
-            let (one, other) = (row[place], self.vocabulary.new_variable("y", column.sort));
+            let one = row[place];
+            let other = self.vocabulary.new_variable("y", column.sort);
             let atom = Flat::Atom(id, row.clone());
             let second = atom.renamed(&[(one, other)]);
             // Every obligation assumes these built-in axioms, and none proves them, so they must
@@ -228,11 +229,13 @@ impl<'a> Lowering<'a> {
         // All formulas of one translation read the same state, so equal applications can share
         // their result. A known row is longer than `row` only by that result.
         let mut known = scope.results.iter();
-        if let Some((_, known)) = known.find(|it| it.0 == function && it.1.starts_with(&row)) {
+        let found = known.find(|(symbol, cells)| *symbol == function && cells.starts_with(&row));
+        if let Some((_, known)) = found {
             return known[row.len()];
         }
         let symbol = &self.theory.vocabulary.symbols[function];
-        let (name, sort) = (symbol.name.clone(), symbol.columns[row.len()].sort);
+        let name = symbol.name.clone();
+        let sort = symbol.columns[row.len()].sort;
         let result = self.theory.vocabulary.new_variable(&name, sort);
         row.push(result);
         scope.variables.push(result);
@@ -327,7 +330,8 @@ impl<'a> Lowering<'a> {
 
     fn quantified(&mut self, binder: &Binder, bound: &[VariableId], body: &Formula) -> Flat {
         let mut sets = Vec::new();
-        let (mut are_quorums, mut is_member) = (Vec::new(), Vec::new());
+        let mut are_quorums = Vec::new();
+        let mut is_member = Vec::new();
         // A plain quantifier has no quorums. Then `sets` stays empty, the two conjunctions are
         // true, and the formulas at the end are an ordinary "for all" and "exists".
         for Quorum { kind, arguments } in binder.quorums() {

@@ -130,7 +130,7 @@ impl<'a> Problem<'a> {
         // Removing the edges at the ends of paths, again and again, leaves only those near cycles.
         for _ in &self.vocabulary.sorts {
             let (from, to): (Vec<_>, Vec<_>) = edges.iter().copied().unzip();
-            edges.retain(|edge| to.contains(&edge.0) && from.contains(&edge.1));
+            edges.retain(|(start, end)| to.contains(start) && from.contains(end));
         }
         let name = |sort: SortId| &self.vocabulary.sorts[sort].name;
         let words = |&(from, to)| format!("each `{}` asks for some `{}`", name(from), name(to));

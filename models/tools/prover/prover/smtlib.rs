@@ -53,7 +53,8 @@ fn declaration(theory: &Theory, variable: VariableId) -> String {
 /// Declares a total order whose least element is `zero`.
 fn order(theory: &Theory, zero: VariableId) -> String {
     let sort = sort_name(theory, theory.vocabulary.sort_of(zero));
-    let (le, zero) = (format!("le.{sort}"), name(theory, zero));
+    let le = format!("le.{sort}");
+    let zero = name(theory, zero);
     format!(
         "(declare-fun {le} ({sort} {sort}) Bool)\n\
          (assert (forall ((a {sort})) ({le} {zero} a)))\n\

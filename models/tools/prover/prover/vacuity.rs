@@ -51,7 +51,8 @@ impl<'a, 'p> Vacuity<'a, 'p> {
     pub(super) fn failures(&mut self, limited_sorts: &[(SortId, usize)]) -> Vec<Failure> {
         let system = self.prover.system;
         let single = limited_sorts.iter().filter(|(_, limit)| *limit == 1);
-        let mut failures: Vec<Failure> = single.map(|it| self.single_member(it.0)).collect();
+        let mut failures: Vec<Failure> =
+            single.map(|(sort, _)| self.single_member(*sort)).collect();
         for symbol in 0..system.vocabulary.symbols.len() {
             failures.extend(self.constant_symbol(symbol));
         }
@@ -142,7 +143,8 @@ impl<'a, 'p> Vacuity<'a, 'p> {
         if arguments.is_empty() {
             return Vec::new();
         }
-        let (one, other) = (Term::Apply(id, row()), Term::Apply(id, row()));
+        let one = Term::Apply(id, row());
+        let other = Term::Apply(id, row());
         let gives = |result| Formula::Compare(Comparison::Equal, one.clone(), result);
         let mut cases = vec![(gives(other).negated(), "the same".into())];
         let sort = symbol.columns[arguments.len()].sort;
@@ -188,7 +190,8 @@ impl<'a, 'p> Vacuity<'a, 'p> {
         };
         let counts = (1..=action.guards.len()).rev();
         let count = counts.take_while(&mut rule_out).last()?;
-        let (source, span) = (self.prover.source, action.guards[count - 1].span);
+        let source = self.prover.source;
+        let span = action.guards[count - 1].span;
         let company = if count > 1 {
             ", and the guards before it"
         } else {

@@ -180,7 +180,8 @@ pub(super) fn describe(
                     ','
                 };
                 let span = action.guards[*guard].span;
-                let (text, place) = (source.quote(span), source.place(span));
+                let text = source.quote(span);
+                let place = source.place(span);
                 lines.push(format!(
                     "  {joint} its guard `{text}` ({place}) is false{end}"
                 ));
@@ -380,8 +381,8 @@ fn near_miss(
     let query = plan_calls(system, &system.actions[action], &waived);
     let mut best: Vec<(Score, Call)> = Vec::new();
     search.score_calls(point, (action, &query), i64::MAX, &mut |score, call| {
-        if score.is_progress() && best.first().is_none_or(|it| it.0 <= score) {
-            best.retain(|it| it.0 == score);
+        if score.is_progress() && best.first().is_none_or(|(top, _)| *top <= score) {
+            best.retain(|(top, _)| *top == score);
             best.truncate(STATES_MAX);
             best.push((score, call()));
         }

@@ -39,11 +39,14 @@ pub(super) enum Change<'a> {
 pub(super) type Visit<'v, 'a> = &'v mut dyn FnMut(&mut Evaluator<'a>) -> bool;
 
 /// The values of up to [`COLUMNS_MAX`] terms.
-struct Row([Value; COLUMNS_MAX], usize);
+struct Row {
+    values: [Value; COLUMNS_MAX],
+    len: usize,
+}
 
 impl Row {
     fn cells(&self) -> &[Value] {
-        &self.0[..self.1]
+        &self.values[..self.len]
     }
 }
 
@@ -111,8 +114,8 @@ impl<'a> Evaluator<'a> {
             if vocabulary.sorts[sort].is_enumeration() {
                 return (0..vocabulary.sorts[sort].values.len() as Value).collect();
             }
-            let samples = self.samples.iter().filter(|it| it.0 == sort);
-            let mut values: Vec<Value> = samples.map(|it| it.1).collect();
+            let samples = self.samples.iter().filter(|(of, _)| *of == sort);
+            let mut values: Vec<Value> = samples.map(|(_, value)| *value).collect();
             values.extend(vocabulary.sorts[sort].is_ordered.then_some(0));
             for (id, symbol) in vocabulary.symbols.iter().enumerate() {
                 let places = columns(symbol).iter().enumerate();
@@ -135,10 +138,13 @@ impl<'a> Evaluator<'a> {
     }
 
     fn row<'t>(&self, terms: impl IntoIterator<Item = &'t Term>, tables: &Tables) -> Row {
-        let mut row = Row([0; COLUMNS_MAX], 0);
+        let mut row = Row {
+            values: [0; COLUMNS_MAX],
+            len: 0,
+        };
         for term in terms {
-            row.0[row.1] = self.term(term, tables);
-            row.1 += 1;
+            row.values[row.len] = self.term(term, tables);
+            row.len += 1;
         }
         row
     }
@@ -206,7 +212,8 @@ impl<'a> Evaluator<'a> {
         match test {
             Test::Atom(symbol, terms) => self.atom(*symbol, terms, tables),
             Test::Compare(comparison, left, right) => {
-                let (left, right) = (self.term(left, tables), self.term(right, tables));
+                let left = self.term(left, tables);
+                let right = self.term(right, tables);
                 match comparison {
                     Comparison::Equal => left == right,
                     Comparison::AtMost => left <= right,
@@ -333,7 +340,8 @@ impl<'a> Evaluator<'a> {
             Effect::Set(rows, term) => self.solve(rows, tables, &mut |this| {
                 let row = this.row(&update.arguments, tables);
                 let arguments = row.cells();
-                let (old, new) = (table.result(arguments), this.term(term, tables));
+                let old = table.result(arguments);
+                let new = this.term(term, tables);
                 old != new
                     && visit(Change::Set {
                         arguments,
@@ -342,7 +350,8 @@ impl<'a> Evaluator<'a> {
                     })
             }),
             Effect::Reset => table.rows().any(|row| {
-                let (arguments, old) = (&row[..row.len() - 1], row[row.len() - 1]);
+                let arguments = &row[..row.len() - 1];
+                let old = row[row.len() - 1];
                 self.matches(update, row, tables)
                     && visit(Change::Set {
                         arguments,

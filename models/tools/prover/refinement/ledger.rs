@@ -221,8 +221,9 @@ impl Ledger {
         let symbols = &self.system.vocabulary.symbols;
         let (id, row) = received.iter().flatten().find(|(id, row)| {
             let columns = &symbols[*id].columns;
-            let covers =
-                |it: &(SymbolId, Vec<Value>)| it.0 == *id && covers_row(columns, &it.1, row);
+            let covers = |(fact, claimed): &(SymbolId, Vec<Value>)| {
+                fact == id && covers_row(columns, claimed, row)
+            };
             sent.iter().any(|claims| !claims.iter().any(covers))
         })?;
         let sorts = symbols[*id].columns.iter().map(|column| column.sort);

@@ -264,7 +264,8 @@ impl<'a> Planner<'a> {
             }
         });
         let cells = cells.collect();
-        let prefix = columns.take_while(|it| it.1.extent == Extent::Exact && self.is_known(it.0));
+        let prefix = columns
+            .take_while(|(term, column)| column.extent == Extent::Exact && self.is_known(term));
         inner.unbound(literal).is_empty().then(|| Operation::Scan {
             symbol: *id,
             cells,
@@ -283,7 +284,8 @@ impl<'a> Planner<'a> {
             (!tries || accuracy != Accuracy::MayMiss).then_some(query)
         };
         // A literal that is no disjunction would be planned by this function again, without end.
-        if matches!(parts.as_slice(), [only] if std::ptr::eq(only.1, literal.1)) {
+        let (_, whole) = literal;
+        if matches!(parts[..], [(_, only)] if std::ptr::eq(only, whole)) {
             return None;
         }
         parts

@@ -231,7 +231,7 @@ impl<'s, 'a> Search<'s, 'a> {
                 // A fact that no action reads and the goal does not lack cannot help.
                 let is_wanted = |update: &PlannedUpdate| {
                     self.program.guarded.contains(&update.symbol)
-                        || point.missing.iter().any(|it| it.0 == update.symbol)
+                        || point.missing.iter().any(|(fact, _)| *fact == update.symbol)
                 };
                 // An action that reads nothing is taken when all symbols count as changed.
                 let is_stale = !action.reads.is_disjoint(&stale) || stale.len() == self.goal.len();
@@ -245,7 +245,8 @@ impl<'s, 'a> Search<'s, 'a> {
 
     /// Takes every possible call of an action that only emits. Returns the symbols that changed.
     fn emit_all(&mut self, point: &mut Point, index: usize) -> BTreeSet<SymbolId> {
-        let (action, node) = (&self.program.actions[index], self.node);
+        let action = &self.program.actions[index];
+        let node = self.node;
         let before = point.tables.clone();
         let mut changed = BTreeSet::new();
         // The query finds only calls whose guards hold before any of them is taken. They still hold
@@ -293,7 +294,8 @@ impl<'s, 'a> Search<'s, 'a> {
         // there may be more facts: a node need not send or remember all that it could claim.
         point.distance = point.missing.len();
         for (id, symbol) in symbols.iter().enumerate() {
-            let (ours, goal) = (&*point.tables[id], &self.goal[id]);
+            let ours = &*point.tables[id];
+            let goal = &self.goal[id];
             if symbol.kind == Kind::Local && ours != goal {
                 let shared = ours.rows().filter(|row| goal.has(row)).count();
                 point.distance += ours.len() + goal.len() - 2 * shared;
@@ -309,7 +311,7 @@ impl<'s, 'a> Search<'s, 'a> {
             match self.evaluator.system.vocabulary.symbols[id].kind {
                 Kind::Local => *point.tables[id] != self.goal[id],
                 Kind::Fact | Kind::Ghost | Kind::Immutable => {
-                    point.missing.iter().any(|it| it.0 == id)
+                    point.missing.iter().any(|(fact, _)| *fact == id)
                 }
             }
         })
@@ -324,7 +326,8 @@ impl<'s, 'a> Search<'s, 'a> {
         losses_max: i64,
         visit: &mut dyn FnMut(Score, &dyn Fn() -> Call),
     ) {
-        let (goal, node) = (self.goal, self.node);
+        let goal = self.goal;
+        let node = self.node;
         let updates = &self.program.actions[action].updates;
         self.each_call(action, query, &point.tables, &mut |evaluator| {
             let system = evaluator.system;
@@ -368,7 +371,9 @@ impl<'s, 'a> Search<'s, 'a> {
                         (index, &action.calls),
                         LOSSES_MAX,
                         &mut |score, call| {
-                            if score.is_progress() && best.as_ref().is_none_or(|it| it.0 <= score) {
+                            if score.is_progress()
+                                && best.as_ref().is_none_or(|(top, _)| *top <= score)
+                            {
                                 best = Some((score, call()));
                             }
                         },
@@ -505,7 +510,8 @@ impl<'s, 'a> Search<'s, 'a> {
         let mut clauses = Vec::new();
         let symbols = self.evaluator.system.vocabulary.symbols.iter().enumerate();
         for (id, symbol) in symbols.filter(|(_, it)| it.kind == Kind::Local) {
-            let (ours, goal) = (&point.tables[id], &self.goal[id]);
+            let ours = &point.tables[id];
+            let goal = &self.goal[id];
             for row in goal.rows().filter(|row| !ours.has(row)) {
                 clauses.push(format!("set {}", self.show(id, row)));
             }
@@ -531,7 +537,8 @@ impl<'s, 'a> Search<'s, 'a> {
         let mut lost = Vec::new();
         let symbols = self.evaluator.system.vocabulary.symbols.iter().enumerate();
         for (id, _) in symbols.filter(|(_, symbol)| symbol.kind == Kind::Local) {
-            let (ours, goal) = (&point.tables[id], &self.goal[id]);
+            let ours = &point.tables[id];
+            let goal = &self.goal[id];
             if goal.rows().any(|row| !ours.has(row)) {
                 return None;
             }
@@ -549,7 +556,7 @@ impl<'s, 'a> Search<'s, 'a> {
             .first()
             .filter(|_| point.missing.len() == point.distance)?;
         let missing = self.goal[id].row(row);
-        let differences = |row: &[Value]| row.iter().zip(missing).filter(|it| it.0 != it.1).count();
+        let differences = |row: &[Value]| row.iter().zip(missing).filter(|(a, b)| a != b).count();
         let similar = point.tables[id].rows().filter(|row| differences(row) == 1);
         // The first argument is usually the node that has said it.
         let similar = similar.max_by_key(|row| row.first() == missing.first())?;
@@ -604,8 +611,8 @@ impl Scoring<'_> {
         let goal = &self.goal[id];
         let gain = match change {
             Change::Add(row) if symbol.kind == Kind::Fact => {
-                let is_met = |it: &(SymbolId, usize)| {
-                    it.0 == id && covers_row(columns(symbol), row, goal.row(it.1))
+                let is_met = |&(fact, wanted): &(SymbolId, usize)| {
+                    fact == id && covers_row(columns(symbol), row, goal.row(wanted))
                 };
                 i64::from(self.point.missing.iter().any(is_met))
             }

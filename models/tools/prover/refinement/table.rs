@@ -75,7 +75,8 @@ impl Table {
 
     /// The index of the first row that is not less than `prefix`.
     fn lower_bound(&self, prefix: &[Value]) -> usize {
-        let (mut low, mut high) = (0, self.len);
+        let mut low = 0;
+        let mut high = self.len;
         while low < high {
             let middle = low.midpoint(high);
             if self.row(middle) < prefix {

@@ -136,7 +136,8 @@ tuples! {
 /// use quorate_prover::Quorum;
 ///
 /// // Joint consensus needs a majority of the old voters, and one of the new voters.
-/// let (old, new) = (NodeSet::from(0..3), NodeSet::from(2..5));
+/// let old = NodeSet::from(0..3);
+/// let new = NodeSet::from(2..5);
 /// let joint = Quorum::at_least(2, old).and(Quorum::at_least(2, new));
 /// assert!(joint.is_reached_by(NodeSet::from(1..4)));
 /// assert!(!joint.is_reached_by(old));
@@ -174,7 +175,7 @@ impl Quorum {
 
     /// All nodes that count towards the quorum.
     pub(super) fn voters(&self) -> NodeSet {
-        let sets = self.thresholds.iter().map(|threshold| threshold.1);
+        let sets = self.thresholds.iter().map(|(_, nodes)| *nodes);
         sets.fold(NodeSet::EMPTY, NodeSet::union)
     }
 

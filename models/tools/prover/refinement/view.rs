@@ -50,8 +50,8 @@ impl<'a> View<'a> {
     fn try_add(&mut self, kind: Kind, name: &str, row: &[Value]) -> Result<(), String> {
         let vocabulary = &self.system.vocabulary;
         let mut symbols = vocabulary.symbols.iter().zip(&mut self.tables);
-        let Some((symbol, table)) = symbols.find(|it| it.0.kind == kind && it.0.name == name)
-        else {
+        let found = symbols.find(|(symbol, _)| symbol.kind == kind && symbol.name == name);
+        let Some((symbol, table)) = found else {
             let word = if kind == Kind::Local { "local" } else { "fact" };
             return Err(format!(
                 "adds `{name}`, which the specification does not declare as `{word}`"
@@ -63,7 +63,8 @@ impl<'a> View<'a> {
                 .iter()
                 .map(|it| &*vocabulary.sorts[it.sort].name)
                 .collect::<Vec<_>>();
-            let (count, sorts) = (row.len(), sorts.join(", "));
+            let count = row.len();
+            let sorts = sorts.join(", ");
             return Err(format!(
                 "gives `{name}` {count} arguments, but must give it ({sorts})"
             ));

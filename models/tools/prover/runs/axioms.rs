@@ -49,7 +49,8 @@ impl Axioms {
             let mut is_mixed = Bit::FALSE;
             for kind in 0..kinds {
                 let nodes = || table.atoms().skip(kind).step_by(kinds).map(Bit::input);
-                let (some, all) = (circuit.any(nodes()), circuit.all(nodes()));
+                let some = circuit.any(nodes());
+                let all = circuit.all(nodes());
                 let some_but_not_all = circuit.and(some, !all);
                 is_mixed = circuit.or(is_mixed, some_but_not_all);
             }
@@ -268,7 +269,8 @@ pub(crate) fn least(system: &System, cluster: Cluster) -> Option<Vec<usize>> {
     let mut candidates = sizes
         .clone()
         .flat_map(|others| sizes.clone().map(move |it| (it, others)));
-    let (nodes, others) = candidates.find(|it| allows(system, &uniform(it.0, it.1), cluster))?;
+    let (nodes, others) =
+        candidates.find(|&(nodes, others)| allows(system, &uniform(nodes, others), cluster))?;
     let mut least = uniform(nodes, others);
     for sort in (0..sorts.len()).filter(|it| !sorts[*it].is_enumeration()) {
         let mut smaller =

@@ -84,7 +84,8 @@ impl Circuit {
 
     pub(crate) fn and(&mut self, one: Bit, other: Bit) -> Bit {
         // The two constants are the least bits.
-        let (first, second) = (one.min(other), one.max(other));
+        let first = one.min(other);
+        let second = one.max(other);
         if first == Bit::TRUE || first == second {
             return second;
         }

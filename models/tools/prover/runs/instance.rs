@@ -150,7 +150,8 @@ impl<'a> Instance<'a> {
     /// update keeps that so.
     pub(crate) fn functions_have_results(&mut self, is_included: impl Fn(Kind) -> bool) -> Bit {
         let tables = self.tables();
-        let (circuit, mut rules) = (&mut self.circuit, Vec::new());
+        let circuit = &mut self.circuit;
+        let mut rules = Vec::new();
         for (_, table) in tables.filter(|(it, _)| it.is_function && is_included(it.kind)) {
             let results = table.shape[table.shape.len() - 1];
             for first in table.atoms().step_by(results) {
@@ -246,7 +247,8 @@ impl<'a> Instance<'a> {
             Comparison::AtMost => row[0] <= row[1],
             Comparison::Next => row[0] + 1 == row[1],
         });
-        Ok(self.circuit.any(true_cases.map(|it| it.1)))
+        let conditions = true_cases.map(|(_, condition)| condition);
+        Ok(self.circuit.any(conditions))
     }
 
     /// True if some quorum consists of nodes for which the `truths` hold.
@@ -291,7 +293,8 @@ impl<'a> Instance<'a> {
         let cases = self.cases(&quorum.arguments)?;
         let sets = 1 << self.sizes[NODE];
         self.spend(sets)?;
-        let (circuit, table) = (&mut self.circuit, &self.quorums[quorum.kind]);
+        let circuit = &mut self.circuit;
+        let table = &self.quorums[quorum.kind];
         Ok((0..sets)
             .map(|it| look_up(circuit, table, &cases, it))
             .collect())
@@ -327,7 +330,8 @@ impl<'a> Instance<'a> {
         let arguments_cases = self.cases(arguments)?;
         let results = self.symbols[function].shape[arguments.len()];
         self.spend(results * (cases.len() + arguments_cases.len()))?;
-        let (circuit, table) = (&mut self.circuit, &self.symbols[function]);
+        let circuit = &mut self.circuit;
+        let table = &self.symbols[function];
         let mut extended = Vec::new();
         for result in 0..results {
             let is_result = look_up(circuit, table, &arguments_cases, result);

@@ -218,7 +218,7 @@ impl<'a> Search<'a> {
                 }
             }
             let mut runs = Unrolling::new(axioms.sat, &model.instance.circuit, &model.transitions);
-            let (steps, mut next) = runs.follow(run.steps.iter().map(|step| step.0));
+            let (steps, mut next) = runs.follow(run.steps.iter().map(|(action, _)| *action));
             *possible_steps = steps.max(*possible_steps);
             // Each run after the first reaches a further goal.
             for _ in 0..=self.goals.len() {
@@ -232,7 +232,7 @@ impl<'a> Search<'a> {
                 let open = goals.filter(|((goal, found), _)| {
                     found.is_none() && self.purpose.includes(self.system, goal)
                 });
-                next = runs.ending_in_any(open.map(|it| *it.1));
+                next = runs.ending_in_any(open.map(|(_, is_reached)| *is_reached));
             }
         }
     }
@@ -310,7 +310,8 @@ impl<'a> Model<'a> {
 
     /// The truth of every wire in one state, the same in all lanes.
     pub(super) fn wires(&self, state: &[bool]) -> Vec<Lanes> {
-        let (circuit, mut wires) = (&self.instance.circuit, Vec::new());
+        let circuit = &self.instance.circuit;
+        let mut wires = Vec::new();
         circuit.evaluate(&in_all_lanes(state), &mut wires);
         wires
     }
@@ -332,7 +333,8 @@ impl<'a> Model<'a> {
         trace: &Trace,
         visit: &mut dyn FnMut(usize, &[Lanes]),
     ) -> Vec<bool> {
-        let (mut states, mut wires) = (in_all_lanes(&trace.start), Vec::new());
+        let mut states = in_all_lanes(&trace.start);
+        let mut wires = Vec::new();
         for steps in 0..=trace.moves.len() {
             self.instance.circuit.evaluate(&states, &mut wires);
             visit(steps, &wires);
@@ -360,8 +362,10 @@ impl<'a> Model<'a> {
     /// Lets each lane skip another part of `width` moves, from `offset` on, and also the moves that
     /// this makes impossible. Returns the shortest such run that reaches the goal in fewer steps.
     fn without_a_part(&self, of: &Trace, goal: Bit, offset: usize, width: usize) -> Option<Trace> {
-        let (mut states, mut wires) = (in_all_lanes(&of.start), Vec::new());
-        let (mut taken, mut has_arrived) = (vec![Vec::new(); LANES], 0);
+        let mut states = in_all_lanes(&of.start);
+        let mut wires = Vec::new();
+        let mut taken = vec![Vec::new(); LANES];
+        let mut has_arrived = 0;
         for place in 0..=of.moves.len() {
             self.instance.circuit.evaluate(&states, &mut wires);
             has_arrived |= goal.read(&wires);

@@ -168,7 +168,8 @@ impl Simulation {
     fn draw_tastes(&mut self, batch: &mut Batch) {
         for lane in 0..LANES {
             // Most runs would rather answer a message than begin something new.
-            let (spread, haste) = (self.rng.u32(3..12), self.rng.u32(..8));
+            let spread = self.rng.u32(3..12);
+            let haste = self.rng.u32(..8);
             for (weights, is_reaction) in batch.weights.iter_mut().zip(&self.is_reaction) {
                 weights[lane] = 1 << (self.rng.u32(..spread) + haste * u32::from(*is_reaction));
             }
@@ -233,7 +234,8 @@ impl Simulation {
         let kept = landmark.checkpoint.as_ref();
         let is_shorter = kept.is_none_or(|it| trace.moves.len() < it.trace.moves.len());
         if is_shorter || self.rng.u32(..landmark.visits) < 2 {
-            let (trace, state) = (trace.clone(), of_lane(&batch.states, lane));
+            let trace = trace.clone();
+            let state = of_lane(&batch.states, lane);
             landmark.checkpoint = Some(Rc::new(Checkpoint { trace, state }));
         }
     }
@@ -244,8 +246,9 @@ fn share(instance: &Instance<'_>, of: &Move) -> u32 {
     let vocabulary = &instance.system.vocabulary;
     let parameters = &instance.system.actions[of.action].parameters;
     let arguments = parameters.iter().zip(&of.arguments);
-    let ordered = arguments.filter(|it| vocabulary.sorts[vocabulary.sort_of(*it.0)].is_ordered);
-    let height: usize = ordered.map(|it| it.1).sum();
+    let ordered = arguments
+        .filter(|&(parameter, _)| vocabulary.sorts[vocabulary.sort_of(*parameter)].is_ordered);
+    let height: usize = ordered.map(|(_, value)| value).sum();
     (0..height).fold(1 << 16, |share, _| share * 3 / 5).max(1)
 }
 

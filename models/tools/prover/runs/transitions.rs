@@ -32,7 +32,9 @@ impl Move {
             is_enabled: Bit::TRUE,
             has_effect: Bit::TRUE,
             is_useful: Bit::TRUE,
-            changes: changes.filter(|it| it.1 != Bit::input(it.0)).collect(),
+            changes: changes
+                .filter(|&(atom, after)| after != Bit::input(atom))
+                .collect(),
         }
     }
 

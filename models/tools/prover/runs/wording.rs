@@ -50,7 +50,8 @@ pub(crate) fn tell(source: &Source, model: &mut Model<'_>, mut trace: Trace, goa
             let formula = &system.invariants[*index].formula;
             let values =
                 model.witnesses(&formula.variables, &formula.body.clone().negated(), &state);
-            let (name, place) = (&formula.name, source.place(formula.span));
+            let name = &formula.name;
+            let place = source.place(formula.span);
             let text = source.quote(formula.span);
             let ending = format!("\n\nThen `{name}` ({place}) is false{values}:\n    {text}");
             (name, ending)
@@ -121,7 +122,8 @@ impl Model<'_> {
 
     /// The sorts, the immutable symbols and the quorums.
     fn cluster(&self, state: &[bool]) -> String {
-        let (instance, system) = (&self.instance, self.instance.system);
+        let instance = &self.instance;
+        let system = self.instance.system;
         let sorts = system
             .vocabulary
             .sorts
@@ -134,8 +136,8 @@ impl Model<'_> {
         });
         let mut lines = vec![list("sorts", &sorts.collect::<Vec<_>>())];
         for (id, symbol) in system.vocabulary.symbols.iter().enumerate() {
-            let rows = instance.symbols[id].rows().filter(|it| state[it.1]);
-            let atoms: Vec<String> = rows.map(|it| self.atom(id, &it.0, "=")).collect();
+            let rows = instance.symbols[id].rows().filter(|(_, atom)| state[*atom]);
+            let atoms: Vec<String> = rows.map(|(row, _)| self.atom(id, &row, "=")).collect();
             if symbol.kind == Kind::Immutable && !atoms.is_empty() {
                 lines.push(list("immutable", &atoms));
             }
@@ -187,9 +189,9 @@ impl Model<'_> {
                     .filter(|(_, atom)| before[*atom] != after[*atom])
             };
             // Of a fact with `..`, only the row that was emitted is shown, and not its whole range.
-            let implied = changed().flat_map(|it| implied_atoms(symbol, table, &it.0));
+            let implied = changed().flat_map(|(row, _)| implied_atoms(symbol, table, &row));
             let implied: Vec<usize> = implied.collect();
-            for (row, atom) in changed().filter(|it| !implied.contains(&it.1)) {
+            for (row, atom) in changed().filter(|(_, atom)| !implied.contains(atom)) {
                 let text = self.atom(id, &row, ":=");
                 match (symbol.kind, symbol.is_function) {
                     (Kind::Fact, _) => effects.push(format!("emit {text}")),

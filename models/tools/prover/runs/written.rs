@@ -41,7 +41,8 @@ impl<'a> Unrolling<'a> {
         &mut self,
         actions: impl Iterator<Item = usize>,
     ) -> (usize, Option<Trace>) {
-        let (mut steps, mut trace) = (0, None);
+        let mut steps = 0;
+        let mut trace = None;
         for action in actions {
             self.take(action);
             trace = self.solve(&[]);
@@ -75,10 +76,13 @@ impl<'a> Unrolling<'a> {
 
     fn solve(&mut self, assumed: &[Lit]) -> Option<Trace> {
         self.sat.solve(assumed)?.then(|| {
-            let taken = self.choices.iter().filter(|it| self.sat.is_true(it.1));
+            let taken = self
+                .choices
+                .iter()
+                .filter(|(_, is_taken)| self.sat.is_true(*is_taken));
             Trace {
                 start: self.start.iter().map(|it| self.sat.is_true(*it)).collect(),
-                moves: taken.map(|it| it.0).collect(),
+                moves: taken.map(|(index, _)| *index).collect(),
             }
         })
     }
@@ -94,7 +98,8 @@ pub(crate) fn take_one<'m>(
 ) -> Vec<(usize, Lit)> {
     // For each atom that the step may change, its new literal and the moves that write it.
     let mut written: BTreeMap<usize, (Lit, Vec<Lit>)> = BTreeMap::new();
-    let (mut choices, mut has_chosen) = (Vec::new(), sat.falsity());
+    let mut choices = Vec::new();
+    let mut has_chosen = sat.falsity();
     for (index, step) in moves {
         let is_enabled = sat.literal(circuit, step.is_enabled);
         if is_enabled == sat.falsity() {
@@ -117,7 +122,8 @@ pub(crate) fn take_one<'m>(
         }
         choices.push((index, choice));
     }
-    sat.add_clause(choices.iter().map(|it| it.1).collect::<Vec<_>>());
+    let literals = choices.iter().map(|(_, is_taken)| *is_taken);
+    sat.add_clause(literals.collect::<Vec<_>>());
     for (atom, (new, writers)) in written {
         let old = std::mem::replace(&mut state[atom], new);
         sat.add_clause([writers.as_slice(), &[old, !new]].concat());

@@ -28,15 +28,14 @@ const CLASSIC_MIN: usize = 9;
 fn measure(case: &Case) -> bool {
     let specification = Specification::new(case.name, case.text, "");
     let is_proved = SEEDS.map(|seed| {
-        let (options, started) = (
-            SearchOptions {
-                seed,
-                ..SearchOptions::default()
-            },
-            Instant::now(),
-        );
+        let options = SearchOptions {
+            seed,
+            ..SearchOptions::default()
+        };
+        let started = Instant::now();
         let finding = quorate_inference::search(&specification, &options);
-        let (name, seconds) = (case.name, started.elapsed().as_secs_f64());
+        let name = case.name;
+        let seconds = started.elapsed().as_secs_f64();
         match finding.map(|it| (it.report.verdict(), it.invariants)) {
             Ok((Verdict::Proved, count)) => {
                 println!("{name}, seed {seed}: {seconds:.1} s for {count} invariants");

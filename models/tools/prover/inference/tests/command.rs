@@ -103,10 +103,8 @@ fn only_the_first_counterexample_is_printed() {
 #[test]
 fn a_proof_is_written_only_on_request_and_then_only_checked() {
     let folder = examples();
-    let (run, read) = (
-        |it| run_in(folder.path(), it),
-        |it| fs::read_to_string(folder.path().join(it)),
-    );
+    let run = |it| run_in(folder.path(), it);
+    let read = |it| fs::read_to_string(folder.path().join(it));
     assert_eq!(run("unproved.spec").0, 0);
     assert!(read("unproved.proof").is_err());
 

@@ -163,8 +163,8 @@ fn nothing_is_called_proved_that_rests_on_an_unproved_hint() {
         .iter()
         .flat_map(|one| things.iter().map(move |other| (one, other)));
     let differences = pairs
-        .filter(|it| it.0 < it.1)
-        .map(|it| format!("{} != {}", it.0, it.1));
+        .filter(|(one, other)| one < other)
+        .map(|(one, other)| format!("{one} != {other}"));
     let are_many = format!(
         "exists {}: thing. {}",
         things.join(", "),

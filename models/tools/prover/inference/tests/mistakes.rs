@@ -107,7 +107,10 @@ fn each_classic_specification_has_a_mistake() {
         .filter(|it| it.name != "paxos-commit");
     for case in cases {
         assert!(
-            SHALLOW.iter().chain(DEEP).any(|it| it.0 == case.name),
+            SHALLOW
+                .iter()
+                .chain(DEEP)
+                .any(|(name, ..)| *name == case.name),
             "{}",
             case.name
         );

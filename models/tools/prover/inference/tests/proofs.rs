@@ -18,7 +18,8 @@ fn assert_proved(text: &str) -> String {
 
     let lines: Vec<&str> = finding.addition.lines().collect();
     assert!(lines.iter().all(|it| it.len() <= 100), "{finding}");
-    let (actions, promises) = (extended.actions().unwrap(), extended.promises().unwrap());
+    let actions = extended.actions().unwrap();
+    let promises = extended.promises().unwrap();
     let mut comment = String::new();
     for line in lines {
         let names = |names: &[&str]| names.iter().any(|it| comment.contains(&format!("`{it}`")));

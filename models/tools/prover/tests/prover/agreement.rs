@@ -72,14 +72,15 @@ fn compare(tree: &Tree, report: &Report, tally: &mut Tally) -> Result<(), String
             // The report does not say how large the model of the axioms is.
             (None, Goal::Contradiction) => {}
             (Some(Cause::Counterexample(shown)), _) => {
-                let (nodes, terms) = (shown.sizes[0].1, shown.sizes[1].1);
+                let (_, nodes) = shown.sizes[0];
+                let (_, terms) = shown.sizes[1];
                 match Space::new(tree, Sizes { nodes, terms }, CONFIRMING_MAX) {
                     Some(space) if space.refutes(goal) => tally.confirmed += 1,
                     Some(_) => return Err(format!("there is no such counterexample:\n{shown}")),
                     None => tally.open += 1,
                 }
             }
-            (Some(Cause::GaveUp(_)), _) if spaces.iter().any(|it| it.1.refutes(goal)) => {
+            (Some(Cause::GaveUp(_)), _) if spaces.iter().any(|(_, space)| space.refutes(goal)) => {
                 tally.missed += 1;
             }
             (Some(Cause::GaveUp(_)), _) => tally.open += 1,
@@ -145,16 +146,21 @@ fn the_prover_agrees_with_brute_force_on_many_more() {
 /// Whether brute force can follow a run, or `None` if the run's cluster is too large for that.
 fn follows(tree: &Tree, run: &Run, broken: Option<&str>) -> Option<bool> {
     let number = |name: &str| name[1..].parse::<usize>().unwrap();
-    let (nodes, terms) = (run.sizes[0].1, run.sizes[1].1);
+    let (_, nodes) = run.sizes[0];
+    let (_, terms) = run.sizes[1];
     let space = Space::new(tree, Sizes { nodes, terms }, usize::MAX)?;
-    let steps = run.steps.iter().map(|it| (number(&it.0), it.1.as_slice()));
+    let steps = run
+        .steps
+        .iter()
+        .map(|(action, arguments)| (number(action), arguments.as_slice()));
     let steps: Vec<_> = steps.collect();
     (space.blank_states() <= CONFIRMING_MAX).then(|| space.has_run(&steps, broken.map(number)))
 }
 
 #[test]
 fn brute_force_can_follow_each_run() {
-    let (mut refutations, mut steps) = (0, 0);
+    let mut refutations = 0;
+    let mut steps = 0;
     let trees = (0..200).flat_map(|seed| [generate(seed), generate_with_enumeration(seed)]);
     for tree in trees {
         let [text, proof] = tree.texts();

@@ -126,12 +126,14 @@ impl<'a> Space<'a> {
     /// True if the axioms allow a run with these actions and arguments, after which the invariant
     /// `broken` is false, if one is given.
     pub(crate) fn has_run(&self, steps: &[(usize, &[usize])], broken: Option<usize>) -> bool {
-        let (tree, none) = (self.tree, Values::default());
+        let tree = self.tree;
+        let none = Values::default();
         self.has_state(true, &|blank| {
             let mut state = blank.clone();
             self.run(&tree.init, &mut state, none);
             for (action, arguments) in steps {
-                let (action, mut values) = (&tree.actions[*action], none);
+                let action = &tree.actions[*action];
+                let mut values = none;
                 for (parameter, value) in action.parameters.iter().zip(*arguments) {
                     values[parameter.level] = *value;
                 }
@@ -175,7 +177,8 @@ impl<'a> Space<'a> {
     }
 
     fn is_refuted_in(&self, goal: Goal, state: &State) -> bool {
-        let (tree, none) = (self.tree, Values::default());
+        let tree = self.tree;
+        let none = Values::default();
         match goal {
             Goal::Contradiction => self.has_each_quorum(state),
             Goal::Initially { invariant } => {
@@ -184,7 +187,8 @@ impl<'a> Space<'a> {
                 !self.is_valid(&tree.invariants[invariant].formula, &state, none)
             }
             Goal::Kept { action, invariant } => {
-                let (own, lemmas) = (&tree.invariants[invariant], &tree.actions[action].lemmas);
+                let own = &tree.invariants[invariant];
+                let lemmas = &tree.actions[action].lemmas;
                 self.is_valid(&own.formula, state, none)
                     && self.is_assumable(&own.uses, state)
                     && self.has_step(action, lemmas.len(), state, &|_, after| {
@@ -368,7 +372,9 @@ impl<'a> Space<'a> {
             },
             Formula::Quantified(quantifier, variable, body) => {
                 // The set of the values that satisfy the body.
-                let (size, mut inner, mut good) = (self.sizes.of(variable.sort), values, 0_usize);
+                let size = self.sizes.of(variable.sort);
+                let mut inner = values;
+                let mut good = 0_usize;
                 for value in 0..size {
                     inner[variable.level] = value;
                     good |= usize::from(self.holds(body, state, inner)) << value;

@@ -289,7 +289,8 @@ impl Generator {
 
     fn update(&mut self, reader: Reader, kinds: &[Kind]) -> Option<Statement> {
         let index = self.symbol(|it| kinds.contains(&it.kind))?;
-        let (symbol, place) = (self.tree.symbols[index].clone(), reader.place());
+        let symbol = self.tree.symbols[index].clone();
+        let place = reader.place();
         if symbol.kind == Kind::Fact {
             return Some(self.emission(index, place));
         }

@@ -32,7 +32,8 @@ fn mistake(text: &str, proof: &str) -> SpecificationError {
 fn assert_messages(cases: &str, place: &str, read: impl Fn(&str) -> SpecificationError) {
     let lines = cases.trim().lines().map(str::trim).collect::<Vec<_>>();
     for case in lines.chunks(2) {
-        let (line, error) = (case[0], read(case[0]));
+        let line = case[0];
+        let error = read(case[0]);
         assert!(error.message.contains(case[1]), "{error}");
         assert_eq!(error.place, place, "{error}");
         assert!(error.to_string().contains(line), "{error}");
@@ -531,7 +532,8 @@ fn no_garbled_text_panics() {
         include_str!("../../../../protocols/consensus/raft/raft.proof"),
     ];
     let mut rng = Rng::with_seed(68);
-    let (mut refused, mut tried) = (0, 0);
+    let mut refused = 0;
+    let mut tried = 0;
     // Raft has more syntax. The election is so small that what remains of it can be proved too.
     for (texts, rounds) in [(raft, 400), ([ELECTION, ELECTION_PROOF], 3_000)] {
         for _ in 0..rounds {

@@ -109,7 +109,8 @@ fn a_proof_comes_with_a_run_for_each_action_and_each_premise() {
 fn each_run_of_a_byzantine_protocol_has_a_node_that_lies() {
     for run in Specification::new("pbft", PBFT.0, PBFT.1).runs().unwrap() {
         let honest = run.to_string().matches("honest(n").count();
-        assert!((1..run.sizes[0].1).contains(&honest), "{run}");
+        let (_, nodes) = run.sizes[0];
+        assert!((1..nodes).contains(&honest), "{run}");
     }
 }
 
@@ -304,7 +305,8 @@ fn a_false_invariant_comes_with_its_run() {
 /// guess them all. Returns the specification, and a proof with the run that opens it.
 fn vault(promise: &str) -> (String, String) {
     let mut text = "sort node\nfact opened\nfact tried\n".to_owned();
-    let (mut code, mut steps) = (Vec::new(), Vec::new());
+    let mut code = Vec::new();
+    let mut steps = Vec::new();
     for switch in 0..40 {
         text += &format!(
             "local relation up{switch}(node)\n\
@@ -380,10 +382,8 @@ fn a_quorum_of_one_node_is_no_evidence() {
         "",
     );
     let quorum = "exists Q. forall M. member(M, Q) ->";
-    let (text, proof) = (
-        text.replace("majority M.", quorum),
-        ELECTION.1.replace("majority M.", quorum),
-    );
+    let text = text.replace("majority M.", quorum);
+    let proof = ELECTION.1.replace("majority M.", quorum);
     is_vacuous(&text, &proof, "no run was found that takes `win`");
 }
 

@@ -360,7 +360,8 @@ impl Lemma {
     fn text(&self, index: usize) -> String {
         let least = self.least.as_ref();
         let least = least.map(|(it, body)| format!(" least {}. {body}", it.declaration()));
-        let (formula, least) = (&self.formula, least.unwrap_or_default());
+        let formula = &self.formula;
+        let least = least.unwrap_or_default();
         format!("lemma [l{index}] {formula}{least}{}", self.uses)
     }
 }
@@ -385,7 +386,8 @@ impl Tree {
             lines.push(symbol.declaration(index));
         }
         for (index, definition) in self.definitions.iter().enumerate() {
-            let (parameters, body) = (parameters(&definition.parameters), &definition.body);
+            let parameters = parameters(&definition.parameters);
+            let body = &definition.body;
             lines.push(format!("definition d{index}{parameters} = {body}"));
         }
         for (index, axiom) in self.axioms.iter().enumerate() {
@@ -393,7 +395,8 @@ impl Tree {
         }
         lines.push(format!("init {}", block(&self.init)));
         for (index, action) in self.actions.iter().enumerate() {
-            let (parameters, body) = (parameters(&action.parameters), block(&action.body));
+            let parameters = parameters(&action.parameters);
+            let body = block(&action.body);
             lines.push(format!("action a{index}{parameters} {body}"));
             let lemmas = action.lemmas.iter().enumerate();
             let lemmas = lemmas.map(|(index, lemma)| lemma.text(index));

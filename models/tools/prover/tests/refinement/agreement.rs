@@ -110,7 +110,8 @@ impl Run<'_> {
     fn literal(&self, state: &State) -> Literal {
         let mut literal = Literal::default();
         for ((index, row, _), value) in self.space.cells.iter().zip(state) {
-            let (name, symbol) = (format!("s{index}"), &self.tree.symbols[*index]);
+            let name = format!("s{index}");
+            let symbol = &self.tree.symbols[*index];
             let arguments = row.iter().map(|it| *it as Value).collect();
             if symbol.shape == Shape::Quorum {
                 let table = literal.quorums.entry(name).or_default();

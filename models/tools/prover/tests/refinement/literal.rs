@@ -60,7 +60,8 @@ impl Literal {
         [before, after]: [&Vec<Row>; 2],
         sent: &[Row],
     ) -> Result<(), String> {
-        let (node, nodes) = (NodeId(0), NodeSet::first(2));
+        let node = NodeId(0);
+        let nodes = NodeSet::first(2);
         let state = |volatile| StateRef {
             durable: &(),
             volatile: Some(volatile),

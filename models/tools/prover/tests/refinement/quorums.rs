@@ -74,7 +74,8 @@ fn the_test_is_exact_for_single_thresholds() {
 /// The test compares one threshold of each quorum, so it can miss that joint quorums meet.
 #[test]
 fn the_test_accepts_joint_quorums_only_if_they_meet() {
-    let (sets, mut rng) = (sets(), Rng::with_seed(68));
+    let sets = sets();
+    let mut rng = Rng::with_seed(68);
     let mut accepted = 0;
     for _ in 0..5_000 {
         let [one, other] = [(); 2].map(|()| {
@@ -103,7 +104,8 @@ fn the_test_is_exact_for_three_quorums() {
          safety [nothing] true",
         "",
     );
-    let (sets, mut rng) = (sets(), Rng::with_seed(84));
+    let sets = sets();
+    let mut rng = Rng::with_seed(84);
     let mut outcomes = [0, 0];
     for _ in 0..3_000 {
         let mut literal = Literal::default();
