@@ -163,7 +163,8 @@ impl<'a> Prover<'a> {
         evidence.runs()
     }
 
-    /// The first obligation of one invariant that fails.
+    /// The first obligation of one invariant that fails. All obligations are stated, since that
+    /// extends the theory, and the solver should get the same question as in a whole proof.
     pub(crate) fn try_invariant(mut self, name: &str) -> Option<Failure> {
         let obligations = obligations::all(self.system, &mut self.theory);
         self.meter

@@ -1,4 +1,7 @@
 //! Takes formulas apart at their `&`, so that joining two invariants costs nothing.
+//!
+//! The induction trusts this file, so it does not use [`Formula::demands`]. That splits premises
+//! too, and its parts overlap: they suit the search for runs, but would repeat work in the solver.
 
 use crate::logic::{Binder, Formula, Term};
 

@@ -97,8 +97,10 @@ fn bindings(
     bindings.collect()
 }
 
-/// The [`bindings`] for a diagram. A hash occurs nowhere else in one, and would be taken for a
-/// digest of the protocol, so it is left out.
+/// The values of some variables, as the diagram of a run names them: `t = 2`, as in [`bindings`].
+///
+/// A value that the abstraction has hashed is called "this step's v" instead. The diagram shows
+/// that hash in no state or message, and a reader would mistake it for a digest of the protocol.
 fn phrases(evaluator: &Evaluator<'_>, variables: &[VariableId], values: &[Value]) -> Vec<String> {
     let mut phrases = bindings(evaluator, variables, values.iter().copied());
     for ((phrase, variable), value) in phrases.iter_mut().zip(variables).zip(values) {
