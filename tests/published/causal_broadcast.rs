@@ -19,8 +19,8 @@
 //! which copies are still in flight, so the states match those of the published abstraction.
 
 use quorate_machine::Never;
-use quorate_protocols::causal::Version;
-use quorate_protocols::clock::Vector;
+use quorate_protocols::storage::causal::Version;
+use quorate_protocols::values::clock::Vector;
 
 use quorate_checker::ghost::NoGhost;
 
