@@ -88,6 +88,12 @@ impl Browser {
         answer["result"]["value"].take()
     }
 
+    /// Takes a picture of the page, and returns it as a `data:` URL.
+    pub(super) fn screenshot(&mut self) -> String {
+        let answer = self.ask("Page.captureScreenshot", json!({ "format": "png" }));
+        format!("data:image/png;base64,{}", answer["data"].as_str().unwrap())
+    }
+
     fn ask(&mut self, method: &str, parameters: Value) -> Value {
         self.requests += 1;
         let mut request = json!({ "id": self.requests, "method": method, "params": parameters });

@@ -21,6 +21,15 @@ impl Drop for Explorer {
 /// Opens the address that `explore` prints for these arguments, and runs a script there.
 #[track_caller]
 pub(super) fn run_in(browser: &mut Browser, arguments: &str, script: &str) -> Value {
+    visit(browser, arguments, |browser| browser.run(script))
+}
+
+/// Opens the address that `explore` prints for these arguments, and serves it while `act` runs.
+pub(super) fn visit<T>(
+    browser: &mut Browser,
+    arguments: &str,
+    act: impl FnOnce(&mut Browser) -> T,
+) -> T {
     let mut command = Command::new(env!("CARGO_BIN_EXE_model"));
     command.args(["explore", "--address", "127.0.0.1:0"]);
     command.args(arguments.split(' ')).stdout(Stdio::piped());
@@ -28,7 +37,7 @@ pub(super) fn run_in(browser: &mut Browser, arguments: &str, script: &str) -> Va
     let mut lines = BufReader::new(explorer.0.stdout.as_mut().unwrap()).lines();
     let line = lines.nth(1).expect(arguments).unwrap();
     browser.open(line.split(' ').next().unwrap());
-    let result = browser.run(script);
+    let result = act(browser);
     // The page polls its server, and must not see it go.
     browser.open("about:blank");
     result

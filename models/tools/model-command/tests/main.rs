@@ -5,6 +5,7 @@ mod browser;
 mod commands;
 mod explorer;
 mod playground;
+mod recording;
 mod stories;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,7 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::sync::LazyLock;
 
-use quorate_checker::export::{export, schema};
+use quorate_checker::tooling::export::{export, schema};
 use quorate_models::{ROOT, matrix, registry};
 use serde_json::Value;
 
