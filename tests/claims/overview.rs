@@ -5,17 +5,14 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use quorate_checker::check::{Check, Depth, Suite};
-use quorate_checker::world::AnyWorld;
+use quorate_checker::tooling::AnyWorld;
 use quorate_models::specifications;
 use quorate_prover::Specification;
 use quorate_prover::cli::BuiltIn;
 
 use super::root;
+use super::rows::ROWS;
 use super::tables::file_of_model;
-
-/// The protocols that tolerate Byzantine members. The worlds of others use such nodes only to send
-/// arbitrary input.
-const TOLERATE_LIES: [&str; 3] = ["pbft_paper", "pbft", "merkle"];
 
 /// The specifications that the book shows on the page of another.
 const SHARED_PAGES: [(&str, &str); 5] = [
@@ -45,28 +42,11 @@ const PARTS: [(&str, &str); 2] = [
 
 /// The protocols without a specification, each with the reason. A specification knows only safety.
 const UNPROVED: [(&str, &str); 2] = [
-    ("detector", "nothing: its promises are about time"),
-    ("backoff", "nothing: its promise is about progress"),
+    ("detector", "none: its promises are about time"),
+    ("backoff", "none: its promise is about progress"),
 ];
 
-/// The sections of the textbook chapter, each with its protocols. The README leaves out the parts
-/// that only serve these.
-const SECTIONS: [(&str, &[&str]); 12] = [
-    ("The CAP theorem", &["cap"]),
-    ("Strong consistency", &["commit", "paxos_commit", "store"]),
-    ("Eventual consistency", &["epidemics_paper", "gossip"]),
-    ("Causal consistency", &["clock", "causal"]),
-    ("Consensus", &["paxos_paper", "raft_paper", "raft", "vsr"]),
-    ("Byzantine faults", &["pbft_paper", "pbft"]),
-    ("Quorums", &["register"]),
-    ("Merkle trees", &["merkle", "sync"]),
-    ("Heartbeats", &["detector", "swim"]),
-    ("Split brain", &["split_brain", "lease"]),
-    ("A database", &["database"]),
-    ("Clients", &["backoff", "service", "batch", "cache"]),
-];
-
-/// The protocols that are parts of others, or are put together from others.
+/// The protocols that are parts of others, or are put together from others. They have no row.
 const SERVING: [&str; 5] = [
     "keyspace",
     "rebalance",
@@ -203,9 +183,7 @@ fn proved_of(protocol: &str) -> String {
     let refined = refined_by(protocol);
     if refined.is_empty() {
         let reason = look_up(&UNPROVED, protocol);
-        return reason
-            .unwrap_or("nothing: it has no specification")
-            .to_owned();
+        return reason.unwrap_or("none").to_owned();
     }
     let links = refined
         .iter()
@@ -237,85 +215,56 @@ fn default_worlds(protocol: &Suite) -> Vec<AnyWorld> {
     checks.map(Check::world).collect()
 }
 
-/// The bounds of the default worlds. The size is the median, because the largest
-/// worlds fix most of their steps. No one world need have all the faults.
-fn bounds(protocol: &Suite) -> String {
-    let worlds = default_worlds(protocol);
-    let mut sizes: Vec<usize> = worlds.iter().map(AnyWorld::len).collect();
-    sizes.sort_unstable();
-    let median = sizes[sizes.len() / 2];
-    let checks = protocol
-        .worlds
-        .iter()
-        .filter(|it| it.depth == Depth::Default);
-    let count = match checks.filter(|it| it.is_scenario()).count() {
-        0 => format!("{} worlds", worlds.len()),
-        1 => format!("{} worlds and a scenario", worlds.len() - 1),
-        scenarios => format!(
-            "{} worlds and {scenarios} scenarios",
-            worlds.len() - scenarios
-        ),
-    };
-    let mut words = vec![match median {
-        // One machine then stands for a whole cluster with its clock.
-        1 => format!("{count} of timed clusters"),
-        size => format!("{count}, typically of {size} nodes"),
-    }];
-    let budgets = || {
-        worlds
-            .iter()
-            .filter(|it| it.len() >= median)
-            .map(AnyWorld::fault_budget)
-    };
-    match budgets().map(|it| it.crashes).max() {
-        None | Some(0) => {}
-        Some(1) => words.push("a crash".to_owned()),
-        Some(most) => words.push(format!("{most} crashes")),
+/// The numbers of a protocol's default worlds and scenarios, in words.
+fn count_of_worlds(protocol: &Suite) -> String {
+    let checks = protocol.worlds.iter();
+    let checks = checks.filter(|check| check.depth == Depth::Default);
+    let (scenarios, worlds): (Vec<_>, Vec<_>) = checks.partition(|check| check.is_scenario());
+    let worlds = worlds.len();
+    match scenarios.len() {
+        0 => format!("{worlds} worlds"),
+        1 => format!("{worlds} worlds and a scenario"),
+        scenarios => format!("{worlds} worlds and {scenarios} scenarios"),
     }
-    words.extend(
-        budgets()
-            .any(|it| it.cuts > 0)
-            .then(|| "partitions".to_owned()),
-    );
-    words.extend(
-        budgets()
-            .any(|it| it.byzantine > 0 && TOLERATE_LIES.contains(&protocol.name))
-            .then(|| "Byzantine nodes".to_owned()),
-    );
-    words.join("; ")
 }
 
-/// The README's table: for each protocol its links, its specifications, and the bounds of its
-/// checks.
+/// The README's table: for each protocol its links, its promise, its specifications and its worlds.
 pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
     for protocol in registry.iter().filter(|it| !it.worlds.is_empty()) {
-        let mut listed = SECTIONS
-            .iter()
-            .flat_map(|(_, names)| *names)
-            .chain(&SERVING);
-        if !listed.any(|name| *name == protocol.name) {
-            return Err(format!("{} belongs to no section", protocol.name));
+        let mut listed = ROWS.iter().map(|row| row.protocol).chain(SERVING);
+        if !listed.any(|name| name == protocol.name) {
+            return Err(format!("add {} to tests/claims/rows.rs", protocol.name));
         }
     }
-    let mut text = String::from("| | protocol | proved | checked in |\n|---|---|---|---|\n");
-    for (section, names) in SECTIONS {
-        for (place, name) in names.iter().enumerate() {
-            let protocol = registry.iter().find(|it| it.name == *name);
+    let mut text = String::from(
+        "| | protocol | promise | specification | checked in | among the cases |\n\
+         |---|---|---|---|---|---|\n",
+    );
+    for section in ROWS.chunk_by(|row, next| row.section == next.section) {
+        for (place, row) in section.iter().enumerate() {
+            let name = row.protocol;
+            let protocol = registry.iter().find(|it| it.name == name);
             let protocol = protocol.ok_or(format!("{name} is no protocol"))?;
+            row.confirm(protocol, &default_worlds(protocol))?;
             let source = source(name).ok_or(format!("{name} has no source"))?;
             let title = protocol
                 .summary
                 .split([':', ','])
                 .next()
                 .unwrap_or_default();
+            let mut worlds = count_of_worlds(protocol);
+            if row.is_timed() {
+                worlds += " of timed clusters";
+            }
             let _ = writeln!(
                 text,
-                "| {} | [{title}](models/book/protocols/{name}.md), [`{name}`]({}) | {} | \
-                 [{}](tests/traces/{name}/README.md) |",
-                if place == 0 { section } else { "" },
+                "| {} | [{title}](models/book/protocols/{name}.md), [`{name}`]({}) | {} | {} | \
+                 [{worlds}](tests/traces/{name}/README.md) | {} |",
+                if place == 0 { row.section } else { "" },
                 source.display(),
+                row.promise,
                 proved_of(name),
-                bounds(protocol)
+                row.special
             );
         }
     }
