@@ -16,6 +16,7 @@ use quorate_checker::check::{Check, Suite};
 use quorate_models::counts::name;
 
 use super::graft::Bug;
+use super::progress::trial;
 use super::second_opinion::violates_safety;
 use super::sizes::by_size;
 use super::{SEARCHED_AGAIN, compare, long_if, root};
@@ -52,7 +53,7 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let test = |(at, protocol): (usize, &Suite)| {
         let name = format!("{}::each seeded bug fails in its catcher", protocol.name);
         let shared = Arc::clone(registry);
-        long_if(true, Trial::test(name, move || confirm(&shared[at])))
+        long_if(true, trial(name, move || confirm(&shared[at])))
     };
     registry.iter().enumerate().map(test).collect()
 }
@@ -62,7 +63,7 @@ pub(super) fn searches(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let test = |(at, protocol): (usize, &Suite)| {
         let name = format!("{}::catchers{SEARCHED_AGAIN}", protocol.name);
         let shared = Arc::clone(registry);
-        Trial::test(name, move || search(&shared[at]))
+        trial(name, move || search(&shared[at]))
     };
     registry.iter().enumerate().map(test).collect()
 }

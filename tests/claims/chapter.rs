@@ -12,6 +12,7 @@ use quorate_checker::check::{Check, Suite};
 use quorate_models::counts::name;
 
 use super::catchers::require_break;
+use super::progress::trial;
 use super::root;
 use super::second_opinion::is_verified;
 
@@ -37,7 +38,7 @@ pub(super) fn worlds(protocol: &Suite) -> BTreeSet<String> {
 pub(super) fn test(registry: &Arc<Vec<Suite>>) -> Trial {
     let shared = Arc::clone(registry);
     let name = "stateright::the chapter's algorithms are verified where they can go wrong";
-    Trial::test(name, move || worlds_can_go_wrong(&shared))
+    trial(name, move || worlds_can_go_wrong(&shared))
 }
 
 /// Requires that stateright verifies each cited world, and that the bugs beside it fail in it.

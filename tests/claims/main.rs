@@ -14,7 +14,7 @@
 //! - Each specification must be unsafe with its protocol's classic mistake: see [`mistakes`].
 //! - The tables of the documents must be those of the registry.
 //!
-//! A run that passes ends with a [`summary`] of what it has shown.
+//! A run shows its [`progress`], and if it passes, it ends with a [`summary`] of what it has shown.
 //!
 //! With `BLESS=1` in the environment, the tests write their counts, traces, catchers and tables
 //! instead of comparing them. Read the difference before you commit it.
@@ -30,7 +30,9 @@ mod cuts;
 mod graft;
 mod mistakes;
 mod overview;
+mod progress;
 mod proofs;
+mod rows;
 mod second_opinion;
 mod selection;
 mod served;
@@ -49,11 +51,13 @@ use std::sync::{Arc, Mutex};
 use libtest_mimic::{Arguments, Failed, Trial};
 use quorate_checker::check::{Check, Counts, Depth, Settings, Suite};
 use quorate_checker::property::Kind;
+use quorate_checker::stored;
+use quorate_checker::tooling::record;
 use quorate_checker::trace::{self, Source};
-use quorate_checker::{record, stored};
 use similar::TextDiff;
 
 use catchers::Catchers;
+use progress::trial;
 use selection::Selection;
 
 fn main() -> ExitCode {
@@ -95,7 +99,7 @@ fn main() -> ExitCode {
         wanted.map(|it| it.name().to_owned()).collect()
     };
     let passed = names(&tests);
-    let conclusion = libtest_mimic::run(&arguments, tests);
+    let conclusion = progress::run(&arguments, &registry, tests);
     if !arguments.list && !conclusion.has_failed() {
         print!("{}", summary::of(&registry, &passed, &names(&left_out)));
     }
@@ -130,6 +134,9 @@ fn bless(arguments: &Arguments, checks: Vec<Trial>) -> ExitCode {
     }
     written.exit_code()
 }
+
+/// The name of the suite that has the refuted cells of the CAP matrix.
+const MATRIX: &str = "matrix";
 
 /// Every protocol and the CAP matrix, with the counts that they were compiled with.
 fn suites() -> Vec<Suite> {
@@ -184,7 +191,7 @@ fn tests_of(registry: &Arc<Vec<Suite>>, at: usize, searched: &BTreeSet<String>) 
         if place < protocol.worlds.len() {
             let name = format!("{}::{} audited", protocol.name, check.name());
             let shared = Arc::clone(registry);
-            let audit = Trial::test(name, move || {
+            let audit = trial(name, move || {
                 let states = if is_set("DEEP") {
                     3_000_000
                 } else {
@@ -200,17 +207,17 @@ fn tests_of(registry: &Arc<Vec<Suite>>, at: usize, searched: &BTreeSet<String>) 
         if is_long && place >= protocol.worlds.len() {
             let shared = Arc::clone(registry);
             let replayed = format!("{name} replayed");
-            tests.push(Trial::test(replayed, move || replay(&shared[at], place)));
+            tests.push(trial(replayed, move || replay(&shared[at], place)));
             name += SEARCHED_AGAIN;
         }
         let shared = Arc::clone(registry);
-        let search = Trial::test(name, move || run(&shared[at], place));
+        let search = trial(name, move || run(&shared[at], place));
         tests.push(long_if(is_long, search));
     }
     for (place, check) in protocol.soundness_checks.iter().enumerate() {
         let name = format!("{}::soundness check: {}", protocol.name, check.name);
         let shared = Arc::clone(registry);
-        let test = Trial::test(name, move || Ok(shared[at].soundness_checks[place].run()?));
+        let test = trial(name, move || Ok(shared[at].soundness_checks[place].run()?));
         tests.push(long_if(true, test));
     }
     tests
@@ -267,45 +274,45 @@ fn trace_of(protocol: &Suite, bug: &str) -> PathBuf {
 fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let mut tests = Vec::new();
     let shared = Arc::clone(registry);
-    tests.push(Trial::test(
+    tests.push(trial(
         "documents::every check has counts, and all counts have a check",
         move || counts::match_the_checks(&shared),
     ));
     let shared = Arc::clone(registry);
-    tests.push(Trial::test(
+    tests.push(trial(
         "documents::every seeded bug of safety has been looked for in the worlds",
         move || catchers::match_the_bugs(&shared),
     ));
     let shared = Arc::clone(registry);
-    tests.push(Trial::test(
+    tests.push(trial(
         "documents::every trace has a seeded bug",
         move || every_trace_has_a_bug(&shared),
     ));
     let shared = Arc::clone(registry);
-    tests.push(Trial::test(
+    tests.push(trial(
         "documents::every world recovers, or says why not",
         move || every_world_recovers(&shared),
     ));
     let shared = Arc::clone(registry);
-    tests.push(Trial::test(
+    tests.push(trial(
         "documents::every protocol tolerates lasting cuts, or says why not",
         move || between(&root().join(CUTS_PAGE), &cuts::table(&shared)?),
     ));
     let shared = Arc::clone(registry);
-    tests.push(Trial::test(
+    tests.push(trial(
         "documents::the seeded bugs that refinement catches",
         move || between(&root().join(EVIDENCE_PAGE), &proofs::evidence(&shared)?),
     ));
     let shared = Arc::clone(registry);
-    tests.push(Trial::test("documents::README.md", move || {
+    tests.push(trial("documents::README.md", move || {
         between(&root().join("README.md"), &overview::protocols(&shared)?)
     }));
-    tests.push(Trial::test("documents::the specifications", || {
+    tests.push(trial("documents::the specifications", || {
         between(&root().join(PROOFS_PAGE), &overview::proved()?)
     }));
     tests.extend(pages_of_protocols(registry));
     let shared = Arc::clone(registry);
-    tests.push(Trial::test("documents::tests/deep/README.md", move || {
+    tests.push(trial("documents::tests/deep/README.md", move || {
         let folder = root().join("tests/deep");
         let runs = record::read(&folder.join("runs.json"))?;
         tables::require_commits(&runs)?;
@@ -317,22 +324,21 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
 /// The tests of the pages that describe the checks of each protocol.
 fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let shared = Arc::clone(registry);
-    let mut tests = vec![Trial::test(
-        format!("documents::{COUNTS_PAGE}"),
-        move || between(&root().join(COUNTS_PAGE), &tables::summary(&shared)),
-    )];
+    let mut tests = vec![trial(format!("documents::{COUNTS_PAGE}"), move || {
+        between(&root().join(COUNTS_PAGE), &tables::summary(&shared))
+    })];
     for (at, protocol) in registry.iter().enumerate() {
         if overview::quotes_promises(protocol.name) {
             let name = protocol.name;
             let page = root().join(format!("models/book/protocols/{name}.md"));
-            tests.push(Trial::test(
+            tests.push(trial(
                 format!("documents::the promises of {name}"),
                 move || after_line(&page, BEGIN_PROMISES, &overview::quoted_promises(name)?),
             ));
         }
         let name = format!("documents::tests/traces/{}/README.md", protocol.name);
         let shared = Arc::clone(registry);
-        tests.push(Trial::test(name, move || {
+        tests.push(trial(name, move || {
             let protocol = &shared[at];
             let folder = root().join("tests/traces").join(protocol.name);
             compare(

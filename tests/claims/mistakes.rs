@@ -6,6 +6,8 @@ use libtest_mimic::{Failed, Trial};
 use quorate_models::specifications;
 use quorate_prover::{Specification, Verdict};
 
+use super::progress::trial;
+
 /// An edit of the text of a specification.
 struct Mistake {
     specification: &'static str,
@@ -274,7 +276,7 @@ pub(super) fn tests() -> Vec<Trial> {
             "proofs::{} is unsafe with its mistake",
             specification.name()
         );
-        Trial::test(name, move || is_unsafe_with_each_mistake(specification))
+        trial(name, move || is_unsafe_with_each_mistake(specification))
     };
     let all = specifications().into_iter();
     all.map(|built_in| test(built_in.specification)).collect()

@@ -21,6 +21,7 @@ use quorate_protocols::consensus::raft::Raft;
 use quorate_prover::cli::BuiltIn;
 use quorate_prover::{Verdict, pair};
 
+use super::progress::trial;
 use super::second_opinion::violates_safety;
 use super::trace_of;
 
@@ -33,29 +34,26 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let mut tests = Vec::new();
     for built_in in specifications() {
         let name = built_in.specification.name();
-        tests.push(Trial::test(
-            format!("proofs::{name} is proved"),
-            move || {
-                let report = built_in.specification.prove_once()?;
-                if report.verdict() == Verdict::Proved {
-                    Ok(())
-                } else {
-                    Err(report.to_string().into())
-                }
-            },
-        ));
+        tests.push(trial(format!("proofs::{name} is proved"), move || {
+            let report = built_in.specification.prove_once()?;
+            if report.verdict() == Verdict::Proved {
+                Ok(())
+            } else {
+                Err(report.to_string().into())
+            }
+        }));
         let shared = Arc::clone(registry);
-        tests.push(Trial::test(
+        tests.push(trial(
             format!("proofs::each action of {name} is taken"),
             move || each_action_is_taken(&shared, built_in),
         ));
     }
     let shared = Arc::clone(registry);
-    tests.push(Trial::test(
+    tests.push(trial(
         "proofs::every world refines, or says why not",
         move || every_world_refines(&shared),
     ));
-    tests.push(Trial::test(
+    tests.push(trial(
         "proofs::the quorums of neighbouring members of raft meet",
         quorums_of_raft_meet,
     ));

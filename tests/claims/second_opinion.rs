@@ -16,6 +16,7 @@ use quorate_checker::property::Kind;
 use quorate_checker::stored;
 use quorate_checker::world::FaultBudget;
 
+use super::progress::trial;
 use super::{long_if, trace_of};
 
 /// The size of a world that is small enough. With the next constant, it is chosen so that these
@@ -36,9 +37,7 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>, repeated: &[BTreeSet<String>]) -
     let shared = Arc::clone(registry);
     let plain = repeated.to_vec();
     let name = "stateright::every protocol and every kind of fault is among the verified worlds";
-    let mut tests = vec![Trial::test(name, move || {
-        covers_everything(&shared, &plain)
-    })];
+    let mut tests = vec![trial(name, move || covers_everything(&shared, &plain))];
     for (at, protocol) in registry.iter().enumerate() {
         for (place, check) in protocol.checks().enumerate() {
             let test = if is_verified(check) {
@@ -50,7 +49,7 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>, repeated: &[BTreeSet<String>]) -
             };
             let name = format!("stateright::{}::{}", protocol.name, check.name());
             let shared = Arc::clone(registry);
-            let test = Trial::test(name, move || {
+            let test = trial(name, move || {
                 let protocol = &shared[at];
                 test(protocol, protocol.checks().nth(place).ok_or("a check")?)
             });

@@ -7,19 +7,20 @@ use std::fmt::Write as _;
 
 use libtest_mimic::{Failed, Trial};
 use quorate_checker::check::Depth;
-use quorate_checker::property::{Kind, Property};
-use quorate_checker::world::AnyWorld;
+use quorate_checker::property::Kind;
+use quorate_checker::tooling::{AnyWorld, Property};
 use quorate_models::raft;
 use quorate_models::raft::served::{DURING_CHANGE, Feature, REELECTED};
 
+use super::progress::trial;
 use super::{between, root};
 
 pub(super) fn tests() -> Vec<Trial> {
     vec![
-        Trial::test("documents::models/book/concepts/served.md", || {
+        trial("documents::models/book/concepts/served.md", || {
             between(&root().join("models/book/concepts/served.md"), &pairs()?)
         }),
-        Trial::test("raft::the grid triggers every pair of features", || {
+        trial("raft::the grid triggers every pair of features", || {
             pairs().map(drop)
         }),
     ]

@@ -4,16 +4,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
-use quorate_checker::cli::thousands;
 use quorate_checker::engine::Subsumed;
 use quorate_checker::property::Kind;
-use quorate_checker::record::Run;
-use quorate_checker::world::{AnyWorld, INVARIANTS, NO_PANIC};
+use quorate_checker::tooling::record::Run;
+use quorate_checker::tooling::{AnyWorld, thousands};
+use quorate_checker::world::{INVARIANTS, NO_PANIC};
 
 use super::catchers::Catchers;
-use super::root;
 use super::second_opinion::{is_verified, violates_safety};
 use super::selection::Selection;
+use super::{MATRIX, root};
 
 /// The figures of the checks that `cargo test` and `cargo test-long` run. No deep check is among
 /// them.
@@ -182,10 +182,15 @@ pub(super) fn page(protocol: &Suite, catchers: &Catchers) -> String {
         text += &worlds(protocol);
         text += &unshown(protocol, &Selection::new(protocol, catchers));
     }
-    text += "\n## Seeded bugs\n\nEach violates a property; the trace is a shortest one. \
+    text += if protocol.name == MATRIX {
+        "\n## Refuted cells\n\nIn each, the correct store lacks a guarantee; the trace is a \
+        shortest one. stateright confirms those that violate a safety property.\n\n| cell "
+    } else {
+        "\n## Seeded bugs\n\nEach violates a property; the trace is a shortest one. \
         stateright confirms those that violate a safety property. The *catcher* of such a bug is \
-        the smallest of the worlds in which it was found to break that property too.\n\n\
-        | bug | | violates | steps | stateright | catcher |\n|---|---|---|---:|---|---|\n";
+        the smallest of the worlds in which it was found to break that property too.\n\n| bug "
+    };
+    text += "| | violates | steps | stateright | catcher |\n|---|---|---|---:|---|---|\n";
     for bug in &protocol.bugs {
         if let Expected::Violates { property, steps } = bug.expected {
             let name = bug.name();
