@@ -72,7 +72,7 @@ pub trait Main: Sized {
 
 impl<P: Protocol> Main for WorldOf<P> {
     fn main_with(self, others: impl IntoIterator<Item = Check>) -> ExitCode {
-        let original = std::sync::Arc::new(quorate_checker::world::AnyWorld::clone(&self));
+        let original = std::sync::Arc::new(quorate_checker::tooling::AnyWorld::clone(&self));
         let others = others.into_iter().map(|it| it.compared_with(&original));
         #[cfg(feature = "deploy")]
         return main(|| quorate_server_simulation::program::main_of_protocol(self, others));
@@ -144,7 +144,7 @@ fn prove_if_asked(specifications: &[&'static Specification]) -> Option<ExitCode>
 /// Runs the checker's command line, and answers each of [`DEPLOY_COMMANDS`] with advice.
 #[cfg(not(feature = "deploy"))]
 fn check(
-    world: quorate_checker::world::AnyWorld,
+    world: quorate_checker::tooling::AnyWorld,
     others: impl IntoIterator<Item = Check>,
 ) -> ExitCode {
     use quorate_checker::check::Suite;

@@ -6,7 +6,7 @@
 use std::process::ExitCode;
 
 use quorate_checker::check::{Check, Suite};
-use quorate_checker::cli::{self, thousands};
+use quorate_checker::cli;
 use quorate_checker::drawing::text;
 use quorate_checker::engine::{
     Options, Outcome, Stop, Subsumption, Verdict, Workers, ignore_progress, search_with,
@@ -14,7 +14,7 @@ use quorate_checker::engine::{
 use quorate_checker::error::CheckError;
 use quorate_checker::property::Kind;
 use quorate_checker::refinement::REFINES;
-use quorate_checker::world::AnyWorld;
+use quorate_checker::tooling::{AnyWorld, thousands};
 
 /// Ends the search of code that has endlessly many states, for example because it counts messages.
 const STATES_MAX: usize = 1_000_000;

@@ -9,7 +9,7 @@ use std::str::FromStr;
 use std::sync::LazyLock;
 
 use quorate_checker::check::{Check, Counts, Suite};
-use quorate_checker::export::json;
+use quorate_checker::tooling::export::json;
 
 /// The path of the file, from the root of the repository.
 pub const FILE: &str = "models/protocols/counts.json";

@@ -19,7 +19,7 @@ pub mod counts;
 use std::path::Path;
 
 use quorate_checker::check::Suite;
-use quorate_checker::export::{self, ExportError};
+use quorate_checker::tooling::export::{self, ExportError};
 pub use quorate_clients_models::{backoff, batch, cache, service};
 pub use quorate_commit_models::{paxos_commit, two_phase_commit};
 pub use quorate_consensus_models::{keyspace, pbft, raft, vsr};
@@ -37,7 +37,6 @@ use crate::counts::Table;
 
 /// The root of the checkout in which this crate was built. In a build from a package, the path
 /// leads to an unrelated folder.
-#[doc(hidden)]
 pub const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
 
 /// Writes the JSON files from which the atlas (the HTML view of the models) is rendered: the

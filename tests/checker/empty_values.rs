@@ -8,8 +8,8 @@ use quorate_checker::engine::ignore_progress;
 use quorate_checker::prefix::N0;
 use quorate_checker::prelude::*;
 use quorate_checker::reference;
+use quorate_checker::tooling::AnyWorld;
 use quorate_checker::value::fingerprint;
-use quorate_checker::world::AnyWorld;
 use quorate_machine::Value;
 
 /// Requires the same counts from brute force, which remembers no step, from stateright, which does,

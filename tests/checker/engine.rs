@@ -6,15 +6,15 @@ use std::path::Path;
 use proptest::prelude::*;
 use quorate_checker::brute_force::{Counts, count};
 use quorate_checker::check::{Count, Engine, Settings};
-use quorate_checker::engine::network::Hosts;
 use quorate_checker::engine::{
     Options, Outcome, Stop, Verdict, Workers, example, ignore_progress, search, search_with,
 };
 use quorate_checker::error::CheckError;
 use quorate_checker::property::Kind;
 use quorate_checker::reference::Reference;
+use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::network::Hosts;
 use quorate_checker::trace::replay;
-use quorate_checker::world::AnyWorld;
 use quorate_models::counts::Table;
 use quorate_models::register;
 use quorate_tests::published::{Stage, two_phase};

@@ -9,7 +9,8 @@ use quorate_checker::prelude::*;
 use quorate_checker::property::Kind;
 use quorate_checker::refinement::{Oracle, REFINES, Step};
 use quorate_checker::scope::of_nodes;
-use quorate_checker::world::{AnyWorld, NO_PANIC, TransitionKind, kind};
+use quorate_checker::tooling::AnyWorld;
+use quorate_checker::world::{NO_PANIC, TransitionKind, kind};
 use quorate_machine::protocol::{Answer, Numbered};
 
 state! {

@@ -5,8 +5,8 @@ use quorate_checker::check::{Report, Settings};
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::prelude::*;
 use quorate_checker::state::NodeState;
+use quorate_checker::tooling::AnyWorld;
 use quorate_checker::variant::Modification;
-use quorate_checker::world::AnyWorld;
 use quorate_machine::Output;
 use quorate_machine::protocol::Numbered;
 

@@ -5,7 +5,8 @@ use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prefix::{N0, N1, N3};
 use quorate_checker::prelude::*;
 use quorate_checker::stored::{self, Ending};
-use quorate_checker::world::{AnyWorld, Enlargement, NO_PANIC};
+use quorate_checker::tooling::{AnyWorld, Enlargement};
+use quorate_checker::world::NO_PANIC;
 
 fn simulate_at(world: &AnyWorld, size: Enlargement, seeds: u64) -> Result<Report, CheckError> {
     let world = world.clone();

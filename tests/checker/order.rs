@@ -1,8 +1,8 @@
 //! The order in which the command `check` runs its checks.
 
 use quorate_checker::check::{Check, Expected, Size, Suite};
-use quorate_checker::cli::cheapest_first;
 use quorate_checker::engine::Subsumed;
+use quorate_checker::tooling::cheapest_first;
 use quorate_tests::published::two_phase;
 
 fn check(name: &'static str, expected: Expected) -> Check {

@@ -3,10 +3,11 @@
 use quorate_checker::calls::{RETURNS_ONCE, TOLERATES};
 use quorate_checker::check::{Counts, Engine, Report, Settings};
 use quorate_checker::engine::ignore_progress;
-use quorate_checker::growth::growth;
 use quorate_checker::prefix::crash;
 use quorate_checker::prelude::*;
-use quorate_checker::world::{AnyWorld, DiskModel};
+use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::growth::growth;
+use quorate_checker::world::DiskModel;
 
 state! {
     /// A node sends a request to n0 every 100 ms. n0 becomes ready 2 s after it starts.

@@ -5,11 +5,11 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 
 use proptest::prelude::*;
-use quorate_checker::engine::network::{Connector, Deliver, Event, Hosts, Link, NetworkError};
 use quorate_checker::engine::{
     Options, Outcome, Processes, Stop, Subsumption, Workers, ignore_progress, search, search_with,
 };
-use quorate_checker::world::AnyWorld;
+use quorate_checker::tooling::AnyWorld;
+use quorate_checker::tooling::network::{Connector, Deliver, Event, Hosts, Link, NetworkError};
 
 use crate::engine::facts;
 use crate::random_worlds::{comparing, plan};

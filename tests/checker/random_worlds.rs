@@ -10,8 +10,9 @@ use quorate_checker::engine::Options;
 use quorate_checker::ghost::Ghost;
 use quorate_checker::scope::{observed, of_clients, of_nodes};
 use quorate_checker::state::{Envelope, Snapshot, nobody_waits};
+use quorate_checker::tooling::AnyWorld;
 use quorate_checker::value::fingerprint;
-use quorate_checker::world::{AnyWorld, Byzantine, DiskModel, World};
+use quorate_checker::world::{Byzantine, DiskModel, World};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, Outbox, State};
 use serde::{Deserialize, Serialize};
 

@@ -16,9 +16,10 @@ use quorate_checker::engine::{
 use quorate_checker::ghost::NoGhost;
 use quorate_checker::prefix::{N0, N2, deliver, pattern};
 use quorate_checker::state::{AnyEnvelope, Envelope, WorldState};
+use quorate_checker::tooling::AnyWorld;
 use quorate_checker::trace::replay;
 use quorate_checker::value::{Shared, fingerprint};
-use quorate_checker::world::{AnyWorld, World};
+use quorate_checker::world::World;
 use quorate_checker::{fusion, obsolete, symmetry};
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
 use quorate_tests::published::paxos::{
@@ -181,7 +182,7 @@ fn a_step_with_an_event_is_visible() {
 #[test]
 fn fusion_despite_cuts_is_refuted() {
     let world = || paxos(1, 3, Proposers::Correct).cuts(Cut::all(4), 1);
-    let refusal = fusion::check_soundness(|| world().fuse_invisible_steps_despite_cuts());
+    let refusal = fusion::check_soundness(|| AnyWorld::from(world()).fused_despite_cuts());
     let refusal = refusal.expect_err("a cut may come between the fused steps");
     assert!(refusal.to_string().contains("cannot wait"), "{refusal}");
     // Sound fusion defers nothing before the last cut, which is possible in every state: no gain.

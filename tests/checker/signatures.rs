@@ -94,7 +94,7 @@ fn domains() -> Domains<Message> {
 }
 
 fn check<P: Protocol>(world: WorldOf<P>) -> Result<Report, String> {
-    let world = quorate_checker::world::AnyWorld::from(world);
+    let world = quorate_checker::tooling::AnyWorld::from(world);
     let check = Check::holds(move || world.clone());
     Ok(check.run("vault", &Settings::default(), &mut ignore_progress)?)
 }

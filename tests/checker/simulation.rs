@@ -5,7 +5,7 @@ use quorate_checker::error::CheckError;
 use quorate_checker::prelude::*;
 use quorate_checker::property::Kind;
 use quorate_checker::stored::{self, Ending};
-use quorate_checker::world::AnyWorld;
+use quorate_checker::tooling::AnyWorld;
 use quorate_models::register;
 use quorate_tests::published::{Stage, two_phase};
 

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quorate_checker::engine::{Level, Table, variant};
+use quorate_checker::tooling::{Level, Table};
 use quorate_checker::value::fingerprint;
+use quorate_checker::value::variant;
 
 proptest! {
     #[test]

@@ -9,9 +9,9 @@ use quorate_checker::engine::ignore_progress;
 use quorate_checker::prelude::*;
 use quorate_checker::state::Snapshot;
 use quorate_checker::stored::{Ending, follow, parse, replay};
+use quorate_checker::tooling::AnyWorld;
 use quorate_checker::trace::{Source, page};
 use quorate_checker::variant::Variant;
-use quorate_checker::world::AnyWorld;
 use quorate_machine::protocol::Member;
 
 const ONE_AT_MOST: &str = "at most one node has the token";

@@ -14,8 +14,8 @@ use quorate_checker::engine::{
     ignore_progress, search, search_with,
 };
 use quorate_checker::subsumption::compare;
+use quorate_checker::tooling::AnyWorld;
 use quorate_checker::trace::replay;
-use quorate_checker::world::AnyWorld;
 use quorate_machine::NodeSet;
 use quorate_models::counts::Table;
 use quorate_models::{raft, register};

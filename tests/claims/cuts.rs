@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 
 use quorate_checker::action::Cut;
 use quorate_checker::check::{Depth, Suite};
-use quorate_checker::property::Property;
+use quorate_checker::tooling::Property;
 use quorate_machine::NodeSet;
 
 /// The protocols without a default world that is asked under every partial cut, with the reasons.

@@ -20,11 +20,10 @@ use std::mem::discriminant;
 use libtest_mimic::Failed;
 use quorate_checker::action::Action;
 use quorate_checker::check::{Check, Suite};
-use quorate_checker::engine::variant;
 use quorate_checker::state::{FailureKind, WorldState};
 use quorate_checker::stored;
-use quorate_checker::variant::as_correct;
-use quorate_checker::world::AnyWorld;
+use quorate_checker::tooling::{AnyWorld, as_correct};
+use quorate_checker::value::variant;
 
 use super::trace_of;
 

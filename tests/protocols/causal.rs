@@ -1,7 +1,7 @@
 //! The causal store: single nodes, a member that is behind, and the laws of its values.
 
 use quorate_checker::engine::{Options, ignore_progress, search};
-use quorate_checker::world::AnyWorld;
+use quorate_checker::tooling::AnyWorld;
 use quorate_machine::{CallId, Input, Machine as _, NodeId, NodeSet, Output, Step, boot, step};
 use quorate_protocols::storage::causal::{
     COUNT_MAX, Call, Causal, Durable, Event, KEY_BYTES_MAX, Message, PUSHED_MAX, Refusal, Timer,

@@ -2,7 +2,7 @@
 //! specification.
 
 use quorate_checker::engine::{Options, ignore_progress, search};
-use quorate_checker::world::AnyWorld;
+use quorate_checker::tooling::AnyWorld;
 use quorate_models::two_phase_commit::specification::{Stage, refines};
 use quorate_tests::published::paxos_commit::paxos_commit;
 use quorate_tests::published::two_phase;

@@ -6,9 +6,9 @@ use std::time::Duration;
 use quorate_checker::action::Cut;
 use quorate_machine::NodeId;
 use quorate_server::served::BuiltIn;
-use quorate_server_simulation::cluster::Subject;
-use quorate_server_simulation::nemesis::{Plan, cuts, outage, round};
 use quorate_server_simulation::recordings::Protocols;
+use quorate_server_simulation::tooling::cluster::Subject;
+use quorate_server_simulation::tooling::nemesis::{Plan, cuts, outage, round};
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_quorate");
 const PLAN: Plan = Plan {

@@ -46,7 +46,7 @@ fn each_property_is_violated_by_some_mistake() {
         (world(1, &[a(), Clear, Get]), Some(LINEARIZABLE)),
         (world(1, &[Get]), Some(TRANSFERS)),
     ] {
-        let world = quorate::checker::world::AnyWorld::from(world);
+        let world = quorate::checker::tooling::AnyWorld::from(world);
         let report = run(Check::holds(move || world.clone()));
         assert_eq!(report.unwrap().refuted, property);
     }

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use quorate_checker::check::{Check, Suite};
-use quorate_checker::world::AnyWorld;
+use quorate_checker::tooling::AnyWorld;
 use quorate_exercises::{Attempt, EXERCISES, Paper, Patch};
 use quorate_papers_models::{cap, epidemics_paper, paxos_paper, pbft_paper};
 use quorate_tour::raft_paper;

@@ -10,6 +10,7 @@ use std::process::ExitCode;
 
 use clap::{Args as _, FromArgMatches as _};
 use quorate_checker::cli::{self, Extras};
+use quorate_checker::tooling::advise_if_slow;
 use quorate_papers_models::{cap, epidemics_paper, paxos_paper, pbft_paper};
 use quorate_prover::cli::{BuiltIn, Prove};
 use quorate_tour::raft_paper;
@@ -21,7 +22,7 @@ const TRACES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../tests/traces
 
 fn main() -> ExitCode {
     quorate_checker::trace::set_program("cargo papers");
-    cli::advise_if_slow(
+    advise_if_slow(
         "`cargo papers` is not optimised. `cargo model` takes the same arguments and searches \
          faster, but first compiles for some minutes.",
     );

@@ -3,8 +3,8 @@
 use quorate_checker::action::Action;
 use quorate_checker::calls::MachineOf;
 use quorate_checker::state::WorldState;
+use quorate_checker::tooling::AnyWorld;
 use quorate_checker::trace::replay;
-use quorate_checker::world::AnyWorld;
 use quorate_papers::raft::{Command, Entry, Raft};
 use quorate_tour::raft_paper::Bounds;
 use quorate_tour::raft_paper::properties::{Server, applied, leads};

@@ -8,10 +8,10 @@ use std::process::ExitCode;
 
 use quorate_checker::action::Action;
 use quorate_checker::check::{Check, Report, Suite};
-use quorate_checker::cli::thousands;
 use quorate_checker::engine::{self, Options, example, ignore_progress, search};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::state::FailureKind;
+use quorate_checker::tooling::thousands;
 use quorate_checker::trace::{replay, with_mistakes_early};
 use quorate_prover::Verdict;
 use quorate_tour::raft_paper::properties::STATE_MACHINE_SAFETY;

@@ -22,8 +22,11 @@ use std::fmt;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+use quorate_checker_core::tooling::{AnyWorld, SAMPLES, expression_for, guarded, shrink};
 use serde::Serialize;
 
+use crate::Network;
+use crate::brute_force;
 use crate::calls::REPLIES;
 use crate::engine::{
     Finding, Obstacle, Options, Outcome, Progress, SMALL, Stop, Subsumed, Subsumption,
@@ -31,23 +34,17 @@ use crate::engine::{
     search_with,
 };
 use crate::error::{CheckError, Rule, SoundnessError};
-use crate::oracles::brute_force;
-use crate::reductions::fusion;
-use crate::reductions::obsolete;
-use crate::reductions::symmetry;
+use crate::fusion;
+use crate::obsolete;
 use crate::report::counterexample::Counterexample;
 use crate::report::order::with_mistakes_early;
-use crate::report::replay::{Script, script};
 use crate::report::trace::Source;
 pub use crate::report::trace::Trace;
-use crate::rules::guard::guarded;
-use crate::rules::inspector::SAMPLES;
+use crate::symmetry;
+use crate::world::NO_PANIC;
+use crate::world::TransitionKind;
 use crate::world::action::Action;
-use crate::world::network::Network;
 use crate::world::property::Kind;
-use crate::world::run::shrink;
-use crate::world::transition_kind::{TransitionKind, expression_for};
-use crate::world::{AnyWorld, NO_PANIC};
 pub use assertions::Assertions;
 pub use counts::Counts;
 use runs::Companion;
@@ -1002,24 +999,6 @@ impl Check {
         }
         Ok(())
     }
-
-    /// Finds a counterexample, and converts it to a script that `quorate-server-simulation` replays
-    /// in real processes. Returns `None` if the world has no counterexample.
-    ///
-    /// # Errors
-    ///
-    /// As [`Check::run`].
-    #[doc(hidden)]
-    pub fn script(&self) -> Result<Option<Script>, CheckError> {
-        let world = self.world();
-        world.validate()?;
-        guarded(|| {
-            Some(script(
-                &world,
-                &self.violation(&world, &mut ignore_progress)?.1,
-            ))
-        })
-    }
 }
 
 /// The reason why [`Check::cross_check`] did not confirm the pinned counts.
@@ -1076,7 +1055,7 @@ fn counterexample(world: &AnyWorld, outcome: &Outcome) -> Option<(&'static str, 
     let Verdict::Refuted { property } = outcome.verdict else {
         return None;
     };
-    let path = symmetry::violating_path(world, property, outcome.trace.as_ref()?);
+    let path = world.violating_path(property, outcome.trace.as_ref()?);
     if outcome.is_trace_shortest {
         Some((property, with_mistakes_early(world, path)))
     } else {

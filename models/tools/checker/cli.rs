@@ -4,16 +4,16 @@
 //! This file passes each command to the module of the same name. `arguments.rs` defines the
 //! commands, and `selection.rs` finds the protocols and the checks that they name.
 
-mod arguments;
+pub(crate) mod arguments;
 mod audit;
-mod check;
+pub(crate) mod check;
 mod explore;
 mod interrupt;
 mod list;
-mod printing;
-mod progress;
+pub(crate) mod printing;
+pub(crate) mod progress;
 mod reductions;
-mod saved;
+pub(crate) mod saved;
 mod selection;
 mod simulate;
 mod trace;
@@ -24,7 +24,8 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
-use clap::{ArgMatches, Args as _, CommandFactory as _, FromArgMatches as _, Parser as _};
+use clap::{ArgMatches, Args as _, FromArgMatches as _, Parser as _};
+use quorate_checker_core::tooling::{AnyWorld, guarded};
 use quorate_simulation::Simulated;
 use signal_hook::consts::SIGPIPE;
 use signal_hook::flag;
@@ -32,20 +33,11 @@ use signal_hook::flag;
 use crate::check::{Check, Suite};
 use crate::report::export::{ExportError, export, render, schema};
 use crate::report::origin::{quoted, set_program};
-use crate::rules::guard::guarded;
-use crate::world::AnyWorld;
 use arguments::{
-    Arguments, CheckArguments, Command, ReplayArguments, Target, refuse_naming_options,
-    with_examples, with_naming_options,
+    Arguments, CheckArguments, Command, ReplayArguments, Target, parser_without_replay,
+    refuse_naming_options,
 };
-#[doc(hidden)]
-pub use check::{hosts::set_network, order::cheapest_first};
-#[doc(hidden)]
-pub use printing::thousands;
-#[doc(hidden)]
-pub use progress::advise_if_slow;
-#[doc(hidden)]
-pub use saved::{is_trace, replay};
+use saved::{is_trace, replay_traces};
 use selection::require_distinct_names;
 pub use selection::{SelectError, UnknownName, find, find_check, select};
 
@@ -68,27 +60,6 @@ pub fn parser(registry: &[Suite]) -> clap::Command {
     let example = format!("Example: {} replay FILE.txt", program());
     let replay = ReplayArguments::augment_args(clap::Command::new("replay"));
     parser_without_replay(registry).subcommand(replay.after_help(example).display_order(2))
-}
-
-/// The [`parser`] for a program that has its own command `replay`, and passes traces on to
-/// [`replay`].
-#[doc(hidden)]
-pub fn parser_without_replay(registry: &[Suite]) -> clap::Command {
-    let parser = Arguments::command().name(program()).bin_name(program());
-    let parser = with_naming_options(with_examples(parser, program(), registry));
-    let [only] = registry else {
-        return parser;
-    };
-    // With only one protocol, the user may omit its name: see `select`.
-    parser.mut_subcommands(|command| {
-        command.mut_args(|argument| {
-            if argument.is_required_set() && argument.is_positional() {
-                argument.required(false).default_value(only.name)
-            } else {
-                argument
-            }
-        })
-    })
 }
 
 /// A function that writes the atlas, a static site with the traces of these protocols, into a
@@ -118,7 +89,7 @@ pub fn execute(registry: &[Suite], matches: &ArgMatches, extras: Extras<'_>) -> 
     let done = guarded(|| {
         if let Some(("replay", matches)) = matches.subcommand() {
             let arguments = ReplayArguments::from_arg_matches(matches);
-            return replay(
+            return replay_traces(
                 registry,
                 &arguments.unwrap_or_else(|error| error.exit()).files,
             );

@@ -51,12 +51,14 @@
 //! ```
 //!
 //! For a protocol of your own, begin at [`World::of`](world::World::of). To read the checker, begin
-//! with [`world`], then [`property`], then [`engine`].
+//! with [`world`], then [`property`], then [`engine`]. The module [`tooling`] is for other tools,
+//! such as the simulations and the atlas.
 
 pub mod check;
 pub mod cli;
 pub mod prelude;
 mod report;
+pub mod tooling;
 
 pub use cli::main;
 #[doc(inline)]
@@ -65,7 +67,6 @@ pub use quorate_checker_core::{
     fusion, ghost, histories, obsolete, picture, prefix, property, quiet_suffix, refinement, scope,
     state, subsumption, symmetry, timed, value, variant, world,
 };
-use quorate_checker_core::{oracles, reductions, rules};
 #[doc(inline)]
 pub use quorate_checker_stateright as reference;
 /// The forms in which a [counterexample] is shown: its story and its steps, as text and as HTML.
@@ -73,9 +74,3 @@ pub use quorate_drawing as drawing;
 #[doc(no_inline)]
 pub use quorate_simulation as simulation;
 pub use report::{counterexample, stored, trace};
-// Public for this repository's atlas and for the tests of its tables of results.
-#[doc(hidden)]
-pub use report::{export, record};
-// Public for this repository's tests and for `quorate-server-simulation`, which replays traces.
-#[doc(hidden)]
-pub use report::{growth, replay};

@@ -11,12 +11,12 @@ pub use quorate_machine::protocol::{Node, Protocol};
 pub use quorate_machine::{CallId, Data, Machine, NodeId, NodeSet, Outbox, Signed, State, state};
 pub use serde;
 
+pub use crate::Network;
 pub use crate::check::{Assertions, Check};
 pub use crate::cli::Main;
 pub use crate::world::action::Cut;
 pub use crate::world::calls::{LINEARIZABLE, MachineOf, RETURNS, TOLERATES, WorldOf};
 pub use crate::world::ghost::{Ghost, NoGhost};
-pub use crate::world::network::Network;
 pub use crate::world::picture::{Picture, Tile};
 pub use crate::world::refinement::REFINES;
 pub use crate::world::scope::{observed, of_clients, of_nodes};

@@ -7,7 +7,7 @@ use std::process::{Command, ExitCode};
 use clap::{Args as _, FromArgMatches as _};
 use quorate_checker::check::Suite;
 use quorate_checker::cli::Extras;
-use quorate_checker::export::ExportError;
+use quorate_checker::tooling::export::ExportError;
 use quorate_models::ROOT;
 use quorate_prover::cli::Prove;
 
@@ -46,5 +46,5 @@ fn atlas(registry: &[Suite], out: &Path) -> Result<(), ExportError> {
     let mut cargo = Command::new(env!("CARGO"));
     cargo.args(["run", "--bin", "quorate-atlas", "--manifest-path"]);
     cargo.args([&format!("{ROOT}/Cargo.toml"), "--"]);
-    quorate_checker::export::render(cargo.arg(out).arg(ROOT))
+    quorate_checker::tooling::export::render(cargo.arg(out).arg(ROOT))
 }

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use quorate_checker::brute_force::visit;
 use quorate_checker::state::WorldState;
-use quorate_checker::world::AnyWorld;
+use quorate_checker::tooling::AnyWorld;
 use quorate_commit::two_phase_commit::{Branch, Branches};
 use stateright::{Model, Property};
 

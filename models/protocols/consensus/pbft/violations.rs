@@ -5,7 +5,7 @@ use quorate_checker::check::Check;
 use quorate_checker::engine::{Options, Stop, Verdict, ignore_progress, search};
 use quorate_checker::scope::of_clients;
 use quorate_checker::state::nobody_waits;
-use quorate_checker::world::AnyWorld;
+use quorate_checker::tooling::AnyWorld;
 use quorate_consensus::pbft::Sizes;
 
 use super::bugs::Bug;

@@ -31,8 +31,9 @@ use quorate_checker::check::Check;
 use quorate_checker::ghost::Ghost;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::timed::{Timed, TimedEvent};
+use quorate_checker::tooling::AnyWorld;
 use quorate_checker::variant::{Make, Modification, Variant};
-use quorate_checker::world::{AnyWorld, TransitionKind, World};
+use quorate_checker::world::{TransitionKind, World};
 use quorate_consensus::raft::server::{Call, Event, Message, Server, Timer};
 use quorate_consensus::raft::{
     self, Flow, Log, MemberChange, NO_WINDOW, Operation, Raft, Reads, Role, Snapshots, Volatile,

@@ -10,7 +10,8 @@ use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::prefix::{
     N0, N1, N2, N3, N4, PrefixStep, client_calls, crash, deliver, fire, pattern, restart,
 };
-use quorate_checker::world::{AnyWorld, TransitionKind, World, kind};
+use quorate_checker::tooling::AnyWorld;
+use quorate_checker::world::{TransitionKind, World, kind};
 use quorate_consensus::vsr::{Message, Request, Timer, ViewChanges};
 use quorate_values::kv::Operation;
 

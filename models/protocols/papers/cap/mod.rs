@@ -18,7 +18,8 @@ use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::prefix::{N0, N1, N2};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::scope::observed;
-use quorate_checker::world::{AnyWorld, DiskModel, World, kind};
+use quorate_checker::tooling::AnyWorld;
+use quorate_checker::world::{DiskModel, World, kind};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_papers::cap::{Call, Cap, Level, Phase, Timer};
 

@@ -10,7 +10,7 @@ mod picture;
 
 use quorate_checker::check::{SoundnessCheck, Suite};
 use quorate_checker::prelude::*;
-use quorate_checker::world::AnyWorld;
+use quorate_checker::tooling::AnyWorld;
 use quorate_papers::paxos::{Call, Paxos, Phase, Timer, Value};
 
 pub use abstraction::SPECIFICATION;

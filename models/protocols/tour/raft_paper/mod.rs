@@ -14,7 +14,7 @@ use quorate_checker::calls::{REPLIES, SERVES_WHILE_CUT, TOLERATES};
 use quorate_checker::check::{SoundnessCheck, Suite};
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_checker::prelude::*;
-use quorate_checker::world::AnyWorld;
+use quorate_checker::tooling::AnyWorld;
 use quorate_papers::raft::Command::{self, Get, Set};
 use quorate_papers::raft::{Message, Raft, Term, Timer, Variables};
 

@@ -1,12 +1,12 @@
 //! Checks a world inside a `#[test]`.
 
+use quorate_checker_core::tooling::{AnyWorld, Enlargement};
 use quorate_drawing::{Counterexample, text};
 
 use super::{Check, Report, Sampling, Settings};
 use crate::engine::ignore_progress;
 use crate::error::CheckError;
 use crate::report::stored::{self, Ending};
-use crate::world::{AnyWorld, Enlargement};
 
 const SIMULATED_SEEDS: u64 = 200;
 

@@ -2,13 +2,12 @@
 //! verdict depends. To *audit* a reduction is to test, in some or all states, the conditions that
 //! make it sound.
 
+use quorate_checker_core::tooling::{AnyWorld, Condition, Property, guarded};
+
 use super::{Check, Expected, Size};
 use crate::engine::{Options, Stop, Workers, check_dropped, ignore_progress, search_with};
 use crate::error::{CheckError, Rule};
-use crate::reductions::symmetry;
-use crate::rules::guard::guarded;
-use crate::world::AnyWorld;
-use crate::world::property::{Condition, Kind, Property};
+use crate::world::property::Kind;
 
 /// Limits on the number of states that an audit examines.
 #[derive(Clone, Copy)]
@@ -114,9 +113,11 @@ pub(super) fn premises(
 fn audit_reductions(world: &AnyWorld, budget: Budget) -> Result<Vec<String>, CheckError> {
     let mut audited = Vec::new();
     if world.is_symmetric() {
-        symmetry::check_on_walks(world, budget.symmetric).map_err(|evidence| {
-            Rule::Symmetric.broken(format!("the nodes are not symmetric: {evidence}"))
-        })?;
+        world
+            .check_symmetry_on_walks(budget.symmetric)
+            .map_err(|evidence| {
+                Rule::Symmetric.broken(format!("the nodes are not symmetric: {evidence}"))
+            })?;
         let kinds: Vec<String> = world.symmetric.iter().map(ToString::to_string).collect();
         let kinds = kinds.join(" and ");
         audited.push(format!("{kinds} are interchangeable (tested on samples)"));

@@ -39,7 +39,7 @@ impl Check {
     ///
     /// ```
     /// # use quorate_checker::check::{Check, Counts};
-    /// # use quorate_checker::world::AnyWorld;
+    /// # use quorate_checker::tooling::AnyWorld;
     /// # fn example(world: fn() -> AnyWorld) -> Check {
     /// Check::violates("agreement", world).pinned(Counts::Trace { steps: 9 })
     /// # }

@@ -6,16 +6,14 @@
 use std::ops::Range;
 use std::time::{Duration, Instant};
 
+use quorate_checker_core::tooling::{AnyWorld, Enlargement, SAMPLES, Sample, guarded};
 use quorate_simulation::{Enlarged, Failure, Plan as _};
 use serde::Serialize;
 
 use super::{Check, Compared, Expected, Report, SAMPLES_MIN};
-use crate::engine::{Outcome, Sample, Workers};
+use crate::engine::{Outcome, Workers};
 use crate::error::{CheckError, Rule};
-use crate::rules::guard::guarded;
-use crate::rules::inspector::SAMPLES;
 use crate::world::property::Kind;
-use crate::world::{AnyWorld, Enlargement};
 
 /// The number of runs from which on it is a failure that something has never happened.
 pub(crate) const RUNS_MIN: u64 = 50;

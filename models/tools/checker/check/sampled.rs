@@ -3,12 +3,13 @@
 use std::cmp::Reverse;
 use std::collections::HashSet;
 
+use quorate_checker_core::tooling::{AnyWorld, Enlargement};
 use quorate_machine::NodeSet;
 
 use super::{Check, Suite};
-use crate::world::network::Network;
+use crate::Network;
 use crate::world::property::Kind;
-use crate::world::{AnyWorld, DiskModel, Enlargement, TransitionKind};
+use crate::world::{DiskModel, TransitionKind};
 
 /// Something that the random runs of one world meet, and those of another may not.
 #[derive(PartialEq, Eq, Hash)]

@@ -1,12 +1,12 @@
 //! Repeats a check with stateright's own search, and compares the result with that of quorate's own
 //! search, which is called *the engine* here.
 
+use quorate_checker_core::tooling::{AnyWorld, guarded};
+
 use super::{Check, Compared, Engine, Expected, Report, Settings, Size};
 use crate::engine::{Subsumption, Verdict, Watch, ignore_progress};
 use crate::error::CheckError;
 use crate::reference::{self, Found};
-use crate::rules::guard::guarded;
-use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::property::Kind;
 

@@ -1,11 +1,11 @@
 //! The part of a verdict that speaks of the world's [specifications](crate::refinement).
 
+use quorate_checker_core::tooling::{AnyWorld, guarded};
+
 use super::Report;
 use crate::engine::{Verdict, Workers};
 use crate::error::CheckError;
 use crate::refinement::{Conclusion, Part};
-use crate::rules::guard::guarded;
-use crate::world::AnyWorld;
 
 /// Judges all steps of a search or of random runs together, and adds the result to its report.
 pub(super) fn conclude(

@@ -5,16 +5,14 @@
 
 use std::sync::Arc;
 
+use quorate_checker_core::tooling::{AnyWorld, Condition, Parts, Scope, guarded};
+
 use super::{Check, Settings};
+use crate::brute_force;
 use crate::engine::{Options, Watch, example, ignore_progress, search};
 use crate::error::CheckError;
-use crate::oracles::brute_force;
-use crate::reductions::symmetry;
 use crate::report::trace::{Source, Trace};
-use crate::rules::guard::guarded;
-use crate::world::AnyWorld;
-use crate::world::property::{Condition, Kind, Scope};
-use crate::world::state::Parts;
+use crate::world::property::Kind;
 
 const ALL_RETURN: &str = "all calls return";
 const MOST_HOLD: &str = "the most `sometimes` properties hold at once";
@@ -77,7 +75,7 @@ impl Check {
         let world = self.whole_world().only(&[property]);
         world.validate()?;
         guarded(|| {
-            let path = symmetry::violating_path(&world, property, &example(&world, property)?);
+            let path = world.violating_path(property, &example(&world, property)?);
             Some(Trace::new(
                 protocol,
                 &world,

@@ -4,11 +4,12 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use clap::builder::RangedU64ValueParser;
-use clap::{Arg, ArgMatches, Args, Parser, Subcommand, ValueEnum};
+use clap::{Arg, ArgMatches, Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
 
 use super::selection::Selection;
 use super::simulate::Simulate;
 use crate::check::{Check, Engine, Suite};
+use crate::cli::program;
 use crate::report::origin::quoted;
 
 /// Checks distributed protocols in every reachable state of finite worlds, and shows how seeded
@@ -202,11 +203,7 @@ pub(super) enum TraceFormat {
 }
 
 /// Adds an example to the help of each command, with names from the registry.
-pub(super) fn with_examples(
-    parser: clap::Command,
-    program: &str,
-    registry: &[Suite],
-) -> clap::Command {
+fn with_examples(parser: clap::Command, program: &str, registry: &[Suite]) -> clap::Command {
     let Some(first) = registry.first() else {
         return parser;
     };
@@ -230,7 +227,7 @@ const NAMING_OPTION: &str = "naming-option";
 
 /// Lets each command that takes a world parse `--world` and `--bug`, so that
 /// [`refuse_naming_options`] can show the right form. clap would only call them unexpected.
-pub(super) fn with_naming_options(parser: clap::Command) -> clap::Command {
+fn with_naming_options(parser: clap::Command) -> clap::Command {
     parser.mut_subcommands(|command| {
         if command.get_positionals().all(|it| it.get_id() != "world") {
             return command;
@@ -266,4 +263,24 @@ pub(super) fn refuse_naming_options(
         "a world or a seeded bug is named without --world or --bug:\n\n    {}",
         words.join(" ")
     ))
+}
+
+/// The [`parser`](crate::cli::parser) for a program that has its own command `replay`, and passes
+/// traces on to [`replay_traces`](crate::tooling::replay_traces).
+pub fn parser_without_replay(registry: &[Suite]) -> clap::Command {
+    let parser = Arguments::command().name(program()).bin_name(program());
+    let parser = with_naming_options(with_examples(parser, program(), registry));
+    let [only] = registry else {
+        return parser;
+    };
+    // With only one protocol, the user may omit its name: see `select`.
+    parser.mut_subcommands(|command| {
+        command.mut_args(|argument| {
+            if argument.is_required_set() && argument.is_positional() {
+                argument.required(false).default_value(only.name)
+            } else {
+                argument
+            }
+        })
+    })
 }

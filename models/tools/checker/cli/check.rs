@@ -1,8 +1,8 @@
 //! The command `check`: searches worlds, and compares each result with the expected one.
 
-pub(super) mod hosts;
+pub(crate) mod hosts;
 mod lanes;
-pub(super) mod order;
+pub(crate) mod order;
 
 use std::process::ExitCode;
 use std::sync::Arc;

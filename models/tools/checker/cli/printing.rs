@@ -16,7 +16,6 @@ pub(super) fn no_verdict(protocol: &Suite, check: &Check, error: &CheckError) ->
 
 /// Formats a number with commas between groups of three digits. Public for the tests that generate
 /// this repository's tables.
-#[doc(hidden)]
 pub fn thousands(number: usize) -> String {
     let digits = number.to_string();
     let mut text = String::new();

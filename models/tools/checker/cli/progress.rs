@@ -5,13 +5,13 @@ use std::sync::{Once, OnceLock};
 use std::time::{Duration, Instant};
 
 use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
+use quorate_checker_core::tooling::resident_megabytes;
 use quorate_drawing::text::wrap;
 
 use super::interrupt::{stop_on_interrupt, unless};
 use super::printing::thousands;
 use crate::check::{Check, Expected, Size};
 use crate::engine::{Progress, Violation, Watch};
-use crate::rules::watchdog::resident_megabytes;
 
 /// The time before the first line of progress is printed, if standard error is not a terminal.
 const FIRST_LINE: Duration = Duration::from_secs(3);

@@ -92,7 +92,7 @@ pub(super) fn warn_of_changes(replayed: &Replayed) {
 /// # Errors
 ///
 /// If a file cannot be read, or is no trace of a world in the registry.
-pub fn replay(registry: &[Suite], files: &[PathBuf]) -> Result<ExitCode, String> {
+pub fn replay_traces(registry: &[Suite], files: &[PathBuf]) -> Result<ExitCode, String> {
     let mut endings = Vec::new();
     for file in files {
         let (_, replayed) = open(registry, file)?;

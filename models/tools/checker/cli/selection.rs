@@ -56,7 +56,7 @@ pub enum SelectError {
         /// The name of the protocol.
         protocol: &'static str,
     },
-    /// The world of the check is not [valid](crate::world::AnyWorld::validate).
+    /// The world of the check is not [valid](crate::tooling::AnyWorld::validate).
     #[error(transparent)]
     Invalid(#[from] CheckError),
 }

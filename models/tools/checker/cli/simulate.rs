@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use clap::builder::RangedU64ValueParser;
+use quorate_checker_core::tooling::Enlargement;
 use quorate_drawing::text;
 use quorate_simulation::{Failure, Options, Simulated, Tally};
 
@@ -17,7 +18,6 @@ use super::selection::{names, select};
 use super::verdict::{Shown, count_runs, failed, not_caught, print_row, sampled};
 use crate::check::{Check, Expected, RUNS_MIN, Sampling, Suite};
 use crate::report::explorer::Session;
-use crate::world::Enlargement;
 
 /// The most members of a subject. Some subjects need one more node, which is no member.
 const SUBJECT_MEMBERS_MAX: usize = 63;

@@ -45,16 +45,13 @@
 
 mod blame;
 mod coverage;
-// Public for `quorate-distributed-search`, which implements it.
-#[doc(hidden)]
-pub mod network;
 mod outcome;
 mod properties;
-mod sample;
+pub(crate) mod sample;
 mod search;
 mod space;
 mod stages;
-mod storage;
+pub(crate) mod storage;
 mod successors;
 mod workers;
 
@@ -66,7 +63,6 @@ use crate::rules::guard::{guarded, raise};
 use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::property::Kind;
-pub use crate::world::value::variant;
 pub use coverage::TransitionCount;
 pub use outcome::{
     Finding, Obstacle, Options, Outcome, Progress, SMALL, Stop, Subsumed, Subsumption,
@@ -74,15 +70,10 @@ pub use outcome::{
 };
 use properties::cycles;
 pub use properties::dropped::check_dropped;
-#[doc(hidden)]
-pub use sample::Sample;
 use search::Search;
 pub use space::Sizes;
 use space::Space;
 use stages::actions;
-// Public only so that the storage tests can reach them.
-#[doc(hidden)]
-pub use storage::{level::Level, table::Table};
 pub use workers::Workers;
 pub use workers::processes::Processes;
 

@@ -1,11 +1,10 @@
 //! The reasons why a check can end without a verdict.
 
-use std::any::Any;
 use std::path::PathBuf;
 
 use thiserror::Error;
 
-use crate::engine::network::NetworkError;
+use crate::tooling::network::NetworkError;
 
 /// The reason why a check has no verdict. Each message says what to change.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -157,17 +156,6 @@ fn describe_writers(hosts: &[String]) -> String {
     }
 }
 
-/// The message of a panic, given the payload that [`std::panic::catch_unwind`] returned.
-///
-/// Public for `quorate-hosting`, which catches the panics of the libraries that it wraps.
-#[doc(hidden)]
-pub fn panic_message(payload: &(dyn Any + Send)) -> String {
-    // `panic!` has a `String` as its payload if it formats arguments, and a `&str` otherwise.
-    let message = payload.downcast_ref::<String>().map(String::as_str);
-    let message = message.or_else(|| payload.downcast_ref::<&str>().copied());
-    message.unwrap_or("a panic without a message").to_owned()
-}
-
 /// Lets a function that returns `Result<_, String>` use `?` on this error.
 impl From<CheckError> for String {
     fn from(error: CheckError) -> Self {
@@ -286,7 +274,6 @@ impl Rule {
     }
 
     /// Creates the error that reports this rule as broken.
-    #[doc(hidden)]
     pub fn broken(self, evidence: String) -> CheckError {
         CheckError::Broken {
             rule: self,

@@ -2,19 +2,17 @@
 //!
 //! Depend on `quorate-checker`, which exports these modules, and adds expected results, reports and
 //! a command line. The two are separate crates because only this one needs to be optimised, and to
-//! optimise the other as well would double the time of compiling. The items that are hidden from
-//! this documentation are public only for the checker's other crates.
+//! optimise the other as well would double the time of compiling. The module [`tooling`] has what
+//! only tools need. All other modules are for the authors of protocols.
 //!
 //! Begin with [`world`], then [`property`], then [`engine`].
 
 pub mod engine;
 pub mod error;
-#[doc(hidden)]
-pub mod oracles;
-#[doc(hidden)]
-pub mod reductions;
-#[doc(hidden)]
-pub mod rules;
+mod oracles;
+mod reductions;
+mod rules;
+pub mod tooling;
 pub mod world;
 
 #[doc(inline)]

@@ -25,7 +25,7 @@
 //! [`AnyWorld`] as a `stateright::Model`, for stateright's checkers and its Explorer.
 
 // The terms in which a world is written. The methods of `World` are in `builder`, by subject.
-mod builder;
+pub(crate) mod builder;
 pub mod calls;
 pub mod causality;
 pub mod explanation;
@@ -37,20 +37,18 @@ pub mod property;
 pub mod refinement;
 pub mod scope;
 mod symbolic;
-#[doc(hidden)]
-pub mod transition_kind;
+pub(crate) mod transition_kind;
 
 // Wrappers that give a machine a bound, a clock or a seeded bug.
 pub mod bounded;
-#[doc(hidden)]
-pub mod deviation;
+pub(crate) mod deviation;
 mod dice;
 mod drawn;
-mod enlarged;
+pub(crate) mod enlarged;
 mod extent;
 mod new_clients;
-mod playground;
-mod sampled;
+pub(crate) mod playground;
+pub(crate) mod sampled;
 mod switched;
 pub mod timed;
 pub mod variant;
@@ -59,28 +57,22 @@ pub mod variant;
 pub mod action;
 pub(crate) mod choices;
 mod connections;
-#[doc(hidden)]
-pub mod narration;
-#[doc(hidden)]
-pub mod network;
+pub(crate) mod narration;
+pub(crate) mod network;
 pub mod quiet_suffix;
 pub(crate) mod rerun;
-#[doc(hidden)]
-pub mod run;
+pub(crate) mod run;
 pub mod state;
 pub(crate) mod transitions;
 mod validation;
 
 // The world, its machines and their values, with their types erased.
-#[doc(hidden)]
-pub mod encoded;
+pub(crate) mod encoded;
 pub(crate) mod encoding;
-mod erased;
-#[doc(hidden)]
-pub mod input;
+pub(crate) mod erased;
+pub(crate) mod input;
 pub(crate) mod memo;
-#[doc(hidden)]
-pub mod node;
+pub(crate) mod node;
 pub mod value;
 
 use std::marker::PhantomData;
@@ -94,17 +86,12 @@ pub use crate::world::builder::faults::{Byzantine, FaultBudget};
 pub(crate) use crate::world::builder::reductions::{IsObsolete, Steps};
 pub use crate::world::dice::Dice;
 pub use crate::world::drawn::Draw;
-pub use crate::world::enlarged::Enlargement;
-pub use crate::world::erased::{AnyWorld, INVARIANTS, NO_PANIC};
+pub(crate) use crate::world::erased::AnyWorld;
+pub use crate::world::erased::{INVARIANTS, NO_PANIC};
 pub use crate::world::forger::Domains;
 use crate::world::ghost::{AnyGhost, Ghost};
 pub use crate::world::node::DiskModel;
 use crate::world::node::{downcast_machines, erase_machines};
-#[doc(hidden)]
-pub use crate::world::playground::Switches;
-#[doc(inline)]
-#[doc(hidden)]
-pub use crate::world::sampled::SampledMachines;
 use crate::world::state::{Snapshot, WorldState};
 pub use crate::world::transition_kind::TransitionKind;
 
@@ -118,6 +105,8 @@ pub use crate::world::transition_kind::TransitionKind;
 ///
 /// No method of the builder panics. A mistake, such as two properties with one name, is reported
 /// when the world is checked: see [`AnyWorld::validate`].
+///
+/// A world dereferences and converts to an [`AnyWorld`], which is the form that tools take.
 pub struct World<M: Machine, G: Ghost<M>> {
     /// Boxed, because every builder method moves the world, and the models have thousands of such
     /// calls.
@@ -125,6 +114,8 @@ pub struct World<M: Machine, G: Ghost<M>> {
     types: PhantomData<fn(M, G)>,
 }
 
+// rustdoc would otherwise list the tools' methods on the page of `World`.
+#[doc(hidden)]
 impl<M: Machine, G: Ghost<M>> Deref for World<M, G> {
     type Target = AnyWorld;
 

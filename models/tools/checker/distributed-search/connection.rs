@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::thread::{self, Thread};
 use std::time::{Duration, Instant};
 
-use quorate_checker::engine::network::{Hosts, NetworkError};
+use quorate_checker::tooling::network::{Hosts, NetworkError};
 use timely::communication::allocator::zero_copy::stream::Stream;
 use timely::communication::networking::{await_connections, start_connections};
 

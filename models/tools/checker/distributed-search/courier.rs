@@ -11,7 +11,7 @@ use std::sync::mpsc::{Receiver, channel};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
-use quorate_checker::engine::network::{Deliver, Event, Hosts, NetworkError};
+use quorate_checker::tooling::network::{Deliver, Event, Hosts, NetworkError};
 use serde::{Deserialize, Serialize};
 use timely::WorkerConfig;
 use timely::communication::allocator::ProcessBuilder;

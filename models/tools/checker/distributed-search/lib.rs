@@ -20,7 +20,7 @@ mod courier;
 use std::sync::mpsc::{Sender, channel};
 use std::thread::{self, JoinHandle};
 
-use quorate_checker::engine::network::{Connector, Deliver, Hosts, Link, NetworkError};
+use quorate_checker::tooling::network::{Connector, Deliver, Hosts, Link, NetworkError};
 
 use courier::Command;
 
@@ -31,7 +31,7 @@ use courier::Command;
 /// While the processes of a search connect, the standard output of the whole process goes to
 /// standard error on Unix, because timely prints each attempt to connect.
 pub fn install() {
-    quorate_checker::cli::set_network(&Timely);
+    quorate_checker::tooling::set_network(&Timely);
 }
 
 /// Connects the processes of a search through timely dataflow.

@@ -1,7 +1,7 @@
 //! The limits on timers that make a world finite.
 
-use quorate_checker::bounded::note_filter;
 use quorate_checker::prefix::Pattern;
+use quorate_checker::tooling::note_filter;
 use quorate_machine::NodeId;
 
 use crate::{Library, Opaque};

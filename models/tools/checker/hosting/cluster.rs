@@ -14,7 +14,8 @@ use quorate_checker::prefix::{Pattern, PrefixStep};
 use quorate_checker::scope::observed;
 use quorate_checker::state::{Envelope, Snapshot};
 use quorate_checker::symmetry::Permutation;
-use quorate_checker::world::{Draw, SampledMachines, World};
+use quorate_checker::tooling::{SampledMachines, simulated_by, with_built_in};
+use quorate_checker::world::{Draw, World};
 use quorate_machine::{CallId, NodeId, NodeSet};
 
 use crate::bounds::{Bounds, Budget, Condition};
@@ -408,7 +409,8 @@ impl<L: Library> Cluster<L> {
         }
         world = with_budgets(world, &bounds, &mut lifted);
         world = with_premises(world, has_digest, &mut lifted);
-        world.simulated_by(move |count| live(&seeded, count), self.can_grow, lifted)
+        let machines = move |count| live(&seeded, count);
+        simulated_by(world, machines, self.can_grow, lifted)
     }
 }
 
@@ -475,9 +477,7 @@ fn with_budgets<L: Library, H: History<L>, C: Ghost<Hosted<L>>>(
     if !bounds.budgets.is_empty() {
         const ASSUMED: &str = "timers keep to their budgets";
         const NOT_REPLACED: &str = "`assuming` is not called again";
-        world = world
-            .built_in(ASSUMED)
-            .built_in(NOT_REPLACED)
+        world = with_built_in(world, &[ASSUMED, NOT_REPLACED])
             .assuming(ASSUMED, |observer| !observer.is_excluded)
             .always(observed(NOT_REPLACED), |it| !it.ghost.is_excluded);
         lifted.push(ASSUMED.to_owned());

@@ -7,7 +7,7 @@ use std::cell::RefCell;
 use std::panic::{set_hook, take_hook};
 use std::sync::Once;
 
-use quorate_checker::error::panic_message;
+use quorate_checker::tooling::panic_message;
 
 thread_local! {
     /// The message of the first panic on this thread since [`first_during`] began.

@@ -6,7 +6,8 @@ use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
-use quorate_checker::error::{CheckError, panic_message};
+use quorate_checker::error::CheckError;
+use quorate_checker::tooling::panic_message;
 use quorate_machine::{NodeId, NodeSet, state};
 
 use crate::draw::{Undecided, with_outcomes};

@@ -8,15 +8,13 @@ mod step;
 mod unmarked;
 mod witnesses;
 
+use quorate_checker_core::tooling::{AnyWorld, Cause, Log, Property, failure};
 pub use quorate_drawing::Counterexample;
 use quorate_drawing::{PropertyKind, QuietSuffix, Step};
 
 use crate::report::origin::{Source, command};
-use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::narration::failure;
-use crate::world::property::{Kind, Property};
-use crate::world::quiet_suffix::{self, Cause, Log};
+use crate::world::property::Kind;
 use crate::world::state::WorldState;
 use findings::End;
 use step::Describer;
@@ -44,7 +42,7 @@ pub fn describe(
     let steps = follow(&mut describer, &mut past, &mut state, "", path);
     let is_eventually = property.is_some_and(|it| it.kind == Kind::Eventually);
     let cycle = is_eventually.then(|| cycle(world, initial, path)).flatten();
-    let log = property.and_then(|it| quiet_suffix::log(world, &state, it));
+    let log = property.and_then(|it| world.log_quiet_suffix(&state, it));
     let last = log.as_ref().map_or(&state, |log| &log.last);
     // Only the violation of a safety property has values that conflict.
     if let Some(log) = log.as_ref().filter(|log| log.failure.is_some()) {

@@ -29,13 +29,13 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
 use std::thread::Builder;
 use std::time::Duration;
 
+use quorate_checker_core::tooling::guarded;
 use quorate_drawing::{html, text};
 use serde_json::{Value, json};
 use stateright::Model as _;
 
 use crate::reference::Reference;
 use crate::report::counterexample::effects;
-use crate::rules::guard::guarded;
 pub(crate) use playground::Playground;
 pub(crate) use session::Session;
 

@@ -10,13 +10,13 @@ use schemars::JsonSchema;
 use schemars::generate::SchemaSettings;
 use serde::Serialize;
 
+use crate::Network;
 use crate::check::{Check, Depth, Expected, Report, Settings, Suite};
 use crate::engine::ignore_progress;
 use crate::error::CheckError;
 use crate::report::counterexample::{Counterexample, describe, named};
 use crate::report::stored;
 use crate::report::trace::Source;
-use crate::world::network::Network;
 
 /// The output of quorate's checker with `--format json`.
 ///

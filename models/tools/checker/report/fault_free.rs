@@ -8,11 +8,10 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
+use quorate_checker_core::tooling::{AnyWorld, Run};
 use quorate_machine::NodeId;
 
-use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::run::Run;
 use crate::world::state::{AnyEnvelope, nobody_waits};
 use crate::world::value::{AnyValue, Shared};
 

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use fastrand::Rng;
+use quorate_checker_core::tooling::AnyWorld;
 
-use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::state::WorldState;
 use crate::world::value::{fingerprint, variant};

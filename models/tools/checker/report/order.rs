@@ -4,7 +4,8 @@
 //! may let the old leader commit its entry last, when the entry has already been overwritten. That
 //! is a real run, but the paper's point is that the entry is committed and *then* lost.
 
-use crate::world::AnyWorld;
+use quorate_checker_core::tooling::AnyWorld;
+
 use crate::world::action::Action;
 use crate::world::property::Kind;
 use crate::world::state::WorldState;

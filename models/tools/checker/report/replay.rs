@@ -2,18 +2,18 @@
 //!
 //! The simulator runs those processes. A [`Script`] says which inputs each process gets, and what
 //! the process must send, emit and store. An [`EncodedMachine`] is the machine that a process runs.
+//!
+//! [`EncodedMachine`]: crate::tooling::EncodedMachine
 
+use quorate_checker_core::tooling::{AnyWorld, Bytes, Effect, LocalInput, NodeInput, sentence_in};
 use quorate_machine::NodeId;
 use serde::{Deserialize, Serialize};
 
+use crate::world::DiskModel;
 use crate::world::action::Action;
-pub use crate::world::encoded::{Bytes, EncodedMachine, EncodedOutput, LocalInput, Stepped};
-use crate::world::input::NodeInput;
-use crate::world::narration::sentence_in;
-use crate::world::node::{Effect, FailureKind};
+use crate::world::state::FailureKind;
 use crate::world::state::{AnyEnvelope, WorldState};
 use crate::world::value::AnyValue;
-use crate::world::{AnyWorld, DiskModel};
 
 /// One step of a script.
 #[derive(Clone, Debug)]

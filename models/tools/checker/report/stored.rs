@@ -9,6 +9,7 @@
 
 use std::fmt;
 
+use quorate_checker_core::tooling::{AnyWorld, Property, guarded, sentence_in};
 use quorate_drawing::text::{self, with_single_spaces};
 use similar::{Algorithm, capture_diff_slices, diff_ratio};
 
@@ -16,11 +17,8 @@ use crate::engine::example;
 use crate::error::CheckError;
 use crate::report::counterexample::{Counterexample, describe};
 use crate::report::trace::{self, Source, page};
-use crate::rules::guard::guarded;
-use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::narration::sentence_in;
-use crate::world::property::{Kind, Property};
+use crate::world::property::Kind;
 use crate::world::state::WorldState;
 
 /// The most states in which the next step is looked for, beyond one for each step. A text that fits

@@ -1,11 +1,11 @@
 //! Traces: a path through a world as a page that a person can read.
 
+use quorate_checker_core::tooling::AnyWorld;
 use quorate_drawing::text;
 
 use crate::report::counterexample::{Counterexample, describe};
 pub use crate::report::order::with_mistakes_early;
 pub use crate::report::origin::{Source, set_program};
-use crate::world::AnyWorld;
 use crate::world::action::Action;
 use crate::world::state::WorldState;
 

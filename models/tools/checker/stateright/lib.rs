@@ -11,8 +11,7 @@ use quorate_checker_core::action::Action;
 use quorate_checker_core::engine::{Progress, Verdict, Watch};
 use quorate_checker_core::property::Kind;
 use quorate_checker_core::state::WorldState;
-use quorate_checker_core::world::AnyWorld;
-use quorate_checker_core::world::narration::sentence_in;
+use quorate_checker_core::tooling::{AnyWorld, sentence_in};
 use stateright::{Checker as _, Expectation, HasDiscoveries, Model, Path, Property};
 
 /// A world as a stateright model. Symmetry and the fusion of steps are ignored: each permutation of
@@ -141,10 +140,12 @@ impl Model for Reference {
 }
 
 /// The findings of stateright's own search.
-#[doc(hidden)]
 pub struct Found {
+    /// The number of distinct states.
     pub unique: usize,
+    /// The number of states that were reached, with repetitions.
     pub generated: usize,
+    /// The duration of the search.
     pub seconds: f64,
     /// The verdict. If the search was stopped early, the verdict's `waiting` count is always 1,
     /// because stateright does not tell how many states were still unexplored.
@@ -156,7 +157,6 @@ pub struct Found {
 
 /// Searches by stateright's breadth-first search, until a property is violated, `watch` stops the
 /// search, or about `transitions_max` transitions were taken.
-#[doc(hidden)]
 pub fn search(
     world: AnyWorld,
     threads: usize,
@@ -211,7 +211,6 @@ pub fn search(
 
 /// True if stateright can take these actions in the world's `Model`, and the model's `always`
 /// property of this name is false in the state that they lead to.
-#[doc(hidden)]
 pub fn is_counterexample(world: AnyWorld, property: &str, actions: &[Action]) -> bool {
     let model = Reference::new(world);
     let path = Path::from_actions(&model, model.world.initial(), actions);

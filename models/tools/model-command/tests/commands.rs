@@ -5,7 +5,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
 
-use quorate_checker::record;
+use quorate_checker::tooling::record;
 use quorate_models::ROOT;
 use serde_json::Value;
 use tempfile::TempDir;

@@ -27,9 +27,8 @@ use quorate_checker_core::Network;
 use quorate_checker_core::action::{Action as Move, Cut};
 use quorate_checker_core::error::CheckError;
 use quorate_checker_core::state::AnyEnvelope;
+use quorate_checker_core::tooling::{AnyWorld, Enlargement, Outputs, Run};
 use quorate_checker_core::value::{AnyValue, Shared, fingerprint};
-use quorate_checker_core::world::run::{Outputs, Run};
-use quorate_checker_core::world::{AnyWorld, Enlargement};
 use quorate_machine::{Data, Machine, NodeId, NodeSet, Outbox, State};
 use serde::{Deserialize, Serialize};
 

@@ -4,8 +4,7 @@ use std::fmt;
 use std::ops::Range;
 
 use quorate_checker_core::action::Action;
-use quorate_checker_core::world::AnyWorld;
-use quorate_checker_core::world::run::{Run, Shrunk};
+use quorate_checker_core::tooling::{AnyWorld, Run, Shrunk};
 
 use crate::tally::Tally;
 

@@ -10,9 +10,9 @@ use quorate_checker_core::action::Action;
 use quorate_checker_core::ghost::NoGhost;
 use quorate_checker_core::refinement::Oracle;
 use quorate_checker_core::state::Envelope;
+use quorate_checker_core::tooling::{AnyWorld, Run};
 use quorate_checker_core::variant::{Modification, Variant};
-use quorate_checker_core::world::run::Run;
-use quorate_checker_core::world::{AnyWorld, Byzantine, World};
+use quorate_checker_core::world::{Byzantine, World};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::erased::{AnyInput, AnySent};

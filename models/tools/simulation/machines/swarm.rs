@@ -8,7 +8,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use quorate_checker_core::error::CheckError;
-use quorate_checker_core::rules::guard::quietly;
+use quorate_checker_core::tooling::quietly;
 use quorate_machine::{NodeId, NodeSet};
 
 use crate::Dice;

@@ -13,12 +13,14 @@ use crate::trace_replay::{self, NodeArguments};
 use crate::{nemesis, recordings};
 use clap::{Arg, Args, Subcommand};
 use quorate_checker::check;
-use quorate_checker::cli::{is_trace, program, select};
+use quorate_checker::cli::{program, select};
+use quorate_checker::tooling::{is_trace, replay_traces, script_of};
 use quorate_server::command::protocol_parser;
 use signal_hook::consts::{SIGINT, SIGPIPE};
 use signal_hook::flag;
 
 #[derive(Subcommand)]
+#[expect(missing_docs, reason = "clap would make them the program's help")]
 pub enum Command {
     /// Simulate clusters in one thread: inject faults drawn from a seed, let the cluster recover,
     /// and check the history of its clients. The first failing seed is shrunk, and printed as
@@ -95,6 +97,7 @@ pub enum Command {
     },
 }
 
+/// The arguments of `simulate-cluster`.
 #[derive(Args)]
 pub struct SimulateArguments {
     /// The protocols, as in `quorate serve --protocol` [default: all]
@@ -122,6 +125,7 @@ pub struct SimulateArguments {
     bugs: bool,
 }
 
+/// The arguments of `nemesis`.
 #[derive(Args)]
 pub struct NemesisArguments {
     /// The protocol, as in `quorate serve --protocol`.
@@ -134,7 +138,7 @@ pub struct NemesisArguments {
         default_value_t = 5,
         value_parser = clap::builder::RangedU64ValueParser::<usize>::new().range(..=64))]
     members: usize,
-    /// The number of clients of a built-in protocol. A member accepts up to 64 clients.
+    /// The number of clients of a built-in protocol.
     #[arg(long, default_value = "8")]
     clients: std::num::NonZeroUsize,
     /// The pause of a client after an answer, in milliseconds.
@@ -218,7 +222,7 @@ fn run(
                 .try_for_each(|trace| replay_trace(registry, trace))?;
         }
         Command::Replay { files, live: false } if files.iter().all(|it| is_trace(it)) => {
-            return quorate_checker::cli::replay(registry, &files);
+            return replay_traces(registry, &files);
         }
         Command::Replay { files, live: false } => {
             for file in files {
@@ -365,7 +369,8 @@ fn simulate_protocol(protocol: &Subject, budget: Budget, arguments: &SimulateArg
         && !arguments.keep_going
         && let Some(shrunk) = cluster::shrink(&plan)
     {
-        let (before, after) = (schedule.step_count(), shrunk.schedule.step_count());
+        let before = schedule.step_count();
+        let after = shrunk.schedule.step_count();
         println!("seed {}, shrunk from {before} to {after} steps:", plan.seed);
         println!("{}\n{}", shrunk.schedule, shrunk.violation);
         schedule = shrunk.schedule;
@@ -499,7 +504,7 @@ fn replay_trace(registry: &[check::Suite], trace: &Path) -> Result<(), String> {
         check::Expected::Unpinned => "the property".into(),
         check::Expected::Violates { property, .. } => format!("{property:?}"),
     };
-    let script = check.script()?.ok_or_else(none)?;
+    let script = script_of(check)?.ok_or_else(none)?;
     let program = std::env::current_exe().map_err(|error| error.to_string())?;
     let command = |arguments: &NodeArguments| {
         let mut command = std::process::Command::new(&program);

@@ -27,20 +27,14 @@
     allow(dead_code, reason = "only the scenarios use it")
 )]
 
+mod cli;
+mod cluster;
 mod history;
 mod lasting_cuts;
+mod nemesis;
 pub mod program;
 pub mod recordings;
 mod signer;
+pub mod tooling;
+mod trace_replay;
 pub mod workload;
-
-// These modules implement the commands. They are public only because `cargo servers` and the
-// repository's tests call them, and may change in any release.
-#[doc(hidden)]
-pub mod cli;
-#[doc(hidden)]
-pub mod cluster;
-#[doc(hidden)]
-pub mod nemesis;
-#[doc(hidden)]
-pub mod trace_replay;

@@ -1,16 +1,16 @@
-//! `cargo servers`: tests the deployed runtime under faults.
+//! `cargo servers`: tests whole servers, with their journals and ports, under faults.
 
 use std::process::ExitCode;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser};
-use quorate_server_simulation::cli::Command;
 use quorate_server_simulation::recordings::Protocols;
+use quorate_server_simulation::tooling::cli::Command;
 
 /// A simulation spends an eighth of its time in the system's allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
-/// Tests the deployed runtime under faults: in simulated clusters, and with real processes.
+/// Tests whole servers under faults: in simulated clusters, and as real processes.
 #[derive(Parser)]
 #[command(name = "cargo servers", bin_name = "cargo servers", version)]
 struct Arguments {

@@ -193,7 +193,8 @@ fn main(checks: &[check::Suite], served: &Registry, tested: &Protocols) -> ExitC
         "'{}' --config try/n0.toml",
         workload.map_or("null", |it| it.call(0, 0))
     );
-    let parser = Command::augment_subcommands(quorate_checker::cli::parser_without_replay(checks));
+    let parser =
+        Command::augment_subcommands(quorate_checker::tooling::parser_without_replay(checks));
     let parser = cli::Command::offer(MemberCommand::offer(parser, served), tested);
     let parser = parser.mut_subcommands(|command| {
         let name = command.get_name().to_owned();

@@ -8,7 +8,7 @@
 //! and state of the process with those of the trace, byte by byte.
 //!
 //! Machines appear here only in encoded form, as the
-//! [`EncodedMachine`](quorate_checker::replay::EncodedMachine) of a node.
+//! [`EncodedMachine`](quorate_checker::tooling::EncodedMachine) of a node.
 
 use std::collections::BTreeMap;
 use std::io::{self, BufRead as _, BufReader, ErrorKind, Write as _};
@@ -17,7 +17,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use quorate_checker::replay::{Bytes, Instruction, Line, LocalInput, Outcome, Script};
+use quorate_checker::tooling::replay::{Instruction, Line, Outcome, Script};
+use quorate_checker::tooling::{Bytes, LocalInput};
 use quorate_checker::world::DiskModel;
 use quorate_machine::NodeId;
 use quorate_runtime::Identity;
@@ -48,9 +49,14 @@ pub enum ReplayError {
     /// The controller cannot bind its sockets.
     #[error("the controller cannot listen: {0}")]
     Listen(io::Error),
-    /// A process did not take the step that `sentence` describes.
+    /// A process did not take a step of the trace.
     #[error("{sentence}: {problem}")]
-    Step { sentence: String, problem: String },
+    Step {
+        /// The step, in the words of the trace.
+        sentence: String,
+        /// The way in which the process failed or differed.
+        problem: String,
+    },
 }
 
 /// Replays the script with one process for each node that is not Byzantine, and returns the number

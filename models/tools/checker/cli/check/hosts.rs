@@ -3,14 +3,14 @@
 use std::path::Path;
 use std::sync::OnceLock;
 
+use quorate_checker_core::tooling::network::{Connector, Hosts};
+
 use crate::engine::Processes;
-use crate::engine::network::{Connector, Hosts};
 
 static NETWORK: OnceLock<&'static dyn Connector> = OnceLock::new();
 
 /// Sets the network that `check --hosts` uses. `quorate_distributed_search::install` calls this.
 /// Only the first call has an effect.
-#[doc(hidden)]
 pub fn set_network(network: &'static dyn Connector) {
     NETWORK.get_or_init(|| network);
 }

@@ -6,6 +6,7 @@ use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
 use indicatif::ProgressBar;
+use quorate_checker_core::tooling::{AnyWorld, guarded};
 
 use super::order::Job;
 use crate::check::{Engine, Expected, Report, Settings};
@@ -14,8 +15,6 @@ use crate::cli::progress;
 use crate::engine::Progress;
 use crate::error::CheckError;
 use crate::report::growth::growth;
-use crate::rules::guard::guarded;
-use crate::world::AnyWorld;
 
 /// Runs checks in parallel, and passes their reports to `take` in the order of `jobs`.
 pub(super) fn run_all(

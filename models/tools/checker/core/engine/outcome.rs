@@ -100,7 +100,6 @@ impl Obstacle {
     /// A network that delivers at most once is no obstacle if its links have a capacity: an extra
     /// copy of a message need never arrive, and a full link prevents no step. Copies are numbered
     /// from 0, so a state with fewer copies has a subset of the envelopes.
-    #[doc(hidden)]
     pub fn of_network(world: &AnyWorld) -> Option<Self> {
         if world.faults.network.is_ordered() {
             return Some(Self::OrderedLinks);
@@ -209,7 +208,8 @@ pub struct Violation {
 /// A callback that receives the progress of a search, and may stop the search.
 pub type Watch<'a> = dyn FnMut(&Progress) -> ControlFlow<()> + Send + 'a;
 
-/// The result of a search, or of a [sample](super::Sample) of random runs, which counts no states.
+/// The result of a search, or of a [sample](crate::tooling::Sample) of random runs, which counts
+/// no states.
 ///
 /// After a search by subsumption, the counts in `subsumed` and the set of properties with an
 /// example or a counterexample depend only on the world. The other numbers measure the work done,
@@ -298,7 +298,6 @@ pub enum Verdict {
 impl Verdict {
     /// Computes the verdict of a search. `violated` names a violated property, and `unreached`
     /// names a `sometimes` property without an example, if there are such properties.
-    #[doc(hidden)]
     pub fn new(
         violated: Option<&'static str>,
         unreached: Option<&'static str>,

@@ -9,8 +9,8 @@
 //! - [`state_vectors`] keeps whole states, for the searches that cannot rely on fingerprints.
 
 pub(super) mod interned;
-pub(super) mod level;
+pub(crate) mod level;
 pub(super) mod memo;
 pub(super) mod numbers;
 pub(super) mod state_vectors;
-pub(super) mod table;
+pub(crate) mod table;

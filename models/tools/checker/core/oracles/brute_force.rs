@@ -111,7 +111,6 @@ pub fn visit<E>(
 }
 
 /// The actions that change the state `last`, each with the state that it leads to.
-#[doc(hidden)]
 pub fn successors(world: &AnyWorld, last: &WorldState) -> Vec<(Action, WorldState)> {
     let mut successors = Vec::new();
     world.each_action(last, |action| {

@@ -87,27 +87,6 @@ fn check(reduced: &AnyWorld, world: &AnyWorld) -> Result<Checked, String> {
     }
 }
 
-/// Checks the same conditions as [`check_soundness`] in `states` states of random walks. This works
-/// in a world of any size.
-#[doc(hidden)]
-pub fn check_on_walks(world: &AnyWorld, states: usize) -> Result<(), String> {
-    let swaps = swaps(world.len(), &world.symmetric);
-    let mut images = Images::all(world, &swaps);
-    begins_alike(world, &mut images)?;
-    let mut rng = Rng::with_seed(1);
-    let mut state = world.initial();
-    for _ in 0..states {
-        let mut next = successors(world, &state);
-        for image in &mut images {
-            commutes(image, &state, &next, &mut Checked::default())?;
-        }
-        next.retain(|(_, next)| world.is_within_boundary(next));
-        let next = rng.choice(next).filter(|_| rng.usize(..WALK) != 0);
-        state = next.map_or_else(|| world.initial(), |(_, next)| next);
-    }
-    Ok(())
-}
-
 fn begins_alike(world: &AnyWorld, images: &mut [Images<'_>]) -> Result<(), String> {
     let initial = world.initial();
     let is_alike = images
@@ -170,30 +149,56 @@ fn commutes(
     Ok(())
 }
 
-/// Renames the nodes in `path` so that it is a counterexample to the property named `property`. A
-/// quiet suffix breaks ties by node id, so it may fail from only some states of an equivalence
-/// class. For a `sometimes` or `eventually` property, returns `path` unchanged.
-#[doc(hidden)]
-pub fn violating_path(world: &AnyWorld, property: &str, path: &[Action]) -> Vec<Action> {
-    let mut properties = world.properties().iter();
-    let refuted = properties
-        .find(|it| it.name == property && matches!(it.kind, Kind::Always | Kind::Recovers { .. }));
-    let swaps = swaps(world.len(), &world.symmetric);
-    let mut images = Images::all(world, &swaps);
-    let mut seen = HashSet::new();
-    let mut waiting = vec![path.to_vec()];
-    while let Some((refuted, path)) = refuted.zip(waiting.pop()) {
-        let end = path
-            .iter()
-            .try_fold(world.initial(), |state, action| world.apply(&state, action));
-        if end.is_some_and(|end| world.is_refuted_in(refuted, &end)) {
-            return path;
+impl AnyWorld {
+    /// Checks the same conditions as [`check_soundness`] in `states` states of random walks. This
+    /// works in a world of any size.
+    ///
+    /// # Errors
+    ///
+    /// With the evidence, if the nodes are not symmetric.
+    pub fn check_symmetry_on_walks(&self, states: usize) -> Result<(), String> {
+        let swaps = swaps(self.len(), &self.symmetric);
+        let mut images = Images::all(self, &swaps);
+        begins_alike(self, &mut images)?;
+        let mut rng = Rng::with_seed(1);
+        let mut state = self.initial();
+        for _ in 0..states {
+            let mut next = successors(self, &state);
+            for image in &mut images {
+                commutes(image, &state, &next, &mut Checked::default())?;
+            }
+            next.retain(|(_, next)| self.is_within_boundary(next));
+            let next = rng.choice(next).filter(|_| rng.usize(..WALK) != 0);
+            state = next.map_or_else(|| self.initial(), |(_, next)| next);
         }
-        if seen.insert(path.clone()) {
-            waiting.extend(images.iter_mut().filter_map(|it| image_of_path(it, &path)));
-        }
+        Ok(())
     }
-    path.to_vec()
+
+    /// Renames the nodes in `path` so that it is a counterexample to the property named `property`.
+    /// A quiet suffix breaks ties by node id, so it may fail from only some states of an
+    /// equivalence class. For a `sometimes` or `eventually` property, returns `path` unchanged.
+    pub fn violating_path(&self, property: &str, path: &[Action]) -> Vec<Action> {
+        let mut properties = self.properties().iter();
+        let refuted = properties.find(|it| {
+            it.name == property && matches!(it.kind, Kind::Always | Kind::Recovers { .. })
+        });
+        let swaps = swaps(self.len(), &self.symmetric);
+        let mut images = Images::all(self, &swaps);
+        let mut seen = HashSet::new();
+        let mut waiting = vec![path.to_vec()];
+        while let Some((refuted, path)) = refuted.zip(waiting.pop()) {
+            let end = path
+                .iter()
+                .try_fold(self.initial(), |state, action| self.apply(&state, action));
+            if end.is_some_and(|end| self.is_refuted_in(refuted, &end)) {
+                return path;
+            }
+            if seen.insert(path.clone()) {
+                waiting.extend(images.iter_mut().filter_map(|it| image_of_path(it, &path)));
+            }
+        }
+        path.to_vec()
+    }
 }
 
 /// The path that leads through the images of the states of `path`. Renaming its actions would not

@@ -4,11 +4,12 @@
 //! state and return no `Result`. So [`raise`] unwinds the stack with the error as its payload, and
 //! [`guarded`] catches it and returns it as an `Err`.
 
+use std::any::Any;
 use std::cell::{Cell, RefCell};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::{Mutex, Once, PoisonError};
 
-use crate::error::{CheckError, panic_message};
+use crate::error::CheckError;
 
 /// The stack size, 2 GiB, of a thread that runs handlers. Only the pages that are used take memory.
 ///
@@ -31,8 +32,11 @@ pub(crate) fn raise(error: CheckError) -> ! {
     resume_unwind(Box::new(error))
 }
 
-/// Runs `work` on a thread with a large stack. If `work` [raises](raise) an error or panics,
-/// returns that as an error.
+/// Runs `work` on a thread with a large stack.
+///
+/// # Errors
+///
+/// If `work` [raises](raise) an error or panics.
 pub fn guarded<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, CheckError> {
     // The work must outlive a failed attempt to start the thread.
     let work = Mutex::new(Some(work));
@@ -56,8 +60,11 @@ pub fn guarded<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, CheckError
     })
 }
 
-/// Runs `attempt`. If it panics, returns the panic's message as the error, and prints nothing.
-/// An error that `attempt` [raises](raise) is passed on.
+/// Runs `attempt`, and prints nothing if it panics. An error that it [raises](raise) is passed on.
+///
+/// # Errors
+///
+/// With the panic's message, if `attempt` panics.
 pub fn quietly<T>(attempt: &mut dyn FnMut() -> T) -> Result<T, String> {
     catch(attempt).map_err(|payload| match payload.downcast() {
         Ok(error) => raise(*error),
@@ -103,4 +110,12 @@ impl CheckError {
     pub fn raise(self) -> ! {
         raise(self)
     }
+}
+
+/// The message of a panic, given the payload that [`std::panic::catch_unwind`] returned.
+pub fn panic_message(payload: &(dyn Any + Send)) -> String {
+    // `panic!` has a `String` as its payload if it formats arguments, and a `&str` otherwise.
+    let message = payload.downcast_ref::<String>().map(String::as_str);
+    let message = message.or_else(|| payload.downcast_ref::<&str>().copied());
+    message.unwrap_or("a panic without a message").to_owned()
 }

@@ -83,7 +83,6 @@ pub enum Action {
 
 impl Action {
     /// The arrival of a message that is the first on its link, or that a Byzantine node has forged.
-    #[doc(hidden)]
     pub fn arrival(from: NodeId, to: NodeId, message: AnyValue, is_forged: bool) -> Self {
         let envelope = AnyEnvelope::sent(from, to, message);
         if is_forged {
@@ -132,7 +131,6 @@ impl Action {
     }
 
     /// The node at which the action happens. Returns `None` for an action of the network.
-    #[doc(hidden)]
     pub fn node(&self) -> Option<NodeId> {
         match self {
             Self::Call { node, .. }

@@ -6,13 +6,15 @@
 //! transitions, so its search is complete, and ends as EXHAUSTED. The bounds are lifted in
 //! [quiet suffixes](crate::world::quiet_suffix), the runs that check progress once faults end.
 
-use std::cell::RefCell;
-use std::collections::BTreeMap;
+pub(crate) mod filters;
+
 use std::fmt::Debug;
 
 use quorate_machine::{Input, Machine, NodeId, Outbox, State};
 
-use crate::world::variant::{LIFTED, Modification, Variant};
+use crate::world::bounded::filters::note_filter;
+use crate::world::variant::suspension::LIFTED;
+use crate::world::variant::{Modification, Variant};
 
 /// Limits that make a machine finite. Within the limits, the bounded machine has the same states
 /// and transitions as the original.
@@ -122,37 +124,4 @@ impl<M: Machine> Variant<M> {
         let words = bound.describe();
         self.liftable(&words.clone(), Bounded { bound, words })
     }
-}
-
-thread_local! {
-    /// While this is `Some`, each filter of inputs reports here.
-    static FILTERS: RefCell<Option<Filters>> = const { RefCell::new(None) };
-}
-
-/// For the description of each filter of inputs, whether it has withheld any.
-pub(crate) type Filters = BTreeMap<String, bool>;
-
-/// Tells the search that the filter which `words` describe has looked at an input, and whether it
-/// `withholds` that input. The verdict names a filter that never does.
-#[doc(hidden)]
-pub fn note_filter(words: &str, withholds: bool) {
-    FILTERS.with_borrow_mut(|filters| {
-        let Some(filters) = filters else {
-            return;
-        };
-        if let Some(has_withheld) = filters.get_mut(words) {
-            *has_withheld |= withholds;
-        } else {
-            filters.insert(words.to_owned(), withholds);
-        }
-    });
-}
-
-/// Runs `steps`, and adds what the filters do in them to `filters`. A filter may be nested in a
-/// wrapper of any type, where the checker cannot look for it.
-pub(crate) fn watching_filters<T>(filters: &mut Filters, steps: impl FnOnce() -> T) -> T {
-    FILTERS.set(Some(std::mem::take(filters)));
-    let result = steps();
-    *filters = FILTERS.take().unwrap_or_default();
-    result
 }

@@ -6,15 +6,15 @@
 
 // The calls and the faults that may happen.
 pub(super) mod clients;
-pub(super) mod faults;
+pub(crate) mod faults;
 
 // The properties that must hold.
-mod safety;
+pub(crate) mod safety;
 
 mod progress;
 
 // The means to make a world finite, and then smaller.
-pub(super) mod bounds;
+pub(crate) mod bounds;
 pub(super) mod reductions;
 
 // The test that the properties catch a mistake.

@@ -411,8 +411,7 @@ impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
             !world.ghost.calls().has_stray_answer
         })
         .returns_within(PATIENCE)
-        .built_in(RETURNS_ONCE)
-        .built_in(RETURNS)
+        .with(|world| world.built_in.extend([RETURNS_ONCE, RETURNS]))
     }
 
     /// Sets how soon after the last fault all clients must have finished, as a time or as a number

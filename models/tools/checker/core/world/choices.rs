@@ -73,7 +73,6 @@ pub(crate) fn each_effect<E: Borrow<Effect>>(
 
 impl AnyWorld {
     /// True if some step of this world, or of a copy of it, has made a choice so far.
-    #[doc(hidden)]
     pub fn has_chosen(&self) -> bool {
         self.has_chosen.load(Ordering::Relaxed)
     }

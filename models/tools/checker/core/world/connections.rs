@@ -83,7 +83,6 @@ impl AnyWorld {
     }
 
     /// All nodes but the Byzantine ones, whose messages are never queued.
-    #[doc(hidden)]
     pub fn correct_nodes(&self) -> NodeSet {
         NodeSet::first(self.len()).difference(self.faults.byzantine)
     }

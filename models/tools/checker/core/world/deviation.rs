@@ -13,10 +13,11 @@ use crate::world::AnyWorld;
 use crate::world::input::NodeInput;
 use crate::world::node::{AnyMachine, Effect};
 use crate::world::state::WorldState;
-use crate::world::variant::{HAS_MENDED, as_correct, as_unbounded};
+use crate::world::variant::suspension::{HAS_MENDED, as_correct, as_unbounded};
 
 /// All that a node does in one step.
 pub struct Conduct {
+    /// The next state of the node, its messages and its events.
     pub effect: Effect,
     /// As [`AnyWorld::started_timers`].
     pub timers: Vec<String>,
@@ -34,7 +35,6 @@ impl Conduct {
     }
 }
 
-#[doc(hidden)]
 impl AnyWorld {
     /// The step of a correct node, if that differs from the step of this world's node.
     pub fn deviation(

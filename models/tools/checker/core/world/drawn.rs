@@ -124,7 +124,6 @@ impl AnyWorld {
     }
 
     /// True for an enlarged world whose calls a seed draws.
-    #[doc(hidden)]
     pub fn draws_calls(&self) -> bool {
         self.drawn.is_some()
     }

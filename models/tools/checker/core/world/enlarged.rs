@@ -61,7 +61,6 @@ impl AnyWorld {
     /// # Errors
     ///
     /// If the world is not valid, or cannot be enlarged in this way.
-    #[doc(hidden)]
     pub fn enlarged(&self, size: Enlargement) -> Result<Self, CheckError> {
         self.validate()?;
         if self.is_simulated_from_boot && !self.prefix.is_empty() {
@@ -261,7 +260,6 @@ impl AnyWorld {
     ///
     /// Returns `None` if the world has fewer than two calls, if it does not number them itself, or
     /// if it has a prefix, whose steps may name ids.
-    #[doc(hidden)]
     pub fn with_descending_ids(&self) -> Option<Self> {
         // Only a world that numbers its calls itself has reruns, one for each call.
         if self.reruns.len() < 2 || !self.prefix.is_empty() {
@@ -284,7 +282,6 @@ impl AnyWorld {
     /// # Errors
     ///
     /// As [`AnyWorld::enlarged`].
-    #[doc(hidden)]
     pub fn copy_named(&self, name: &str) -> Result<Self, CheckError> {
         let size = || {
             let (size, calls) = name.rsplit_once('+')?.1.split_once("-rounds")?;

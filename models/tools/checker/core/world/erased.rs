@@ -18,7 +18,7 @@ use crate::world::builder::faults::Faults;
 use crate::world::builder::reductions::{Obsolete, Steps};
 use crate::world::drawn::{Drawn, RandomCalls};
 use crate::world::encoded::EncodedMachine;
-use crate::world::explanation::Notes;
+use crate::world::explanation::notes::Notes;
 use crate::world::ghost::AnyGhost;
 use crate::world::memo::Memo;
 use crate::world::new_clients::Menu;
@@ -51,7 +51,7 @@ pub struct AnyWorld {
     /// The nodes that a client calls, unless it has its own entry in `own_contacts`.
     pub(super) contacts: NodeSet,
     pub(super) own_contacts: Vec<Option<NodeSet>>,
-    #[doc(hidden)]
+    /// The calls of each client, in order.
     pub scripts: Vec<Vec<AnyValue>>,
     /// The number of times that each script repeats its first calls: see [`AnyWorld::enlarged`].
     pub(super) rounds: usize,
@@ -71,7 +71,7 @@ pub struct AnyWorld {
     pub(super) lifted: Option<Arc<Self>>,
     /// Makes the machines of a larger cluster, if the world knows how to.
     pub(super) resize: Option<Resize>,
-    #[doc(hidden)]
+    /// The network, and the faults that may happen.
     pub faults: Faults,
     pub(crate) ghost: AnyGhost,
     pub(crate) properties: Vec<Property>,
@@ -81,10 +81,9 @@ pub struct AnyWorld {
     pub(crate) steps: Steps,
     pub(crate) late: Option<LateTimers>,
     /// The sets of interchangeable nodes: see [`World::symmetric`].
-    #[doc(hidden)]
     pub symmetric: Vec<NodeSet>,
     pub(crate) permute: Option<Arc<dyn Permute>>,
-    #[doc(hidden)]
+    /// The kinds of transitions that [`World::never`] has declared.
     pub never: Vec<TransitionKind>,
     /// The steps that precede the initial state: see [`World::begins_after`].
     pub(crate) prefix: Vec<AnyStep>,
@@ -92,7 +91,7 @@ pub struct AnyWorld {
     pub(crate) beginning: String,
     /// True if an enlarged copy leaves the prefix out: see [`World::simulated_from_boot`].
     pub(super) is_simulated_from_boot: bool,
-    #[doc(hidden)]
+    /// The assumption of [`World::assuming`].
     pub assumption: Option<Assumption>,
     pub(crate) memo: Memo,
     /// The extra calls that quiet suffixes make after reaching their goals, to test that the
@@ -107,7 +106,6 @@ pub struct AnyWorld {
     /// The names of all promises that were ever added, including those that were removed since.
     pub(super) promised: Vec<&'static str>,
     /// The names of [`World::only_within_bounds`].
-    #[doc(hidden)]
     pub only_within_bounds: Vec<&'static str>,
     /// In the copy in which quiet suffixes run, the safety properties that they must keep.
     pub(crate) kept_in_quiet_suffixes: Vec<Property>,
@@ -115,12 +113,10 @@ pub struct AnyWorld {
     pub(crate) assumed_in_quiet_suffixes: Option<Assumption>,
     /// In the world of a seeded bug, the properties that were
     /// [set aside](AnyWorld::only_to_violate).
-    #[doc(hidden)]
     pub set_aside: Vec<Property>,
     /// The function of [`World::picture`].
     pub(super) draw: Option<Draw>,
     /// The words that explain the world's counterexamples.
-    #[doc(hidden)]
     pub notes: Notes,
     pub(super) quiet_suffix_machines: Option<Vec<Arc<dyn AnyMachine>>>,
     /// The copy of this world in which quiet suffixes run, built on first use.
@@ -137,7 +133,6 @@ pub struct AnyWorld {
     /// [rules](crate::error::Rule). A bug may break those rules on purpose, say by erasing the
     /// disk. Skipping the tests is safe, because such a world passes only with a counterexample,
     /// which is verified by replaying it.
-    #[doc(hidden)]
     pub expects_violation: bool,
     /// The world of which this one is a faulty copy: see [`AnyWorld::compare_with`].
     pub(super) original: Option<Arc<Self>>,
@@ -150,7 +145,6 @@ pub struct AnyWorld {
     /// Set by the first step that makes a random choice. All copies of a world share the flag.
     pub(super) has_chosen: Arc<AtomicBool>,
     /// The premises that [`World::rests_on`] has added.
-    #[doc(hidden)]
     pub premises: Vec<String>,
     /// The misuses of builder methods so far. [`AnyWorld::validate`] reports the first.
     pub(super) mistakes: Vec<String>,
@@ -310,7 +304,6 @@ impl AnyWorld {
     }
 
     /// The world in which quiet suffixes run: a copy of this world with its bounds lifted.
-    #[doc(hidden)]
     pub fn for_quiet_suffixes(&self) -> &Self {
         self.for_quiet_suffixes.get_or_init(|| {
             let machines = self
@@ -358,7 +351,6 @@ impl AnyWorld {
 
     /// In the copy in which quiet suffixes run, true if a quiet suffix with this `plan` updates the
     /// ghost: for its goal, for the safety properties that it must keep, or for their assumption.
-    #[doc(hidden)]
     pub fn tracks_history(&self, plan: &Plan) -> bool {
         let mut kept = self.kept_in_quiet_suffixes.iter();
         plan.has_history
@@ -389,7 +381,6 @@ impl AnyWorld {
     }
 
     /// Restores the properties that were [set aside](AnyWorld::only_to_violate).
-    #[doc(hidden)]
     #[must_use]
     pub fn with_set_aside(mut self) -> Self {
         self.properties.append(&mut self.set_aside);
@@ -435,7 +426,6 @@ impl AnyWorld {
     }
 
     /// The machine of a node, for a process of `quorate-server-simulation` that replays a trace.
-    #[doc(hidden)]
     pub fn encoded_machine(&self, node: usize) -> Option<Arc<dyn EncodedMachine>> {
         self.machines
             .get(node)

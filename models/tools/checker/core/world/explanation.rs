@@ -1,5 +1,7 @@
 //! Lets a property say what it promises, and why it is violated at the end of a trace.
 
+pub(crate) mod notes;
+
 use std::cell::RefCell;
 
 use quorate_drawing::{Node, changes};
@@ -8,18 +10,6 @@ use quorate_machine::{Machine, State};
 use crate::world::World;
 use crate::world::ghost::Ghost;
 use crate::world::property::Kind;
-
-/// The words that explain the counterexamples of a world. They are read only for a trace.
-#[derive(Clone, Debug, Default)]
-#[doc(hidden)]
-pub struct Notes {
-    /// The names of properties, each with the sentence of [`World::means`].
-    pub meanings: Vec<(&'static str, &'static str)>,
-    /// Rust sources, in which the names of properties are constants with doc comments.
-    pub sources: &'static [&'static str],
-    /// The narrations of the protocol's seeded bugs, as Markdown.
-    pub narrations: &'static str,
-}
 
 impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Says in one sentence what the last property of safety or progress promises. A counterexample
@@ -89,12 +79,4 @@ pub fn changed_fields<M: Machine>(before: &State<M>, after: &State<M>) -> Vec<St
     };
     let changes = changes(&print(before), &print(after));
     changes.iter().map(ToString::to_string).collect()
-}
-
-/// The sentences that `evaluate` gives to [`explain`].
-#[doc(hidden)]
-pub fn collect(evaluate: impl FnOnce()) -> Vec<String> {
-    SENTENCES.set(Some(Vec::new()));
-    evaluate();
-    SENTENCES.take().unwrap_or_default()
 }

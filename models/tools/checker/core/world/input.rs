@@ -111,8 +111,11 @@ impl AnyEnvelope {
 /// The cause of a step of a node.
 #[derive(Hash)]
 pub enum NodeInput<'a> {
-    /// The node boots from its disk, which has lost its last `lost` writes.
-    Boot { lost: usize },
+    /// The node boots from its disk.
+    Boot {
+        /// The number of the last writes that the disk has lost.
+        lost: usize,
+    },
     /// The application calls.
     Call(&'a AnyValue),
     /// A message arrives.

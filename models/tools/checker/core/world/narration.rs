@@ -80,6 +80,7 @@ fn loss(lost: &Shared<AnyEnvelope>) -> String {
     format!("lost from {} to {}: {:?}", lost.from, lost.to, lost.message)
 }
 
+/// Describes the failure of a node.
 pub fn failure(Failure { node, kind, .. }: &Failure) -> String {
     match kind {
         FailureKind::Panic(words) => format!("{node} panics: {words}"),

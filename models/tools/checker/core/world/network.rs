@@ -45,7 +45,6 @@ pub enum Network {
 
 impl Network {
     /// True if a message leaves the network when it arrives.
-    #[doc(hidden)]
     pub fn has_queues(self) -> bool {
         self != Self::Repeating
     }
@@ -71,7 +70,6 @@ impl Network {
     }
 
     /// Describes a queue of this length.
-    #[doc(hidden)]
     pub fn describe_queue(self, length: u32) -> String {
         match (self.is_ordered(), length) {
             (true, 1) => "1 message".to_owned(),
@@ -104,7 +102,6 @@ impl AnyWorld {
     /// The world's author has not asked for this limit, so a search that exceeds it gets the
     /// verdict BOUNDED (incomplete). The limit is small because a single timer that resends
     /// messages is enough to produce every combination of queue lengths.
-    #[doc(hidden)]
     pub fn queue_boundary(&self) -> Option<u32> {
         match (self.faults.network, self.faults.link_capacity) {
             (Network::Repeating, _) | (_, Some(_)) => None,
@@ -114,7 +111,6 @@ impl AnyWorld {
     }
 
     /// Describes the network and its capacity, unless the network is the default one.
-    #[doc(hidden)]
     pub fn describe_network(&self) -> Option<String> {
         let network = Some(self.faults.network).filter(|network| network.has_queues())?;
         let mut words = network.to_string();

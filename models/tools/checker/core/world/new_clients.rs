@@ -76,7 +76,6 @@ impl Menu {
     }
 }
 
-#[doc(hidden)]
 impl AnyWorld {
     /// The number of calls that new clients can still make in a playground.
     pub fn calls_left(&self, state: &WorldState) -> usize {

@@ -69,7 +69,6 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
 impl AnyWorld {
     /// The state of a node as a trace shows it.
-    #[doc(hidden)]
     pub fn print_node(&self, id: NodeId, node: &AnyNode) -> quorate_drawing::Node {
         let mut printed = node.print();
         if let Some((draw, machine)) = self.draw.as_ref().zip(self.machine(id)) {
@@ -85,7 +84,7 @@ impl AnyWorld {
         printed
     }
 
-    #[doc(hidden)]
+    /// Prints every node of `state`, as [`AnyWorld::print_node`] does.
     pub fn print_nodes(&self, state: &WorldState) -> Vec<quorate_drawing::Node> {
         let nodes = (0..).map(NodeId).zip(&state.nodes);
         nodes.map(|(id, node)| self.print_node(id, node)).collect()

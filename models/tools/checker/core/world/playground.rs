@@ -15,7 +15,7 @@ use crate::world::property::{Condition, Kind, Property};
 use crate::world::state::WorldState;
 use crate::world::switched::{Part, without};
 use crate::world::value::AnyValue;
-use crate::world::variant::as_correct;
+use crate::world::variant::suspension::as_correct;
 use crate::world::{AnyWorld, DiskModel};
 
 /// More crashes, cuts and resets than anybody will click.
@@ -49,7 +49,6 @@ impl Switches {
 
 impl AnyWorld {
     /// The end of the name of a playground, after the name of its world.
-    #[doc(hidden)]
     pub const PLAYGROUND: &str = "+playground";
 
     /// Lets every correct node crash, and every node or link be cut off, again and again. Lifts the
@@ -58,14 +57,12 @@ impl AnyWorld {
     ///
     /// The playground begins when the nodes boot, and not after the world's prefix, unless a safety
     /// property is false until then. The world's promises may still rely on that prefix.
-    #[doc(hidden)]
     #[must_use]
     pub fn playground(self) -> Self {
         self.playground_with(Switches::default())
     }
 
     /// A [playground](Self::playground) with these switches.
-    #[doc(hidden)]
     #[must_use]
     pub fn playground_with(mut self, switches: Switches) -> Self {
         // A property that probes a node remembers its verdicts, so it must not see the bug first.
@@ -130,19 +127,16 @@ impl AnyWorld {
     }
 
     /// True if the world's quiet suffixes have machines of their own, which a playground prefers.
-    #[doc(hidden)]
     pub fn has_other_machines(&self) -> bool {
         self.quiet_suffix_machines.is_some()
     }
 
     /// True if the world [begins after](super::World::begins_after) given steps.
-    #[doc(hidden)]
     pub fn has_prefix(&self) -> bool {
         !self.prefix.is_empty()
     }
 
     /// True if the event ends a call, so that a playground shows it as a reply.
-    #[doc(hidden)]
     pub fn is_answer(&self, event: &AnyValue) -> bool {
         self.ghost.finished(event).is_some()
     }

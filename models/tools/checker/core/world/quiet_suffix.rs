@@ -48,17 +48,20 @@
 //! This module defines the schedule, and logs it for traces. The search runs a faster, equivalent
 //! implementation, `engine/properties/quiet_suffix.rs`.
 
+pub(crate) mod log;
+
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
 
 use crate::world::AnyWorld;
-use crate::world::action::{Action, Cut};
+use crate::world::action::Action;
 use crate::world::input::NodeInput;
 use crate::world::narration::failure;
 use crate::world::node::Status;
 use crate::world::property::{Condition, Kind, NewCall, Plan, Property, Steadiness, Within};
+use crate::world::quiet_suffix::log::{Cause, Taken};
 use crate::world::rerun::Rerun;
 use crate::world::state::{AnyEnvelope, Client, Notice, WorldState};
 use crate::world::value::{AnyValue, Shared, fingerprint};
@@ -186,59 +189,6 @@ pub(crate) fn arriving_in_order<'a>(
     arriving
 }
 
-/// A quiet suffix that fails, with all its steps.
-#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
-#[doc(hidden)]
-pub struct Log {
-    /// True if the messages that were sent before the quiet suffix arrive, false if they are lost.
-    pub delivers: bool,
-    /// True if some of those messages are lost all the same, because their ordered link breaks.
-    pub loses_some: bool,
-    /// The nodes that stay down.
-    pub down: NodeSet,
-    /// The cut that lasts throughout the quiet suffix.
-    pub cut: Option<Cut>,
-    pub steps: Vec<Taken>,
-    /// The state after the last step.
-    pub last: WorldState,
-    /// False if the ghost was not updated, and so says nothing about `last`.
-    pub has_history: bool,
-    /// True if the quiet suffix has come as far as the calls of a new client.
-    pub has_new_client: bool,
-    /// The reason why the quiet suffix is given up.
-    pub end: String,
-    /// The panic, or the violation of safety, that ends the quiet suffix, if one does.
-    pub failure: Option<String>,
-}
-
-/// One step of a quiet suffix.
-#[doc(hidden)]
-pub struct Taken {
-    pub before: WorldState,
-    pub cause: Cause,
-    /// A sentence about the goal after this step.
-    pub remark: Option<String>,
-}
-
-/// The cause of a step of a quiet suffix.
-#[derive(Debug)]
-#[doc(hidden)]
-pub enum Cause {
-    Action(Action),
-    /// A call that belongs to no script.
-    NewCall(NodeId, AnyValue),
-}
-
-impl Taken {
-    /// The input that the step gives to a node, unless the step is a crash.
-    pub fn input<'a>(&'a self, world: &'a AnyWorld) -> Option<(NodeId, NodeInput<'a>)> {
-        match &self.cause {
-            Cause::Action(action) => world.input(&self.before, action),
-            Cause::NewCall(node, call) => Some((*node, NodeInput::Call(call))),
-        }
-    }
-}
-
 /// The `recovers` property, with its bound, whose failing quiet suffix follows `state` in a
 /// counterexample to `property`. That is `property` itself if it is a `recovers` property. A safety
 /// property has one only if it is true in `state`, and a quiet suffix from there violates it.
@@ -257,30 +207,6 @@ pub(crate) fn ending<'a>(
     let all = world.properties.iter().chain(world.spare_quiet_suffixes());
     all.filter_map(with_bound)
         .find(|(_, progress)| world.violated_by(progress, state) == Some(property.name))
-}
-
-/// Logs the quiet suffix with which a counterexample to `property` ends, after its last `state`.
-/// Returns `None` if there is no such quiet suffix.
-#[doc(hidden)]
-pub fn log(world: &AnyWorld, state: &WorldState, property: &Property) -> Option<Log> {
-    let (within, property) = ending(world, state, property)?;
-    let start = failing(world, state, within, property)?;
-    let mut schedule = Schedule::new(world, state, start, Some(Vec::new()));
-    schedule.recovers(within);
-    let failed = schedule.state.environment.failure.as_deref();
-    let is_lost = |sent: &Shared<AnyEnvelope>| breaks_link(&start.case.plan, start.failed, sent);
-    Some(Log {
-        delivers: start.delivers,
-        loses_some: world.faults.network.is_ordered() && state.network.iter().any(is_lost),
-        down: start.failed,
-        cut: start.case.plan.cut.clone(),
-        has_history: schedule.has_history,
-        has_new_client: schedule.new_call.is_some() || schedule.rerun.is_some(),
-        failure: failed.map(failure).or(schedule.violated.map(violation)),
-        end: schedule.end,
-        steps: schedule.log?,
-        last: schedule.state,
-    })
 }
 
 fn violation(property: &str) -> String {

@@ -459,7 +459,6 @@ impl AnyWorld {
     /// # Errors
     ///
     /// As [`Oracle::for_check`].
-    #[doc(hidden)]
     pub fn for_check(&self) -> Result<Self, CheckError> {
         let mut world = self.clone();
         // A seeded bug passes only with a counterexample, which rests on no proof.
@@ -477,13 +476,11 @@ impl AnyWorld {
     /// # Errors
     ///
     /// As [`Oracle::conclude`].
-    #[doc(hidden)]
     pub fn conclude(&self) -> Result<Vec<Conclusion>, CheckError> {
         self.oracle().map_or(Ok(Vec::new()), AnyOracle::conclude)
     }
 
     /// The names that [`World::never_reaches`] has declared, if the world still refines.
-    #[doc(hidden)]
     pub fn declared_unreached(&self) -> &[String] {
         match &self.tie {
             Some(Tie::Refines { unreached, .. }) if self.oracle().is_some() => unreached,
@@ -511,14 +508,16 @@ impl AnyWorld {
     }
 
     /// The name of the specification whose actions a trace names.
-    #[doc(hidden)]
     pub fn explained_specification(&self) -> Option<&str> {
         self.explaining_oracle().map(AnyOracle::specification)
     }
 
-    /// The names of the specification's actions of which a step consists, or the reason why the
-    /// specification forbids the step. A step that has failed, or does nothing, has no actions.
-    #[doc(hidden)]
+    /// The names of the specification's actions of which a step consists. A step that has failed,
+    /// or does nothing, has no actions.
+    ///
+    /// # Errors
+    ///
+    /// With the reason, if the specification forbids the step.
     pub fn explain(
         &self,
         node: NodeId,

@@ -40,7 +40,9 @@ pub struct Run {
 /// The messages that a node sends in a step, and the timers that it sets.
 #[derive(Default)]
 pub struct Outputs {
+    /// The messages, each with its receiver.
     pub sent: Vec<Shared<AnyEnvelope>>,
+    /// Values of the machine's `Timer` type.
     pub timers: Vec<AnyValue>,
 }
 
@@ -54,6 +56,7 @@ fn is_of_environment(property: &Property) -> bool {
 }
 
 impl Run {
+    /// Begins a run in the initial state of `world`.
     pub fn new(world: AnyWorld) -> Self {
         let mut run = Self {
             state: world.initial(),
@@ -75,10 +78,12 @@ impl Run {
         self.violated = None;
     }
 
+    /// The world, with the calls that have been drawn so far.
     pub fn world(&self) -> &AnyWorld {
         &self.world
     }
 
+    /// The state after the last step.
     pub fn state(&self) -> &WorldState {
         &self.state
     }

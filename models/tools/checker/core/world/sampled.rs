@@ -12,7 +12,6 @@ use crate::world::node::{AnyMachine, erase_machines};
 use crate::world::{AnyWorld, World};
 
 /// The machines of a simulation, one for each node.
-#[doc(hidden)]
 pub struct SampledMachines<M> {
     /// The machines that take the steps of the runs.
     pub in_runs: Vec<M>,
@@ -20,7 +19,7 @@ pub struct SampledMachines<M> {
     pub in_quiet_suffixes: Vec<M>,
 }
 
-/// The arguments of [`World::simulated_by`].
+/// The arguments of [`simulated_by`].
 #[derive(Clone)]
 pub(super) struct Sampled {
     make: Arc<dyn Fn(usize) -> SampledMachines<Arc<dyn AnyMachine>> + Send + Sync>,
@@ -28,36 +27,33 @@ pub(super) struct Sampled {
     lifted: Vec<String>,
 }
 
-impl<M: Machine, G: Ghost<M>> World<M, G> {
-    /// Gives the enlarged world other machines, which `make` returns for a number of nodes. That is
-    /// the world's own number, unless it `can_grow`. `lifted` has the words of the bounds,
-    /// premises, assumptions and properties that concern only the world's own machines.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn simulated_by(
-        self,
-        make: impl Fn(usize) -> SampledMachines<M> + Send + Sync + 'static,
-        can_grow: bool,
-        lifted: Vec<String>,
-    ) -> Self {
-        let erased = move |nodes| {
-            let machines = make(nodes);
-            SampledMachines {
-                in_runs: erase_machines(machines.in_runs),
-                in_quiet_suffixes: erase_machines(machines.in_quiet_suffixes),
-            }
-        };
-        let sampled = Sampled {
-            make: Arc::new(erased),
-            can_grow,
-            lifted,
-        };
-        self.with(|world| world.sampled = Some(sampled))
-    }
+/// Gives the enlarged world other machines, which `make` returns for a number of nodes. That is
+/// the world's own number, unless it `can_grow`. `lifted` has the words of the bounds,
+/// premises, assumptions and properties that concern only the world's own machines.
+#[must_use]
+pub fn simulated_by<M: Machine, G: Ghost<M>>(
+    world: World<M, G>,
+    make: impl Fn(usize) -> SampledMachines<M> + Send + Sync + 'static,
+    can_grow: bool,
+    lifted: Vec<String>,
+) -> World<M, G> {
+    let erased = move |nodes| {
+        let machines = make(nodes);
+        SampledMachines {
+            in_runs: erase_machines(machines.in_runs),
+            in_quiet_suffixes: erase_machines(machines.in_quiet_suffixes),
+        }
+    };
+    let sampled = Sampled {
+        make: Arc::new(erased),
+        can_grow,
+        lifted,
+    };
+    world.with(|world| world.sampled = Some(sampled))
 }
 
 impl AnyWorld {
-    /// Puts the machines of [`World::simulated_by`] in place for so many nodes, if there are any.
+    /// Puts the machines of [`simulated_by`] in place for so many nodes, if there are any.
     pub(super) fn use_sampled_machines(&mut self, nodes: usize) {
         let Some(sampled) = self.sampled.take() else {
             return;

@@ -22,6 +22,7 @@ use crate::world::World;
 use crate::world::ghost::Ghost;
 use crate::world::node::NodeState;
 use crate::world::property::Condition;
+use crate::world::property::erased::NamedCondition;
 use crate::world::state::{Client, Observed, Snapshot};
 
 /// Names a property that reads only the ghost, the clients and the remaining faults.
@@ -101,18 +102,10 @@ pub trait Name<M: Machine, G: Ghost<M>> {
     type View<'a>: ?Sized;
 
     /// Erases the types of a condition, and records its scope.
-    #[doc(hidden)]
     fn with_condition(
         self,
         condition: impl Fn(&Self::View<'_>) -> bool + Send + Sync + 'static,
     ) -> NamedCondition;
-}
-
-/// A name with its condition. No other crate can build one, and so none can misstate a scope.
-#[doc(hidden)]
-pub struct NamedCondition {
-    pub(super) name: &'static str,
-    pub(super) condition: Condition,
 }
 
 impl<M: Machine, G: Ghost<M>> Name<M, G> for &'static str {

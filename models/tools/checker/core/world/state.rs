@@ -4,7 +4,8 @@
 //! [`Snapshot`] and [`Observed`], which are typed views of it. The smaller the [part of a
 //! state](crate::scope) that a property reads, the less often the property is evaluated.
 
-use std::cell::Cell;
+pub(crate) mod parts;
+
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::marker::PhantomData;
@@ -14,7 +15,9 @@ use quorate_machine::{Machine, NodeId, State};
 
 use crate::world::ghost::{AnyGhost, Ghost};
 pub use crate::world::input::{AnyEnvelope, Envelope, Notice, Turn};
-pub use crate::world::node::{AnyNode, Failure, FailureKind, NodeState};
+pub(crate) use crate::world::node::AnyNode;
+pub use crate::world::node::{Failure, FailureKind, NodeState};
+pub(crate) use crate::world::state::parts::Parts;
 use crate::world::value::Shared;
 
 /// The messages in flight. On the default [network](crate::Network) these are all messages that
@@ -91,9 +94,9 @@ pub struct Adversary {
     /// the random choices of that boot. Until it is 0, no property is evaluated.
     pub unstarted: u8,
     /// The number of calls that new clients have made in a playground.
-    pub new_calls: u8,
+    pub(crate) new_calls: u8,
     /// True once the bounds have been lifted in the course of a playground's run.
-    pub has_lifted_bounds: bool,
+    pub(crate) has_lifted_bounds: bool,
 }
 
 impl Hash for Adversary {
@@ -169,7 +172,6 @@ impl WorldState {
     }
 
     /// The ids of the nodes that run.
-    #[doc(hidden)]
     pub fn running(&self) -> impl Iterator<Item = NodeId> {
         let nodes = (0..).map(NodeId).zip(&self.nodes);
         nodes.filter(|(_, node)| node.is_up()).map(|(id, _)| id)
@@ -198,8 +200,7 @@ impl WorldState {
         self.network = Shared::new(aside);
     }
 
-    #[doc(hidden)]
-    pub fn parts(&self) -> Parts<'_> {
+    pub(crate) fn parts(&self) -> Parts<'_> {
         Parts::new(&self.nodes, &*self.network, &self.environment)
     }
 }
@@ -253,58 +254,6 @@ impl fmt::Debug for WorldState {
             writeln!(f, "  {} > {}  {:?}", sent.from, sent.to, sent.message)?;
         }
         Ok(())
-    }
-}
-
-/// A borrowed view of a state, whose parts may be stored separately. It records which parts a
-/// condition reads.
-#[doc(hidden)]
-pub struct Parts<'a> {
-    nodes: Vec<&'a AnyNode>,
-    /// True if a condition has called `nodes`, which also shows the nodes that are down. Reading
-    /// only the running nodes does not set this flag.
-    pub(crate) were_all_read: Cell<bool>,
-    messages: Vec<&'a Shared<AnyEnvelope>>,
-    were_read: Cell<bool>,
-    pub environment: &'a Environment,
-}
-
-impl<'a> Parts<'a> {
-    pub(crate) fn new(
-        nodes: impl IntoIterator<Item = &'a AnyNode>,
-        messages: impl IntoIterator<Item = &'a Shared<AnyEnvelope>>,
-        environment: &'a Environment,
-    ) -> Self {
-        Self {
-            nodes: nodes.into_iter().collect(),
-            messages: messages.into_iter().collect(),
-            were_read: Cell::new(false),
-            were_all_read: Cell::new(false),
-            environment,
-        }
-    }
-
-    pub(crate) fn nodes(&self) -> &[&'a AnyNode] {
-        self.were_all_read.set(true);
-        &self.nodes
-    }
-
-    pub(crate) fn messages(&self) -> &[&'a Shared<AnyEnvelope>] {
-        self.were_read.set(true);
-        &self.messages
-    }
-
-    pub fn to_state(&self) -> WorldState {
-        WorldState {
-            nodes: self.nodes().iter().copied().cloned().collect(),
-            network: Shared::new(self.messages().iter().copied().cloned().collect()),
-            environment: self.environment.clone(),
-        }
-    }
-
-    /// True if a condition has read the messages since this method was last called.
-    pub(crate) fn were_messages_read(&self) -> bool {
-        self.were_read.take()
     }
 }
 

@@ -12,7 +12,7 @@ use crate::world::encoded::EncodedMachine;
 use crate::world::input::{NodeInput, Outcomes};
 use crate::world::node::{AnyMachine, AnyNode, Detail, DiskModel, Effect};
 use crate::world::value::AnyValue;
-use crate::world::variant::{as_correct, as_unbounded};
+use crate::world::variant::suspension::{as_correct, as_unbounded};
 
 /// The part of a machine that is switched off.
 #[derive(Clone, Copy)]

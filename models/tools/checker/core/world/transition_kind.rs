@@ -51,7 +51,7 @@ macro_rules! __kind {
             #[allow(unused_imports)]
             use $($segment)::+ as _;
         )*
-        $crate::world::TransitionKind::unchecked(
+        $crate::world::TransitionKind::__unchecked(
             ::core::concat!($verb $(, " ", $crate::__kind!(@last $($segment)+))*),
         )
     }};
@@ -82,7 +82,7 @@ impl TransitionKind {
 
     /// Wraps a name that [`kind!`](crate::world::kind) has checked.
     #[doc(hidden)]
-    pub const fn unchecked(name: &'static str) -> Self {
+    pub const fn __unchecked(name: &'static str) -> Self {
         Self(name)
     }
 

@@ -34,7 +34,6 @@ impl AnyWorld {
     }
 
     /// The initial state, with the actions of the prefix that led to it.
-    #[doc(hidden)]
     pub fn begin(&self) -> (WorldState, Vec<Action>) {
         let mut state = self.booted();
         let mut prefix = Vec::new();
@@ -89,7 +88,6 @@ impl AnyWorld {
 
     /// The state in which the nodes have booted, and nothing else has happened. A node whose boot
     /// makes [choices](super::choices) is still down, because it has several ways to start.
-    #[doc(hidden)]
     pub fn booted(&self) -> WorldState {
         let mut state = self.unbooted();
         for id in (0..self.machines.len() as u64).map(NodeId) {
@@ -108,7 +106,6 @@ impl AnyWorld {
     }
 
     /// The state before any node has booted.
-    #[doc(hidden)]
     pub fn unbooted(&self) -> WorldState {
         let nodes = (0..).map(NodeId).zip(&self.machines).map(|(id, machine)| {
             if self.faults.byzantine.contains(id) {
@@ -145,7 +142,6 @@ impl AnyWorld {
     }
 
     /// As [`AnyWorld::apply`], but ignores the world's assumption.
-    #[doc(hidden)]
     pub fn follow(&self, last: &WorldState, action: &Action) -> Option<WorldState> {
         if last.environment.failure.is_some() || self.waits_for_room(last, action) {
             return None;
@@ -441,14 +437,12 @@ impl AnyWorld {
 
     /// The node at which `action` happens in `last`, and the effect there. Returns `None` if the
     /// action runs no handler.
-    #[doc(hidden)]
     pub fn effect(&self, last: &WorldState, action: &Action) -> Option<(NodeId, Arc<Effect>)> {
         let (node, input) = self.input(last, action)?;
         Some((node, self.effect_of(last, node, &input, action.outcomes())?))
     }
 
     /// The effect of an input on a node, if it can happen there.
-    #[doc(hidden)]
     pub fn effect_of(
         &self,
         last: &WorldState,
@@ -461,7 +455,6 @@ impl AnyWorld {
     }
 
     /// The input that an action gives to a node, if it gives one.
-    #[doc(hidden)]
     pub fn input<'a>(
         &'a self,
         last: &WorldState,
@@ -493,7 +486,6 @@ impl AnyWorld {
     }
 
     /// The effect of an input on a node, computed without the memo table.
-    #[doc(hidden)]
     pub fn recompute(
         &self,
         last: &WorldState,
@@ -515,7 +507,6 @@ impl AnyWorld {
     }
 
     /// True if the action is among [`AnyWorld::actions`]. No other action's handler is run.
-    #[doc(hidden)]
     pub fn is_possible(&self, last: &WorldState, action: &Action) -> bool {
         let plain = action.plain();
         self.is_offered(last, plain) && self.branches(last, plain.clone()).contains(action)
@@ -562,7 +553,6 @@ impl AnyWorld {
     }
 
     /// The action itself or, if its handler makes choices, one for each list of their outcomes.
-    #[doc(hidden)]
     pub fn branches(&self, last: &WorldState, action: Action) -> Vec<Action> {
         let mut actions = Vec::new();
         self.branch(last, action, &mut |action| actions.push(action));

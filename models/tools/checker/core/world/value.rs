@@ -173,7 +173,6 @@ impl AnyValue {
     }
 
     /// The encoding of the value on the wire.
-    #[doc(hidden)]
     pub fn encode(&self) -> Vec<u8> {
         self.encoding().expect(ENCODABLE)
     }

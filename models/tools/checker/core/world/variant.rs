@@ -5,8 +5,9 @@
 //! so that the same worlds, ghosts and properties apply. Bounds use the same mechanism: they are
 //! modifications that ignore a timer which would take the node out of a world's bounds.
 
+pub(crate) mod suspension;
+
 use std::any::TypeId;
-use std::cell::Cell;
 use std::fmt;
 use std::hash::{Hash, Hasher};
 use std::ops::Range;
@@ -18,6 +19,7 @@ use quorate_machine::{CallId, Input, Machine, NodeId, Outbox, Output, State, han
 
 use crate::world::AnyWorld;
 use crate::world::extent::announce;
+use crate::world::variant::suspension::{CORRECT, HAS_MENDED, LIFTED, as_correct};
 
 /// A modification of a machine, given as hooks around its handlers. By default, each hook changes
 /// nothing.
@@ -98,37 +100,10 @@ enum Layer<M: Machine> {
     Liftable(Arc<dyn Modification<M>>, Arc<str>),
 }
 
-thread_local! {
-    static CORRECT: Cell<bool> = const { Cell::new(false) };
-    /// Set whenever [`as_correct`] has switched a bug off.
-    pub(super) static HAS_MENDED: Cell<bool> = const { Cell::new(false) };
-    /// True during a step of a machine whose bounds are lifted.
-    pub(super) static LIFTED: Cell<bool> = const { Cell::new(false) };
-}
-
-/// Runs `act` with all seeded bugs switched off on this thread. Traces use this to find the step at
-/// which a buggy machine deviates from the correct machine.
-#[doc(hidden)]
-pub fn as_correct<T>(act: impl FnOnce() -> T) -> T {
-    let before = CORRECT.replace(true);
-    let done = act();
-    CORRECT.set(before);
-    done
-}
-
-/// Runs `act` with all bounds lifted on this thread.
-pub(super) fn as_unbounded<T>(act: impl FnOnce() -> T) -> T {
-    let before = LIFTED.replace(true);
-    let done = act();
-    LIFTED.set(before);
-    done
-}
-
 impl AnyWorld {
     /// Says that this world is `original` with a mistake in the settings of its machines. Traces
     /// then mark the steps in which the two differ. Does nothing unless both have the same types of
     /// nodes, or if the world has an original already.
-    #[doc(hidden)]
     pub fn compare_with(&mut self, original: &Arc<Self>) {
         if self.original.is_none() && self.has_nodes_like(original) {
             self.original = Some(Arc::clone(original));
@@ -136,7 +111,6 @@ impl AnyWorld {
     }
 
     /// True if both worlds have as many nodes, whose machines are of the same types.
-    #[doc(hidden)]
     pub fn has_nodes_like(&self, other: &Self) -> bool {
         let types = |world: &Self| -> Vec<TypeId> {
             let machines = world.machines.iter();
@@ -146,7 +120,6 @@ impl AnyWorld {
     }
 
     /// True if the nodes have a seeded [`Modification`], which [`as_correct`] switches off.
-    #[doc(hidden)]
     pub fn has_seeded_code(&self) -> bool {
         HAS_MENDED.set(false);
         // A copy has its own memo table, which the boots of correct machines may fill.

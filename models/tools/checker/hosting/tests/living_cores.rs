@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use quorate_checker::error::Rule;
 use quorate_checker::simulation::{Enlarged, Plan as _};
-use quorate_checker::world::Enlargement;
+use quorate_checker::tooling::Enlargement;
 use quorate_hosting::prelude::*;
 
 thread_local! {

@@ -12,7 +12,7 @@ mod replicated_data;
 mod replicated_log;
 
 use quorate_checker::check::{Check, Report, Sampling};
-use quorate_checker::world::AnyWorld;
+use quorate_checker::tooling::AnyWorld;
 
 /// The verdict of these random runs of a world.
 fn simulate(world: &AnyWorld, seeds: std::ops::Range<u64>) -> Report {

@@ -1,13 +1,11 @@
 //! Says what is wrong with the last state of a counterexample.
 
+use quorate_checker_core::tooling::{AnyWorld, Log, Property, explanations, quietly};
 use quorate_drawing::Witness;
 
 use super::witnesses::{self, Past};
-use crate::rules::guard::quietly;
-use crate::world::property::{Kind, Property};
-use crate::world::quiet_suffix::Log;
+use crate::world::property::Kind;
 use crate::world::state::WorldState;
-use crate::world::{AnyWorld, explanation};
 
 /// The end of a counterexample.
 pub(super) struct End<'a> {
@@ -28,8 +26,8 @@ pub(super) fn of(
     let sentence = match (property.kind, end.cycle) {
         (Kind::Sometimes, _) => return (Vec::new(), Vec::new()),
         (Kind::Always, _) => {
-            let own = explanation::collect(|| {
-                let _ = quietly(&mut || property.condition.holds(&end.state.parts()));
+            let own = explanations(|| {
+                let _ = quietly(&mut || property.condition.holds_in(end.state));
             });
             if !own.is_empty() {
                 return (own, Vec::new());

@@ -8,14 +8,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
+use quorate_checker_core::tooling::{AnyWorld, Log, NodeInput, Taken, outputs};
 use quorate_drawing::{Fold, Step, Updated};
 use quorate_machine::NodeId;
 
 use super::step::Describer;
-use crate::world::AnyWorld;
-use crate::world::input::NodeInput;
-use crate::world::narration::outputs;
-use crate::world::quiet_suffix::{Log, Taken};
 use crate::world::state::WorldState;
 use crate::world::value::variant;
 

@@ -1,11 +1,11 @@
 //! Finds the hand-written words for a counterexample: the meaning of its property, and its
 //! narration. [`Suite::explained`](crate::check::Suite::explained) describes their formats.
 
+use quorate_checker_core::tooling::Notes;
 use quorate_drawing::text::with_single_spaces;
 use quorate_drawing::{Counterexample, Narration, Remark};
 
 use crate::world::calls::{LINEARIZABLE, RETURNS, RETURNS_ONCE, SERVES_WHILE_CUT, TOLERATES};
-use crate::world::explanation::Notes;
 use crate::world::refinement::REFINES;
 use crate::world::{INVARIANTS, NO_PANIC};
 

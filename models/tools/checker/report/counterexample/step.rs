@@ -1,16 +1,14 @@
 //! Describes one step: its input, its effect, the effect without the seeded bug, and the actions of
 //! the specification.
 
+use quorate_checker_core::tooling::{
+    AnyNode, AnyWorld, Cause, Conduct, Effect, NodeInput, Taken, failure, network_changes,
+    sentence_in,
+};
 use quorate_drawing::{Outcome, Sent, Step, StepKind, text};
 use quorate_machine::NodeId;
 
-use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::deviation::Conduct;
-use crate::world::input::NodeInput;
-use crate::world::narration::{failure, network_changes, sentence_in};
-use crate::world::node::{AnyNode, Effect};
-use crate::world::quiet_suffix::{Cause, Taken};
 use crate::world::refinement::REFINES;
 use crate::world::state::WorldState;
 

@@ -1,11 +1,9 @@
 //! Says where the mistake lies if a correct node would take every step of a counterexample too.
 
+use quorate_checker_core::tooling::{AnyWorld, NodeInput, sentence_in};
 use quorate_drawing::text::without_the_bug;
 
 use super::step::{correct_outcome, outcome};
-use crate::world::AnyWorld;
-use crate::world::input::NodeInput;
-use crate::world::narration::sentence_in;
 use crate::world::state::WorldState;
 
 /// A sentence about the first of these that differs from a correct world: a setting, a first boot,

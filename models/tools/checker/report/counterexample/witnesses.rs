@@ -11,16 +11,11 @@
 
 use std::collections::BTreeSet;
 
+use quorate_checker_core::tooling::{AnyGhost, AnyNode, AnyWorld, NodeInput, Property, quietly};
 use quorate_drawing::{Change, Node, Witness, WitnessKind, changes, fields};
 use quorate_machine::NodeId;
 
-use crate::rules::guard::quietly;
-use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::ghost::AnyGhost;
-use crate::world::input::NodeInput;
-use crate::world::node::AnyNode;
-use crate::world::property::Property;
 use crate::world::state::WorldState;
 use crate::world::value::{AnyValue, Shared};
 
@@ -151,7 +146,7 @@ struct Inquiry<'a> {
 
 impl Inquiry<'_> {
     fn holds(&self, state: &WorldState) -> Option<bool> {
-        quietly(&mut || self.property.condition.holds(&state.parts())).ok()
+        quietly(&mut || self.property.condition.holds_in(state)).ok()
     }
 
     fn holds_with(&self, place: usize, node: &AnyNode) -> Option<bool> {

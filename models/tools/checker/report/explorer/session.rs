@@ -5,15 +5,14 @@
 
 use std::collections::BTreeMap;
 
+use quorate_checker_core::tooling::{AnyWorld, Property, sentence_in};
 use quorate_drawing::{Counterexample, html};
 use serde_json::{Value, json};
 
 use crate::report::counterexample::describe;
 use crate::report::origin::Source;
-use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::narration::sentence_in;
-use crate::world::property::{Kind, Property};
+use crate::world::property::Kind;
 use crate::world::refinement::REFINES;
 use crate::world::state::WorldState;
 

@@ -1,8 +1,8 @@
 //! Notices of broken connections, with a protocol that relies on them.
 
-use quorate_checker::growth::growth;
 use quorate_checker::prefix::{N0, N1};
 use quorate_checker::prelude::*;
+use quorate_checker::tooling::growth::growth;
 
 use crate::{RELIABLE, RESETTING, exhaust};
 

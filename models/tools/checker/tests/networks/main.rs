@@ -8,7 +8,7 @@ mod verdicts;
 
 use quorate_checker::engine::{Options, Outcome, ignore_progress, search};
 use quorate_checker::prelude::*;
-use quorate_checker::world::AnyWorld;
+use quorate_checker::tooling::AnyWorld;
 
 const RELIABLE: Network = Network::Ordered { resets: 0 };
 const RESETTING: Network = Network::Ordered { resets: 1 };

@@ -8,8 +8,8 @@ use quorate_checker::engine::{
     Options, Subsumption, Workers, ignore_progress, search, search_with,
 };
 use quorate_checker::prelude::*;
+use quorate_checker::tooling::AnyWorld;
 use quorate_checker::value::fingerprint;
-use quorate_checker::world::AnyWorld;
 use quorate_checker::{fusion, subsumption, symmetry, trace};
 
 use crate::{RELIABLE, RESETTING, exhaust, oracle};

@@ -5,8 +5,8 @@ use quorate_checker::check::{self, Report, Settings};
 use quorate_checker::engine::{Workers, ignore_progress, search_with};
 use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prelude::*;
-use quorate_checker::world::AnyWorld;
-use quorate_checker::{replay, stored};
+use quorate_checker::stored;
+use quorate_checker::tooling::{AnyWorld, replay};
 use serde_json::json;
 
 use crate::{RELIABLE, RESETTING, exhaust};

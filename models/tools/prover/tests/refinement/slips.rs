@@ -6,7 +6,7 @@ use quorate_checker::check::{Report, Sampling};
 use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prelude::*;
 use quorate_checker::refinement::{Oracle, StateRef, Step};
-use quorate_checker::world::AnyWorld;
+use quorate_checker::tooling::AnyWorld;
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_prover::{
     Abstraction, Quorum, Refinement, Specification, Suggestions, Trusted, Value, View,

@@ -3,7 +3,7 @@
 use quorate_checker::check::{Engine, Report, Sampling, Settings};
 use quorate_checker::engine::ignore_progress;
 use quorate_checker::prelude::*;
-use quorate_checker::world::AnyWorld;
+use quorate_checker::tooling::AnyWorld;
 use quorate_prover::{Specification, Verdict};
 
 use crate::election::{Election, Message, PROOF, SPECIFICATION, Slip, TEXT, refinement};

@@ -9,8 +9,8 @@ use std::collections::BTreeMap;
 
 use quorate_checker_core::action::Action;
 use quorate_checker_core::state::AnyEnvelope;
+use quorate_checker_core::tooling::{Outputs, Run};
 use quorate_checker_core::value::{Shared, variant};
-use quorate_checker_core::world::run::{Outputs, Run};
 use quorate_machine::{NodeId, NodeSet};
 
 use super::{any_forgery, is_ordered};

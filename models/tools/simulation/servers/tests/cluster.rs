@@ -10,10 +10,10 @@ use quorate_machine::NodeId;
 use quorate_protocols::storage::register::Register;
 use quorate_server::member::recording::{self, Recording, RecordingError, replay};
 use quorate_server::served::{BuiltIn, Factory, FromSettings, Visitor};
-use quorate_server_simulation::cluster::{
+use quorate_server_simulation::recordings::{Protocols, check_history};
+use quorate_server_simulation::tooling::cluster::{
     Budget, Bug, Plan, Scenario, Violation, follow, run, run_seeds, shrink, visit_simulated,
 };
-use quorate_server_simulation::recordings::{Protocols, check_history};
 use tempfile::TempDir;
 
 /// The seeds of each protocol, unless `CLUSTER_SEEDS` says otherwise.

@@ -3,7 +3,8 @@
 use std::process::Command;
 
 use quorate_checker::cli::{find, find_check};
-use quorate_server_simulation::trace_replay::{NodeArguments, replay};
+use quorate_checker::tooling::script_of;
+use quorate_server_simulation::tooling::trace_replay::{NodeArguments, replay};
 
 const SIMULATOR: &str = env!("CARGO_BIN_EXE_servers");
 
@@ -33,10 +34,7 @@ fn processes_replay_traces() {
 fn a_process_that_differs_from_the_trace_is_found() {
     let registry = quorate_models::registry();
     let register = find(&registry, "register").unwrap();
-    let script = find_check(register, "no-write-back")
-        .unwrap()
-        .script()
-        .unwrap();
+    let script = script_of(find_check(register, "no-write-back").unwrap()).unwrap();
     let command = |arguments: &NodeArguments| {
         let mut command = Command::new(SIMULATOR);
         command

@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 
 use quorate_checker::check::Check;
+use quorate_checker::tooling::AnyWorld;
 use quorate_checker::variant::Variant;
-use quorate_checker::world::AnyWorld;
 use quorate_machine::{Machine, NodeId, Quorums};
 use quorate_models::{causal, pbft::Symbolic, raft};
 use quorate_protocols::clients::{batch::Batch, cache::Cache};

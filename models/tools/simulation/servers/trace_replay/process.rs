@@ -10,7 +10,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, Instant};
 
-use quorate_checker::replay::{Bytes, EncodedMachine, EncodedOutput, LocalInput, Outcome, Stepped};
+use quorate_checker::tooling::replay::Outcome;
+use quorate_checker::tooling::{Bytes, EncodedMachine, EncodedOutput, LocalInput, Stepped};
 use quorate_machine::{Coins, Durable, Machine, NodeId, Outbox, State};
 use quorate_runtime::journal::{Journal, Problem};
 use quorate_runtime::net::Transport;

@@ -23,7 +23,7 @@ use crate::rules::guard::raise;
 use crate::rules::inspector::Inspector;
 pub(crate) use crate::world::Steps;
 use crate::world::action::{Action, Cut};
-use crate::world::bounded::{Filters, watching_filters};
+use crate::world::bounded::filters::{Filters, watching_filters};
 use crate::world::choices::each_effect;
 use crate::world::input::NodeInput;
 use crate::world::network::Network;

@@ -25,7 +25,6 @@ use serde::{Deserialize, Serialize};
 
 use super::exchange::{Decoder, Encoder, Parcel};
 use super::frame;
-use crate::engine::network::Hosts;
 use crate::engine::outcome::Tally;
 use crate::engine::search::Search;
 use crate::engine::search::subsumer::Subsumer;
@@ -36,6 +35,7 @@ use crate::engine::storage::level::{Chunk, Level};
 use crate::engine::storage::state_vectors::StateVectors;
 use crate::engine::storage::table::{Key, fingerprints_of, key_of};
 use crate::error::SearchError;
+use crate::tooling::network::Hosts;
 use crate::world::AnyWorld;
 use crate::world::value::fingerprint;
 

@@ -28,7 +28,7 @@ pub(crate) enum Message {
     /// The encoded contribution of each process to a barrier.
     Gathered(Vec<Vec<u8>>),
     /// The search cannot continue. This message stays within a process: other processes are told by
-    /// [`Link::abort`](crate::engine::network::Link::abort).
+    /// [`Link::abort`](crate::tooling::network::Link::abort).
     #[serde(skip)]
     Failed(SearchError),
 }

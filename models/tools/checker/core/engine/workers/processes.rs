@@ -12,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::checkpoint::Kept;
 use super::message::{Message, Packet, Status};
-use crate::engine::network::{Connector, Event, Hosts, Link, NetworkError};
 use crate::error::SearchError;
+use crate::tooling::network::{Connector, Event, Hosts, Link, NetworkError};
 
 /// The connections to the other processes, for one search at a time. They end when the last clone
 /// is dropped. They are not authenticated: use a trusted network.

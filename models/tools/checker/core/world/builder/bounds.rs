@@ -278,6 +278,7 @@ pub(crate) struct LateTimers {
 /// An assumption, as a description and as a condition on the ghost: see [`World::assuming`].
 #[derive(Clone)]
 pub struct Assumption {
+    /// The description, which the verdict quotes.
     pub words: &'static str,
     pub(crate) holds: Arc<dyn Fn(&AnyGhost) -> bool + Send + Sync>,
 }
@@ -307,7 +308,6 @@ impl AnyWorld {
     }
 
     /// True if the state is within the world's boundary.
-    #[doc(hidden)]
     pub fn is_within_boundary(&self, state: &WorldState) -> bool {
         let overflows = |longest| state.network.iter().any(|sent| longest <= sent.position);
         if self.queue_boundary().is_some_and(overflows) {

@@ -97,8 +97,7 @@ impl AnyWorld {
     }
 
     /// The nodes that a client may call. Byzantine nodes are excluded.
-    #[doc(hidden)]
-    pub fn contacts_of(&self, client: usize) -> NodeSet {
+    pub(crate) fn contacts_of(&self, client: usize) -> NodeSet {
         let own = self.own_contacts.get(client).copied().flatten();
         own.unwrap_or(self.contacts)
             .difference(self.faults.byzantine)

@@ -250,15 +250,22 @@ pub(crate) struct Derivation {
 /// The faults of a world.
 #[derive(Clone)]
 pub struct Faults {
+    /// The kind of network.
     pub network: Network,
+    /// The capacity of [`World::link_capacity`].
     pub link_capacity: Option<u32>,
     /// The message of [`World::notices_broken_connections`].
     pub(crate) notice: Option<AnyValue>,
     pub(crate) can_crash: NodeSet,
+    /// The number of crashes in a run, over all nodes.
     pub crashes: u32,
+    /// The behaviour of a disk at a restart.
     pub disk: DiskModel,
+    /// The cuts that may happen.
     pub cuts: Vec<Cut>,
+    /// The number of cuts in a run.
     pub cut_budget: u32,
+    /// The nodes that the adversary controls.
     pub byzantine: NodeSet,
     pub(crate) forge: Option<Forge>,
     pub(crate) derivation: Option<Derivation>,

@@ -82,15 +82,6 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.properties.retain(Property::is_of_environment))
     }
 
-    /// Fuses invisible steps even while the network may still be cut. This is unsound: a deferred
-    /// message may be blocked by a cut, although it could have arrived earlier. The method exists
-    /// so that a test can show that the soundness check detects this.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn fuse_invisible_steps_despite_cuts(self) -> Self {
-        self.with(|world| world.steps = Steps::FusedDespiteCuts)
-    }
-
     /// Declares `nodes` interchangeable. Among states that differ only by a renaming of these
     /// nodes, the engine then visits one. Call this once for each set of interchangeable nodes.
     ///
@@ -141,7 +132,6 @@ impl AnyWorld {
 
     /// Switches off the fusion of invisible steps.
     #[must_use]
-    #[doc(hidden)]
     pub fn without_fusion(mut self) -> Self {
         self.steps = Steps::Single;
         self
@@ -170,20 +160,26 @@ impl AnyWorld {
         self
     }
 
+    /// Fuses invisible steps even while the network may still be cut. This is unsound: a deferred
+    /// message may be blocked by a cut, although it could have arrived earlier. The method exists
+    /// so that a test can show that the soundness check detects this.
+    #[must_use]
+    pub fn fused_despite_cuts(mut self) -> Self {
+        self.changing().steps = Steps::FusedDespiteCuts;
+        self
+    }
+
     /// True if invisible steps are fused.
-    #[doc(hidden)]
     pub fn is_fused(&self) -> bool {
         self.steps != Steps::Single
     }
 
     /// True if some nodes are declared symmetric.
-    #[doc(hidden)]
     pub fn is_symmetric(&self) -> bool {
         !self.symmetric.is_empty()
     }
 
     /// The number of permutations of the symmetric nodes; one if there are none.
-    #[doc(hidden)]
     pub fn permutations(&self) -> usize {
         let factors = self.symmetric.iter().flat_map(|kind| 1..=kind.len());
         factors.fold(1, usize::saturating_mul)

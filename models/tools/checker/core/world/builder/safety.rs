@@ -5,8 +5,9 @@ use std::sync::Arc;
 use quorate_machine::{Machine, Value};
 
 use crate::world::ghost::Ghost;
+use crate::world::property::erased::NamedCondition;
 use crate::world::property::{Condition, Kind, Pairs, Plan, Property};
-use crate::world::scope::{Name, NamedCondition};
+use crate::world::scope::Name;
 use crate::world::value::AnyValue;
 use crate::world::{AnyWorld, INVARIANTS, NO_PANIC, World};
 
@@ -126,14 +127,6 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         })
     }
 
-    /// Marks the promise or the assumption with this name as one that the world's author has not
-    /// asked for: see [`AnyWorld::has_own_promise`].
-    #[doc(hidden)]
-    #[must_use]
-    pub fn built_in(self, name: &'static str) -> Self {
-        self.with(|world| world.built_in.push(name))
-    }
-
     pub(super) fn property(self, kind: Kind, named: NamedCondition) -> Self {
         self.with(|world| world.add_property(named.name, kind, named.condition))
     }
@@ -167,6 +160,16 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 }
 
+/// Marks the promises or the assumptions with these names as ones that the world's author has not
+/// asked for: see [`AnyWorld::has_own_promise`].
+#[must_use]
+pub fn with_built_in<M: Machine, G: Ghost<M>>(
+    world: World<M, G>,
+    names: &[&'static str],
+) -> World<M, G> {
+    world.with(|world| world.built_in.extend(names))
+}
+
 impl AnyWorld {
     /// The names of the `sometimes` properties which check that the `when` of one of the named
     /// properties is ever true.
@@ -198,7 +201,7 @@ impl AnyWorld {
         &self.properties
     }
 
-    #[doc(hidden)]
+    /// Adds a property whose quiet suffix, if it has one, has the default options.
     pub fn add_property(&mut self, name: &'static str, kind: Kind, condition: Condition) {
         if kind != Kind::Sometimes && !self.promised.contains(&name) {
             self.promised.push(name);
@@ -231,7 +234,6 @@ impl AnyWorld {
     }
 
     /// Keeps only the property that a seeded bug must violate, and sets the others aside.
-    #[doc(hidden)]
     #[must_use]
     pub fn only_to_violate(self, name: &str) -> Self {
         let mut others = self.properties.clone();
@@ -242,7 +244,6 @@ impl AnyWorld {
     }
 
     /// A copy of this world that checks `property` too.
-    #[doc(hidden)]
     #[must_use]
     pub fn with_property(&self, property: &Property) -> Self {
         let mut world = self.clone();

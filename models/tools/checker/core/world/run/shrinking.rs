@@ -18,7 +18,9 @@ use crate::world::value::Shared;
 /// A path, and the world whose scripts have just the [drawn](crate::world::drawn) calls that the
 /// path makes.
 pub struct Shrunk {
+    /// The world in which the path can be taken.
     pub world: AnyWorld,
+    /// The actions, from the initial state on.
     pub path: Vec<Action>,
 }
 

@@ -1,5 +1,6 @@
 //! The states that have been reached in the playground of one world, and the steps between them.
 
+use quorate_checker_core::tooling::{AnyWorld, Property, Run, sentence_in};
 use quorate_drawing::Counterexample;
 use serde_json::{Value, json};
 
@@ -9,12 +10,9 @@ use super::view::{self, key};
 use crate::error::CheckError;
 use crate::report::counterexample::describe;
 use crate::report::origin::Source;
-use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::narration::sentence_in;
-use crate::world::property::{Kind, Property};
+use crate::world::property::Kind;
 use crate::world::refinement::REFINES;
-use crate::world::run::Run;
 use crate::world::state::{AnyEnvelope, WorldState};
 use crate::world::value::Shared;
 

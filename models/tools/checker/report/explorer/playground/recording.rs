@@ -7,6 +7,7 @@
 use std::fs;
 use std::path::Path;
 
+use quorate_checker_core::tooling::{AnyWorld, Cause, Effect, Log, sentence_in};
 use quorate_drawing::diagram::{Charge, Diagram};
 use quorate_drawing::{Counterexample, Node, Painter, Step};
 use quorate_machine::{NodeId, NodeSet};
@@ -19,11 +20,7 @@ use crate::report::counterexample::describe;
 use crate::report::export::file_name;
 use crate::report::origin::Source;
 use crate::report::stored;
-use crate::world::AnyWorld;
 use crate::world::action::{Action, Cut};
-use crate::world::narration::sentence_in;
-use crate::world::node::Effect;
-use crate::world::quiet_suffix::{self, Cause, Log};
 use crate::world::state::WorldState;
 use crate::world::value::fingerprint;
 
@@ -130,7 +127,7 @@ impl Recording {
             .properties()
             .iter()
             .find(|it| Some(it.name) == property);
-        let log = violated.and_then(|it| quiet_suffix::log(world, &state, it));
+        let log = violated.and_then(|it| world.log_quiet_suffix(&state, it));
         let mut left_out = 0;
         if let Some((log, suffix)) = log.zip(run.quiet_suffix.as_ref()) {
             cues.extend(schedule(world, &log, &suffix.conditions));

@@ -1,14 +1,12 @@
 //! "Show me": plays a [`Recording`] in a playground, which takes every step itself. So a viewer can
 //! take over anywhere, and can see what the correct code does with the same inputs.
 
+use quorate_checker_core::tooling::{AnyWorld, Property, Run};
 use serde::Serialize;
 
 use super::recording::{Cue, Deed, Recording, Seen, Words};
 use super::view::{self, key};
-use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::property::Property;
-use crate::world::run::Run;
 use crate::world::state::WorldState;
 
 const GO_ON: &str = "Press Play to see how the cluster goes on.";

@@ -2,16 +2,12 @@
 
 use std::fmt::Debug;
 
+use quorate_checker_core::tooling::{AnyWorld, NodeInput, Property, Run, failure, sentence_in};
 use quorate_drawing::{Node, Painter, name};
 use quorate_machine::NodeId;
 use serde_json::{Value, json};
 
-use crate::world::AnyWorld;
 use crate::world::action::Action;
-use crate::world::input::NodeInput;
-use crate::world::narration::{failure, sentence_in};
-use crate::world::property::Property;
-use crate::world::run::Run;
 use crate::world::state::{AnyEnvelope, WorldState};
 use crate::world::value::{AnyValue, Shared, fingerprint};
 

@@ -2,13 +2,13 @@
 
 use std::cmp::Reverse;
 
+use quorate_checker_core::tooling::{AnyWorld, Run, Switches, guarded};
+
 use super::recording::Recording;
 use super::show::{Code, Show};
+use crate::Network;
 use crate::check::{Check, Suite};
-use crate::rules::guard::guarded;
-use crate::world::network::Network;
-use crate::world::run::Run;
-use crate::world::{AnyWorld, DiskModel, Switches};
+use crate::world::DiskModel;
 
 /// The correct world that is marked for the playground, or else the first one of those that are
 /// most like a deployment.
