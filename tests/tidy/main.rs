@@ -106,6 +106,27 @@ fn no_library_gives_stateright_a_timeout() {
     }
 }
 
+/// The items that only a macro's expansion names may be hidden, and begin with two underscores. So
+/// may a `Deref`, by which rustdoc would show the methods of a tools' type on a users' page.
+#[test]
+fn tools_hide_no_public_item() {
+    for (path, text) in sources("models") {
+        if path.starts_with(root().join("models/tools/prover")) {
+            continue;
+        }
+        let mut lines = code(&text);
+        while lines.any(|line| line.contains("doc(hidden)")) {
+            let item = lines.find(|line| !line.starts_with('#'));
+            let item = item.unwrap_or_default();
+            assert!(
+                item.contains(" __") || item.contains(" Deref for "),
+                "{}: make `{item}` private, or export it from the crate's module `tooling`",
+                path.display()
+            );
+        }
+    }
+}
+
 /// The modules that a module names by `crate::` or `super::`, as paths without an extension.
 fn imports(module: &Path, text: &str) -> Vec<PathBuf> {
     let is_root = |folder: &&Path| {
