@@ -89,7 +89,7 @@ pub struct Branches {
     pub known: Map<Transaction, Branch>,
     /// The values that committed transactions wrote, by key.
     pub values: Map<String, String>,
-    /// The keys on which the application has put a [veto](Call::Veto).
+    /// The keys on which the application has put a [veto](super::Call::Veto).
     pub vetoed: Map<String, ()>,
 }
 
