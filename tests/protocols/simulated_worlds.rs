@@ -6,6 +6,7 @@ use std::ops::Range;
 use quorate_checker::action::Action;
 use quorate_checker::calls::LINEARIZABLE;
 use quorate_checker::check::{Check, Sampling, Suite};
+use quorate_checker::stored::{self, Ending};
 use quorate_checker::tooling::{AnyWorld, Enlargement, Run};
 use quorate_checker::world::TransitionKind;
 use quorate_machine::state;
@@ -131,6 +132,20 @@ fn as_many_runs_catch_a_seeded_bug_of_every_protocol() {
         };
         assert!(protocol.bugs.iter().any(is_caught), "{}", protocol.name);
     }
+}
+
+/// No random call clears the sum, so only a run that follows the scripts can meet the bug.
+#[test]
+fn some_runs_follow_the_scripts_although_calls_can_be_drawn() {
+    let bug = Check::violates(LINEARIZABLE, || {
+        state_machine::replicated::<Sum>("scripted-clear", 1)
+            .client([Command::Add(1), Command::Clear, Command::Get])
+            .random_calls(|draw| Command::Add(draw.id))
+    });
+    let report = bug.simulate("sum", &Sampling::of(0..100)).unwrap();
+    assert_eq!(report.mismatch, None);
+    let replayed = stored::replay("sum", &bug.world(), &report.trace.unwrap()).unwrap();
+    assert_eq!(replayed.ending, Ending::Fails);
 }
 
 fn has_byzantine_sender(world: &AnyWorld) -> bool {

@@ -298,12 +298,8 @@ fn world<G: Ghost<Member> + AsRef<History> + Default>(
     };
     let mut world = World::new(name, cluster.machines(make), G::default())
         .picture(move |node| draw(node.durable, node.volatile));
-    // Random calls would replace the retries and the changes of members that a world is about. They
-    // would also outrun the few entries that a leader keeps during the transfer of a snapshot.
-    let is_plain = !has_sessions
-        && cluster.changes == MemberChanges::Never
-        && !matches!(cluster.snapshots, Snapshots::Every { .. });
-    if is_plain {
+    // Random calls would outrun the few entries that a leader keeps while it sends a snapshot.
+    if !matches!(cluster.snapshots, Snapshots::Every { .. }) {
         world = world.random_calls(move |draw| any_call(draw, cluster));
     }
     let world = if cluster.changes == MemberChanges::Never {

@@ -364,11 +364,8 @@ fn clients<G: Ghost<Variant<Database>>>(
 
 /// A world of reads and writes.
 fn world(name: &str, cluster: Cluster, ops: &[Script], make: Make<'_, Database>) -> Model {
-    let mut world = clients(name, cluster, ops, History::default(), make);
-    // Random calls would replace any other operation, which the world is then about.
-    if ops.concat().iter().all(|op| matches!(op, Read | Write(_))) {
-        world = world.random_calls(move |draw| any_call(draw, cluster.read, cluster.write));
-    }
+    let world = clients(name, cluster, ops, History::default(), make)
+        .random_calls(move |draw| any_call(draw, cluster.read, cluster.write));
     let names = [REGULAR, MONOTONIC, RETURN_ONCE].into_iter();
     names
         .fold(world, |world, property| {

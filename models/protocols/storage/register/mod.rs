@@ -151,13 +151,9 @@ fn any_call(draw: &mut Draw) -> Call {
 
 /// A world with all properties, and without faults except those of the network.
 fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Register>) -> Model {
-    scripted(name, cluster, clients, make).random_calls(any_call)
-}
-
-/// As [`world`], but its clients follow their scripts in a simulation too.
-fn scripted(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Register>) -> Model {
     let world = World::new(name, cluster.machines(make), History::default()).picture(picture::draw);
     scripts(world.contacts(cluster.contacts()), clients)
+        .random_calls(any_call)
         .refines(refinement())
         .always(observed(LINEARIZABLE), |seen| seen.ghost.linearizable)
         .always(observed(REGULAR), |seen| seen.ghost.regular)

@@ -5,7 +5,7 @@ use quorate_storage::register::{Call, Reads, Register, Timer};
 use super::obsolete::{obsolete_at_receiver, obsolete_at_sender};
 use super::script::Op::{Get, Put};
 use super::script::Script;
-use super::{Bug, Cluster, FAIR_RUNS, Model, scripted};
+use super::{Bug, Cluster, FAIR_RUNS, Model, world};
 use crate::prelude::*;
 use crate::probes::{self, PROMPT};
 
@@ -25,8 +25,7 @@ fn served(replicas: usize, clients: &[Script], make: Make<'_, Register>) -> Mode
         write: all.majority(),
         reads: Reads::Atomic,
     };
-    // The promise is about the calls that the scripts have left, and random calls would leave none.
-    scripted("", cluster, clients, make).recovers_with(
+    world("", cluster, clients, make).recovers_with(
         PROMPT,
         0,
         |state| nobody_waits(state.clients),

@@ -199,14 +199,11 @@ fn world(cluster: Cluster, scripts: &[Script], make: Make<'_, Store>) -> Model {
     for (client, ops) in (0..).zip(scripts) {
         world = world.client(script(client, ops, &mut call_ids));
     }
-    // Random calls would replace any other operation, which the world is then about.
-    if scripts.concat().iter().all(|op| matches!(op, Put(_) | Get)) {
-        world = world.random_calls(|draw| {
+    let world = world
+        .random_calls(|draw| {
             let call = Call::from_operation(drawn_id(draw), any_operation(draw), None);
             call.expect("the store executes every operation")
-        });
-    }
-    let world = world
+        })
         .crashes(cluster.all(), cluster.crashes)
         .cuts(Cut::all(cluster.members as u64), cluster.cuts);
     let call_id = u64::MAX;

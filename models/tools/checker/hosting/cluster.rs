@@ -174,8 +174,8 @@ impl<L: Library> Cluster<L> {
         self
     }
 
-    /// As [`World::random_calls`], with the library's own calls: each seed of a simulation draws
-    /// them, in place of the scripts. The ready worlds do so without this method.
+    /// As [`World::random_calls`], with the library's own calls: the seeds of a simulation draw
+    /// them. The ready worlds do so without this method.
     ///
     /// ```
     /// # use quorate_hosting::prelude::*;

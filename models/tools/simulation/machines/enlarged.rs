@@ -13,6 +13,9 @@
 //! and no other fault.
 //!
 //! Some seeds draw a [`walk`] instead, which has no time.
+//!
+//! A script often stages what its world is about, such as a retry or a change of the members, which
+//! the random calls may lack. So every third seed follows the scripts, even if calls can be drawn.
 
 mod walk;
 
@@ -56,6 +59,8 @@ const HOUR: Duration = Duration::from_secs(3_600);
 #[derive(Clone, Debug)]
 pub struct Enlarged {
     world: AnyWorld,
+    /// The same world with its scripts, if drawn calls replace them in `world`.
+    scripted: Option<AnyWorld>,
     /// The most nodes that are down at once: the crashes of one round.
     down_max: usize,
 }
@@ -70,8 +75,14 @@ impl Enlarged {
     /// If the world is not valid, if its specification is not proved, or if it cannot have that
     /// size.
     pub fn new(world: &AnyWorld, size: Enlargement) -> Result<Self, CheckError> {
+        world.validate()?;
+        // Both copies must share one record of the specification's actions that were taken.
+        let world = world.for_check()?;
+        let enlarged = world.enlarged(size)?;
+        let with_scripts = || world.enlarged_with_scripts(size);
         Ok(Self {
-            world: world.enlarged(size)?.for_check()?,
+            scripted: enlarged.replaces_scripts().then(with_scripts).transpose()?,
+            world: enlarged,
             down_max: world.fault_budget().crashes as usize,
         })
     }
@@ -94,15 +105,25 @@ impl Enlarged {
         look: impl FnOnce(&Run) -> T,
     ) -> T {
         if self.is_walk(seed) {
-            look(&walk::walk(Run::new(self.world.clone()), seed))
+            look(&walk::walk(Run::new(self.world_of(seed).clone()), seed))
         } else {
             look(&self.drive(seed, is_kept).lock().run)
         }
     }
 
+    /// The world in which this seed runs.
+    fn world_of(&self, seed: u64) -> &AnyWorld {
+        let scripted = self.scripted.as_ref().filter(|_| seed % 3 == 2);
+        scripted.unwrap_or(&self.world)
+    }
+
     /// With random calls there are fewer walks, since the split runs need their share of the seeds.
     fn is_walk(&self, seed: u64) -> bool {
-        let one_in = if self.world.draws_calls() { 4 } else { 2 };
+        let one_in = if self.world_of(seed).draws_calls() {
+            4
+        } else {
+            2
+        };
         seed % one_in == 1
     }
 
@@ -417,7 +438,7 @@ struct Driver {
 
 impl Driver {
     fn new(plan: &Enlarged, seed: u64, dice: &mut Dice) -> Self {
-        let world = plan.world.clone();
+        let world = plan.world_of(seed).clone();
         let nodes = NodeSet::first(world.len());
         let is_split_run = world.draws_calls() && dice.below(5) < 3;
         let mut stage = Stage {

@@ -69,9 +69,9 @@ impl Drawn {
 
 /// # Random calls
 impl<M: Machine, G: Ghost<M>> World<M, G> {
-    /// Lets each seed of a simulation draw the calls of the clients, in place of their scripts. A
-    /// search still follows the scripts. The clients keep their contacts, and a world without
-    /// clients gets one. The world's playground offers a choice of such calls.
+    /// Lets the seeds of a simulation draw the calls of the clients. If there are scripts, every
+    /// third seed still follows them, as a search does. The clients keep their contacts, and a
+    /// world without clients gets one. The world's playground offers a choice of such calls.
     ///
     /// `draw` must depend on nothing but its argument. A world that numbers its calls itself gives
     /// the result its id. In any other, put [`Draw::id`] into the call. The world's promises must
@@ -100,16 +100,21 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 }
 
 impl AnyWorld {
+    /// Removes the properties that the scripted calls are sometimes answered.
+    pub(super) fn drop_properties_of_calls(&mut self) {
+        let scripted = self.scripts.iter().flatten();
+        let names: Vec<String> = scripted.map(|call| gets_reply(call)).collect();
+        self.properties
+            .retain(|it| names.iter().all(|name| name != it.name));
+    }
+
     /// Removes the scripted calls, except those that the world's prefix makes, and the properties
     /// that they are answered.
     pub(super) fn clear_scripts(&mut self) -> Result<(), CheckError> {
         if self.scripts.is_empty() {
             self.add_client(None, Vec::new());
         }
-        let scripted = self.scripts.iter().flatten();
-        let names: Vec<String> = scripted.map(|call| gets_reply(call)).collect();
-        self.properties
-            .retain(|it| names.iter().all(|name| name != it.name));
+        self.drop_properties_of_calls();
         self.drawn = Some(Drawn {
             name: self.name.clone(),
             seed: 0,
@@ -126,6 +131,12 @@ impl AnyWorld {
     /// True for an enlarged world whose calls a seed draws.
     pub fn draws_calls(&self) -> bool {
         self.drawn.is_some()
+    }
+
+    /// True for an enlarged world whose drawn calls take the place of scripted ones.
+    pub fn replaces_scripts(&self) -> bool {
+        let mut lengths = self.drawn.iter().flat_map(|it| &it.scripted);
+        lengths.any(|length| *length > 0)
     }
 
     /// The most calls that a seed draws for one run, if it draws any.

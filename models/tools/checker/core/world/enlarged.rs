@@ -11,7 +11,7 @@ use crate::error::CheckError;
 use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
 use crate::world::playground::Switches;
-use crate::world::property::{Kind, Property, Within};
+use crate::world::property::{Kind, Within};
 use crate::world::state::Client;
 
 /// The number of rounds of a world that can repeat its calls, unless another is asked for.
@@ -21,6 +21,8 @@ const ROUNDS_MAX: usize = 100;
 
 /// The end of the name of the copy whose calls have descending ids.
 const DESCENDING_IDS: &str = "+descending-ids";
+/// The end of the name of the enlarged copy that keeps its scripts, although it has random calls.
+const SCRIPTED: &str = "-scripted";
 
 /// The size of an enlarged world. Whatever is left open follows from the world.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -84,9 +86,8 @@ impl AnyWorld {
         world.faults.crashes = self.faults.crashes.saturating_mul(factor);
         world.symmetric.clear();
         world.lift_bounds();
-        let bounded = &self.only_within_bounds;
-        let is_kept = |it: &Property| it.kind != Kind::Eventually && !bounded.contains(&it.name);
-        world.properties.retain(is_kept);
+        world.drop_bounded_properties();
+        world.properties.retain(|it| it.kind != Kind::Eventually);
         world.is_enlarged = true;
         if world.random_calls.is_some() {
             world.clear_scripts()?;
@@ -94,6 +95,28 @@ impl AnyWorld {
             world.repeat(rounds);
         }
         Ok(world)
+    }
+
+    /// As [`AnyWorld::enlarged`] for a world with random calls, and with the same properties, but
+    /// the clients follow their scripts. Scripts that cannot be repeated have one round.
+    ///
+    /// # Errors
+    ///
+    /// As [`AnyWorld::enlarged`].
+    pub fn enlarged_with_scripts(&self, size: Enlargement) -> Result<Self, CheckError> {
+        let mut scripted = self.clone();
+        scripted.random_calls = None;
+        scripted.drop_properties_of_calls();
+        let rounds = size.rounds.filter(|_| !self.reruns.is_empty());
+        let mut world = scripted.enlarged(Enlargement { rounds, ..size })?;
+        world.name += SCRIPTED;
+        Ok(world)
+    }
+
+    /// Removes the properties that hold only within the bounds.
+    pub(super) fn drop_bounded_properties(&mut self) {
+        let bounded = &self.only_within_bounds;
+        self.properties.retain(|it| !bounded.contains(&it.name));
     }
 
     /// The number of rounds that is `wanted`, or the default. The error ends a sentence about the
@@ -270,9 +293,8 @@ impl AnyWorld {
         for (id, call) in (1..).zip(world.scripts.iter_mut().flatten().rev()) {
             *call = self.ghost.with_id(call, id);
         }
-        let bounded = &self.only_within_bounds;
-        let is_kept = |it: &Property| it.kind != Kind::Sometimes && !bounded.contains(&it.name);
-        world.properties.retain(is_kept);
+        world.drop_bounded_properties();
+        world.properties.retain(|it| it.kind != Kind::Sometimes);
         Some(world)
     }
 
@@ -288,6 +310,7 @@ impl AnyWorld {
             Some((Enlargement::parse(size)?, calls))
         };
         match size() {
+            Some((size, SCRIPTED)) => self.enlarged_with_scripts(size),
             Some((size, calls)) => self.enlarged(size)?.with_calls_named(calls).ok_or_else(|| {
                 CheckError::InvalidWorld(format!(
                     "{name} names calls that {} cannot draw: restore that name, or the world's \

@@ -44,9 +44,13 @@ impl AnyWorld {
             Some(cluster) => vec![cluster.clone()],
             None => vec![self.describe_size(), self.describe_faults()],
         };
-        let drawn = self.drawn_calls_max();
-        let describe = |most| format!("in place of any scripted calls, a seed draws up to {most}");
-        bounds.extend(drawn.map(describe));
+        if let Some(most) = self.drawn_calls_max() {
+            bounds.push(if self.replaces_scripts() {
+                format!("a seed draws up to {most} calls, or follows the scripts")
+            } else {
+                format!("a seed draws up to {most} calls")
+            });
+        }
         if self.is_enlarged && !self.scripts.is_empty() {
             bounds.push("a run seldom makes more than fifty calls".to_owned());
         }

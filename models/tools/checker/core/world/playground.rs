@@ -204,8 +204,7 @@ impl AnyWorld {
             for machine in &mut self.machines {
                 *machine = without(Part::Bounds, machine);
             }
-            let bounded = self.only_within_bounds.clone();
-            self.properties.retain(|it| !bounded.contains(&it.name));
+            self.drop_bounded_properties();
         }
     }
 }
