@@ -10,6 +10,7 @@ use quorate_machine::{CallId, NodeSet};
 use crate::error::CheckError;
 use crate::rules::guard::guarded;
 use crate::world::AnyWorld;
+use crate::world::action::Action;
 use crate::world::playground::Switches;
 use crate::world::property::{Kind, Within};
 use crate::world::state::Client;
@@ -82,8 +83,7 @@ impl AnyWorld {
             guarded(|| world.use_whole_machines())?;
         }
         world.rounds = rounds;
-        let factor = u32::try_from(rounds).unwrap_or(u32::MAX);
-        world.faults.crashes = self.faults.crashes.saturating_mul(factor);
+        world.faults.crashes = guarded(|| self.crashes_in(rounds))?;
         world.symmetric.clear();
         world.lift_bounds();
         world.drop_bounded_properties();
@@ -117,6 +117,18 @@ impl AnyWorld {
     pub(super) fn drop_bounded_properties(&mut self) {
         let bounded = &self.only_within_bounds;
         self.properties.retain(|it| !bounded.contains(&it.name));
+    }
+
+    /// The budget of crashes for so many rounds. Those of the prefix count once: they may stage a
+    /// fault that the protocol survives only at that moment, such as the loss of a disk.
+    fn crashes_in(&self, rounds: usize) -> u32 {
+        let (_, prefix) = self.begin();
+        let staged = prefix
+            .iter()
+            .filter(|it| matches!(it, Action::Crash(_)))
+            .count();
+        let free = (self.faults.crashes as usize).saturating_sub(staged);
+        u32::try_from(free.saturating_mul(rounds).saturating_add(staged)).unwrap_or(u32::MAX)
     }
 
     /// The number of rounds that is `wanted`, or the default. The error ends a sentence about the
