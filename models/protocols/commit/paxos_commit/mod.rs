@@ -13,7 +13,7 @@ use quorate_commit::two_phase_commit::Call;
 use crate::prelude::*;
 use crate::two_phase_commit::specification::{Stage, refines};
 use crate::two_phase_commit::{
-    AC1, AC2, AC3, AC4, AC5, CALLS_RETURN, History, ONE_LOCK, ONE_ORDER, RECOVERY, UNDER_CUTS,
+    AC1, AC2, AC3, AC4, AC5, CALLS_RETURN, FINISHED, History, ONE_LOCK, ONE_ORDER, UNDER_CUTS,
 };
 
 mod abstraction;
@@ -198,7 +198,7 @@ fn lasting_cuts() -> Vec<Check> {
             )
             .never(kind!(call Call::Begin))
             .never(kind!(deliver Message::Prepare))
-            .only(&[AC1, AC2, RECOVERY, UNDER_CUTS, REFINES])
+            .only(&[AC1, AC2, FINISHED, UNDER_CUTS, REFINES])
             .never(kind!(fire Timer::Lead))
             .describe("the same with five acceptors, and no ballot before the cut")
         }),
@@ -248,7 +248,7 @@ fn acceptor_bugs() -> Vec<Check> {
             buggy(Bug::BallotsShared, PAIR, &[&[Transact("A")]])
                 .describe("two leaders of one round have the same ballot")
         }),
-        Check::violates(RECOVERY, || {
+        Check::violates(FINISHED, || {
             buggy(Bug::RefusesSilently, PAIR, &[&[Transact("A")]])
                 .describe("an acceptor does not answer a preempted leader, which waits forever")
         }),
@@ -289,11 +289,11 @@ fn leader_bugs() -> Vec<Check> {
             buggy_reduced(Bug::BallotsReused, FLEXIBLE.with_crashes(1))
                 .describe("a leader that restarts uses the ballots of its last incarnation again")
         }),
-        Check::violates(RECOVERY, || {
+        Check::violates(FINISHED, || {
             buggy(Bug::NeverRaisesBallot, PAIR, &[&[Transact("A")]])
                 .describe("a leader that was preempted tries the same ballot again")
         }),
-        Check::violates(RECOVERY, || {
+        Check::violates(FINISHED, || {
             let cluster = THREE.with_crashes(1);
             buggy(Bug::OneLeader, cluster, &[&[Transact("A")]])
                 .named("one-leader-restarts")
@@ -331,7 +331,7 @@ fn participant_bugs() -> Vec<Check> {
             )
             .describe("a participant forgets its yes votes in a crash")
         }),
-        Check::violates(RECOVERY, || {
+        Check::violates(FINISHED, || {
             let cluster = PAIR.with_crashes(1);
             buggy(Bug::NoTimerAfterRestart, cluster, &[&[Transact("A")]])
                 .describe("a participant that restarts in doubt sets no timer")
@@ -345,7 +345,7 @@ fn participant_bugs() -> Vec<Check> {
             .named("yes-vote-not-durable")
             .describe("a participant does not write its yes vote to disk")
         }),
-        Check::violates(RECOVERY, || {
+        Check::violates(FINISHED, || {
             buggy(Bug::DuplicateResetsTimer, PAIR, &[&[Transact("A")]]).describe(
                 "each repeated request to prepare restarts the timer of a participant in doubt",
             )

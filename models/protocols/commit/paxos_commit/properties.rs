@@ -11,7 +11,7 @@ use crate::prelude::*;
 use crate::two_phase_commit::script::Op::Transact;
 use crate::two_phase_commit::script::Script;
 use crate::two_phase_commit::{
-    AC3, AC5, ALIVE, CALLS_RETURN, CrashStop, History, RECOVERY, UNDER_CUTS, then_commits,
+    AC3, AC5, ALIVE, CALLS_RETURN, CrashStop, FINISHED, History, UNDER_CUTS, then_commits,
     with_properties,
 };
 
@@ -57,7 +57,7 @@ pub(super) fn restarting(
 ) -> Model {
     world(name, cluster, clients, make)
         .always(VOTES_KEPT, every_vote_is_kept)
-        .recovers_with(RECOVERY, ROUNDS, everything_is_settled, |suffix| {
+        .recovers_with(FINISHED, ROUNDS, everything_is_settled, |suffix| {
             let others = cluster.all().difference(cluster.acceptors());
             suffix
                 .without_history()
@@ -87,9 +87,9 @@ pub(super) fn with_lasting_cuts(world: Model) -> Model {
     )
 }
 
-/// A world in which nodes that crash never restart. The check of *recovery* would restart these
-/// nodes, so *AC5* (non-blocking) replaces it: the surviving nodes decide every transaction that
-/// has begun, as long as at most `tolerated` acceptors have crashed.
+/// A world in which nodes that crash never restart. The check of *transactions finish* would
+/// restart these nodes, so *AC5* (non-blocking) replaces it: the surviving nodes decide every
+/// transaction that has begun, as long as at most `tolerated` acceptors have crashed.
 pub(super) fn stopping(
     name: &str,
     cluster: Cluster,
@@ -181,7 +181,8 @@ fn is_settled(node: &Member) -> bool {
     })
 }
 
-/// The goal of the property *recovery*: no client waits, and every node that runs is settled.
+/// The goal of the property *transactions finish*: no client waits, and every node that runs is
+/// settled.
 fn everything_is_settled(snapshot: &Snapshot<'_, Participant, History>) -> bool {
     nobody_waits(snapshot.clients)
         && snapshot

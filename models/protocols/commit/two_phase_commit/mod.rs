@@ -46,7 +46,7 @@ const VETO: &str = "a veto makes a participant vote no";
 /// A read at a participant finds a value exactly if some node has decided to commit one.
 const READS: &str = "a read sees what has committed";
 /// Once faults end, every participant decides, and no key stays locked.
-pub(crate) const RECOVERY: &str = "recovery";
+pub(crate) const FINISHED: &str = "transactions finish";
 /// On every fair run every participant decides, and no key stays locked.
 const TERMINATION: &str = "termination";
 /// Once faults end, every call at a live node returns.
@@ -222,7 +222,7 @@ fn world(
         .always(observed(AC3), |seen| {
             seen.ghost.has_crashed || seen.ghost.aborts_have_causes()
         })
-        .recovers(RECOVERY, ROUNDS, everything_is_settled)
+        .recovers(FINISHED, ROUNDS, everything_is_settled)
         .recovers(of_clients(CALLS_RETURN), ROUNDS, nobody_waits)
         .sometimes(
             observed("a participant that was asked by another votes no"),
@@ -230,7 +230,8 @@ fn world(
         )
 }
 
-/// The goal of the property *recovery*: no node counts votes, is in doubt or has a commit record.
+/// The goal of the property *transactions finish*: no node counts votes, is in doubt or has a
+/// commit record.
 fn everything_is_settled(snapshot: &Snapshot<'_, Variant<Commit>, History>) -> bool {
     snapshot.nodes().all(|node| {
         is_settled(node)
@@ -338,7 +339,7 @@ fn crash_stop(name: &str) -> Model {
             CrashStop::<Commit>(|durable| &mut durable.incarnation),
         )
     })
-    .except(RECOVERY)
+    .except(FINISHED)
     // A client may call a node that has stopped.
     .except(CALLS_RETURN)
     .never(kind!(fire Timer::Retry))
@@ -486,15 +487,15 @@ fn decision_bugs() -> Vec<Check> {
             )
             .describe("a coordinator that restarts uses earlier transaction ids again")
         }),
-        Check::violates(RECOVERY, || {
+        Check::violates(FINISHED, || {
             buggy(Bug::DecisionSentOnce, TWO, &[&[Transact("A")]], 0)
                 .describe("the coordinator sends the decision once, and no participant asks for it")
         }),
-        Check::violates(RECOVERY, || {
+        Check::violates(FINISHED, || {
             buggy(Bug::NoInquiry, TWO, &[&[Transact("A")]], 0)
                 .describe("a participant in doubt does not ask for the outcome")
         }),
-        Check::violates(RECOVERY, || {
+        Check::violates(FINISHED, || {
             buggy(Bug::RecordNeverEnded, TWO, &[&[Transact("A")]], 0)
                 .describe("the coordinator keeps a commit record that all have acknowledged")
         }),
