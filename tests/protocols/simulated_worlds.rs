@@ -142,7 +142,7 @@ fn some_runs_follow_the_scripts_although_calls_can_be_drawn() {
             .client([Command::Add(1), Command::Clear, Command::Get])
             .random_calls(|draw| Command::Add(draw.id))
     });
-    let report = bug.simulate("sum", &Sampling::of(0..100)).unwrap();
+    let report = bug.simulate("sum", &Sampling::of(0..300)).unwrap();
     assert_eq!(report.mismatch, None);
     let replayed = stored::replay("sum", &bug.world(), &report.trace.unwrap()).unwrap();
     assert_eq!(replayed.ending, Ending::Fails);

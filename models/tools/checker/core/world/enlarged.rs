@@ -98,7 +98,8 @@ impl AnyWorld {
     }
 
     /// As [`AnyWorld::enlarged`] for a world with random calls, and with the same properties, but
-    /// the clients follow their scripts. Scripts that cannot be repeated have one round.
+    /// the clients follow their scripts. They do so once, since a promise may rely on no value
+    /// being written twice.
     ///
     /// # Errors
     ///
@@ -107,7 +108,7 @@ impl AnyWorld {
         let mut scripted = self.clone();
         scripted.random_calls = None;
         scripted.drop_properties_of_calls();
-        let rounds = size.rounds.filter(|_| !self.reruns.is_empty());
+        let rounds = Some(1);
         let mut world = scripted.enlarged(Enlargement { rounds, ..size })?;
         world.name += SCRIPTED;
         Ok(world)
