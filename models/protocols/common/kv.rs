@@ -31,7 +31,12 @@ pub fn operation_id(call_id: CallId) -> OperationId {
     } else {
         call_id % RETRY
     };
-    OperationId(u32::try_from(first_attempt).unwrap_or(u32::MAX))
+    single_attempt(first_attempt)
+}
+
+/// The operation id of a call that is no retry.
+pub fn single_attempt(call_id: CallId) -> OperationId {
+    OperationId(u32::try_from(call_id).unwrap_or(u32::MAX))
 }
 
 /// The id for a random call, which [`operation_id`] takes for no retry.

@@ -10,7 +10,7 @@ use super::properties::{LINEARIZABLE, RETURN_ONCE, SETTLED};
 use super::script::TransactionOp::{SerialRead, SetIfAbsent};
 use super::script::{TransactionOp, TransactionScript};
 use super::{Cluster, KEY, NEW_CALL, QUORUM, refinement, serving};
-use crate::kv::OneStore;
+use crate::kv::{OneStore, single_attempt};
 use crate::prelude::*;
 
 /// A cluster in which a transaction gives up after two ballots.
@@ -124,10 +124,6 @@ impl Specification for Register {
     }
 }
 
-fn operation_id(call_id: CallId) -> OperationId {
-    OperationId(u32::try_from(call_id).unwrap_or(u32::MAX))
-}
-
 impl Ghost<Variant<Database>> for History {
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
         if let Call::Transact {
@@ -135,7 +131,7 @@ impl Ghost<Variant<Database>> for History {
         } = call
         {
             let request = Request(operation.clone());
-            self.is_once &= self.calls.called(operation_id(*call_id), request).is_ok();
+            self.is_once &= self.calls.called(single_attempt(*call_id), request).is_ok();
         }
     }
 
@@ -145,12 +141,12 @@ impl Ghost<Variant<Database>> for History {
             Event::Failed {
                 call_id,
                 failure: Failure::TimedOut,
-            } => return self.on_timeout(operation_id(*call_id)),
+            } => return self.on_timeout(single_attempt(*call_id)),
             // The call has no effect.
             Event::Refused { .. } | Event::Failed { .. } => return,
             Event::Wrote { .. } | Event::Read { .. } => unreachable!("all calls are transactions"),
         };
-        self.is_once &= self.calls.returned(operation_id(*call_id), reply).is_ok();
+        self.is_once &= self.calls.returned(single_attempt(*call_id), reply).is_ok();
         self.evaluate();
     }
 }

@@ -1,8 +1,9 @@
 //! The history variable: the calls of clients, and whether they are linearizable and regular.
 
-use quorate_checker::histories::{self, OperationId, RegisterCall, RegisterReply};
+use quorate_checker::histories::{self, RegisterCall, RegisterReply};
 use quorate_storage::register::{Call, Event};
 
+use crate::kv::single_attempt;
 use crate::prelude::*;
 
 /// The calls of clients and their replies.
@@ -42,17 +43,13 @@ impl fmt::Debug for History {
     }
 }
 
-fn operation_id(call_id: CallId) -> OperationId {
-    OperationId(u32::try_from(call_id).unwrap_or(u32::MAX))
-}
-
 impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
     fn on_call(&mut self, _: usize, _: NodeId, call: &Call) {
         let (call_id, call) = match call {
             Call::Put { call_id, value, .. } => (call_id, RegisterCall::Put(Some(value.clone()))),
             Call::Get { call_id, .. } => (call_id, RegisterCall::Get),
         };
-        self.once &= self.calls.called(operation_id(*call_id), call).is_ok();
+        self.once &= self.calls.called(single_attempt(*call_id), call).is_ok();
     }
 
     fn on_event(&mut self, _: NodeId, event: &Event) {
@@ -61,7 +58,7 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
             Event::Got { call_id, value } => (call_id, RegisterReply::Value(value.clone())),
             Event::Refused { .. } => return,
         };
-        self.once &= self.calls.returned(operation_id(*call_id), reply).is_ok();
+        self.once &= self.calls.returned(single_attempt(*call_id), reply).is_ok();
         let empty = histories::Register(None);
         self.linearizable = histories::linearizable(&empty, &self.calls).is_ok();
         self.regular = self.linearizable || histories::regular(&empty, &self.calls).is_ok();
