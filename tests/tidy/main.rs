@@ -111,9 +111,6 @@ fn no_library_gives_stateright_a_timeout() {
 #[test]
 fn tools_hide_no_public_item() {
     for (path, text) in sources("models") {
-        if path.starts_with(root().join("models/tools/prover")) {
-            continue;
-        }
         let mut lines = code(&text);
         while lines.any(|line| line.contains("doc(hidden)")) {
             let item = lines.find(|line| !line.starts_with('#'));

@@ -193,13 +193,12 @@ impl Specification {
         Ok(self.prover(Effort::FULL)?.runs())
     }
 
-    /// As [`Specification::prove`], but seeks no runs, and gives up much sooner. Public for this
-    /// repository's tests, which try thousands of random specifications.
+    /// As [`Specification::prove`], but seeks no runs, and gives up much sooner. This suits
+    /// tests that try thousands of specifications. It may miss that a proof is vacuous.
     ///
     /// # Errors
     ///
     /// If the text has a mistake.
-    #[doc(hidden)]
     pub fn prove_briefly(&self) -> Result<Report, SpecificationError> {
         Ok(self.prover(Effort::BRIEF)?.induction_alone())
     }
