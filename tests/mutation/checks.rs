@@ -258,7 +258,7 @@ fn simulations(program: &Path) -> Result<Vec<Check>> {
     let mut add = |protocol: &str, arguments: String| {
         checks.push(Check {
             kind: Kind::Simulation,
-            name: format!("simulator {arguments}"),
+            name: format!("servers {arguments}"),
             protocol: protocol.to_owned(),
             program: program.to_owned(),
             arguments: words(&arguments),

@@ -1,4 +1,7 @@
 //! Draws a run as the Raft paper does: the log of each server, after each step that matters.
+//!
+//! The checker's sequence diagram shows every step of any protocol. This table knows Raft, and so
+//! fits on one screen, and can be compared with Figure 8 of the paper.
 
 use quorate_checker::action::Action;
 use quorate_checker::calls::MachineOf;
