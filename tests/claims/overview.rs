@@ -237,7 +237,7 @@ pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
         }
     }
     let mut text = String::from(
-        "| | protocol | promise | specification | checked in | among the cases |\n\
+        "| | protocol | promise | specification | checked in | one of the cases |\n\
          |---|---|---|---|---|---|\n",
     );
     for section in ROWS.chunk_by(|row, next| row.section == next.section) {

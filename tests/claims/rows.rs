@@ -74,7 +74,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         section: "The CAP theorem",
         protocol: "cap",
-        promise: "linearizable, or else available and convergent",
+        promise: "by mode: linearizable, or available and convergent",
         properties: &["linearizable", "answers locally", "all copies converge"],
         special: "a crash and a partition together",
         world: "cp-crash-and-cut",
@@ -170,7 +170,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         section: "Byzantine faults",
         protocol: "pbft_paper",
-        promise: "correct replicas agree",
+        promise: "correct replicas agree, if fewer than a third lie",
         properties: &["Agreement"],
         special: "a forged new view",
         world: "forged-new-view",
@@ -178,7 +178,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         section: "Byzantine faults",
         protocol: "pbft",
-        promise: "linearizable, though replicas lie",
+        promise: "linearizable, if fewer than a third lie",
         properties: &["Agreement", "linearizable"],
         special: "checkpoints under a Byzantine primary",
         world: "checkpoint-byzantine-primary",
@@ -226,7 +226,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         section: "Split brain",
         protocol: "split_brain",
-        promise: "after a takeover, only one side serves",
+        promise: "after a takeover only one side serves, if delays are bounded and clocks agree",
         properties: &["one side"],
         special: "links that fail in one direction",
         world: "one-way",
@@ -242,7 +242,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         section: "A database",
         protocol: "database",
-        promise: "replicas converge, and transactions are linearizable",
+        promise: "replicas converge; with agreed writes, each key is linearizable",
         properties: &["replicas converge", "linearizable"],
         special: "sloppy quorums and hints",
         world: "sloppy-healed",
