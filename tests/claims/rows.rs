@@ -226,7 +226,7 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         section: "Split brain",
         protocol: "split_brain",
-        promise: "after a takeover only one side serves, if delays are bounded and clocks agree",
+        promise: "after a takeover only one side serves, given bounded delays and equal clocks",
         properties: &["one side"],
         special: "links that fail in one direction",
         world: "one-way",
