@@ -379,6 +379,19 @@ fn the_readme_of_each_top_folder_lists_its_folders_and_tools() {
     }
 }
 
+#[test]
+fn each_manifest_says_why_it_is_a_package() {
+    let manifests = ["src", "models", "tests"].map(|top| files(top, "toml"));
+    for (path, text) in manifests.concat() {
+        let has_reason = text.starts_with("# A layer: ") || text.starts_with("# Saves time: ");
+        assert!(
+            has_reason || !path.ends_with("Cargo.toml"),
+            "begin {} with `# A layer: ` or `# Saves time: `, or merge it into another package",
+            path.display()
+        );
+    }
+}
+
 /// The gate names the suites that a plain `cargo test` leaves out, so a new one could be forgotten.
 #[test]
 fn every_suite_is_in_a_stage_of_the_gate() {
