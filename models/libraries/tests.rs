@@ -68,7 +68,13 @@ fn the_page_of_results_is_true() {
                 );
                 continue;
             }
-            let report = check.run(library.name, &Settings::default(), &mut ignore_progress);
+            // A row is about its world alone. A search that keeps going is joined by no random
+            // runs, which would leave that world, and meet the bugs that other rows show.
+            let settings = Settings {
+                keeps_going: !check.world().expects_violation,
+                ..Settings::default()
+            };
+            let report = check.run(library.name, &settings, &mut ignore_progress);
             let report = report.unwrap_or_else(|error| panic!("{error}"));
             assert_eq!(report.mismatch, None, "{} {}", library.name, report.world);
             table += &row(check, &report);
