@@ -89,10 +89,8 @@ pub fn execute(registry: &[Suite], matches: &ArgMatches, extras: Extras<'_>) -> 
     let done = guarded(|| {
         if let Some(("replay", matches)) = matches.subcommand() {
             let arguments = ReplayArguments::from_arg_matches(matches);
-            return replay_traces(
-                registry,
-                &arguments.unwrap_or_else(|error| error.exit()).files,
-            );
+            let files = arguments.unwrap_or_else(|error| error.exit()).files;
+            return Ok(replay_traces(registry, &files)?);
         }
         refuse_naming_options(matches, program(), registry)?;
         let arguments = Arguments::from_arg_matches(matches).unwrap_or_else(|error| error.exit());

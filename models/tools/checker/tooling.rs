@@ -11,7 +11,7 @@ pub use crate::cli::check::hosts::set_network;
 pub use crate::cli::check::order::cheapest_first;
 pub use crate::cli::printing::thousands;
 pub use crate::cli::progress::advise_if_slow;
-pub use crate::cli::saved::{is_trace, replay_traces};
+pub use crate::cli::saved::{OpenError, is_trace, replay_traces};
 use crate::engine::ignore_progress;
 use crate::error::CheckError;
 pub use crate::report::{export, growth, record, replay};

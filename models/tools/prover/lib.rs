@@ -76,8 +76,8 @@ pub use finding::{Finding, Search, SearchOptions, Unfinished};
 pub use prover::Effort;
 #[cfg(feature = "refinement")]
 pub use refinement::{
-    Abstraction, Argument, Arguments, Quorum, Refinement, Suggestions, Trusted, Value, View,
-    hashed, pair,
+    Abstraction, Argument, Arguments, AxiomError, Quorum, Refinement, Suggestions, Trusted, Value,
+    View, hashed, pair,
 };
 pub use remarks::{Assumption, Quote, Remark};
 pub use report::{Cause, Counterexample, Failure, GuardReport, Report, Run, Verdict};

@@ -33,6 +33,7 @@ use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::logic::{SortId, System};
 use crate::report::Verdict;
+use crate::source::SpecificationError;
 use crate::specification::Specification;
 use evaluation::{Evaluator, Immutables};
 pub use ledger::Trusted;
@@ -391,6 +392,22 @@ impl<M: Machine> Oracle<M> for Both<M> {
     }
 }
 
+/// The reason why [`Specification::check_axioms`] fails.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AxiomError {
+    /// The text of the specification has a mistake.
+    #[error(transparent)]
+    Specification(#[from] SpecificationError),
+    /// An axiom needs an `exists` over another sort than `node`, and is not trusted. The text names
+    /// the axiom and the variable.
+    #[error("{0}")]
+    Untestable(String),
+    /// The abstraction makes an axiom false, or gives a symbol no valid value. The text names the
+    /// axiom or the symbol, and the values.
+    #[error("{0}")]
+    Unsatisfied(String),
+}
+
 impl Specification {
     /// Tests the axioms on the immutable symbols of an abstraction, in a cluster of these `nodes`.
     /// For example, this shows that the quorums of the real code meet.
@@ -401,23 +418,23 @@ impl Specification {
     ///
     /// # Errors
     ///
-    /// The axiom that is false, with the values for which it is; an axiom that cannot be tested,
-    /// since it needs an `exists` over another sort than `node`; or a mistake in the text.
+    /// If an axiom is false or cannot be tested, or the specification has a mistake.
     pub fn check_axioms<A: Abstraction>(
         &self,
         abstraction: &A,
         nodes: NodeSet,
         samples: &[Value],
-    ) -> Result<(), String> {
-        let (system, program) = compiled(self)?;
-        diagnosis::check_testable(&self.source, system, program, |it| {
-            is_trusted(A::TRUSTED, it)
-        })?;
+    ) -> Result<(), AxiomError> {
+        let (system, program) = (self.system()?, self.program()?);
+        let is_excused = |axiom: &str| is_trusted(A::TRUSTED, axiom);
+        diagnosis::check_testable(&self.source, system, program, is_excused)
+            .map_err(AxiomError::Untestable)?;
         let in_sort = |sort| samples.iter().map(move |value| (sort, *value));
         let samples: Vec<_> = program.sorts_of_axioms().flat_map(in_sort).collect();
         let mut evaluator = Evaluator::new(system, abstraction, nodes, Vec::new());
         evaluator.add_to_domains(&samples);
-        diagnosis::check_axioms(&self.source, program, &mut evaluator).map_err(|it| it.diagnosis)
+        diagnosis::check_axioms(&self.source, program, &mut evaluator)
+            .map_err(|it| AxiomError::Unsatisfied(it.diagnosis))
     }
 }
 

@@ -1,6 +1,7 @@
 //! Counterexamples in files: saving them, opening them, and the command `replay`.
 
 use std::fs;
+use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -15,6 +16,47 @@ use crate::report::stored::{self, Ending, ReplayError, Replayed};
 
 /// The exit status of `replay` if a step has become impossible.
 const DIFFERS: u8 = 3;
+
+/// The reason why a saved counterexample cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The file cannot be read.
+    #[error("cannot read {}: {error}", path.display())]
+    Read {
+        /// The file.
+        path: PathBuf,
+        /// The error of the operating system, or that the file is not UTF-8.
+        error: io::Error,
+    },
+    /// The first line names a world that is not in the registry.
+    #[error(
+        "{} is a run of {world}, which this program does not have: open it with the program \
+         that saved it, or, if the world was renamed, write its name from `list` into the first \
+         line",
+        path.display()
+    )]
+    UnknownWorld {
+        /// The file.
+        path: PathBuf,
+        /// The name in the file, as `PROTOCOL/WORLD`.
+        world: String,
+    },
+    /// The text is no trace, or does not fit its world.
+    #[error("{}: {error}", path.display())]
+    Replay {
+        /// The file.
+        path: PathBuf,
+        /// The defect of the text or of the world.
+        error: ReplayError,
+    },
+}
+
+/// Lets a function that returns `Result<_, String>` use `?` on this error.
+impl From<OpenError> for String {
+    fn from(error: OpenError) -> Self {
+        error.to_string()
+    }
+}
 
 /// True if an argument names a saved counterexample.
 pub fn is_trace(argument: &Path) -> bool {
@@ -51,13 +93,19 @@ pub(super) fn print_next_commands(file: &Path) {
 pub(super) fn open<'a>(
     registry: &'a [Suite],
     file: &Path,
-) -> Result<((&'a Suite, &'a Check), Replayed), String> {
-    let path = file.display();
-    let text = fs::read_to_string(file).map_err(|error| format!("cannot read {path}: {error}"))?;
+) -> Result<((&'a Suite, &'a Check), Replayed), OpenError> {
+    let unfit = |error| OpenError::Replay {
+        path: file.to_owned(),
+        error,
+    };
+    let text = fs::read_to_string(file).map_err(|error| OpenError::Read {
+        path: file.to_owned(),
+        error,
+    })?;
     let head = head(&text);
     let (title, _) = head
         .split_once(':')
-        .ok_or_else(|| format!("{path}: {}", ReplayError::NoTrace))?;
+        .ok_or_else(|| unfit(ReplayError::NoTrace))?;
     let named = |protocol: &'a Suite| {
         let rest = head
             .strip_prefix(&with_single_spaces(protocol.name))?
@@ -69,14 +117,12 @@ pub(super) fn open<'a>(
         })?;
         Some((protocol, check))
     };
-    let (protocol, check) = registry.iter().find_map(named).ok_or_else(|| {
-        format!(
-            "{path} is a run of {title}, which this program does not have: write a name that \
-             `list` prints into the first line"
-        )
+    let found = registry.iter().find_map(named);
+    let (protocol, check) = found.ok_or_else(|| OpenError::UnknownWorld {
+        path: file.to_owned(),
+        world: title.to_owned(),
     })?;
-    let replayed = stored::replay(protocol.name, &check.world(), &text);
-    let replayed = replayed.map_err(|error| format!("{path}: {error}"))?;
+    let replayed = stored::replay(protocol.name, &check.world(), &text).map_err(unfit)?;
     Ok(((protocol, check), replayed))
 }
 
@@ -92,7 +138,7 @@ pub(super) fn warn_of_changes(replayed: &Replayed) {
 /// # Errors
 ///
 /// If a file cannot be read, or is no trace of a world in the registry.
-pub fn replay_traces(registry: &[Suite], files: &[PathBuf]) -> Result<ExitCode, String> {
+pub fn replay_traces(registry: &[Suite], files: &[PathBuf]) -> Result<ExitCode, OpenError> {
     let mut endings = Vec::new();
     for file in files {
         let (_, replayed) = open(registry, file)?;

@@ -31,7 +31,7 @@ pub use crate::world::transition_kind::expression_for;
 pub use crate::world::variant::suspension::as_correct;
 
 // The guards around the user's code.
-pub use crate::rules::guard::{guarded, panic_message, quietly};
+pub use crate::rules::guard::{Panic, guarded, panic_message, quietly};
 pub use crate::rules::inspector::SAMPLES;
 pub use crate::rules::watchdog::resident_megabytes;
 

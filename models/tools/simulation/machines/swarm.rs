@@ -223,7 +223,7 @@ impl Plan for Swarm<'_> {
             }
             run.end(drawn.doomed, &mut drawn.dice);
         });
-        let Err(violation) = outcome else {
+        let Err(panic) = outcome else {
             let mut tally = run.cluster.monitor().tally.clone();
             self.expect(&mut tally, &*run.cluster, &drawn);
             return Ok(tally);
@@ -232,7 +232,7 @@ impl Plan for Swarm<'_> {
         let path = recording.map(|it| it.path(run.cluster.world(&it)));
         Err(Failure {
             seed,
-            violation,
+            violation: panic.message,
             log: run.cluster.log.take().unwrap_or_default(),
             path,
         })

@@ -222,7 +222,7 @@ fn run(
                 .try_for_each(|trace| replay_trace(registry, trace))?;
         }
         Command::Replay { files, live: false } if files.iter().all(|it| is_trace(it)) => {
-            return replay_traces(registry, &files);
+            return Ok(replay_traces(registry, &files)?);
         }
         Command::Replay { files, live: false } => {
             for file in files {

@@ -155,17 +155,18 @@ impl AnyWorld {
     ///
     /// # Errors
     ///
-    /// With the evidence, if the nodes are not symmetric.
-    pub fn check_symmetry_on_walks(&self, states: usize) -> Result<(), String> {
+    /// [`SoundnessError::Refuted`], if the nodes are not symmetric.
+    pub fn check_symmetry_on_walks(&self, states: usize) -> Result<(), SoundnessError> {
         let swaps = swaps(self.len(), &self.symmetric);
         let mut images = Images::all(self, &swaps);
-        begins_alike(self, &mut images)?;
+        begins_alike(self, &mut images).map_err(SoundnessError::Refuted)?;
         let mut rng = Rng::with_seed(1);
         let mut state = self.initial();
         for _ in 0..states {
             let mut next = successors(self, &state);
             for image in &mut images {
-                commutes(image, &state, &next, &mut Checked::default())?;
+                commutes(image, &state, &next, &mut Checked::default())
+                    .map_err(SoundnessError::Refuted)?;
             }
             next.retain(|(_, next)| self.is_within_boundary(next));
             let next = rng.choice(next).filter(|_| rng.usize(..WALK) != 0);

@@ -60,22 +60,30 @@ pub fn guarded<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, CheckError
     })
 }
 
+/// A panic that [`quietly`] has caught. Its `Display` is the message alone.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Panic {
+    /// The message of the panic.
+    pub message: String,
+    /// The file, line and column of the panic. `None` if the program has replaced the checker's
+    /// panic hook, which records them.
+    pub location: Option<String>,
+}
+
 /// Runs `attempt`, and prints nothing if it panics. An error that it [raises](raise) is passed on.
 ///
 /// # Errors
 ///
-/// With the panic's message, if `attempt` panics.
-pub fn quietly<T>(attempt: &mut dyn FnMut() -> T) -> Result<T, String> {
+/// If `attempt` panics.
+pub fn quietly<T>(attempt: &mut dyn FnMut() -> T) -> Result<T, Panic> {
     catch(attempt).map_err(|payload| match payload.downcast() {
         Ok(error) => raise(*error),
-        Err(payload) => panic_message(&*payload),
+        Err(payload) => Panic {
+            message: panic_message(&*payload),
+            location: Some(LOCATION.take()).filter(|location| !location.is_empty()),
+        },
     })
-}
-
-/// The file, line and column of the panic that [`quietly`] has just caught on this thread. Returns
-/// `None` if the program has replaced this module's panic hook, which records them.
-pub(crate) fn take_panic_location() -> Option<String> {
-    Some(LOCATION.take()).filter(|location| !location.is_empty())
 }
 
 fn catch<T>(work: impl FnOnce() -> T) -> std::thread::Result<T> {

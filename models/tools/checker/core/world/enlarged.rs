@@ -86,6 +86,8 @@ impl AnyWorld {
         world.faults.crashes = guarded(|| self.crashes_in(rounds))?;
         world.symmetric.clear();
         world.lift_bounds();
+        // `lift_bounds` keeps these properties if the machines cannot drop their bounds. But they
+        // may also assume the scripted calls or the budgets of faults, which grow here.
         world.drop_bounded_properties();
         world.properties.retain(|it| it.kind != Kind::Eventually);
         world.is_enlarged = true;

@@ -15,7 +15,7 @@ use std::time::Duration;
 use quorate_drawing::Node as Printed;
 use quorate_machine::{Choice, Coins, Input, Machine, NodeId, Output, State, handle};
 
-use crate::rules::guard::{quietly, take_panic_location};
+use crate::rules::guard::{Panic, quietly};
 use crate::rules::watchdog::{Code, Running};
 use crate::world::encoding::{
     Encoding, JournalFault, decode, encoding, replay_journal, round_trip,
@@ -628,7 +628,7 @@ fn compute<M: Machine>(
     };
     let (state, outputs) = match attempt(machine, durable, begin, &tossing.coins) {
         Ok(done) => done,
-        Err(words) => return Some(Effect::panicked(before, me, words)),
+        Err(panic) => return Some(Effect::panicked(before, me, panic)),
     };
     let has_chosen = !tossing.coins.choices().is_empty();
     // Most messages change nothing. Reusing the old node then saves hashing it and checking its
@@ -738,13 +738,13 @@ impl Effect {
         self.choices.iter().map(|choice| choice.outcome).collect()
     }
 
-    /// The effect of a step whose handler has just panicked with the message `words`.
-    fn panicked(before: &AnyNode, me: NodeId, words: String) -> Self {
+    /// The effect of a step whose handler has panicked.
+    fn panicked(before: &AnyNode, me: NodeId, panic: Panic) -> Self {
         Self {
             failure: Some(Shared::new(Failure {
                 node: me,
-                kind: FailureKind::Panic(words),
-                location: take_panic_location(),
+                kind: FailureKind::Panic(panic.message),
+                location: panic.location,
             })),
             ..Self::none(before)
         }
@@ -761,7 +761,7 @@ fn attempt<M: Machine>(
     durable: &M::Durable,
     begin: Begin<'_, M>,
     coins: &Coins,
-) -> Result<(State<M>, Vec<Output<M>>), String> {
+) -> Result<(State<M>, Vec<Output<M>>), Panic> {
     let mut begin = Some(begin);
     quietly(&mut || {
         let mut out = coins.outbox();

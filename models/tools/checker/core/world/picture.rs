@@ -79,7 +79,7 @@ impl AnyWorld {
             };
             // A counterexample must not be lost to a mistake in its picture.
             printed.picture = quietly(&mut || draw(id, machine, node).or_else(only_kind))
-                .unwrap_or_else(|words| Some(Picture::new(format!("the picture panics: {words}"))));
+                .unwrap_or_else(|panic| Some(Picture::new(format!("the picture panics: {panic}"))));
         }
         printed
     }

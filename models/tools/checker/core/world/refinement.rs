@@ -530,7 +530,7 @@ impl AnyWorld {
             return Ok(Vec::new());
         };
         quietly(&mut || oracle.check(self, node, before, input, effect, true))
-            .unwrap_or_else(|words| Err(format!("its abstraction panics: {words}").into()))
+            .unwrap_or_else(|panic| Err(format!("its abstraction panics: {panic}").into()))
     }
 
     /// Computes and checks the step of a node. Returns `None` if the node cannot take the input.
@@ -561,7 +561,7 @@ impl AnyWorld {
         let oracle = self.oracle();
         if let Some(oracle) = oracle.filter(|_| is_checked(before, &effect)) {
             let verdict = quietly(&mut || oracle.check(self, node, before, input, &effect, false))
-                .unwrap_or_else(|words| Err(format!("its abstraction panics: {words}").into()));
+                .unwrap_or_else(|panic| Err(format!("its abstraction panics: {panic}").into()));
             effect.failure = verdict.err().map(|refusal| {
                 Shared::new(Failure {
                     node,

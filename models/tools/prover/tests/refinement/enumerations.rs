@@ -58,7 +58,8 @@ fn a_name_stands_for_its_position() {
         literal
             .immutable
             .insert("last".into(), [(Vec::new(), last)].into());
-        leaked(&text).check_axioms(&literal, NodeSet::first(2), &[])
+        let tested = leaked(&text).check_axioms(&literal, NodeSet::first(2), &[]);
+        tested.map_err(|error| error.to_string())
     };
     assert_eq!(check(2), Ok(()));
     assert_eq!(check("holding".value()), Ok(()));
