@@ -9,11 +9,12 @@ use std::process::Command;
 
 use quorate_machine::NodeId;
 use quorate_server::command::loopback::free_addresses;
+use quorate_server::member::Value;
 use quorate_server::served::BuiltIn;
 use quorate_server::settings::Settings;
 use tempfile::TempDir;
 
-use crate::members::{Finished, Members, quorate, run};
+use crate::members::{Finished, Members, eventually, quorate, run};
 
 /// Asserts that a command fails with status 2, and one line that contains `expected`.
 fn assert_refused(command: &mut Command, expected: &str) {
@@ -349,6 +350,39 @@ fn a_new_cluster_is_closed_to_other_hosts_and_users() {
             .unwrap()
             .is_some()
     );
+}
+
+#[test]
+fn the_commands_that_init_suggests_succeed() {
+    for profile in BuiltIn::profiles() {
+        // The printed ports may be taken, so the commands go to another cluster, on free ones.
+        let members = Members::start(profile.name, profile.usual_size, "");
+        let mut init = quorate(&format!("init new --protocol {}", profile.name));
+        let output = run(init.current_dir(&members.directory)).output;
+        let (_, lines) = output.split_once("Then try:\n").unwrap();
+        for line in lines.lines().take_while(|line| line.starts_with("  ")) {
+            let words: Vec<&str> = line.split_whitespace().collect();
+            eventually(&format!("{}:{line}", profile.name), || match &words[..] {
+                ["redis-cli", "-p", port, command @ ..] => {
+                    let mut member = members.connect(port.parse::<usize>().unwrap() - 6379);
+                    !matches!(member.ask(command).unwrap(), Value::Error(_))
+                }
+                ["quorate", arguments @ .., "new/n0.toml"] => {
+                    run(quorate(&arguments.join(" ")).arg(&members.settings[0])).status == 0
+                }
+                _ => panic!("an unknown kind of command: {line}"),
+            });
+        }
+    }
+}
+
+#[test]
+fn init_quotes_the_paths_in_its_commands() {
+    let directory = TempDir::new().unwrap();
+    let mut init = quorate("init --host=192.0.2.1");
+    let output = run(init.arg("a b").current_dir(&directory)).output;
+    assert!(output.contains("--config 'a b/n0.toml'"), "{output}");
+    assert!(!output.contains(" a b/"), "{output}");
 }
 
 #[test]

@@ -28,7 +28,7 @@ fn commands_are_executed_or_refused_with_a_reason() {
          n1: INCR colour -> REFUSED register has no increment:
          n1: SET colour red NX -> REFUSED register has no compare-and-swap:
          n1: LPUSH x y -> ERR unknown command 'LPUSH'
-         n1: RPUSH x y -> REFUSED register has no log: use log
+         n1: RPUSH x y -> REFUSED register has no log: that needs the protocol `log`
          n1: EXISTS colour -> 1
          n1: SET colour red EX -> ERR SET supports
          n1: SESSION zz -> ERR this cluster has no sessions

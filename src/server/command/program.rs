@@ -58,7 +58,6 @@ enum Commands {
 // A doc comment here would become the help text of the program.
 #[cfg(feature = "built-in")]
 #[derive(Debug, Subcommand)]
-#[expect(clippy::large_enum_variant, reason = "there is one for each process")]
 enum BuiltInCommand {
     /// Send a command to a cluster
     #[command(after_help = CLIENT_EXAMPLE)]

@@ -8,8 +8,9 @@ use std::net::IpAddr;
 
 use crate::operations::bootstrap;
 use crate::random;
+use crate::settings::advice::argument;
 use crate::settings::keys::{KeyError, Password, SecretKey, generate_key, write_key};
-use crate::settings::profile::{Data, Profile, Writes};
+use crate::settings::profile::{Data, Profile, Suggestion, Writes};
 use crate::settings::{ConfigurationError, Member, PublicKeyOf, Settings};
 use quorate_machine::NodeId;
 use quorate_protocols::values::group::MEMBERS_MAX;
@@ -94,11 +95,25 @@ impl Plan {
         !self.hosts.iter().all(|host| is_loopback(host))
     }
 
+    /// The number of earlier members on the same host as the member `id`.
+    fn neighbours(&self, id: usize) -> u64 {
+        let is_neighbour = |other: &usize| self.hosts.get(*other) == self.hosts.get(id);
+        (0..id).filter(is_neighbour).count() as u64
+    }
+
+    /// The options with which `redis-cli` reaches the member `id`.
+    fn redis_options(&self, id: usize) -> String {
+        let port = u64::from(CLIENTS_PORT) + self.neighbours(id);
+        match self.hosts.get(id) {
+            Some(host) => format!("-h {host} -p {port}"),
+            None => format!("-p {port}"),
+        }
+    }
+
     fn members(&self) -> Vec<Member> {
         if !self.hosts.is_empty() {
             let on_host = |(index, host): (usize, &String)| {
-                let neighbours = self.hosts[..index].iter().filter(|it| *it == host).count();
-                member_at(index as u64, host, neighbours as u64)
+                member_at(index as u64, host, self.neighbours(index))
             };
             return self.hosts.iter().enumerate().map(on_host).collect();
         }
@@ -329,7 +344,7 @@ pub(crate) fn extend(
     let new = write_member(directory, NodeId(id), &secret, &all[0].1)?;
     all.iter()
         .try_for_each(|(path, settings)| write_settings(path, settings))?;
-    let new = new.display();
+    let new = argument(&new);
     let permit = if host.is_none_or(is_loopback) {
         String::new()
     } else {
@@ -399,7 +414,7 @@ const DISTRIBUTE: &str = "Copy the settings to all hosts, send the other members
 /// Instructions for starting the new cluster.
 pub(crate) fn next_steps(plan: &Plan, settings: &[PathBuf]) -> String {
     let for_each = |command: &str| -> String {
-        let line = |path: &PathBuf| format!("  quorate {command} --config {}\n", path.display());
+        let line = |path: &PathBuf| format!("  quorate {command} --config {}\n", argument(path));
         settings.iter().map(line).collect()
     };
     let permit = if plan.is_exposed() {
@@ -413,31 +428,36 @@ pub(crate) fn next_steps(plan: &Plan, settings: &[PathBuf]) -> String {
     };
     let serve = for_each("serve");
     let first = settings.first().cloned().unwrap_or_default();
-    let host = plan
-        .hosts
-        .first()
-        .map_or_else(String::new, |host| format!(" -h {host}"));
     let password = if plan.is_exposed() {
         format!(
             "REDISCLI_AUTH=$(cat {}) ",
-            first.with_file_name(CLIENTS_PASSWORD).display()
+            argument(&first.with_file_name(CLIENTS_PASSWORD))
         )
     } else {
         String::new()
     };
-    let first = first.display();
+    let first = argument(&first);
     let protocol = plan.protocol.name;
-    let (redis, client) = if plan.protocol.data == Data::Calls {
-        ("call YOUR-CALL", "call YOUR-CALL")
+    let suggestions = if plan.protocol.data == Data::Calls {
+        &[
+            Suggestion::Redis(0, "call YOUR-CALL"),
+            Suggestion::Program("call YOUR-CALL"),
+        ]
     } else {
-        ("set colour green", "client get colour")
+        plan.protocol.suggestions
     };
+    let line = |suggestion: &Suggestion| match *suggestion {
+        Suggestion::Redis(id, command) => {
+            let options = plan.redis_options(id);
+            format!("  {password}redis-cli {options} {command}\n")
+        }
+        Suggestion::Program(arguments) => format!("  quorate {arguments} --config {first}\n"),
+    };
+    let suggestions: String = suggestions.iter().map(line).collect();
     format!(
         "Settings and a key are ready for each member of a `{protocol}` cluster.\n\
          {permit}Start each, with the same command every time:\n\
-         {serve}Then try:\n  \
-         {password}redis-cli{host} -p {CLIENTS_PORT} {redis}\n  \
-         quorate {client} --config {first}\n  \
-         quorate status --config {first}"
+         {serve}Then try:\n\
+         {suggestions}  quorate status --config {first}"
     )
 }

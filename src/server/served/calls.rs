@@ -102,7 +102,7 @@ pub(super) fn unsupported(protocol: &str, command: &Command, why: &str) -> Answe
 /// Like [`unsupported`], for a command of which only the [name](Command::name) is left.
 pub(super) fn lacks(protocol: &str, what: &str, why: &str) -> Answer {
     let why = match what {
-        "log" => "use log",
+        "log" => "that needs the protocol `log`",
         "CALL" => "that is for protocols without Redis commands",
         _ => why,
     };

@@ -4,6 +4,7 @@
 //! the names of flags, settings and commands instead.
 
 use std::fmt::{self, Display};
+use std::path::Path;
 
 use quorate_runtime::journal::{JournalError, Problem};
 
@@ -13,6 +14,13 @@ const REPLACE: &str = "put the original back, or replace the member (\"A lost di
 
 /// The advice for a journal that is not this member's.
 const OWN_DIRECTORY: &str = "set `data` to this node's own directory";
+
+/// A path as one argument of a command that the operator will paste into a shell.
+pub(crate) fn argument(path: &Path) -> String {
+    let path = path.to_string_lossy();
+    // Only a NUL cannot be quoted, and no file has one in its name.
+    shlex::try_quote(&path).map_or_else(|_| path.to_string(), String::from)
+}
 
 /// A wrapper that displays an error of the runtime with advice for operators.
 #[derive(Debug)]
@@ -27,7 +35,8 @@ impl Display for ForOperators<'_, JournalError> {
             Problem::Missing => write!(
                 f,
                 "there is no journal in {path}: if this member never ran, run `quorate bootstrap \
-                 --data {path}` with its settings; if it did, {REPLACE}"
+                 --data {}` with its settings; if it did, {REPLACE}",
+                argument(&self.0.path)
             ),
             Problem::MissingFile => {
                 write!(f, "the file {path} of the journal is missing: {REPLACE}")

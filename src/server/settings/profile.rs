@@ -49,6 +49,9 @@ pub struct Profile {
     pub has_lease_reads: bool,
     /// True if a member may get a new key.
     pub can_change_keys: bool,
+    /// The commands that `init` suggests for a new cluster, in order. They are not used for
+    /// [`Data::Calls`].
+    pub suggestions: &'static [Suggestion],
 }
 
 impl Profile {
@@ -71,6 +74,10 @@ impl Profile {
             writes: None,
             has_lease_reads: false,
             can_change_keys: true,
+            suggestions: &[
+                Suggestion::Redis(0, "set colour green"),
+                Suggestion::Program("client get colour"),
+            ],
         }
     }
 
@@ -126,6 +133,15 @@ pub enum Data {
     /// Keys and values are binary, keys can expire, and there are transactions and a quota. The
     /// machine must have the capability `Transactions`.
     Keyspace,
+}
+
+/// A command with which to try a new cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Suggestion {
+    /// The id of a member, and a Redis command that this member accepts.
+    Redis(usize, &'static str),
+    /// Arguments of the `quorate` command, without `--config`.
+    Program(&'static str),
 }
 
 /// The members at which an acknowledged write is stored. It decides whom an export has to hear.

@@ -19,7 +19,7 @@ use crate::ParseError;
 use crate::served::key_value;
 use crate::served::{Answer, Calls, Command, FromSettings, Health, Members, Served, Stored};
 use crate::settings::Cluster;
-use crate::settings::profile::Profile;
+use crate::settings::profile::{Profile, Suggestion};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 use quorate_protocols::clients::cache::{
     Age, Cache, Call, Demand, Event, Fallback, KEPT_TICKS, LIFETIME_TICKS, Need, Reach, TICK_MS,
@@ -109,7 +109,13 @@ pub struct ClusterParameters {
 }
 
 /// The protocol needs a store and at least one cache.
-pub(super) const PROFILE: Profile = Profile::new("cache", 2..=64);
+pub(super) const PROFILE: Profile = Profile {
+    suggestions: &[
+        Suggestion::Redis(1, "set colour green"),
+        Suggestion::Program("client get colour"),
+    ],
+    ..Profile::new("cache", 2..=64)
+};
 
 impl FromSettings for Cache {
     const VERSION: &'static str = "cache/2";

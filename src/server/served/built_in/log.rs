@@ -9,7 +9,7 @@ use serde::Serialize;
 use crate::served::calls::unsupported;
 use crate::served::{Answer, Calls, Command, FromSettings, Health, Members, Served, Stored};
 use crate::settings::Cluster;
-use crate::settings::profile::Profile;
+use crate::settings::profile::{Profile, Suggestion};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 use quorate_protocols::clients::batch::{
     BYTES_MAX, Batch, Call, Event, ITEM_BYTES_MAX, ITEMS_MAX, Outcome, Refusal,
@@ -30,7 +30,13 @@ pub struct ClusterParameters {
 }
 
 /// The protocol needs the log and at least one member that sends it batches.
-pub(super) const PROFILE: Profile = Profile::new("log", 2..=64);
+pub(super) const PROFILE: Profile = Profile {
+    suggestions: &[
+        Suggestion::Redis(1, "rpush log hello"),
+        Suggestion::Redis(0, "lrange log 0 -1"),
+    ],
+    ..Profile::new("log", 2..=64)
+};
 
 impl FromSettings for Batch {
     const VERSION: &'static str = "log/1";

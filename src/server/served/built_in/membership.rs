@@ -13,7 +13,7 @@ use crate::served::{
     Answer, Calls, Command, FromSettings, Health, Leadership, Members, Served, Stored,
 };
 use crate::settings::Cluster;
-use crate::settings::profile::Profile;
+use crate::settings::profile::{Profile, Suggestion};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 use quorate_protocols::membership::lease::{self, Epoch, Outcome, VALUE_BYTES_MAX};
 use quorate_protocols::membership::singleton::{self, Role};
@@ -24,7 +24,10 @@ use quorate_runtime::net::MEMBERS_MAX;
 
 /// The protocol needs at least a worker, the lease authority, and the resource that the lease
 /// protects.
-pub(super) const PROFILE: Profile = Profile::new("membership", 3..=1_000);
+pub(super) const PROFILE: Profile = Profile {
+    suggestions: &[Suggestion::Redis(0, "set colour green")],
+    ..Profile::new("membership", 3..=1_000)
+};
 
 impl FromSettings for Membership {
     const VERSION: &'static str = "membership/3";
