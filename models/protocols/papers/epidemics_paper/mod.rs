@@ -146,7 +146,7 @@ fn cuts() -> Sites {
 pub fn protocol() -> Suite {
     Suite {
         name: "epidemics_paper",
-        summary: "Epidemics as in the paper: rumor mongering, backed up by anti-entropy, with \
+        summary: "epidemics as in the paper: rumor mongering, backed up by anti-entropy, with \
             death certificates",
         worlds: vec![
             Check::holds(rumors),

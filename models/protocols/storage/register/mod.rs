@@ -239,7 +239,7 @@ fn everyone(cluster: Cluster) -> NodeSet {
 pub fn protocol() -> Suite {
     Suite {
         name: "register",
-        summary: "A quorum register: linearizable reads and writes while a majority is up",
+        summary: "a quorum register: linearizable reads and writes while a majority is up",
         worlds: [worlds(), served::worlds()].into_iter().flatten().collect(),
         bugs: [bugs(), weakened(), served::bugs()]
             .into_iter()
