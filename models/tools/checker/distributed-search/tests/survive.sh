@@ -9,6 +9,9 @@ if [[ -z ${SURVIVE_INSIDE-} ]]; then
     SURVIVE_INSIDE=1 exec unshare --map-root-user --net --mount --pid --mount-proc --kill-child "$0" "$@"
 fi
 PATH=$PATH:/usr/sbin:/sbin
+# With transparent huge pages, a process has about 20 MB more resident, and that amount varies from
+# run to run. So both the single process and the three are measured without them.
+export MIMALLOC_ALLOW_THP=0
 command=("$@" --workers 1)
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
