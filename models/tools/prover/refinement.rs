@@ -398,8 +398,8 @@ pub enum AxiomError {
     /// The text of the specification has a mistake.
     #[error(transparent)]
     Specification(#[from] SpecificationError),
-    /// An axiom needs an `exists` over another sort than `node`, and is not trusted. The text names
-    /// the axiom and the variable.
+    /// An axiom says that some value exists among infinitely many, so no test could refute it, and
+    /// [`Abstraction::TRUSTED`] does not list it. The text names the axiom and the variable.
     #[error("{0}")]
     Untestable(String),
     /// The abstraction makes an axiom false, or gives a symbol no valid value. The text names the
