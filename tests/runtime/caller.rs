@@ -4,9 +4,9 @@
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use crate::members::{Members, eventually, profile};
 use crate::observed::{Breaker, ObservedCaller};
@@ -21,8 +21,8 @@ use quorate_server::served::BuiltIn;
 use quorate_server::settings::profile::Deduplication;
 use quorate_server::settings::{Member, Settings};
 
-const LONG: Duration = Duration::from_secs(5);
-const SECOND: Duration = Duration::from_secs(1);
+/// The timeout of a call that is not meant to reach it.
+const LONG: Duration = Duration::from_secs(60);
 
 /// The reply to a command, or `None` to close the connection.
 type Handler = dyn FnMut(&str) -> Option<Value> + Send;
@@ -33,6 +33,8 @@ struct FakeMember {
     received: Arc<Mutex<Vec<String>>>,
     /// All connections that the member has accepted.
     accepted: Arc<Mutex<Vec<TcpStream>>>,
+    /// Until this is set, the member holds back its reply to each command that ends with `slow`.
+    released: Arc<OnceLock<()>>,
 }
 
 impl FakeMember {
@@ -44,13 +46,16 @@ impl FakeMember {
         let log = Arc::clone(&received);
         let accepted: Arc<Mutex<Vec<TcpStream>>> = Arc::default();
         let streams = Arc::clone(&accepted);
+        let released = Arc::default();
+        let release = Arc::clone(&released);
         thread::spawn(move || {
             for stream in listener.incoming().flatten() {
                 streams.lock().unwrap().push(stream.try_clone().unwrap());
                 let handler = Arc::clone(&handler);
                 let log = Arc::clone(&log);
+                let release = Arc::clone(&release);
                 thread::spawn(move || {
-                    serve(&stream, &handler, &log);
+                    serve(&stream, &handler, &log, &release);
                     let _ = stream.shutdown(Shutdown::Both);
                 });
             }
@@ -59,7 +64,12 @@ impl FakeMember {
             address,
             received,
             accepted,
+            released,
         }
+    }
+
+    fn release_slow_replies(&self) {
+        self.released.set(()).unwrap();
     }
 
     fn connections(&self) -> usize {
@@ -103,7 +113,12 @@ impl FakeMember {
     }
 }
 
-fn serve(mut stream: &TcpStream, handler: &Mutex<Handler>, log: &Mutex<Vec<String>>) {
+fn serve(
+    mut stream: &TcpStream,
+    handler: &Mutex<Handler>,
+    log: &Mutex<Vec<String>>,
+    release: &OnceLock<()>,
+) {
     let mut bytes = Vec::new();
     let mut buffer = [0; 1024];
     while let Ok(count @ 1..) = stream.read(&mut buffer) {
@@ -113,7 +128,7 @@ fn serve(mut stream: &TcpStream, handler: &Mutex<Handler>, log: &Mutex<Vec<Strin
             let command = words.join(" ");
             log.lock().unwrap().push(command.clone());
             if command.ends_with("slow") {
-                thread::sleep(Duration::from_millis(500));
+                release.wait();
             }
             let Some(reply) = (handler.lock().unwrap())(&command) else {
                 return;
@@ -127,7 +142,15 @@ fn serve(mut stream: &TcpStream, handler: &Mutex<Handler>, log: &Mutex<Vec<Strin
     }
 }
 
+/// A policy whose attempts take two to four seconds to time out, so that a member which replies at
+/// once is heard even on a busy machine.
 fn policy(deduplication: Deduplication) -> Policy {
+    policy_with_wait(deduplication, 2_000)
+}
+
+/// A policy for tests that wait for many attempts to time out. On a busy machine any attempt may do
+/// so, even if its member replies at once, and the test must pass all the same.
+fn hasty(deduplication: Deduplication) -> Policy {
     policy_with_wait(deduplication, 60)
 }
 
@@ -153,10 +176,14 @@ fn policy_with_wait(deduplication: Deduplication, wait_ms: u64) -> Policy {
     }
 }
 
-/// A policy for tests that count retries: its attempts are long enough that a busy machine does not
-/// make them time out. Each retry waits as long, so [`patient`] would make these tests slow.
-fn unhurried(deduplication: Deduplication) -> Policy {
-    policy_with_wait(deduplication, 300)
+/// Runs the cases of a test at the same time, since each mostly waits for timers.
+fn concurrently<Case: Send>(cases: impl IntoIterator<Item = Case>, test: impl Fn(Case) + Sync) {
+    let test = &test;
+    thread::scope(|scope| {
+        for case in cases {
+            scope.spawn(move || test(case));
+        }
+    });
 }
 
 fn caller(members: &[&FakeMember], policy: Policy) -> ObservedCaller {
@@ -200,7 +227,7 @@ fn a_command_with_a_request_id_is_retried_with_the_same_id() {
         increments += 1;
         (increments > 1).then_some(Value::Number(1))
     });
-    let caller = caller(&[&member], unhurried(Deduplication::AtAnyMember));
+    let caller = caller(&[&member], policy(Deduplication::AtAnyMember));
     let mut client = caller.client(Tenant(0));
     for _ in 0..2 {
         let sum = client.call(&["INCR", "n"], LONG);
@@ -218,14 +245,15 @@ fn a_command_with_a_request_id_is_retried_with_the_same_id() {
 /// The member closes the connection at the first attempt, and answers the retry with an error.
 #[test]
 fn a_refused_retry_of_a_write_leaves_its_outcome_unknown() {
+    let cases = [
+        ("INCR n", "REFUSED not now", true),
+        ("INCR n", "NOAUTH give the password", true),
+        ("INCR n", "ERR value is not an integer", false),
+        ("GET n", "REFUSED not now", false),
+    ];
     // With one attempt at a time the client retries, and with more the machine does.
     for attempts_max in [1, 3] {
-        for (command, text, is_unknown) in [
-            ("INCR n", "REFUSED not now", true),
-            ("INCR n", "NOAUTH give the password", true),
-            ("INCR n", "ERR value is not an integer", false),
-            ("GET n", "REFUSED not now", false),
-        ] {
+        concurrently(cases, |(command, text, is_unknown)| {
             let mut attempts = 0;
             let member = FakeMember::with_ids("a", move |_| {
                 attempts += 1;
@@ -241,50 +269,55 @@ fn a_refused_retry_of_a_write_leaves_its_outcome_unknown() {
             } else {
                 assert_eq!(failure.to_string(), text);
             }
-        }
+        });
     }
 }
 
 #[test]
 fn a_command_without_a_request_id_is_sent_once() {
-    for (deduplication, command, times) in [
+    let cases = [
         (Deduplication::None, "SET colour green", 1),
         (Deduplication::AtAnyMember, "MEMBERS REMOVE 3", 1),
         // These have one, or change nothing.
         (Deduplication::AtAnyMember, "INCR n", 3),
         (Deduplication::AtAnyMember, "GETSET colour green", 3),
         (Deduplication::AtAnyMember, "GET colour", 3),
-    ] {
+    ];
+    concurrently(cases, |(deduplication, command, times)| {
         let member = FakeMember::with_ids("a", |_| None);
-        let caller = caller(&[&member], unhurried(deduplication));
-        let reply = call(&caller, command, 2 * SECOND);
+        let caller = caller(&[&member], policy(deduplication));
+        // The third attempt begins within eight seconds, and the budget allows no fourth.
+        let reply = call(&caller, command, Duration::from_secs(10));
         assert_eq!(reply, Err(CallError::Unknown), "{command}");
         assert_eq!(member.commands(), vec![command; times], "{deduplication:?}");
-    }
+    });
 }
 
 #[test]
 fn retries_are_limited_by_a_budget() {
-    let member = FakeMember::with_ids("a", |_| None);
-    let mut policy = policy(Deduplication::AtAnyMember);
+    let member = FakeMember::new(|_| None);
+    let mut policy = hasty(Deduplication::AtAnyMember);
     policy.retry.granted_percent = 200;
     policy.breaker.failures_max = 1_000;
     let caller = caller(&[&member], policy);
-    let reply = call(&caller, "INCR n", Duration::from_millis(2_500));
+    // A write would first have to get a request id in time.
+    let reply = call(&caller, "GET n", Duration::from_millis(2_500));
     assert_eq!(reply, Err(CallError::Unknown));
     let counts = caller.counts();
     // Two saved ones, and two for each full second. The timer may be late, but not early.
     assert!((4..=6).contains(&counts.retries), "{counts:?}");
     assert!(counts.refused_no_budget > 0, "{counts:?}");
-    let attempts = u64::try_from(member.commands().len()).unwrap();
-    assert_eq!(attempts, counts.retries + 1, "{counts:?}");
+    let attempts = || u64::try_from(member.commands().len()).unwrap();
+    // A retry that is due only after the deadline is counted, but not sent.
+    eventually("the attempts", || attempts() >= counts.retries);
+    assert!(attempts() <= counts.retries + 1, "{counts:?}");
 }
 
 #[test]
 fn a_command_that_was_not_executed_is_sent_to_another_member() {
     let leader = FakeMember::new(|_| Some(ok()));
     let follower = FakeMember::new(|_| Some(error("NOTLEADER n1 127.0.0.1:1")));
-    let caller = caller(&[&follower, &leader], patient(Deduplication::None));
+    let caller = caller(&[&follower, &leader], policy(Deduplication::None));
     let mut client = caller.client(Tenant(0));
     for _ in 0..2 {
         assert_eq!(client.call(&["SET", "colour", "green"], LONG), Ok(ok()));
@@ -299,7 +332,7 @@ fn a_command_that_no_member_executed_fails_with_the_last_error() {
     // On a busy machine the attempt can outlast its timer, and the outcome is then rightly unknown.
     let mut failure = CallError::Unknown;
     eventually("an attempt that ends in time", || {
-        let caller = caller(&[&member], policy(Deduplication::None));
+        let caller = caller(&[&member], hasty(Deduplication::None));
         failure = call(&caller, "SET colour green", Duration::ZERO).unwrap_err();
         failure != CallError::Unknown
     });
@@ -329,7 +362,7 @@ fn a_forgotten_id_is_replaced_unless_an_attempt_may_have_taken_effect() {
                 _ => Some(error(FORGOTTEN)),
             }
         });
-        let mut policy = policy(Deduplication::AtAnyMember);
+        let mut policy = hasty(Deduplication::AtAnyMember);
         policy.retry.attempts_max = 1;
         policy.retry.granted_percent = 200;
         call(&caller(&[&member], policy), "INCR n", LONG)
@@ -346,10 +379,10 @@ fn the_circuit_breaker_opens_and_closes() {
     let is_up = Arc::clone(&works);
     let member = FakeMember::new(move |_| is_up.load(Ordering::Relaxed).then(|| bulk("green")));
     let caller = caller(&[&member], policy(Deduplication::None));
-    let started = Instant::now();
-    while caller.counts().breaker.is_empty() {
-        assert!(started.elapsed() < LONG, "three failures in a row");
-        let _ = call(&caller, "GET colour", Duration::ZERO);
+    for _ in 0..3 {
+        assert_eq!(caller.counts().breaker, []);
+        let reply = call(&caller, "GET colour", Duration::ZERO);
+        assert_eq!(reply, Err(CallError::Unknown));
     }
     assert_eq!(member.commands().len(), 3);
     let refused = call(&caller, "GET colour", Duration::ZERO);
@@ -368,21 +401,18 @@ fn the_circuit_breaker_opens_and_closes() {
 #[test]
 fn a_tenant_that_exceeds_its_share_does_not_affect_others() {
     let member = FakeMember::new(|_| Some(bulk("green")));
-    let caller = caller(&[&member], patient(Deduplication::None));
+    let caller = caller(&[&member], policy(Deduplication::None));
     let get = |tenant, key| {
         let mut client = caller.client(Tenant(tenant));
         client.call(&["GET", key], Duration::ZERO)
     };
     thread::scope(|scope| {
         let first = scope.spawn(|| get(0, "slow"));
-        let started = Instant::now();
-        while member.commands().is_empty() {
-            assert!(started.elapsed() < LONG, "the first call is in progress");
-            thread::sleep(Duration::from_millis(1));
-        }
+        eventually("the first call", || !member.commands().is_empty());
         assert_eq!(get(0, "quick"), Err(CallError::Shed));
         assert_eq!(caller.counts().shed, 1);
         assert_eq!(get(1, "quick"), Ok(bulk("green")));
+        member.release_slow_replies();
         assert_eq!(first.join().unwrap(), Ok(bulk("green")));
     });
 }
@@ -399,7 +429,7 @@ fn a_request_id_that_only_one_member_knows_is_retried_there() {
         }
     });
     let other = FakeMember::new(|_| Some(Value::Number(2)));
-    let caller = caller(&[&first, &other], unhurried(Deduplication::AtIssuer));
+    let caller = caller(&[&first, &other], policy(Deduplication::AtIssuer));
     assert_eq!(call(&caller, "INCR n", LONG), Ok(Value::Number(1)));
     assert_eq!(first.commands(), ["INCR n"; 3]);
     assert_eq!(other.commands(), [""; 0]);
@@ -410,7 +440,11 @@ fn a_command_that_its_member_did_not_execute_gets_a_new_id_at_another() {
     let busy = error("BUSY too much is under way");
     let first = FakeMember::with_ids("a", move |_| Some(busy.clone()));
     let other = FakeMember::with_ids("b", |_| Some(Value::Number(1)));
-    let caller = caller(&[&first, &other], policy(Deduplication::AtIssuer));
+    // Each attempt keeps asking for one second. The timers double, so that the last attempt ends
+    // well before its timer. Otherwise the outcome would be unknown.
+    let mut policy = policy_with_wait(Deduplication::AtIssuer, 1_000);
+    policy.retry.wait_ms_max = 4_000;
+    let caller = caller(&[&first, &other], policy);
     assert_eq!(call(&caller, "INCR n", LONG), Ok(Value::Number(1)));
     assert_eq!(other.received(), ["REQUESTID", "ONCE b0 INCR n"]);
 }
@@ -418,7 +452,7 @@ fn a_command_that_its_member_did_not_execute_gets_a_new_id_at_another() {
 #[test]
 fn a_member_that_never_replies_is_left_for_another() {
     let silent = FakeMember::new(|_| {
-        thread::sleep(Duration::from_secs(60));
+        thread::sleep(LONG);
         None
     });
     let works = FakeMember::new(|_| Some(bulk("green")));
@@ -426,15 +460,10 @@ fn a_member_that_never_replies_is_left_for_another() {
     assert_eq!(call(&caller, "GET colour", LONG), Ok(bulk("green")));
 }
 
-/// A policy whose attempts are long enough for a busy machine.
-fn patient(deduplication: Deduplication) -> Policy {
-    policy_with_wait(deduplication, 2_000)
-}
-
 #[test]
 fn many_calls_of_many_clients_use_one_connection() {
     let member = FakeMember::with_ids("a", |_| Some(ok()));
-    let caller = caller(&[&member], patient(Deduplication::AtAnyMember));
+    let caller = caller(&[&member], policy(Deduplication::AtAnyMember));
     for _ in 0..50 {
         assert_eq!(call(&caller, "SET colour green", LONG), Ok(ok()));
         assert_eq!(call(&caller, "GET colour", LONG), Ok(ok()));
@@ -445,7 +474,7 @@ fn many_calls_of_many_clients_use_one_connection() {
 #[test]
 fn a_connection_that_may_remember_reads_serves_one_client() {
     let member = FakeMember::new(|_| Some(ok()));
-    let caller = caller(&[&member], patient(Deduplication::None));
+    let caller = caller(&[&member], policy(Deduplication::None));
     let mut clients = [0, 1].map(|_| caller.client(Tenant(0)));
     for _ in 0..20 {
         for client in &mut clients {
@@ -459,7 +488,7 @@ fn a_connection_that_may_remember_reads_serves_one_client() {
 #[test]
 fn a_closed_idle_connection_does_not_make_an_outcome_unknown() {
     let member = FakeMember::new(|_| Some(ok()));
-    let caller = caller(&[&member], patient(Deduplication::None));
+    let caller = caller(&[&member], policy(Deduplication::None));
     let mut client = caller.client(Tenant(0));
     for _ in 0..3 {
         assert_eq!(client.call(&["SET", "colour", "green"], LONG), Ok(ok()));
@@ -477,8 +506,11 @@ fn a_late_reply_is_not_taken_for_that_of_the_next_command() {
     assert_eq!(slow, Err(CallError::Unknown));
     let mut remote = Remote::connect(member.address, Duration::from_millis(50)).unwrap();
     assert!(remote.ask(&["GET", "slow"]).is_err());
-    // Both late replies have been sent after this.
-    thread::sleep(SECOND);
+    // The attempt reads from its connection for four seconds, of which at least two have passed.
+    thread::sleep(Duration::from_secs(3));
+    member.release_slow_replies();
+    // This gives both late replies time to arrive.
+    thread::sleep(Duration::from_millis(500));
     assert_eq!(client.call(&["GET", "next"], LONG), Ok(bulk("GET next")));
     assert!(remote.ask(&["GET", "next"]).is_err());
 }
@@ -492,7 +524,7 @@ fn an_error_reply_is_an_error() {
         ("NOSCRIPT No matching script", ServerErrorKind::Other),
     ] {
         let member = FakeMember::with_ids("a", move |_| Some(error(text)));
-        let caller = caller(&[&member], patient(Deduplication::AtAnyMember));
+        let caller = caller(&[&member], policy(Deduplication::AtAnyMember));
         for command in ["GET n", "INCR n"] {
             let text = text.into();
             let expected = CallError::Server(ServerError { kind, text });
@@ -507,7 +539,7 @@ fn a_member_without_room_for_a_client_is_passed_over() {
     let full = FakeMember::new(|_| Some(error("ERR max number of clients reached")));
     let healthy = FakeMember::with_ids("a", |_| Some(Value::Number(1)));
     for command in ["GET n", "INCR n"] {
-        let caller = caller(&[&full, &healthy], patient(Deduplication::AtAnyMember));
+        let caller = caller(&[&full, &healthy], policy(Deduplication::AtAnyMember));
         assert_eq!(call(&caller, command, LONG), Ok(Value::Number(1)));
     }
     assert!(!full.received().is_empty());
@@ -516,7 +548,7 @@ fn a_member_without_room_for_a_client_is_passed_over() {
 #[test]
 fn a_write_is_not_sent_if_it_gets_no_request_id() {
     let member = FakeMember::new(|_| Some(error("ERR unknown command")));
-    let caller = caller(&[&member], patient(Deduplication::AtAnyMember));
+    let caller = caller(&[&member], policy(Deduplication::AtAnyMember));
     let reply = call(&caller, "INCR n", LONG);
     assert!(matches!(reply, Err(CallError::Server(_))), "{reply:?}");
     assert_eq!(member.received(), ["REQUESTID"]);
@@ -568,7 +600,7 @@ fn a_transaction_whose_reply_is_lost_takes_effect_once() {
         });
         let timeout = Duration::from_secs(60);
         let deduplication = Policy::of(members.cluster.protocol, timeout).deduplication;
-        let caller = caller(&[&proxy], patient(deduplication));
+        let caller = caller(&[&proxy], policy(deduplication));
         let transfer = [["DECRBY", "alice", "5"], ["INCRBY", "bob", "5"]];
         let replies = caller.client(Tenant(0)).transaction(&transfer, timeout);
         let expected = vec![Ok(Value::Number(-5)), Ok(Value::Number(5))];
