@@ -133,7 +133,7 @@ fn verdicts_counts_and_traces_equal_those_of_one_process() {
 
 #[test]
 fn both_kinds_of_search_resume_with_any_number_of_workers() {
-    for world in ["clients-apart", "five"] {
+    for world in ["clients-apart", "four-servers"] {
         let cluster = Cluster::of(2);
         let alone = facts(&cluster.alone(&format!("small {world}")));
         let check = format!("small {world} --checkpoint kept");
@@ -143,7 +143,7 @@ fn both_kinds_of_search_resume_with_any_number_of_workers() {
             report["unique"].as_u64().unwrap()
         };
         let first = unique("--workers 2 --states 300");
-        assert!(unique("--workers 1 --states 3000") > first);
+        assert!(unique("--workers 1 --states 1500") > first);
         assert!(
             unique("--workers 1 --states 1") > first,
             "it does not start again"

@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use quorate_checker::check::{Check, Counts, Suite};
 use quorate_models::counts::Table;
-use quorate_models::register;
+use quorate_models::{raft_paper, register};
 use quorate_tests::published::two_phase;
 
 /// One check for each way in which states are found and told apart, and some seeded bugs.
@@ -14,8 +14,13 @@ fn small() -> Suite {
     let mut protocol = Table::built_in().pin(register::protocol());
     protocol.name = "small";
     protocol.worlds.retain(|check| {
-        ["clients-apart", "two-replicas", "five", "read-one"].contains(&check.name().as_str())
+        ["clients-apart", "two-replicas", "read-one"].contains(&check.name().as_str())
     });
+    // This world has both symmetry and subsumption. So has the register's `five`, but that takes
+    // longer, and the tests search it many times.
+    let mut raft = Table::built_in().pin(raft_paper::protocol()).worlds;
+    raft.retain(|check| check.name() == "four-servers");
+    protocol.worlds.extend(raft);
     protocol.bugs.retain(|check| {
         ["no-retries", "no-write-back", "disjoint-quorums"].contains(&check.name().as_str())
     });
