@@ -1,14 +1,16 @@
 //! The caller: retries, circuit breaker, budgets, connections, errors and transactions. Most tests
 //! use members that reply as the test tells them.
 
+use std::fs;
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::process::{Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
 use std::time::Duration;
 
-use crate::members::{Members, eventually, profile};
+use crate::members::{Members, eventually, profile, quorate};
 use crate::observed::{Breaker, ObservedCaller};
 use crate::resp::request;
 use quorate_protocols::clients::service::{BreakerLimits, RetryLimits, Tenant};
@@ -20,6 +22,7 @@ use quorate_server::ports::redis::simulated::FORGOTTEN;
 use quorate_server::served::BuiltIn;
 use quorate_server::settings::profile::Deduplication;
 use quorate_server::settings::{Member, Settings};
+use tempfile::TempDir;
 
 /// The timeout of a call that is not meant to reach it.
 const LONG: Duration = Duration::from_secs(60);
@@ -513,6 +516,29 @@ fn a_late_reply_is_not_taken_for_that_of_the_next_command() {
     thread::sleep(Duration::from_millis(500));
     assert_eq!(client.call(&["GET", "next"], LONG), Ok(bulk("GET next")));
     assert!(remote.ask(&["GET", "next"]).is_err());
+}
+
+/// A write to `register` is never sent twice, so no retry can hide a connection that was given up.
+#[test]
+fn a_client_that_is_suspended_and_resumed_gets_its_reply() {
+    let member = FakeMember::new(|_| Some(ok()));
+    let directory = TempDir::new().unwrap();
+    let file = directory.path().join("client.toml");
+    let address = member.address;
+    let entry = format!(r#"{{ id = 0, address = "127.0.0.1:1", clients = "{address}" }}"#);
+    fs::write(&file, format!("cluster = 7\nmembers = [{entry}]")).unwrap();
+    let mut client = quorate("client put colour slow --protocol register --timeout 60 --config");
+    let client = client.arg(&file).stdout(Stdio::piped()).spawn().unwrap();
+    eventually("the command", || !member.commands().is_empty());
+    let mut shell = Command::new("sh");
+    shell.args(["-c", "kill -STOP $0 && sleep 1 && kill -CONT $0"]);
+    shell.arg(client.id().to_string());
+    assert!(shell.status().unwrap().success());
+    // The client must notice the interruption before the reply comes.
+    thread::sleep(Duration::from_millis(200));
+    member.release_slow_replies();
+    let output = client.wait_with_output().unwrap();
+    assert!(output.status.success(), "{output:?}");
 }
 
 #[test]

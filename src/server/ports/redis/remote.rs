@@ -2,7 +2,7 @@
 
 use std::net::{SocketAddr, TcpStream};
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustls::pki_types::ServerName;
 use rustls::{AlertDescription, ClientConfig, ClientConnection};
@@ -22,6 +22,8 @@ use std::io::{self, Read, Write};
 pub struct Remote {
     stream: TcpStream,
     tls: Option<Box<ClientConnection>>,
+    /// The longest wait for the next bytes of a reply.
+    timeout: Duration,
     received: Vec<u8>,
     /// True if a command got no reply. The reply may still come, and would be mistaken for the
     /// reply to the next command.
@@ -87,6 +89,7 @@ impl Remote {
         Ok(Self {
             stream,
             tls: None,
+            timeout,
             received: Vec::new(),
             is_broken: false,
         })
@@ -247,13 +250,28 @@ impl Remote {
             if self.received.len() > REPLY_BYTES_MAX {
                 return Err(RemoteError::Malformed(Malformed::TooLong));
             }
-            let read = match &mut self.tls {
-                None => self.stream.read(&mut buffer),
-                Some(tls) => rustls::Stream::new(&mut **tls, &mut self.stream).read(&mut buffer),
-            };
-            match read.map_err(RemoteError::Lost)? {
+            match self.read(&mut buffer).map_err(RemoteError::Lost)? {
                 0 => return Err(RemoteError::Lost(io::ErrorKind::UnexpectedEof.into())),
                 count => self.received.extend(&buffer[..count]),
+            }
+        }
+    }
+
+    /// Reads the next bytes, even if a signal interrupts the wait. On a socket with a timeout,
+    /// Linux does not resume a read after any handled signal, nor after the process was suspended.
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let started = Instant::now();
+        loop {
+            // Each read has the whole timeout, so frequent signals could make the wait endless. One
+            // read is still made after the timeout: the reply may have come during a suspension.
+            let is_last = started.elapsed() >= self.timeout;
+            let read = match &mut self.tls {
+                None => self.stream.read(buffer),
+                Some(tls) => rustls::Stream::new(&mut **tls, &mut self.stream).read(buffer),
+            };
+            match read {
+                Err(error) if error.kind() == io::ErrorKind::Interrupted && !is_last => {}
+                read => return read,
             }
         }
     }
