@@ -4,7 +4,7 @@
 //! This crate re-exports the parts that you deploy: [`machine`], the framework; [`protocols`], in
 //! which each protocol is a [`machine::Machine`]; and [`runtime`], which runs them over UDP. The
 //! last two need the features of the same names, which are on by default. The feature `papers`
-//! adds Raft, PBFT and epidemics as their papers state them, and a CAP store, each in one file.
+//! adds Raft, PBFT and epidemics as their papers state them, and two stores, each in one file.
 //!
 //! The protocols' properties, and the small finite models in which they are checked exhaustively,
 //! are in the crate `quorate-models`. With the feature `checker`, `prelude` has what you need to

@@ -24,12 +24,10 @@ pub use quorate_clients_models::{backoff, batch, cache, service};
 pub use quorate_commit_models::{paxos_commit, two_phase_commit};
 pub use quorate_consensus_models::{keyspace, pbft, raft, vsr};
 pub use quorate_membership_models::{detector, lease, membership, singleton, split_brain, swim};
-pub use quorate_papers_models::{cap, epidemics_paper, matrix, paxos_paper, pbft_paper};
+pub use quorate_papers_models::{cap, epidemics_paper, matrix, paxos_paper, pbft_paper, store};
 use quorate_prover::cli::BuiltIn;
 use quorate_simulation::Simulated;
-pub use quorate_storage_models::{
-    causal, database, gossip, rebalance, register, replace, store, sync,
-};
+pub use quorate_storage_models::{causal, database, gossip, rebalance, register, replace, sync};
 pub use quorate_tour::raft_paper;
 pub use quorate_values_models::{clock, merkle};
 
@@ -146,14 +144,13 @@ pub fn specifications() -> Vec<BuiltIn> {
 }
 
 /// Every protocol that can be [simulated](quorate_simulation).
-pub fn simulations() -> [&'static dyn Simulated; 13] {
+pub fn simulations() -> [&'static dyn Simulated; 12] {
     [
         &register::SimulatedRegister,
         &raft::SimulatedRaft,
         &pbft::SimulatedPbft,
         &rebalance::SimulatedDatabase,
         &rebalance::SimulatedLastWriteWins,
-        &store::SimulatedStore,
         &gossip::SimulatedGossip,
         &causal::SimulatedCausal,
         &swim::SimulatedSwim,

@@ -1,9 +1,10 @@
 //! The algorithms of four papers, each in one file, with the paper's own names, and the CAP store
-//! of the textbook's chapter.
+//! and the strong store of the textbook's chapter.
 //!
-//! These are the middle one of three layers. Above Paxos, Raft, PBFT and the consistent mode of the
-//! CAP store are their specifications, which are proved for any size; epidemics have none. Below
-//! them all are the served protocols of `quorate-protocols`, with every extension.
+//! These are the middle one of three layers. Above Paxos, Raft, PBFT, the strong store and the
+//! consistent mode of the CAP store are their specifications, which are proved for any size;
+//! epidemics have none. Below them all are the served protocols of `quorate-protocols`, with every
+//! extension.
 //!
 //! A file here has no options and no extensions, but it is no sketch: it is checked like the served
 //! protocol, and it runs over UDP.
@@ -17,3 +18,4 @@ pub mod epidemics;
 pub mod paxos;
 pub mod pbft;
 pub mod raft;
+pub mod store;

@@ -8,7 +8,7 @@
 //! |---|---|
 //! | consensus | [`consensus::raft`] or [`consensus::vsr`] among nodes that crash, [`consensus::pbft`] among Byzantine ones |
 //! | atomic commit | [`commit::two_phase_commit`], which blocks; [`commit::paxos_commit`], which does not |
-//! | replicated storage | [`storage::register`], [`storage::store`] and [`storage::database`] |
+//! | replicated storage | [`storage::register`] and [`storage::database`] |
 //! | eventual and causal consistency | [`storage::gossip`], [`storage::causal`], [`storage::sync`] |
 //! | failure detection and group membership | [`membership::detector`], [`membership::swim`] |
 //! | avoiding split brain | [`membership::split_brain`], [`membership::lease`], [`membership::singleton`]; [`membership`] combines them |

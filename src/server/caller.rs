@@ -430,8 +430,8 @@ impl Client<'_> {
     /// If an attempt has an unknown outcome, the command is retried until `timeout`, provided that
     /// the cluster recognises the retry or the command is a read. If a member then refuses the
     /// retry of a write, or has forgotten its request id, the error is [`CallError::Unknown`]: the
-    /// first attempt may have taken effect. `store` and `database` can forget an id within seconds
-    /// if members restart in quick succession.
+    /// first attempt may have taken effect. `database` can forget an id within seconds if members
+    /// restart in quick succession.
     ///
     /// # Errors
     ///

@@ -254,12 +254,6 @@ impl<M: Served> Member<M> {
         let leader = machine.leadership(state).and_then(|it| it.leader);
         let candidates = roster.map_or(NodeSet::EMPTY, |it| self.standing.counted(it));
         let successor = |among| machine.successor(state, among);
-        let is_needed = M::LOSES_CALLS_WITH_LEADER
-            && leader == Some(self.event_loop.node_id())
-            && roster.is_some_and(|it| self.standing.is_counted_on(it));
-        if is_needed && departure.may_linger(now) {
-            return Ok(None);
-        }
         let Some((to, reply_to)) = departure.advance(now, leader, candidates, successor) else {
             return Ok(None);
         };
@@ -434,12 +428,6 @@ impl<M: Served> Member<M> {
     /// Tells the other members whether they can count on this one, if that is due.
     fn report_standing(&mut self, now: Duration, takes_part: bool) {
         let is_available = takes_part && self.departure.is_none();
-        if M::LOSES_CALLS_WITH_LEADER
-            && let Some(leadership) = self.event_loop.machine().leadership(self.state())
-        {
-            let has_calls = 0 < self.requests.waiting();
-            self.standing.follow(now, leadership, has_calls);
-        }
         let facts = facts_of(&self.event_loop);
         let Some(report) = facts.and_then(|it| self.standing.advance(now, &it, is_available))
         else {
@@ -516,8 +504,8 @@ impl<M: Served> Member<M> {
             let Some(due) = self.requests.on_event(event, self.event_loop.state()) else {
                 continue;
             };
-            if let Some(issue) = due.issue.as_ref().filter(|_| due.has_value()) {
-                due.send_instead(match self.issue(issue.draft, &issue.key) {
+            if let Some(draft) = due.issue.filter(|_| due.has_value()) {
+                due.send_instead(match self.issue(draft) {
                     Ok(id) => Value::Bulk(id.to_string()),
                     Err(error) => Value::Error(error.to_string()),
                 });
@@ -747,7 +735,8 @@ impl<M: Served> Member<M> {
         };
         let Some(export) = machine.as_export() else {
             return done(Err(format!(
-                "{} is no replicated key-value store: use `quorate backup`",
+                "{} has no export and no import: copy its journals with `quorate backup`, and \
+                 import files into a protocol such as raft",
                 self.event_loop.machine().name()
             )));
         };
@@ -849,7 +838,7 @@ impl<M: Served> Member<M> {
                 self.fetches.remove(&connection);
                 return Ok(None);
             }
-            RequestKind::RequestId(draft, key) => match self.issue(draft, &key) {
+            RequestKind::RequestId(draft, key) => match self.issue(draft) {
                 Ok(id)
                     if machine
                         .as_request_ids()
@@ -886,8 +875,8 @@ impl<M: Served> Member<M> {
         Ok(None)
     }
 
-    /// Completes a request id for a command on `key`.
-    fn issue(&self, draft: IssuedId, key: &str) -> Result<IssuedId, IssueError> {
+    /// Completes a request id.
+    fn issue(&self, draft: IssuedId) -> Result<IssuedId, IssueError> {
         let machine = self.event_loop.machine();
         let ids = machine.as_request_ids().ok_or(IssueError::NoRequestIds)?;
         if let Some(reason) = self.unreadiness() {
@@ -899,7 +888,7 @@ impl<M: Served> Member<M> {
             return Err(IssueError::WrongClock(doubt));
         }
         Ok(IssuedId {
-            since: ids.position(self.state(), key),
+            since: ids.position(self.state()),
             issuer: self.event_loop.node_id(),
             ..draft
         })

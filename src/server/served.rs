@@ -8,10 +8,10 @@
 //! |---|---|---|
 //! | [`Calls`] | the translation of commands into calls, and of events into answers | all |
 //! | [`Health`] | readiness, and the lines of `INFO` | all |
-//! | [`RequestIds`] | retries that take effect once | `raft`, `pbft`, `store`; `database` with agreed writes |
+//! | [`RequestIds`] | retries that take effect once | `raft`, `pbft`; `database` with agreed writes |
 //! | [`Sessions`] | causal guarantees for a client that changes members | `causal` |
 //! | [`Members`] | changing members, and the return of one with an empty disk | `raft`, `pbft`, `database`, `membership`, `cache`, `log` |
-//! | [`Export`] | the list of keys | `register`, `store`, `gossip`, `causal`, `database` |
+//! | [`Export`] | the list of keys | `register`, `gossip`, `causal`, `database` |
 //! | [`FullCopy`] | all data from one member, running or not | `raft`, `pbft` |
 //! | [`Transactions`] | a keyspace with transactions and expiring keys | `raft`, `pbft` |
 //! | [`Timestamps`] | writes that the wall clock orders | `database` |

@@ -15,6 +15,11 @@ const EXCEPTIONS: &[(&str, &str)] = &[
          another, and stops the cluster (`raft_paper/deaf-server`).",
     ),
     (
+        "store",
+        "Its election has no pre-votes, so a node that hears nothing stops the cluster \
+         (`store/deaf-node`).",
+    ),
+    (
         "commit",
         "Two-phase commit blocks if its coordinator is deaf, mute or cut off, as if it were down.",
     ),

@@ -195,8 +195,9 @@ fn proved_of(protocol: &str) -> String {
 /// The file that implements a protocol, relative to the root of the repository.
 fn source(protocol: &str) -> Option<PathBuf> {
     let file = match (protocol, protocol.strip_suffix("_paper")) {
-        (_, Some(name)) => return Some(format!("src/papers/{name}.rs").into()),
-        ("cap", None) => return Some("src/papers/cap.rs".into()),
+        (_, Some(name)) | (name @ ("cap" | "store"), None) => {
+            return Some(format!("src/papers/{name}.rs").into());
+        }
         ("membership", None) => "lib.rs".to_owned(),
         ("commit", None) => "two_phase_commit.rs".to_owned(),
         (name, None) => format!("{name}.rs"),

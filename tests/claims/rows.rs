@@ -100,8 +100,8 @@ pub(super) const ROWS: &[Row] = &[
         protocol: "store",
         promise: "linearizable",
         properties: &["linearizable"],
-        special: "a candidate that has missed a write",
-        world: "served-stale-leader",
+        special: "a new leader that has missed a write",
+        world: "new-leader",
     },
     Row {
         section: "Eventual consistency",

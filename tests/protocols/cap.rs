@@ -9,7 +9,7 @@ use quorate_papers::cap::{Call, Cap, Key, Level, Message, Record, Timer};
 
 use crate::harness::{any_move, any_of, call_id, node};
 
-fn number() -> impl Strategy<Value = u64> {
+pub(crate) fn number() -> impl Strategy<Value = u64> {
     prop_oneof![60 => 0..4_u64, 1 => Just(u64::MAX)]
 }
 
@@ -17,11 +17,11 @@ fn level() -> impl Strategy<Value = Level> {
     any_of!(Level::Local, Level::Quorum, Level::All)
 }
 
-fn key() -> impl Strategy<Value = Key> {
+pub(crate) fn key() -> impl Strategy<Value = Key> {
     prop_oneof![Just("x".into()), Just("y".into())]
 }
 
-fn value() -> impl Strategy<Value = String> {
+pub(crate) fn value() -> impl Strategy<Value = String> {
     prop_oneof![Just("A".into()), Just("B".into())]
 }
 

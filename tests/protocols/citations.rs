@@ -30,7 +30,7 @@ fn every_protocol_page_says_what_it_guarantees() {
     for protocol in quorate_models::registry() {
         let file = match protocol.name {
             name if name.ends_with("_paper") => format!("papers/{}.rs", name.replace("_paper", "")),
-            "cap" => "papers/cap.rs".to_owned(),
+            name @ ("cap" | "store") => format!("papers/{name}.rs"),
             "commit" => "two_phase_commit.rs".to_owned(),
             "membership" => "membership/lib.rs".to_owned(),
             name => format!("{name}.rs"),

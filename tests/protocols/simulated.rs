@@ -7,7 +7,6 @@ use quorate_models::pbft::SimulatedPbft;
 use quorate_models::raft::SimulatedRaft;
 use quorate_models::rebalance::{SimulatedDatabase, SimulatedLastWriteWins};
 use quorate_models::register::SimulatedRegister;
-use quorate_models::store::SimulatedStore;
 use quorate_simulation::{Cluster, Dice, Failure, Options, Plan, Simulated, Subject};
 
 /// The number of seeds, from the first on, among which one must catch a seeded bug.
@@ -29,7 +28,6 @@ first_seeds! {
     pbft: SimulatedPbft, 40;
     database: SimulatedDatabase, 40;
     last_write_wins: SimulatedLastWriteWins, 40;
-    store: SimulatedStore, 60;
     gossip: quorate_models::gossip::SimulatedGossip, 60;
     causal: quorate_models::causal::SimulatedCausal, 40;
     swim: quorate_models::swim::SimulatedSwim, 30;
@@ -90,7 +88,7 @@ fn a_run_is_a_function_of_its_seed() {
 #[test]
 #[should_panic(expected = "no run has a reply")]
 fn a_search_in_which_nothing_happens_fails() {
-    SimulatedStore.assert_holds(0..0);
+    SimulatedRegister.assert_holds(0..0);
 }
 
 /// A subject's promises of time must hold at sizes that no seed draws, too.
@@ -124,7 +122,6 @@ fn the_real_quorums_satisfy_the_axioms_at_every_size() {
     // keep one as a spare.
     boot_each_size(&SimulatedPbft, 25);
     boot_each_size(&SimulatedRegister, 64);
-    boot_each_size(&SimulatedStore, 64);
     boot_each_size(&SimulatedRaft, 63);
     boot_each_size(&SimulatedDatabase, 63);
 }

@@ -303,10 +303,6 @@ class RetriesAtRaft(Cluster):
         self.assertEqual(book.once(self.all, "n", "INCR", "n"), 2)
 
 
-class RetriesAtStore(RetriesAtRaft):
-    protocol = "store"
-
-
 class RetriesAtDatabase(RetriesAtRaft):
     protocol, flags = "database", ["--writes=agreed"]
 
@@ -357,7 +353,7 @@ class RecipeCluster(Cluster):
         self.wires, self.numbers = {}, itertools.count()
 
     def secure(self, folder, hosts):
-        timeouts = dict(raft="give_up_ms = 500", store="give_up_ms = 500", pbft="suspect_ms = 500")
+        timeouts = dict(raft="give_up_ms = 500", pbft="suspect_ms = 500")
         for path in folder.glob("*.toml"):
             table = f"[timeouts]\ncommand_ms = 600\n{timeouts.get(self.protocol, '')}\n"
             path.write_text(path.read_text() + table)
@@ -642,7 +638,7 @@ class RecipeCluster(Cluster):
 
 class Recipes(unittest.TestCase):
     def test_each_recipe_takes_effect_once_whoever_is_cut_off_and_whatever_is_lost(self):
-        clusters = [RecipeCluster("raft", 3), RecipeCluster("pbft", 4), RecipeCluster("store", 3),
+        clusters = [RecipeCluster("raft", 3), RecipeCluster("pbft", 4),
                     RecipeCluster("database", 3, "--writes=agreed")]
         with ThreadPoolExecutor(len(clusters)) as pool:
             results = list(pool.map(lambda it: it.run(unittest.TestResult()), clusters))

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, OnceLock};
 use std::thread;
 use std::time::Duration;
 
-use crate::members::{Members, eventually, profile, quorate};
+use crate::members::{AGREED, Members, eventually, profile, quorate};
 use crate::observed::{Breaker, ObservedCaller};
 use crate::resp::request;
 use quorate_protocols::clients::service::{BreakerLimits, RetryLimits, Tenant};
@@ -598,7 +598,7 @@ fn unsupported_calls_are_refused_without_a_connection() {
         assert_eq!(client.call(&[name], LONG), Err(expected.into()));
     }
     assert_eq!(client.call(&[""; 0], LONG), Err(Unsupported::Empty.into()));
-    let policy = Policy::of(profile("store"), LONG);
+    let policy = Policy::of(profile(AGREED), LONG);
     let store = caller(&[&member], policy);
     let replies = store.client(Tenant(0)).transaction(&[["INCR", "n"]], LONG);
     assert_eq!(replies, Err(Unsupported::NoTransactions.into()));

@@ -68,7 +68,7 @@ THREE_MEMBERS
 
 protocol = "cap-cp"
 THREE_MEMBERS
-=> unknown protocol `cap-cp`: choose one of register, raft, pbft, store, gossip
+=> unknown protocol `cap-cp`: choose one of register, raft, pbft, gossip
 
 THREE_MEMBERS
 => `id` is not set: give which of the members this node is

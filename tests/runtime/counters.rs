@@ -16,7 +16,7 @@ use quorate_protocols::consensus::{
     raft::{self, server::Server},
 };
 use quorate_protocols::membership::Membership;
-use quorate_protocols::storage::{gossip::Gossip, rebalance::Rebalance, register::Register, store};
+use quorate_protocols::storage::{gossip::Gossip, rebalance::Rebalance, register::Register};
 use quorate_protocols::values::clock::HybridTime;
 use quorate_server::served::{Answer, BuiltIn, Command, FromSettings};
 use quorate_server::settings::{Member, Settings};
@@ -104,9 +104,6 @@ fn ends<M: FromSettings>(protocol: &str, counter: fn(&mut M::Durable) -> &mut u6
 #[test]
 fn no_leader_follows_the_last_term() {
     assert!(!ends::<Server>("raft", |durable| &mut durable.term.0));
-    assert!(!ends::<store::server::Server>("store", |durable| {
-        &mut durable.term.0
-    }));
 }
 
 #[test]
@@ -123,16 +120,6 @@ fn positions_and_versions_saturate() {
         let first = || (cache::Version(0), String::new());
         &mut durable.values.entry_or_insert_with("k".into(), first).0.0
     }));
-    let mut store = Cluster::<store::server::Server>::boot("store", 1, |_| {});
-    assert!(store.writes());
-    for state in store.0.states_mut() {
-        state.durable.records.get_mut(&"k".into()).unwrap().version = LAST;
-    }
-    store.writes();
-    assert_eq!(
-        store.0.state(1).durable.records.get("k").unwrap().version,
-        LAST
-    );
 }
 
 #[test]

@@ -12,7 +12,6 @@ const CALLS: [(&str, usize, &str, &str); 26] = [
     ("register", 0, "SET x a", "OK"),
     ("raft", 0, "SET x a", "OK"),
     ("pbft", 0, "SET x a", "OK"),
-    ("store", 0, "SET x a", "OK"),
     ("gossip", 0, "SET x a", "OK"),
     ("causal", 0, "SET x a", "OK"),
     ("membership", 0, "SET x a", "OK"),
@@ -25,6 +24,7 @@ const CALLS: [(&str, usize, &str, &str); 26] = [
     ("pbft_paper", ANY, "Add 2", "2"),
     ("cap", 0, "Put x a", r#""value":"a""#),
     ("cap_available", 0, "Put x a", r#""value":"a""#),
+    ("store", ANY, "Put x a", ""),
     ("epidemics_paper", 0, "Update x a", r#""a""#),
     ("commit", 0, BEGIN, "Commit"),
     ("paxos_commit", 0, BEGIN, "Commit"),
@@ -91,6 +91,19 @@ fn each_protocol_starts_and_answers_a_call() {
             );
         }
     }
+}
+
+#[test]
+fn the_strong_store_keeps_a_value_when_all_its_members_restart() {
+    let mut members = Members::start("store", 3, "");
+    // Every member refuses calls until there is a leader.
+    eventually("a put", || {
+        !call(&members, ANY, "Put x a").starts_with("failed")
+    });
+    (0..3).for_each(|id| members.kill(id));
+    members.serve(1, "");
+    members.serve(2, "");
+    eventually("the value", || call(&members, ANY, "Get x") == "\"a\"\n");
 }
 
 #[test]

@@ -8,7 +8,7 @@ mod samples;
 use std::collections::BTreeMap;
 use std::fs;
 use std::io::{self, Write as _};
-use std::net::SocketAddr;
+use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
 
 use quorate_machine::{Durable, NodeId};
@@ -19,13 +19,13 @@ use quorate_server::member::notes::Note;
 use quorate_server::served::{BuiltIn, Factory, FromSettings, Visitor};
 use quorate_server::settings::{Cluster, Settings};
 
-use crate::members::{Members, eventually};
-use crate::operations::succeeds;
+use crate::members::{Members, eventually, quorate, run};
+use crate::operations::{operate, succeeds};
 use samples::{Decoder, decoder};
 
 /// Each release, with the [`seal`] of its files. Never change a line of a version that has been
 /// released: its users have such files, whatever this list says.
-const RELEASES: [(&str, u32); 1] = [("0.1", 0x2bc5_d081)];
+const RELEASES: [(&str, u32); 1] = [("0.1", 0x24d7_ad81)];
 
 const ADVICE: &str = "see \"Changing a format\" in the book";
 
@@ -284,6 +284,61 @@ fn the_exports_of_each_release_are_imported() {
             expect_data(&members);
         }
     }
+}
+
+/// A file of the `store` that took Redis commands. Another protocol now has its name.
+fn of_old_store(name: &str) -> PathBuf {
+    folder("removed").join("store").join(name)
+}
+
+#[test]
+fn a_journal_of_the_old_store_is_refused_with_advice_and_left_as_it_is() {
+    let members = Members::prepare("store", 3, "");
+    let data = data(&members, 0);
+    // The directory may hold the permission for a first start.
+    let _ = fs::remove_dir_all(&data);
+    fs::create_dir_all(&data).unwrap();
+    for (name, file) in entries(&of_old_store("n0")) {
+        fs::copy(file, data.join(name)).unwrap();
+    }
+    let refusal = run(quorate("serve --config").arg(&members.settings[0]));
+    assert_eq!(refusal.status, 2, "{refusal:?}");
+    for part in [
+        "is of store/2",
+        "the quorate that wrote it",
+        "`quorate export`",
+    ] {
+        assert!(refusal.errors.contains(part), "{refusal:?}");
+    }
+    fs::remove_file(data.join("lock")).unwrap();
+    assert_eq!(seal(&data), seal(&of_old_store("n0")));
+}
+
+#[test]
+fn a_member_of_the_old_store_is_refused() {
+    let mut members = Members::prepare("store", 3, "");
+    members.serve(0, "");
+    let handshake = fs::read(of_old_store("handshake")).unwrap();
+    let addresses = &members.cluster.members;
+    let old_member = UdpSocket::bind(addresses[&NodeId(1)]).unwrap();
+    eventually("a refusal", || {
+        old_member
+            .send_to(&handshake, addresses[&NodeId(0)])
+            .unwrap();
+        members.log(0).contains("another protocol")
+    });
+}
+
+#[test]
+fn an_export_of_the_old_store_is_refused_by_the_new_one_and_imported_by_raft() {
+    let import = format!("import {}", of_old_store("export").display());
+    let (status, output) = operate(&Members::start("store", 1, ""), &import);
+    assert_eq!(status, 2, "{output}");
+    assert!(output.contains("such as raft"), "{output}");
+
+    let members = Members::start("raft", 1, "");
+    succeeds(&members, &import);
+    members.check_replies("n0: GET shape -> round\nn0: GET colour -> green");
 }
 
 fn has_export(protocol: BuiltIn) -> bool {

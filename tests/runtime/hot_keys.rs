@@ -1,4 +1,4 @@
-//! Many connections that write one key at once, at the stores that keep few request ids per key.
+//! Many connections that write one key of the database at once. A key keeps few request ids.
 
 use std::sync::Barrier;
 use std::thread;
@@ -53,19 +53,6 @@ fn assert_all_ids_are_good(members: &Members, at: &[usize]) {
         }
     }
     assert_eq!(members.ask(at[0], &format!("GET {key}")), "50");
-}
-
-#[test]
-fn the_strong_store_executes_every_increment() {
-    // The first leader must stay in office, even if a busy machine stalls its followers.
-    let timeouts =
-        "--timeout=election_ms=1500 --timeout=quorum_check_ms=5000 --timeout=give_up_ms=40000";
-    let members = Members::start("store", 3, &format!("{LONG_DEADLINE} {timeouts}"));
-    let leader = members.leader();
-    assert_all_succeed(&members, &[leader], 50);
-    assert_all_succeed(&members, &[(leader + 1) % 3], 200);
-    assert_all_ids_are_good(&members, &[leader]);
-    assert_all_ids_are_good(&members, &[0, 1, 2]);
 }
 
 #[test]

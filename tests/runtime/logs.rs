@@ -24,41 +24,39 @@ fn await_text(members: &Members, id: usize, skipped: usize, text: &str) {
 
 #[test]
 fn elections_and_lost_quorums_are_logged_without_keys_or_values() {
-    for protocol in ["raft", "store"] {
-        let mut members = Members::start(protocol, 3, "");
-        eventually("a write", || {
-            members.ask(members.leader(), "SET private-key private-value") == "OK"
-        });
-        let first = members.leader();
-        let survivor = (first + 1) % 3;
-        let other = (first + 2) % 3;
-        let line = |event: &str| format!(" node=n{survivor} event={event} ");
-        let elected = |id: usize| format!("{}leader=n{id} ", line("leader_elected"));
-        await_text(&members, survivor, 0, &elected(first));
-        let log = members.log(survivor);
-        assert!(!log.contains("event=quorum_lost"), "{log}");
+    let mut members = Members::start("raft", 3, "");
+    eventually("a write", || {
+        members.ask(members.leader(), "SET private-key private-value") == "OK"
+    });
+    let first = members.leader();
+    let survivor = (first + 1) % 3;
+    let other = (first + 2) % 3;
+    let line = |event: &str| format!(" node=n{survivor} event={event} ");
+    let elected = |id: usize| format!("{}leader=n{id} ", line("leader_elected"));
+    await_text(&members, survivor, 0, &elected(first));
+    let log = members.log(survivor);
+    assert!(!log.contains("event=quorum_lost"), "{log}");
 
-        members.kill(first);
-        eventually("the line about a new leader", || {
-            let added = &members.log(survivor)[log.len()..];
-            added.contains(&elected(survivor)) || added.contains(&elected(other))
-        });
+    members.kill(first);
+    eventually("the line about a new leader", || {
+        let added = &members.log(survivor)[log.len()..];
+        added.contains(&elected(survivor)) || added.contains(&elected(other))
+    });
 
-        let skipped = members.log(survivor).len();
-        members.kill(other);
-        await_text(&members, survivor, skipped, &line("quorum_lost"));
+    let skipped = members.log(survivor).len();
+    members.kill(other);
+    await_text(&members, survivor, skipped, &line("quorum_lost"));
 
-        let skipped = members.log(survivor).len();
-        let before_restart = members.log(first).len();
-        members.serve(first, "");
-        await_text(&members, first, before_restart, "event=leader_elected");
-        await_text(&members, survivor, skipped, &line("ready"));
+    let skipped = members.log(survivor).len();
+    let before_restart = members.log(first).len();
+    members.serve(first, "");
+    await_text(&members, first, before_restart, "event=leader_elected");
+    await_text(&members, survivor, skipped, &line("ready"));
 
-        for id in 0..3 {
-            let log = complete_lines(&members, id);
-            assert!(!log.contains("private"), "{log}");
-            assert!(log.lines().all(|it| it.starts_with("time=2")), "{log}");
-        }
+    for id in 0..3 {
+        let log = complete_lines(&members, id);
+        assert!(!log.contains("private"), "{log}");
+        assert!(log.lines().all(|it| it.starts_with("time=2")), "{log}");
     }
 }
 

@@ -184,11 +184,7 @@ fn lin_kv_is_linearizable_with_other_protocols() {
             "to": rng.u8(..3),
         })
     };
-    for workload in [
-        "lin-kv --protocol store",
-        "lin-kv --protocol pbft",
-        "lin-kv --protocol database",
-    ] {
+    for workload in ["lin-kv --protocol pbft", "lin-kv --protocol database"] {
         let history = history(&partitioned(workload, request));
         assert_eq!(
             linearizable(&KeyValue::default(), &history).err(),
@@ -383,7 +379,7 @@ fn the_check_of_transactions_detects_write_skew() {
 fn the_first_request_waits_for_an_election_on_a_slow_network() {
     for (workload, latency_ms) in [
         ("lin-kv --timer-factor 5", 200),
-        ("lin-kv --protocol store --timer-factor 2", 0),
+        ("lin-kv --timer-factor 2", 0),
     ] {
         let mut network = Network::start(workload, 3, Faults { loss: 0, ..FAULTS });
         network.latency_ms = latency_ms;

@@ -320,8 +320,7 @@ impl Members {
         eventually("a member that serves", || {
             let running = self.running().into_iter();
             let leads = |id: &usize| {
-                !matches!(self.cluster.protocol.name, "raft" | "store")
-                    || self.info(*id, "role") == "leader"
+                self.cluster.protocol.name != "raft" || self.info(*id, "role") == "leader"
             };
             let serves = |id: &usize| {
                 let reply = self.connect(*id).ask(&["GET", "nothing"]);

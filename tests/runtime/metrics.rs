@@ -56,7 +56,7 @@ fn commands_are_counted_with_their_errors_and_durations() {
     }
 }
 
-const PROTOCOLS: [&str; 5] = ["raft", "pbft", "store", "database", "membership"];
+const PROTOCOLS: [&str; 4] = ["raft", "pbft", "database", "membership"];
 
 /// The metrics of one member of a new cluster, after a write.
 fn page_of_live_member(protocol: &str) -> String {

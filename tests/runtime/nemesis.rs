@@ -52,8 +52,8 @@ fn serves_despite(protocol: BuiltIn, members: usize, cut: &Cut) {
 }
 
 #[test]
-fn a_store_serves_while_its_leader_is_deaf() {
-    serves_despite(BuiltIn::Store, 3, &Cut::Deaf(NodeId(0)));
+fn raft_serves_while_its_leader_is_deaf() {
+    serves_despite(BuiltIn::Raft, 3, &Cut::Deaf(NodeId(0)));
 }
 
 #[test]

@@ -367,10 +367,10 @@ fn every_store_rebuilds_its_disks_and_keeps_the_lost_ones_out() {
         await_rejection(&members, 2);
     };
     thread::scope(|scope| {
-        for protocol in "register store database gossip causal".split(' ') {
+        for protocol in "register database gossip causal".split(' ') {
             scope.spawn(move || check(protocol));
         }
-        check("store --insecure");
+        check("register --insecure");
     });
 }
 
@@ -510,7 +510,7 @@ fn only_members_without_the_one_copy_of_the_data_are_replaced() {
 fn a_command_that_is_retried_after_an_import_takes_effect_once() {
     let mut export = None;
     let mut ids = Vec::<[String; 2]>::new();
-    for protocol in ["raft", "store", AGREED, "pbft", "gossip"] {
+    for protocol in ["raft", AGREED, "pbft", "gossip"] {
         let members = Members::start(protocol, if protocol == "pbft" { 4 } else { 1 }, "");
         let file = |name| members.directory.path().join(name);
         if let Some(export) = &export {
@@ -579,9 +579,7 @@ fn keys_move_through_every_store_though_a_disk_is_lost() {
             .contains("another value for \"7\"")
     );
     drop(first);
-    for protocol in [
-        "register", "store", "database", AGREED, "pbft", "gossip", "causal",
-    ] {
+    for protocol in ["register", "database", AGREED, "pbft", "gossip", "causal"] {
         let mut members = acquainted(protocol, 3 + usize::from(protocol == "pbft"));
         fs::write(file(&members, "all"), &all).unwrap();
         succeeds(&members, "import all");
@@ -625,7 +623,7 @@ fn a_member_is_ready_only_with_a_quorum() {
         eventually(protocol, || answers("too few members"));
     };
     thread::scope(|scope| {
-        for protocol in ["register", "raft", "store", "database"] {
+        for protocol in ["register", "raft", "database"] {
             scope.spawn(move || check(protocol, 3, 2));
         }
         check("pbft", 4, 3);
@@ -667,7 +665,7 @@ fn members_have_host_names_and_reload_only_what_may_change() {
     let text = fs::read_to_string(&members.settings[1]).unwrap();
     let changes = [
         text.replace("cluster = 7", "cluster = 8"),
-        text.replace("\"register\"", "\"store\""),
+        text.replace("\"register\"", "\"raft\""),
     ];
     for (refusals, changed) in (1..).zip(changes) {
         fs::write(&members.settings[1], changed).unwrap();

@@ -26,7 +26,7 @@ fn serves(members: &Members, id: usize) -> bool {
 /// A member that does not lead, if any does, and that takes writes or names the one that does.
 fn follower(members: &Members) -> usize {
     match members.cluster.protocol.name {
-        "raft" | "store" => (members.leader() + 1) % members.settings.len(),
+        "raft" => (members.leader() + 1) % members.settings.len(),
         _ => 1,
     }
 }
@@ -71,7 +71,7 @@ fn a_mute_or_deaf_member_is_ready_only_if_it_serves_alone() {
         }
     };
     thread::scope(|scope| {
-        for protocol in "register raft store database cache log".split(' ') {
+        for protocol in "register raft database cache log".split(' ') {
             scope.spawn(move || check(protocol, 3, false));
         }
         for protocol in ["gossip", "causal"] {
@@ -97,27 +97,21 @@ fn a_member_is_not_ready_by_a_quorum_that_includes_a_deaf_member() {
 
 #[test]
 fn a_follower_that_reaches_only_its_leader_is_ready() {
-    let check = |protocol: &str| {
-        let members = acquainted(&format!("{protocol} --chaos"), 5);
-        // On a busy machine the leader may change, and the links then have to follow it.
-        eventually(protocol, || {
-            let leader = members.leader();
-            let id = (leader + 1) % 5;
-            members.ask(
-                id,
-                &format!("CHAOS CUT {}", all_but(&members, &[id, leader])),
-            );
-            thread::sleep(SILENCE);
-            let is_usable = members.info(id, "reachable").matches('n').count() == 2
-                && is_ready(&members, id)
-                && serves(&members, id);
-            members.ask(id, "CHAOS HEAL");
-            is_usable
-        });
-    };
-    thread::scope(|scope| {
-        scope.spawn(|| check("raft"));
-        check("store");
+    let members = acquainted("raft --chaos", 5);
+    // On a busy machine the leader may change, and the links then have to follow it.
+    eventually("a follower that serves", || {
+        let leader = members.leader();
+        let id = (leader + 1) % 5;
+        members.ask(
+            id,
+            &format!("CHAOS CUT {}", all_but(&members, &[id, leader])),
+        );
+        thread::sleep(SILENCE);
+        let is_usable = members.info(id, "reachable").matches('n').count() == 2
+            && is_ready(&members, id)
+            && serves(&members, id);
+        members.ask(id, "CHAOS HEAL");
+        is_usable
     });
 }
 
@@ -220,7 +214,7 @@ fn a_member_that_has_never_reached_the_others_tells_its_clients() {
         );
     };
     thread::scope(|scope| {
-        for protocol in "register raft store database cache".split(' ') {
+        for protocol in "register raft database cache".split(' ') {
             scope.spawn(move || check(protocol, 3, "SET colour green"));
         }
         scope.spawn(move || check("log", 3, "RPUSH log item"));

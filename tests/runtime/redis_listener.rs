@@ -8,7 +8,7 @@ use std::thread;
 
 use quorate_server::served::IssuedId;
 
-use crate::members::{Members, TIMEOUT, ask, quorate, request_id, run};
+use crate::members::{AGREED, Members, TIMEOUT, ask, quorate, request_id, run};
 
 fn stream(members: &Members) -> TcpStream {
     let stream = TcpStream::connect(members.addresses()[0]).unwrap();
@@ -199,7 +199,7 @@ fn the_body_of_an_http_request_is_not_executed() {
 
 #[test]
 fn clients_execute_neither_commands_of_operators_nor_parts_of_transactions() {
-    let members = Members::start("store", 1, "--chaos");
+    let members = Members::start(AGREED, 1, "--chaos");
     let mut client = members.connect_anonymously(members.leader());
     for (command, expected) in [
         ("members remove 0", "NOPERM MEMBERS is for operators"),

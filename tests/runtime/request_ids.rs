@@ -19,7 +19,7 @@ use crate::observed::ObservedCaller;
 use crate::operations::acquainted;
 
 /// The stores that have request ids, each with a number of members.
-const STORES: [(&str, usize); 4] = [("store", 3), (AGREED, 3), ("raft", 3), ("pbft", 4)];
+const STORES: [(&str, usize); 3] = [(AGREED, 3), ("raft", 3), ("pbft", 4)];
 const TIMEOUT: Duration = Duration::from_secs(60);
 const CLIENTS: usize = 4;
 
@@ -37,9 +37,9 @@ enum Pace {
 /// Kills one member after the other, at least four times and until a command was retried, while
 /// clients increment one number.
 fn increment_while_members_restart(protocol: &str, count: usize, pace: Pace) {
-    // `store` and `database` keep all but the last 16 ids of a key only in memory, so several
-    // restarts can lose one. See "How long an id is good" in `models/book/reference/errors.md`.
-    let may_forget = pace == Pace::Hurried && ["store", AGREED].contains(&protocol);
+    // `database` keeps all but the last 16 ids of a key only in memory, so several restarts can
+    // lose one. See "How long an id is good" in `models/book/reference/errors.md`.
+    let may_forget = pace == Pace::Hurried && protocol == AGREED;
     let mut members = Members::start(protocol, count, "");
     let policy = Policy::of(members.cluster.protocol, TIMEOUT);
     let caller = ObservedCaller::start(&members.cluster, policy);
@@ -315,21 +315,6 @@ fn a_member_that_is_cut_off_issues_no_id() {
     });
 }
 
-/// The member has missed more commands than the key remembers, and its leader has restarted since.
-#[test]
-fn a_member_of_the_store_that_has_missed_writes_issues_a_good_id() {
-    let mut members = acquainted(&format!("store {LONG_DEADLINE}"), 3);
-    members.kill(2);
-    for _ in 0..40 {
-        once(&mut members.connect_patiently(0), "n", "INCR n");
-    }
-    (0..2).for_each(|id| members.kill(id));
-    (0..2).for_each(|id| drop(members.serve(id, "")));
-    members.leader();
-    members.serve(2, "");
-    assert_eq!(once(&mut members.connect_patiently(2), "n", "INCR n"), "41");
-}
-
 #[test]
 fn of_many_clients_that_delete_a_key_one_is_told_so() {
     at_every_store(|protocol, count| {
@@ -360,21 +345,6 @@ fn of_many_clients_that_delete_a_key_one_is_told_so() {
     });
 }
 
-#[test]
-fn an_id_of_the_store_outlasts_many_commands_and_its_leader() {
-    let mut members = acquainted(&format!("store {LONG_DEADLINE}"), 3);
-    let leader = members.leader();
-    let mut client = members.connect_patiently(leader);
-    let first = named(&mut client, "n", "INCR n");
-    assert_eq!(until_known(&mut client, &first), "1");
-    for _ in 0..50 {
-        once(&mut client, "n", "INCR n");
-    }
-    members.kill(leader);
-    let mut client = members.connect_patiently(members.leader());
-    assert_eq!(until_known(&mut client, &first), "1");
-}
-
 /// Long replies are dropped once they exceed a quarter of the quota.
 #[test]
 fn raft_says_when_it_has_forgotten_an_id() {
@@ -392,7 +362,7 @@ fn raft_says_when_it_has_forgotten_an_id() {
 
 #[test]
 fn misuse_of_request_ids_is_refused_with_advice() {
-    let members = Members::start("store", 1, "");
+    let members = Members::start(AGREED, 1, "");
     members.leader();
     members.check_replies(
         "n0: REQUESTID -> ERR name the key of the command

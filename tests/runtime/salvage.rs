@@ -149,7 +149,7 @@ fn no_disk_is_salvaged_while_a_quorum_runs_that_is_not_ready() {
 
 #[test]
 fn other_protocols_are_sent_to_the_guide() {
-    let members = Members::prepare("store", 3, "");
+    let members = Members::prepare("register", 3, "");
     assert_refused(&members, "salvage rescued", "A lost majority");
     assert_refused(&members, "export few --minority", "A lost majority");
 }

@@ -207,28 +207,3 @@ fn one_worker_runs_the_singleton_service() {
     });
     assert_eq!(members.info(3, "written"), "colour=blue");
 }
-
-#[test]
-fn a_follower_of_the_store_that_missed_many_clients_still_counts() {
-    let mut members = Members::start("store", 3, "");
-    members.kill(2);
-    // More clients than a key remembers.
-    for _ in 0..20 {
-        eventually("an increment", || {
-            members.ask(0, "INCR n").parse::<u64>().is_ok()
-        });
-    }
-    // The record is then of an earlier term.
-    for id in [0, 1] {
-        members.kill(id);
-        members.serve(id, "");
-    }
-    members.leader();
-    members.serve(2, "");
-    eventually("an increment at the third member", || {
-        members
-            .ask(2, "INCR n")
-            .parse()
-            .is_ok_and(|sum: u64| 20 < sum)
-    });
-}

@@ -36,42 +36,6 @@ fn a_leader_of_raft_hands_over_before_it_stops() {
     );
 }
 
-/// The clients have no request ids, and the leader is back at once.
-#[test]
-fn commands_of_the_store_wait_while_its_leader_restarts() {
-    // With these timeouts, a busy machine causes no election.
-    let timeouts = "--timeout=election_ms=600 --timeout=quorum_check_ms=3000";
-    let members = &mut acquainted(&format!("store {timeouts} {LONG_DEADLINE}"), 3);
-    put(members, "colour green");
-    let leader = members.leader();
-    eventually("a spare", || members.info(leader, "may_stop") == "yes");
-    let is_done = AtomicBool::new(false);
-    let sum = AtomicI64::new(0);
-    thread::scope(|scope| {
-        let _done = SetOnDrop(&is_done);
-        for follower in [1, 1, 2, 2].map(|offset| (leader + offset) % 3) {
-            let mut client = members.connect_patiently(follower);
-            let is_done = &is_done;
-            let sum = &sum;
-            scope.spawn(move || {
-                while !is_done.load(Ordering::Relaxed) {
-                    let reply = ask(&mut client, "INCR visits");
-                    assert!(reply.parse::<i64>().is_ok(), "{reply}");
-                    sum.fetch_add(1, Ordering::Relaxed);
-                }
-            });
-        }
-        eventually("some load", || 20 < sum.load(Ordering::Relaxed));
-        members.signal(leader, "TERM");
-        members.await_stop(leader);
-        members.serve(leader, "");
-        let before = sum.load(Ordering::Relaxed);
-        eventually("more writes", || before + 20 < sum.load(Ordering::Relaxed));
-    });
-    let visits = members.ask(members.leader(), "GET visits");
-    assert_eq!(visits, sum.into_inner().to_string());
-}
-
 /// Sends a write to a member that is cut off, and SIGTERM once that write is in progress. Calls
 /// `then` when the member has closed its port and an idle connection. Returns the reply to the
 /// write, if any.
@@ -137,7 +101,7 @@ fn a_member_without_a_quorum_stops_too_and_a_second_signal_does_not_wait() {
 #[test]
 fn a_rolling_restart_under_load_and_with_delays_fails_no_command() {
     const PATIENCE: Duration = Duration::from_secs(30);
-    for (protocol, count) in [("raft", 3), ("pbft", 4), ("store", 3), (AGREED, 3)] {
+    for (protocol, count) in [("raft", 3), ("pbft", 4), (AGREED, 3)] {
         let mut members = acquainted(&format!("{protocol} --chaos"), count);
         let delay = |members: &Members, id| ask(&mut members.connect(id), "CHAOS DELAY 10");
         (0..count).for_each(|id| drop(delay(&members, id)));
@@ -175,7 +139,7 @@ fn a_rolling_restart_under_load_and_with_delays_fails_no_command() {
 /// A client that finds its connection closed connects elsewhere. It must never be told `BUSY`.
 #[test]
 fn a_stopping_member_refuses_no_command() {
-    for protocol in ["raft", "store", "gossip", AGREED] {
+    for protocol in ["raft", "gossip", AGREED] {
         let mut members = acquainted(&format!("{protocol} {LONG_DEADLINE}"), 3);
         let id = members.leader();
         let writes = AtomicI64::new(0);

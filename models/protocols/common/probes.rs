@@ -18,9 +18,7 @@ use std::sync::RwLock;
 
 use quorate_checker::explanation::{self, changed_fields, explain};
 use quorate_machine::handle;
-use quorate_values::kv::{Operation, RequestId};
 
-use crate::kv::RETRY;
 use crate::prelude::*;
 
 /// In an idle cluster that loses no messages, calls are answered before any timer fires.
@@ -206,36 +204,6 @@ pub fn always<M: Machine, G: Ghost<Variant<M>>>(
         passes(&Probe::new(&machines[index], state.clone(), timers))
     });
     world.always(of_nodes(name), condition)
-}
-
-/// The calls of one client: a command of every kind with every outcome, and a retry of the last
-/// command. `call` wraps each command in the protocol's own type of call.
-pub fn every_command<C>(call: impl Fn(CallId, RequestId, Operation) -> C) -> Vec<C> {
-    let key = || "x".to_owned();
-    let swap = |expected: &str, new: &str| Operation::CompareAndSwap {
-        key: key(),
-        expected: Some(expected.into()),
-        new: new.into(),
-    };
-    let increment = || Operation::Increment { key: key(), by: 2 };
-    let operations = [
-        Operation::Put {
-            key: key(),
-            value: "5".into(),
-        },
-        increment(),
-        swap("7", "A"),
-        swap("7", "B"),
-        increment(),
-        Operation::Get { key: key() },
-        Operation::Delete { key: key() },
-        increment(),
-    ];
-    let retry = (operations.len() as u64 + RETRY, increment());
-    let calls = (1..).zip(operations).chain([retry]);
-    calls
-        .map(|(call_id, operation)| call(call_id, RequestId::new(0, call_id % RETRY), operation))
-        .collect()
 }
 
 /// A bug that can be seeded into any machine.

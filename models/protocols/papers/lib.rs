@@ -8,3 +8,4 @@ pub mod matrix;
 pub mod paxos_paper;
 pub mod pbft_paper;
 mod picture;
+pub mod store;

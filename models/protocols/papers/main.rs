@@ -11,7 +11,7 @@ use std::process::ExitCode;
 use clap::{Args as _, FromArgMatches as _};
 use quorate_checker::cli::{self, Extras};
 use quorate_checker::tooling::advise_if_slow;
-use quorate_papers_models::{cap, epidemics_paper, paxos_paper, pbft_paper};
+use quorate_papers_models::{cap, epidemics_paper, paxos_paper, pbft_paper, store};
 use quorate_prover::cli::{BuiltIn, Prove};
 use quorate_tour::raft_paper;
 
@@ -31,6 +31,7 @@ fn main() -> ExitCode {
         raft_paper::protocol(),
         pbft_paper::protocol(),
         cap::protocol(),
+        store::protocol(),
         epidemics_paper::protocol(),
     ];
     let registry = registry.map(|suite| Table::built_in().pin(suite));
@@ -47,7 +48,7 @@ fn main() -> ExitCode {
     cli::execute(&registry, &matches, extras)
 }
 
-fn specifications() -> [BuiltIn; 4] {
+fn specifications() -> [BuiltIn; 5] {
     let of = |specification, protocols| BuiltIn {
         specification,
         protocols,
@@ -57,5 +58,6 @@ fn specifications() -> [BuiltIn; 4] {
         of(&raft_paper::SPECIFICATION, &["raft_paper"]),
         of(&pbft_paper::SPECIFICATION, &["pbft_paper"]),
         of(&cap::SPECIFICATION, &["cap"]),
+        of(&store::SPECIFICATION, &["store"]),
     ]
 }

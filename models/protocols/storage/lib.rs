@@ -12,7 +12,6 @@ mod picture;
 pub mod rebalance;
 pub mod register;
 pub mod replace;
-pub mod store;
 pub mod sync;
 
 use quorate_common_models::{kv, prelude, probes, workload};

@@ -1,9 +1,9 @@
 //! The completion records that keys have expired, but that one node still knows.
 //!
-//! In the [strong store](crate::store) and the [database](crate::database), the completion records
-//! of a key travel in every message that writes the key, so a key keeps only a few. Once a record
-//! from after [`RequestId::since`] has expired, these records cannot tell a new command from a
-//! retry. On a busy key that takes milliseconds.
+//! In the [database](crate::database), the completion records of a key travel in every message that
+//! writes the key, so a key keeps only a few. Once a record from after [`RequestId::since`] has
+//! expired, these records cannot tell a new command from a retry. On a busy key that takes
+//! milliseconds.
 //!
 //! But a replica of the key stores one version after the other, so it sees each record expire. It
 //! keeps those records in memory, where they cost neither messages nor disk space:
@@ -21,8 +21,8 @@
 //! 2. **One history.** The records must come from versions on which the key's present version
 //!    builds. So a replica takes them only from versions that it knows to be chosen.
 //!
-//! Such records stay valid whoever leads, and at any other node. A coordinator of the database that
-//! lacks them asks the replicas for an [`Excerpt`].
+//! Such records stay valid at any other node. A coordinator that lacks them asks the replicas for
+//! an [`Excerpt`].
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -35,7 +35,7 @@ use quorate_machine::Map;
 use quorate_values::kv::{self, Operation, Record, Records, RequestId, Seen};
 
 /// The number of expired records that a node keeps at least, for all keys together. It
-/// keeps at most twice as many, and at a replica of the database a few more.
+/// keeps at most a few more than twice as many.
 pub const EXPIRED_MIN: usize = kv::CLIENTS_MAX as usize;
 
 /// The most recently expired completion records, by key.
@@ -155,7 +155,7 @@ impl Expired {
     /// Keeps the records that `key` has expired between two of its versions, which have the records
     /// `before` and `after`. No command that was executed between these versions may have expired
     /// in `after`. A generation is full at `generation_max` records, which is [`EXPIRED_MIN`] in
-    /// the stores.
+    /// the database.
     pub fn note(
         &mut self,
         key: &str,

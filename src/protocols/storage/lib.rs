@@ -10,5 +10,4 @@ pub mod gossip;
 pub mod rebalance;
 pub mod register;
 pub mod replace;
-pub mod store;
 pub mod sync;

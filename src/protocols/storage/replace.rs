@@ -41,7 +41,7 @@
 //! n3 forgets it along with the acknowledgement of n0, and it never returns. If it had, A is on a
 //! second replica's disk, and so in one of the copies.
 //!
-//! The same holds for counters. Every tag, term or dot from the lost disk that still exists is in
+//! The same holds for counters. Every tag, ballot or dot from the lost disk that still exists is in
 //! some copy, so the new disk continues with higher numbers.
 //!
 //! # The names
@@ -61,7 +61,6 @@ use super::database::{self, Database};
 use super::gossip::{self, Gossip};
 use super::rebalance::{self, Rebalance, Step};
 use super::register::{self, Register};
-use super::store::{self, Store};
 pub use quorate_machine::Mark;
 use quorate_machine::{Machine, NodeId, NodeSet, State};
 use quorate_values::clock::Vector;
@@ -113,24 +112,6 @@ impl Rebuild for Register {
                 .versions
                 .iter()
                 .for_each(|(key, version)| new.keep(key, version));
-        }
-        Ok(new)
-    }
-}
-
-impl Rebuild for Store {
-    fn rebuild(&self, copies: &Copies<Self>) -> Result<Self::Durable, Refusal> {
-        // The lost disk may have voted in the latest term. Recording a vote for itself keeps the
-        // node from voting in that term again.
-        let mut new = store::Durable {
-            vote: Some(self.me),
-            ..Default::default()
-        };
-        for durable in disks(copies, self.members, self.me)? {
-            new.term = new.term.max(durable.term);
-            for (key, record) in &durable.records {
-                new.keep(key.clone(), record.clone());
-            }
         }
         Ok(new)
     }

@@ -59,7 +59,7 @@ enum Operation {
         #[arg(allow_negative_numbers = true)]
         new: String,
     },
-    /// Add to the number in a key, and print the sum; with raft, pbft, store and an agreed database
+    /// Add to the number in a key, and print the sum; with raft, pbft and an agreed database
     #[command(after_help = "Example:\n  quorate client incr visits --config n0.toml")]
     Incr {
         /// The key that holds the number; a key without a value counts as 0

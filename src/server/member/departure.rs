@@ -1,8 +1,7 @@
 //! The steps of a member that was asked to stop.
 //!
 //! 1. A leader *hands over*, if its protocol can. It still takes commands, which its successor
-//!    executes, and it stays until it knows that successor, whose election may need its vote. A
-//!    leader that cannot hand over stays until the others have ceased to forward commands to it.
+//!    executes, and it stays until it knows that successor, whose election may need its vote.
 //! 2. The member *drains*: it closes its port, and closes each connection once it has answered the
 //!    commands that it has read there. So no command is refused, and clients reconnect elsewhere.
 //!
@@ -52,11 +51,6 @@ impl Departure {
 
     pub(super) fn is_draining(&self) -> bool {
         self.draining_since.is_some()
-    }
-
-    /// True while a leader may still wait for the others to do without it.
-    pub(super) fn may_linger(&self, now: Duration) -> bool {
-        now < self.since + HAND_OVER_MAX
     }
 
     /// True once the member may stop. `is_idle` says that no command waits for its answer, and

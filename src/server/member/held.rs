@@ -1,8 +1,7 @@
 //! The commands that a member holds back for a moment, before its machine gets them.
 //!
-//! A command waits for two things. If it needs a timestamp, it waits for readings of the other
-//! members' clocks. And if its leader is stopping, and would lose it, it waits for the next leader.
-//! Each wait ends after a part of the client's time, so that the rest is left for the protocol.
+//! A command that needs a timestamp waits for readings of the other members' clocks. The wait ends
+//! after a part of the client's time, so that the rest is left for the protocol.
 
 use std::sync::mpsc::SyncSender;
 use std::time::Duration;
@@ -18,14 +17,6 @@ use crate::served::{Answer, Command, Served};
 /// A command that waits.
 pub(super) struct Held {
     pub(super) order: Order,
-    /// The wait for readings of the other clocks, if the command needs a timestamp.
-    for_clocks: Option<ForClocks>,
-    /// The time at which the command goes on although its leader is stopping.
-    for_leader_until: Duration,
-}
-
-#[derive(Clone, Copy)]
-struct ForClocks {
     /// The first round of probes whose readings count.
     first_round: u64,
     /// The time at which the command goes on without a confirmed time.
@@ -41,48 +32,45 @@ impl<M: Served> Member<M> {
         now: Duration,
         order: Order,
     ) -> Result<Option<M::Call>, Stop> {
-        let third = self.requests.timeout / 3;
-        let mut for_clocks = None;
-        if let Some(guard) = &self.clock_guard
-            && let Some(first_round) = self.first_round_for(guard, &order.command)
+        let Some(guard) = &self.clock_guard else {
+            return self.call(now, order);
+        };
+        let Some(first_round) = self.first_round_for(guard, &order.command) else {
+            return self.call(now, order);
+        };
+        // The keyspace would refuse all of this batch, but it would record that refusal under
+        // the request id, and so repeat it to a client that tries again at another member.
+        if let Some(doubt @ Doubt::FarOff { .. }) = guard.doubt()
+            && let (Command::Batch(batch), Some(keyspace)) = (&order.command, self.keyspace())
+            && batch
+                .transactions
+                .iter()
+                .all(|steps| keyspace.depends_on_time(steps))
         {
-            // The keyspace would refuse all of this batch, but it would record that refusal under
-            // the request id, and so repeat it to a client that tries again at another member.
-            if let Some(doubt @ Doubt::FarOff { .. }) = guard.doubt()
-                && let (Command::Batch(batch), Some(keyspace)) = (&order.command, self.keyspace())
-                && batch
-                    .transactions
-                    .iter()
-                    .all(|steps| keyspace.depends_on_time(steps))
-            {
-                refuse_for_clock(&order.reply_to, &doubt.to_string());
-                return Ok(None);
-            }
-            // A wrong stamp spreads even if its write fails. So a command that needs other members
-            // anyway is never stamped by a clock that none of them has seen.
-            let timestamps = self.event_loop.machine().as_timestamps();
-            let may_guess = timestamps
-                .filter(|_| !guard.is_vouched_for())
-                .is_none_or(|it| {
-                    it.succeeds_alone(self.requests.session(order.connection), &order.command)
-                });
-            // A command that goes on without the others need not wait for a reading that is too
-            // late to count.
-            let longest = match timestamps {
-                Some(_) => third.min(Duration::from_millis(ROUND_TRIP_MS_MAX)),
-                None => third,
-            };
-            let shared_start = guard.start_of_wait(first_round, now);
-            for_clocks = Some(ForClocks {
-                first_round,
-                until: longest + if may_guess { shared_start } else { now },
-                may_guess,
-            });
+            refuse_for_clock(&order.reply_to, &doubt.to_string());
+            return Ok(None);
         }
+        // A wrong stamp spreads even if its write fails. So a command that needs other members
+        // anyway is never stamped by a clock that none of them has seen.
+        let timestamps = self.event_loop.machine().as_timestamps();
+        let may_guess = timestamps
+            .filter(|_| !guard.is_vouched_for())
+            .is_none_or(|it| {
+                it.succeeds_alone(self.requests.session(order.connection), &order.command)
+            });
+        let third = self.requests.timeout / 3;
+        // A command that goes on without the others need not wait for a reading that is too
+        // late to count.
+        let longest = match timestamps {
+            Some(_) => third.min(Duration::from_millis(ROUND_TRIP_MS_MAX)),
+            None => third,
+        };
+        let shared_start = guard.start_of_wait(first_round, now);
         let held = Held {
             order,
-            for_clocks,
-            for_leader_until: now + 2 * third,
+            first_round,
+            until: longest + if may_guess { shared_start } else { now },
+            may_guess,
         };
         self.release(now, held)
     }
@@ -96,24 +84,17 @@ impl<M: Served> Member<M> {
         timestamps.is_stamped(command).then_some(0)
     }
 
-    /// The time at which a command goes on, unless what it waits for happens earlier.
+    /// The time at which a command goes on, unless the readings arrive earlier.
     pub(super) fn due(&self, held: &Held) -> Duration {
-        let mut due = Duration::ZERO;
-        if let (Some(guard), Some(wait)) = (&self.clock_guard, held.for_clocks)
-            && guard.lacks_readings(wait.first_round)
-        {
-            due = wait.until;
+        match &self.clock_guard {
+            Some(guard) if guard.lacks_readings(held.first_round) => held.until,
+            Some(_) | None => Duration::ZERO,
         }
-        if self.standing.is_leader_leaving() {
-            due = due.max(held.for_leader_until);
-        }
-        due
     }
 
     /// The latest round of probes for which a command waits, if any does.
     pub(super) fn awaited_round(&self) -> Option<u64> {
-        let waits = self.held.iter().filter_map(|held| held.for_clocks);
-        waits.map(|wait| wait.first_round).max()
+        self.held.iter().map(|held| held.first_round).max()
     }
 
     /// Stamps a command and turns it into a call of the machine, unless it has to wait longer.
@@ -123,19 +104,19 @@ impl<M: Served> Member<M> {
             return Ok(None);
         }
         let mut order = held.order;
-        let (Some(guard), Some(wait)) = (&self.clock_guard, held.for_clocks) else {
+        let Some(guard) = &self.clock_guard else {
             return self.call(now, order);
         };
         if let Command::Batch(batch) = &mut order.command {
             // A protocol without a quorum would not refuse the batch in the time that is left, and
             // the client would be told that the outcome is unknown.
-            if wait.until <= now && (self.exclusion().is_some() || !self.can_serve()) {
+            if held.until <= now && (self.exclusion().is_some() || !self.can_serve()) {
                 let _ = order.reply_to.try_send(Reply::Answer(Answer::Busy));
                 return Ok(None);
             }
-            guard.stamp(batch, wait.first_round);
+            guard.stamp(batch, held.first_round);
         } else {
-            match guard.time(wait.may_guess) {
+            match guard.time(held.may_guess) {
                 Ok(time) => order.time = Some(time),
                 Err(doubt) => {
                     let links = self.missing_links().unwrap_or_default();

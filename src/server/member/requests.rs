@@ -107,15 +107,8 @@ pub struct Order {
     /// The time by which the command is stamped, if the member has chosen one.
     pub(super) time: Option<u64>,
     /// The request id that the client gets in place of the answer, if the command succeeds.
-    pub(super) issue: Option<Issue>,
+    pub(super) issue: Option<IssuedId>,
     pub(super) reply_to: SyncSender<Reply>,
-}
-
-/// A request id that the member has yet to complete, for a command on `key`.
-#[derive(Debug)]
-pub(super) struct Issue {
-    pub(super) draft: IssuedId,
-    pub(super) key: String,
 }
 
 /// The reason why a member issues no request id. Its text is the error that the client gets.
@@ -149,9 +142,9 @@ impl Order {
         key: String,
         reply_to: SyncSender<Reply>,
     ) -> Self {
-        let read = Command::Get { key: key.clone() };
+        let read = Command::Get { key };
         Self {
-            issue: Some(Issue { draft, key }),
+            issue: Some(draft),
             ..Self::new(connection, read, reply_to)
         }
     }
@@ -174,7 +167,7 @@ pub(crate) struct PendingReply {
     pub call_id: CallId,
     pub answer: Answer,
     pub(crate) command: Command,
-    pub(super) issue: Option<Issue>,
+    pub(super) issue: Option<IssuedId>,
     to: SyncSender<Reply>,
 }
 
@@ -260,10 +253,6 @@ impl<M: Served> RequestTable<M> {
             timestamps.call_at(time, call_id, order.request_id, session, state, command)
         } else if let Some((id, ids)) = order.request_id.zip(ids) {
             ids.call_once(call_id, id, state, command)
-        } else if let Some((issue, ids)) = order.issue.as_ref().zip(ids)
-            && let Some(read) = ids.catching_up(call_id, &issue.key)
-        {
-            Ok(read)
         } else {
             machine.call(call_id, session, state, command)
         }

@@ -12,7 +12,7 @@ use quorate_runtime::net::Roster;
 
 use super::notes::Report;
 use super::pace::{FALLEN_BEHIND, Pace};
-use crate::served::{Leadership, Members, Progress, Served};
+use crate::served::{Members, Progress, Served};
 
 /// The time between two checks of a member's pace. Each is reported.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -67,21 +67,6 @@ pub(super) struct Standing {
     is_available: bool,
     /// The position that this member has reached, and the time at which it did.
     position: (u64, Duration),
-    /// The present leadership, if the protocol would lose calls with its leader.
-    followed: Option<Followed>,
-}
-
-/// A leadership, as one member has seen it.
-#[derive(Debug)]
-struct Followed {
-    leadership: Leadership,
-    /// The time at which this member learned of it. Earlier reports of the leader may be those of
-    /// its previous process.
-    since: Duration,
-    /// True once the leader has said that it is stopping.
-    is_leaving: bool,
-    /// True while commands that this member has forwarded to it have no answer.
-    is_needed: bool,
 }
 
 impl Standing {
@@ -95,43 +80,11 @@ impl Standing {
             checked: None,
             is_available: true,
             position: (0, Duration::ZERO),
-            followed: None,
         }
     }
 
     pub(super) fn on_report(&mut self, now: Duration, from: NodeId, report: Report) {
         self.reports.insert(from, (now, report));
-    }
-
-    /// Notes whether the leader is stopping, in a protocol that would lose calls with it. Once it
-    /// has said so, that holds for the rest of its term, even if it is back before the others miss
-    /// it. `has_calls` is true if commands of this member wait for their answers.
-    pub(super) fn follow(&mut self, now: Duration, leadership: Leadership, has_calls: bool) {
-        self.followed.take_if(|it| it.leadership != leadership);
-        let followed = self.followed.get_or_insert(Followed {
-            leadership,
-            since: now,
-            is_leaving: false,
-            is_needed: false,
-        });
-        followed.is_needed = has_calls;
-        if let Some(leader) = leadership.leader
-            && let Some((arrived, report)) = self.reports.get(&leader)
-        {
-            followed.is_leaving |= followed.since < *arrived && !report.counted.contains(leader);
-        }
-    }
-
-    /// True if this member's leader is stopping, so that no further command should be sent to it.
-    pub(super) fn is_leader_leaving(&self) -> bool {
-        self.followed.as_ref().is_some_and(|it| it.is_leaving)
-    }
-
-    /// True if some reachable member still counts on this one.
-    pub(super) fn is_counted_on(&self, roster: &Roster) -> bool {
-        let reachable = roster.reachable();
-        let mut reports = self.reports.iter();
-        reports.any(|(node, (_, it))| reachable.contains(*node) && it.counted.contains(self.me))
     }
 
     /// The time of the next check.
@@ -158,15 +111,9 @@ impl Standing {
         if let Some(progress) = progress {
             self.check_pace(now, facts, progress);
         }
-        // A leader that is stopping stays for as long as a member counts on it.
-        let needed = self
-            .followed
-            .as_ref()
-            .filter(|it| it.is_leaving && it.is_needed);
-        let needed = needed.and_then(|it| it.leadership.leader);
         let report = Report {
             goal: progress.map_or(0, |it| it.goal),
-            counted: self.counted(facts.roster).iter().chain(needed).collect(),
+            counted: self.counted(facts.roster),
         };
         let is_known = |(at, sent)| sent == report && now < at + QUIET_INTERVAL;
         if progress.is_none() && self.sent.is_some_and(is_known) {

@@ -12,7 +12,7 @@
 //!
 //! | workload | machine | |
 //! |---|---|---|
-//! | `lin-kv` | raft, pbft, store, database | keys and values are stored as JSON; the last two answer 22 to a `cas` of an absent key |
+//! | `lin-kv` | raft, pbft, database | keys and values are stored as JSON; database answers 22 to a `cas` of an absent key |
 //! | `txn-list-append`, `txn-rw-register` | raft, pbft | a transaction is one entry of the log: strictly serializable |
 //! | `broadcast`, `g-set` | gossip | each element is a key; a read returns all keys at the node |
 //! | `pn-counter`, `g-counter` | gossip | each node writes a [`PnCounter`] under its own id; a read joins all of them |
@@ -170,7 +170,7 @@ pub(crate) struct Options {
     /// unique-ids or echo
     #[arg(long, value_name = "NAME", value_parser = Workload::from_name)]
     workload: Workload,
-    /// Protocol of lin-kv (raft, pbft, store or database) and of transactions (raft or pbft)
+    /// Protocol of lin-kv (raft, pbft or database) and of transactions (raft or pbft)
     #[arg(
         long,
         value_name = "NAME",

@@ -16,7 +16,6 @@ use quorate_protocols::storage::causal::Causal;
 use quorate_protocols::storage::gossip::Gossip;
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::storage::register::Register;
-use quorate_protocols::storage::store::server::Server as StoreServer;
 
 use super::factory::{Factory, FromSettings};
 use crate::settings::profile::Profile;
@@ -32,7 +31,6 @@ mod membership;
 pub mod pbft;
 pub(super) mod raft;
 mod register;
-mod store;
 #[cfg(feature = "built-in")]
 pub(crate) mod without_glue;
 
@@ -45,8 +43,6 @@ pub enum BuiltIn {
     Raft,
     /// Practical Byzantine fault tolerance.
     Pbft,
-    /// The strongly consistent key-value store.
-    Store,
     /// The gossip store.
     Gossip,
     /// The causal store.
@@ -72,11 +68,10 @@ pub trait Visitor {
 
 impl BuiltIn {
     /// All built-in protocols.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 9] = [
         Self::Register,
         Self::Raft,
         Self::Pbft,
-        Self::Store,
         Self::Gossip,
         Self::Causal,
         Self::Membership,
@@ -88,7 +83,7 @@ impl BuiltIn {
     /// The profiles of all built-in protocols, as [`Settings::cluster`] takes them.
     ///
     /// [`Settings::cluster`]: crate::settings::Settings::cluster
-    pub fn profiles() -> [Profile; 10] {
+    pub fn profiles() -> [Profile; 9] {
         Self::ALL.map(Self::profile)
     }
 
@@ -103,7 +98,6 @@ impl BuiltIn {
             Self::Register => register::PROFILE,
             Self::Raft => raft::PROFILE,
             Self::Pbft => pbft::PROFILE,
-            Self::Store => store::PROFILE,
             Self::Gossip => gossip::PROFILE,
             Self::Causal => causal::PROFILE,
             Self::Membership => membership::PROFILE,
@@ -120,7 +114,6 @@ impl BuiltIn {
             Self::Register => visitor.visit::<Register>(Factory::new(profile)),
             Self::Raft => visitor.visit::<Server>(Factory::new(profile)),
             Self::Pbft => visitor.visit::<Pbft<pbft::KeyRing>>(Factory::new(profile)),
-            Self::Store => visitor.visit::<StoreServer>(Factory::new(profile)),
             Self::Gossip => visitor.visit::<Gossip>(Factory::new(profile)),
             Self::Causal => visitor.visit::<Causal>(Factory::new(profile)),
             Self::Membership => visitor.visit::<Membership>(Factory::new(profile)),

@@ -12,9 +12,6 @@ pub trait Health: Machine {
     /// True if a member finds out that it lags only when it sees a new write. The leader of an idle
     /// cluster then makes writes that change nothing. This needs a keyspace.
     const NEEDS_WRITES_TO_CATCH_UP: bool = false;
-    /// True if a write that was forwarded to a leader cannot be sent to the next one. The members
-    /// then hold their commands back while their leader is stopping.
-    const LOSES_CALLS_WITH_LEADER: bool = false;
     /// False if the server cannot tell which members the machine needs. A member then reports whom
     /// it reaches, but not that it is ready, has caught up, or may stop.
     const KNOWS_ITS_QUORUMS: bool = true;

@@ -25,19 +25,14 @@ use quorate_protocols::values::kv::{Operation, Record, Records, RequestId};
 /// The capability to recognise a repeated command by its request id, so that it takes effect once.
 pub trait RequestIds<M: Calls> {
     /// The position that the store has reached as far as this member knows, for a new request id.
-    /// It may be a log index, a time, or the version of `key`.
-    fn position(&self, state: &State<M>, key: &str) -> u64;
+    /// It may be a log index or a time.
+    fn position(&self, state: &State<M>) -> u64;
 
     /// True if the member reads the key before it issues an id. A member that has just been cut off
     /// still counts as ready. Its position may be so old that the id is forgotten at once, and in
     /// PBFT no other member would execute the id's command.
     fn reads_first(&self) -> bool {
         true
-    }
-
-    /// The call for that read, if an ordinary one would not bring the position up to date.
-    fn catching_up(&self, _: CallId, _key: &str) -> Option<M::Call> {
-        None
     }
 
     /// Translates a command with a request id into a call, as [`Calls::call`] does for any other.
@@ -55,7 +50,7 @@ pub trait RequestIds<M: Calls> {
     ) -> Result<M::Call, Answer>;
 
     /// Returns the request ids that this member remembers. A command counts as executed if a quorum
-    /// of members holds its record under the same ballot.
+    /// of members holds its record.
     fn remembered(&self, state: &State<M>) -> Vec<RememberedRequest>;
 }
 
@@ -174,19 +169,15 @@ pub struct RememberedRequest {
     pub client: u64,
     /// The record of the command, with its serial number and its reply.
     pub record: Record,
-    /// The ballot under which the member stores the record, such as a term. A protocol that needs
-    /// no ballot here gives 0.
-    pub ballot: u64,
 }
 
-/// The request ids in `records`, all stored under this ballot.
-pub(super) fn remembered(records: &Records<u64>, ballot: u64) -> Vec<RememberedRequest> {
+/// The request ids in `records`.
+pub(super) fn remembered(records: &Records<u64>) -> Vec<RememberedRequest> {
     records
         .range(..)
         .map(|(client, last)| RememberedRequest {
             client: *client,
             record: last.clone(),
-            ballot,
         })
         .collect()
 }

@@ -14,10 +14,9 @@ use tempfile::TempDir;
 use super::{Case, Outcome, settings};
 
 /// The protocols that have a journal in the corpus.
-pub(crate) const JOURNALS: [BuiltIn; 6] = [
+pub(crate) const JOURNALS: [BuiltIn; 5] = [
     BuiltIn::Register,
     BuiltIn::Raft,
-    BuiltIn::Store,
     BuiltIn::Gossip,
     BuiltIn::Causal,
     BuiltIn::Database,
@@ -82,7 +81,7 @@ fn segments<M: Served>(name: &str, identity: Identity, seed: Vec<u8>, state: M::
             };
             let end = usize::try_from(recovered.journal.bytes()).unwrap();
             let (records, rest) = input.split_at(end);
-            let is_whole_or_earlier = recovered.durable == state || rest.starts_with(&[0; 6]);
+            let is_whole_or_earlier = recovered.durable == state || rest.starts_with(&[0; 5]);
             if seed.starts_with(records) && is_whole_or_earlier {
                 Outcome::Accepted
             } else {

@@ -1,7 +1,5 @@
-//! The history variable. Depending on the world, it records the calls of clients, the elected
-//! leaders, or the write on which replicas must converge.
-
-use std::collections::BTreeSet;
+//! The history variable. Depending on the world, it records the calls of clients, or the write on
+//! which replicas must converge.
 
 use quorate_checker::ghost::Ghost;
 use quorate_machine::{CallId, NodeId, NodeSet};
@@ -13,7 +11,6 @@ use super::stores::{Replica, Reply};
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) enum History {
     Calls(crate::register::History),
-    Leaders(BTreeSet<(u64, NodeId)>),
     LastWrite {
         writers: NodeSet,
         value: String,
@@ -31,8 +28,8 @@ impl<M: Replica> Ghost<Host<M>> for History {
         }
     }
 
-    fn finished(Answer { call_id, reply }: &Answer) -> Option<CallId> {
-        (!matches!(reply, Reply::Elected(_))).then_some(*call_id)
+    fn finished(answer: &Answer) -> Option<CallId> {
+        Some(answer.call_id)
     }
 
     fn on_call(&mut self, client: usize, node: NodeId, call: &Call<M::Timer>) {
@@ -69,8 +66,7 @@ impl<M: Replica> Ghost<Host<M>> for History {
 
     fn on_event(&mut self, node: NodeId, event: &Answer) {
         match (self, (event.call_id, event.reply.clone())) {
-            (Self::Leaders(leaders), (_, Reply::Elected(term))) => _ = leaders.insert((term, node)),
-            (Self::Leaders(_), _) | (_, (_, Reply::Unknown | Reply::Elected(_))) => {}
+            (_, (_, Reply::Unknown)) => {}
             (Self::Calls(calls), (call_id, Reply::Done)) => {
                 Ghost::<Register>::on_event(calls, node, &Event::Done { call_id });
             }

@@ -19,7 +19,6 @@ use quorate_storage::database::{self, Database};
 use quorate_storage::gossip::{self, Gossip};
 use quorate_storage::rebalance::{self, Rebalance};
 use quorate_storage::register::{self, Reads, Register};
-use quorate_storage::store::{self, Store};
 use quorate_values::merkle::keyed::Shape;
 use quorate_values::ring::{Member, Rack, Ring, Token};
 
@@ -45,8 +44,6 @@ const SERVES: &str = "the store serves again";
 /// its last value, unless that writer has since lost its disk.
 const CONVERGE: &str = "replicas converge";
 
-/// No two nodes are ever elected in the same term.
-const ONE_LEADER: &str = "one leader per term";
 /// No two nodes record different changes of the ring at the same point in its history.
 const AGREE: &str = "nodes learn the same steps";
 
@@ -212,55 +209,35 @@ fn is_whole<M: Replica>(state: &Snapshot<'_, Host<M>, History>) -> bool {
     nobody_waits(state.clients) && state.running().all(|(_, it)| it.volatile.store.is_some())
 }
 
-/// A world of a linearizable store. `is_ready` is true for a node that takes calls, or knows which
-/// node does. `timers` are the timers that a script can fire, by their index.
+/// A world of a linearizable store. `timers` are the timers that a script can fire, by their index.
 fn linearizable<M: Replica>(
     plan: Plan,
     timers: &[M::Timer],
-    is_ready: fn(&M::Volatile) -> bool,
     store: &dyn Fn(NodeId, NodeSet) -> M,
 ) -> Model<M> {
     let has_join = plan.ops().any(|op| op == Join);
-    // Clients that only fire timers observe nothing: such a world is about elections.
-    let world = if plan.ops().any(|op| matches!(op, Put(_) | Get | Join)) {
-        world(
-            plan,
-            timers,
-            store,
-            History::Calls(crate::register::History::default()),
-        )
+    let history = History::Calls(crate::register::History::default());
+    world(plan, timers, store, history)
         .always(
             observed(LINEARIZABLE),
             |seen| matches!(seen.ghost, History::Calls(calls) if calls.linearizable),
         )
-    } else {
-        world(plan, timers, store, History::Leaders(BTreeSet::new())).always(
-            observed(ONE_LEADER),
-            |seen| matches!(seen.ghost, History::Leaders(all) if is_function(all)),
+        .recovers_with(
+            SERVES,
+            if has_join { 300 } else { 20 },
+            is_whole,
+            |suffix| {
+                let suffix = suffix.without_history().without_calls().without_messages();
+                suffix.then_serves(
+                    NodeSet::first(3),
+                    Call::Put {
+                        call_id: 99,
+                        value: "new".into(),
+                    },
+                    |answer| answer.reply == Reply::Done,
+                )
+            },
         )
-    };
-    world.recovers_with(
-        SERVES,
-        if has_join { 300 } else { 20 },
-        move |state| {
-            is_whole(state)
-                && state
-                    .running()
-                    .flat_map(|(_, it)| &it.volatile.store)
-                    .all(is_ready)
-        },
-        |suffix| {
-            let suffix = suffix.without_history().without_calls().without_messages();
-            suffix.then_serves(
-                NodeSet::first(3),
-                Call::Put {
-                    call_id: 99,
-                    value: "new".into(),
-                },
-                |answer| answer.reply == Reply::Done,
-            )
-        },
-    )
 }
 
 fn convergent<M: Convergent>(
@@ -299,7 +276,7 @@ fn convergent<M: Convergent>(
 }
 
 fn register(plan: Plan) -> Model<Register> {
-    linearizable(plan, &[], |_| true, &|me, members| Register {
+    linearizable(plan, &[], &|me, members| Register {
         me,
         quorums: Quorums::unchecked(members, 2, 2),
         reads: Reads::Atomic,
@@ -312,24 +289,6 @@ fn register(plan: Plan) -> Model<Register> {
             .any_of(&[Call::Put { call_id, value }, Call::Get { call_id }])
     })
     .outside_specification("a disk is lost, and rebuilt from the other disks")
-}
-
-fn store(plan: Plan) -> Model<Store> {
-    let is_ready = |it: &store::Volatile| {
-        matches!(
-            it.role,
-            store::Role::Leader(_) | store::Role::Follower { leader: Some(_) }
-        )
-    };
-    linearizable(plan, &[store::Timer::Election], is_ready, &|me, members| {
-        Store {
-            me,
-            members,
-            clients_max: 0,
-            timeouts: store::Timeouts::DEFAULT,
-            election_doublings_max: 0,
-        }
-    })
 }
 
 /// A world of gossip. In a script, `FireTimer(0)` to `FireTimer(2)` begin an exchange with that
@@ -375,19 +334,16 @@ fn replica(me: NodeId, members: NodeSet) -> Database {
 /// A world of the database's plain reads and writes. They are not linearizable in general, but they
 /// are with a single put and with quorum reads that repair.
 fn database(plan: Plan) -> Model<Database> {
-    linearizable(plan, &[database::Timer::Retry(0)], |_| true, &replica)
+    linearizable(plan, &[database::Timer::Retry(0)], &replica)
 }
 
 fn transactions(plan: Plan) -> Model<Database> {
-    linearizable(
-        plan,
-        &[database::Timer::Retry(0)],
-        |_| true,
-        &|me, members| Database {
+    linearizable(plan, &[database::Timer::Retry(0)], &|me, members| {
+        Database {
             conflicts: database::Conflicts::Agreement,
             ..replica(me, members)
-        },
-    )
+        }
+    })
 }
 
 fn tombstones(plan: Plan) -> Model<Database> {
@@ -432,9 +388,7 @@ const RING_TIMERS: &[rebalance::Timer] = &[
 ];
 
 fn ring(plan: Plan, members: u64) -> Model<Rebalance> {
-    linearizable(plan, RING_TIMERS, |_| true, &|me, _| {
-        on_ring(me, members, None)
-    })
+    linearizable(plan, RING_TIMERS, &|me, _| on_ring(me, members, None))
 }
 
 fn hints(plan: Plan, anti_entropy: Option<Shape>) -> Model<Rebalance> {
@@ -476,25 +430,6 @@ pub fn protocol() -> Suite {
             Check::holds_by_subsumption(|| {
                 let plan = Plan::new("register-twice").client_at(&[0], &[Put("A"), Put("B"), Get]);
                 register(plan).describe("register; n0 puts twice and gets")
-            }),
-            Check::holds(|| {
-                let plan = Plan::new("store")
-                    .client_at(&[1], &[FireTimer(0), Put("A")])
-                    .client_at(&[2], &[FireTimer(0), FireTimer(0), Put("B"), Get])
-                    .cut(1, 2);
-                store(plan).describe("strong store; n1 and n2 campaign and put, and reach only n0")
-            }),
-            Check::holds_by_subsumption(|| {
-                let plan = Plan::new("store-leader")
-                    .client_at(&[0], &[FireTimer(0), Put("A"), FireTimer(0), Get]);
-                store(plan).describe("strong store; n0 leads, puts, leads again and gets")
-            }),
-            Check::holds(|| {
-                let plan = Plan::new("store-votes")
-                    .client_at(&[1], &[FireTimer(0), FireTimer(0)])
-                    .client_at(&[2], &[FireTimer(0), FireTimer(0)])
-                    .cut(1, 2);
-                store(plan).describe("strong store; n1 and n2 campaign twice, and reach only n0")
             }),
             Check::holds(|| {
                 let plan = Plan::new("gossip")
@@ -608,11 +543,11 @@ pub fn protocol() -> Suite {
         bugs: vec![
             Check::violates(LINEARIZABLE, || {
                 let plan = Plan::new("empty-disk")
-                    .client_at(&[1], &[FireTimer(0), Put("A")])
-                    .client_at(&[2], &[FireTimer(0), Get])
+                    .client_at(&[1], &[Put("A")])
+                    .client_at(&[2], &[Get])
                     .cut(1, 2)
                     .with_bug(Bug::NothingCopied);
-                store(plan).describe("a member takes part with an empty disk")
+                register(plan).describe("a member takes part with an empty disk")
             }),
             Check::violates(LINEARIZABLE, || {
                 let plan = Plan::new("one-copy")
@@ -676,22 +611,6 @@ pub fn protocol() -> Suite {
                     .client_at(&[1], &[Put("A")])
                     .with_bug(Bug::NeverRepeated);
                 register(plan).describe("an interrupted replacement is not run again")
-            }),
-            Check::violates(ONE_LEADER, || {
-                let plan = Plan::new("vote-forgotten")
-                    .client_at(&[1], &[FireTimer(0)])
-                    .client_at(&[2], &[FireTimer(0)])
-                    .cut(1, 2)
-                    .with_bug(Bug::ForgetsVote);
-                store(plan).describe("the new disk may vote in the latest term")
-            }),
-            Check::violates(ONE_LEADER, || {
-                let plan = Plan::new("term-forgotten")
-                    .client_at(&[1], &[FireTimer(0)])
-                    .client_at(&[2], &[FireTimer(0)])
-                    .cut(1, 2)
-                    .with_bug(Bug::Forgets);
-                store(plan).describe("the new disk begins in the first term")
             }),
             Check::violates(AGREE, || {
                 let plan = Plan::new("ballot-forgotten")

@@ -4,7 +4,7 @@
 use quorate_checker::picture::Picture;
 use quorate_machine::{CallId, Machine, NodeId};
 use quorate_storage::replace::Rebuild;
-use quorate_storage::{causal, database, gossip, rebalance, register, store};
+use quorate_storage::{causal, database, gossip, rebalance, register};
 use quorate_values::clock::Vector;
 use quorate_values::kv::{self, IntoReply, Operation};
 use quorate_values::ring::Rack;
@@ -13,8 +13,6 @@ use serde::{Deserialize, Serialize};
 use crate::workload;
 
 pub(super) const KEY: &str = "x";
-/// An id that no call has.
-const NO_CALL: CallId = 100;
 /// A put of this value stands for a delete, in the stores that collect tombstones.
 pub(super) const DELETED: &str = "-";
 
@@ -23,8 +21,6 @@ pub(super) enum Reply {
     Done,
     Got(Option<String>),
     Unknown,
-    /// The node leads this term. This event answers no call.
-    Elected(u64),
 }
 
 /// A store that can be used as a single register.
@@ -92,31 +88,6 @@ impl Replica for register::Register {
     }
 
     fn reply(event: Self::Event) -> Option<(CallId, Reply)> {
-        answer::<Self>(event)
-    }
-}
-
-impl Replica for store::Store {
-    fn picture(&self, durable: &Self::Durable, volatile: Option<&Self::Volatile>) -> Picture {
-        crate::store::picture::of_node(durable, volatile)
-    }
-
-    fn forget(durable: &mut Self::Durable) {
-        durable.term.0 = 0;
-    }
-
-    fn forget_vote(durable: &mut Self::Durable) {
-        durable.vote = None;
-    }
-
-    fn call(&self, call_id: CallId, value: Option<String>) -> Self::Call {
-        workload::call(call_id, put_or_get(value), None)
-    }
-
-    fn reply(event: Self::Event) -> Option<(CallId, Reply)> {
-        if let store::Event::Elected { term } = event {
-            return Some((NO_CALL, Reply::Elected(term.0)));
-        }
         answer::<Self>(event)
     }
 }

@@ -72,9 +72,13 @@ impl Sources {
         };
         // The machine that combines a family's protocols is in the root of the family's crate.
         let name_of = |path: &Path| match path.parent() {
-            // The model of `src/papers/raft.rs` is in the folder `raft_paper`. The CAP store has no
-            // served namesake, so its folder needs no such suffix.
-            Some(family) if family.ends_with("src/papers") && !path.ends_with("cap.rs") => {
+            // The model of `src/papers/raft.rs` is in the folder `raft_paper`. The two stores have
+            // no namesakes in `src/protocols`, so their folders need no such suffix.
+            Some(family)
+                if family.ends_with("src/papers")
+                    && !path.ends_with("cap.rs")
+                    && !path.ends_with("store.rs") =>
+            {
                 Some(format!("{}_paper", path.file_stem()?.display()).into())
             }
             Some(family) if path.ends_with("lib.rs") => family.file_name().map(ToOwned::to_owned),

@@ -66,7 +66,7 @@ pub enum Command {
     /// first member that the cluster can do without. More than five seconds without service is a
     /// violation.
     #[cfg(feature = "built-in")]
-    #[command(after_help = "Example: cargo servers lasting-cuts store")]
+    #[command(after_help = "Example: cargo servers lasting-cuts raft")]
     LastingCuts {
         /// The protocol, as in `quorate serve --protocol`.
         protocol: String,

@@ -68,12 +68,9 @@ impl Workload {
 /// True if the clients of a built-in protocol can delete keys.
 pub(crate) fn has_deletes(protocol: Option<BuiltIn>) -> bool {
     protocol.is_some_and(|protocol| match protocol {
-        BuiltIn::Raft
-        | BuiltIn::Pbft
-        | BuiltIn::Store
-        | BuiltIn::Gossip
-        | BuiltIn::Causal
-        | BuiltIn::Database => true,
+        BuiltIn::Raft | BuiltIn::Pbft | BuiltIn::Gossip | BuiltIn::Causal | BuiltIn::Database => {
+            true
+        }
         BuiltIn::Register | BuiltIn::Membership | BuiltIn::Cache | BuiltIn::Log => false,
     })
 }

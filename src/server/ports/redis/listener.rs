@@ -30,7 +30,7 @@
 //! | `CHAOS CLOCK ms [FORCE]` | adds an error to this node's clock. `FORCE`: the node also stamps commands with that clock unchecked, as a Byzantine one could |
 //! | `PING ECHO HELLO CLIENT COMMAND CONFIG SELECT QUIT` | as far as libraries need them |
 //!
-//! Any member of `raft`, `pbft` and `store` takes any command on keys.
+//! Any member of `raft` and `pbft` takes any command on keys.
 //! Commands that a protocol does not support are refused. An error says what is known of the
 //! outcome. After `-UNKNOWN` the command may or may not have taken effect. After `-NOTLEADER`,
 //! `-BUSY`, `-REFUSED` and `-UNANSWERED` it did not. Under `ONCE`, every reply but `-UNKNOWN` is

@@ -367,7 +367,7 @@ impl Health for Rebalance {
 impl RequestIds<Self> for Rebalance {
     /// The end of the previous millisecond, or the last time that this member has seen if that is
     /// later.
-    fn position(&self, state: &State<Self>, _: &str) -> u64 {
+    fn position(&self, state: &State<Self>) -> u64 {
         let before = HybridTime {
             physical: now().saturating_sub(1),
             counter: u32::MAX,
@@ -400,7 +400,7 @@ impl RequestIds<Self> for Rebalance {
     fn remembered(&self, state: &State<Self>) -> Vec<RememberedRequest> {
         let cells = state.durable.database.table.cells.values();
         let records = cells.filter_map(|cell| cell.version()?.completions());
-        records.flat_map(|it| remembered(it, 0)).collect()
+        records.flat_map(remembered).collect()
     }
 }
 

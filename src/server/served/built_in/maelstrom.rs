@@ -4,10 +4,10 @@ use std::sync::Arc;
 
 use quorate_machine::State;
 use quorate_protocols::consensus::{pbft::Pbft, raft::server::Server};
-use quorate_protocols::storage::{gossip::Gossip, rebalance::Rebalance, store as strong};
+use quorate_protocols::storage::{gossip::Gossip, rebalance::Rebalance};
 
 use super::pbft::{self, KeyRing};
-use super::{Visitor, database, gossip, raft, store};
+use super::{Visitor, database, gossip, raft};
 use crate::served::{Factory, FromSettings as _};
 use crate::settings::profile::{Profile, Writes};
 
@@ -26,7 +26,6 @@ pub(crate) fn visit_linearizable<V: Visitor>(protocol: Profile, visitor: V) -> O
             }),
             ..Factory::new(protocol)
         }),
-        store::PROFILE => visitor.visit::<strong::server::Server>(Factory::new(protocol)),
         database::PROFILE => {
             visitor.visit::<Rebalance>(Factory::new(protocol.with_writes(Writes::Agreed)?))
         }

@@ -380,7 +380,7 @@ impl<K: MemberKeys> Health for Pbft<K> {
 }
 
 impl<K: MemberKeys> RequestIds<Self> for Pbft<K> {
-    fn position(&self, state: &State<Self>, _: &str) -> u64 {
+    fn position(&self, state: &State<Self>) -> u64 {
         state.durable.service.executed.0
     }
 
@@ -490,7 +490,6 @@ fn remembered(sessions: &Records<Client>) -> Vec<RememberedRequest> {
         .map(|((_, client), last)| RememberedRequest {
             client: *client,
             record: last.clone(),
-            ballot: 0,
         })
         .collect()
 }

@@ -136,7 +136,7 @@ impl Front for Keyspace {
     }
 
     fn remembered(store: &Store<Self>) -> Vec<RememberedRequest> {
-        remembered(&store.sessions, 0)
+        remembered(&store.sessions)
     }
 
     fn transactions(server: &Server) -> Option<&dyn Transactions<Server>> {
@@ -385,7 +385,7 @@ impl<A: Front> Health for Server<A> {
 }
 
 impl<A: Front> RequestIds<Self> for Server<A> {
-    fn position(&self, state: &State<Self>, _: &str) -> u64 {
+    fn position(&self, state: &State<Self>) -> u64 {
         state.volatile.raft.commit.0
     }
 

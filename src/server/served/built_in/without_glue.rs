@@ -4,7 +4,9 @@
 use std::convert::identity;
 
 use quorate_machine::Quorums;
-use quorate_papers::{cap::Cap, epidemics::Epidemics, paxos::Paxos, pbft::Pbft, raft::Raft};
+use quorate_papers::{
+    cap::Cap, epidemics::Epidemics, paxos::Paxos, pbft::Pbft, raft::Raft, store::Store,
+};
 use quorate_protocols::clients::{backoff::Backoff, service::Service};
 use quorate_protocols::commit::{paxos_commit, two_phase_commit};
 use quorate_protocols::consensus::vsr::Vsr;
@@ -17,7 +19,7 @@ use crate::served::Factory;
 use crate::served::any::Plain;
 use crate::served::own::{AnyMachine, machine_in, protocol_in};
 
-pub(crate) fn factories() -> [Factory<AnyMachine>; 16] {
+pub(crate) fn factories() -> [Factory<AnyMachine>; 17] {
     [
         protocol_in(Plain, "paxos_paper", 1..=64, Paxos, identity),
         protocol_in(Plain, "raft_paper", 1..=64, Raft, identity),
@@ -25,6 +27,7 @@ pub(crate) fn factories() -> [Factory<AnyMachine>; 16] {
         protocol_in(Plain, "pbft_paper", 4..=64, Pbft, identity),
         protocol_in(Plain, "cap", 1..=64, Cap::CONSISTENT, identity),
         protocol_in(Plain, "cap_available", 1..=64, Cap::AVAILABLE, identity),
+        protocol_in(Plain, "store", 1..=64, Store, identity),
         protocol_in(Plain, "epidemics_paper", 2..=64, Epidemics, identity),
         machine_in(Plain, ("commit", 1), 1..=64, |me, members| {
             two_phase_commit::Commit {

@@ -54,7 +54,7 @@ impl Promises {
             rare_events: &[],
         };
         match protocol {
-            None | Some(BuiltIn::Register | BuiltIn::Store) => usual,
+            None | Some(BuiltIn::Register) => usual,
             Some(BuiltIn::Raft) => Self {
                 rare_events: &["event Installed", "starts apart"],
                 ..usual

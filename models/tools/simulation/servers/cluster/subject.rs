@@ -141,7 +141,6 @@ impl Hash for Subject {
             Some(BuiltIn::Register) => hasher.write_isize(0),
             Some(BuiltIn::Raft) => hasher.write_isize(1),
             Some(BuiltIn::Pbft) => hasher.write_isize(2),
-            Some(BuiltIn::Store) => hasher.write_isize(3),
             Some(BuiltIn::Gossip) => hasher.write_isize(6),
             Some(BuiltIn::Causal) => hasher.write_isize(7),
             Some(BuiltIn::Membership) => hasher.write_isize(8),

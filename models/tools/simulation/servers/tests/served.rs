@@ -15,7 +15,7 @@ use quorate_models::{causal, pbft::Symbolic, raft};
 use quorate_protocols::clients::{batch::Batch, cache::Cache};
 use quorate_protocols::consensus::{pbft::Pbft, pbft::Sizes, raft::server::Server};
 use quorate_protocols::membership::Membership;
-use quorate_protocols::storage::{gossip::Gossip, rebalance::Rebalance, register::Register, store};
+use quorate_protocols::storage::{gossip::Gossip, rebalance::Rebalance, register::Register};
 use quorate_server::served::{BuiltIn, Factory, FromSettings, Visitor};
 use quorate_server::settings::profile::{Deduplication, MemberChanges, Writes};
 use quorate_server::settings::{Cluster, Member, Settings};
@@ -200,7 +200,6 @@ fn machine(world: &AnyWorld) -> Option<&dyn Debug> {
         of::<Server>(world),
         raft::served::timed_server(world).map(|server| server as _),
         of::<Pbft<Symbolic>>(world),
-        of::<store::server::Server>(world),
         of::<Gossip>(world),
         world
             .first_machine::<causal::Member>()
