@@ -107,6 +107,29 @@ fn the_strong_store_keeps_a_value_when_all_its_members_restart() {
 }
 
 #[test]
+fn the_paxos_of_the_paper_keeps_its_first_value() {
+    let members = Members::start("paxos_paper", 3, "");
+    for (at, proposal) in [(0, "Propose a"), (1, "Propose b")] {
+        let mut reply = String::new();
+        eventually("a chosen value", || {
+            reply = call(&members, at, proposal);
+            !reply.starts_with("failed")
+        });
+        assert!(reply.contains(r#""a""#), "{proposal}: {reply}");
+    }
+}
+
+#[test]
+fn the_epidemics_of_the_paper_carry_an_update_to_another_member() {
+    let members = Members::start("epidemics_paper", 3, "");
+    for (at, command) in [(0, "Update x a"), (2, "Read x")] {
+        eventually(command, || {
+            call(&members, at, command).starts_with(r#""a""#)
+        });
+    }
+}
+
+#[test]
 fn a_participant_tells_what_has_committed_and_its_application_can_vote_no() {
     for protocol in ["commit", "paxos_commit"] {
         let mut members = Members::start(protocol, 3, "");

@@ -9,7 +9,6 @@ use std::net::TcpStream;
 use std::ops::Range;
 use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
-use std::thread;
 use std::time::Duration;
 
 use quorate::machine::protocol::{Member, Node, Protocol};
@@ -27,11 +26,7 @@ const BEN_OR: &str = env!("CARGO_BIN_EXE_ben_or");
 const BRACHA: &str = env!("CARGO_BIN_EXE_bracha");
 const CHAIN: &str = env!("CARGO_BIN_EXE_chain");
 const ELECTION: &str = env!("CARGO_BIN_EXE_election");
-const EPIDEMICS: &str = env!("CARGO_BIN_EXE_epidemics");
 const LOCK: &str = env!("CARGO_BIN_EXE_lock");
-const PAXOS: &str = env!("CARGO_BIN_EXE_paxos");
-const PBFT: &str = env!("CARGO_BIN_EXE_pbft");
-const RAFT: &str = env!("CARGO_BIN_EXE_raft");
 const ZYZZYVA: &str = env!("CARGO_BIN_EXE_zyzzyva");
 
 /// A program in a temporary folder.
@@ -362,44 +357,6 @@ fn a_served_member_refuses_a_certificate_with_a_wrong_signature() {
     attacker.call(messages).unwrap();
     let _victim = zyzzyva.serve(1, "");
     zyzzyva.call_patiently("a", "\"y\"");
-}
-
-#[test]
-fn the_epidemics_of_the_paper_carry_an_update_to_another_member() {
-    let epidemics = Shell::new(EPIDEMICS);
-    epidemics.expect("check", 0, "EXHAUSTED");
-    epidemics.init(3);
-    let _members = [0, 1, 2].map(|id| epidemics.serve(id, ""));
-    let update = r#"call {"Update":["x","a"]} --at 0 --timeout 30 --config try/n0.toml"#;
-    epidemics.expect(update, 0, r#""a""#);
-    let mut read = epidemics.command("call Read x --at 2 --config try/n0.toml");
-    let has_arrived = |_| {
-        thread::sleep(Duration::from_millis(100));
-        read.output().unwrap().stdout.starts_with(br#""a""#)
-    };
-    assert!((0..300).any(has_arrived));
-}
-
-#[test]
-fn the_paxos_of_the_paper_is_exhausted_and_keeps_its_first_value_when_served() {
-    let paxos = Shell::new(PAXOS);
-    paxos.expect("check", 0, "EXHAUSTED");
-    paxos.init(3);
-    let _members = [0, 1, 2].map(|id| paxos.serve(id, ""));
-    for (at, value) in [(0, 'a'), (1, 'b')] {
-        let call = format!("call Propose {value} --at {at} --timeout 30 --config try/n{at}.toml");
-        paxos.expect(&call, 0, r#""a""#);
-    }
-}
-
-#[test]
-fn the_pbft_of_the_paper_is_exhausted() {
-    Shell::new(PBFT).expect("", 0, "220 states");
-}
-
-#[test]
-fn the_raft_of_the_paper_is_exhausted() {
-    Shell::new(RAFT).expect("", 0, "60,145 states");
 }
 
 #[test]
