@@ -392,6 +392,21 @@ fn each_manifest_says_why_it_is_a_package() {
     }
 }
 
+/// The gate builds the examples from a second manifest, in which a new one could be forgotten.
+#[test]
+fn the_workspace_has_every_target_of_the_examples() {
+    let targets = |package: &str| -> Vec<String> {
+        fs::read_to_string(root().join(package).join("Cargo.toml"))
+            .expect("the manifest can be read")
+            .lines()
+            .skip_while(|line| *line != "[[bin]]")
+            .filter(|line| line.starts_with("name = "))
+            .map(String::from)
+            .collect()
+    };
+    assert_eq!(targets("tests/examples"), targets("models/examples"));
+}
+
 /// The gate names the suites that a plain `cargo test` leaves out, so a new one could be forgotten.
 #[test]
 fn every_suite_is_in_a_stage_of_the_gate() {

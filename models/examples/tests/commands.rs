@@ -17,6 +17,7 @@ use quorate::prelude::serde;
 use quorate::program::DEPLOY_COMMANDS;
 use quorate::runtime::net::Ed25519;
 use quorate::runtime::{Identity, Options, Security};
+use quorate::server::command::Registry;
 use quorate::server::command::loopback::free_addresses;
 use quorate::server::settings::Settings;
 use quorate::server::settings::profile::Profile;
@@ -137,9 +138,13 @@ fn the_list_of_commands_that_need_the_feature_deploy_is_exact() {
     // A line that is indented further continues the description of a command.
     let names = lines.filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     let checker = quorate::checker::cli::parser(&[]);
-    let added: BTreeSet<&str> = names
+    let mut added: BTreeSet<&str> = names
         .filter(|name| !["", "help"].contains(name) && checker.find_subcommand(name).is_none())
         .collect();
+    // In quorate's own workspace, a program also has the built-in protocols, with their commands.
+    if !Registry::built_in().profiles().is_empty() {
+        added.retain(|name| !["scenario", "lasting-cuts"].contains(name));
+    }
     assert_eq!(added, DEPLOY_COMMANDS.iter().copied().collect());
 }
 
