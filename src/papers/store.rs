@@ -9,21 +9,23 @@
 //! 2. **Prepare.** Otherwise it makes the next record, and waits until a majority has stored it.
 //! 3. **Commit.** The record can no longer be lost. The leader says so to all nodes, and replies.
 //!
-//! Here n0 leads term 1, and crashes in the middle of a put. `B t1.2` is the value B as version 2,
-//! made in term 1. A question mark means that the record is only prepared.
+//! Here n0 leads term 1, and crashes in the middle of a put. Each column is a disk. `B t1.2` is the
+//! value B as version 2, made in term 1. A question mark means that the record is only prepared.
 //!
 //! ```text
 //! n0        n1        n2
 //! A t1.1    A t1.1    A t1.1     A client puts B at n0.
 //! B t1.2?   B t1.2?   A t1.1     The prepare reaches only n1. Then n0 crashes.
 //! down      B t1.2?   A t1.1     n2 wins term 2 with the vote of n1. A client gets at n2.
-//! down      B t1.2?   B t1.2?    Query: n1 answers with B, which is newer than A.
+//! down      B t1.2?   B t1.2?    Query: n1 answers with B. n2 stores it, as it is newer than A.
 //! down      B t2.3?   B t2.3?    Prepare: n2 writes B again, in its own term.
 //! down      B t2.3    B t2.3     Commit: the get returns B.
 //! ```
 //!
-//! n2 cannot tell whether n0 has acknowledged B, so it must not return A. Nor may it return B at
-//! once: a record that is only prepared may still lose against one that the query has not seen.
+//! n2 cannot tell whether n0 has acknowledged B, so it must not return A. But why write B again?
+//! Had n2 won term 3, a leader of term 2 might have left a record that the query has missed. That
+//! record would be newer than `B t1.2`, however many disks hold B, and a later query could find it.
+//! So a leader commits only records of its own term, as in Figure 8 of the Raft paper.
 //!
 //! Unlike in two-phase commit, there is no abort, because any later leader may find a prepared
 //! record and finish the write. A leader that gives up must say that the outcome is unknown.
@@ -32,11 +34,12 @@
 //! is Paxos for each key (Lamport, *The Part-Time Parliament*, TOCS 16(2), 1998, §2.3): a term is a
 //! ballot, the query is phase 1, and what the chapter calls "prepare" is phase 2. Each value is
 //! made from the one before it, as in Rystsov, *`CASPaxos`: Replicated State Machines without
-//! Logs*, 2018, §2.2. The election is that of Raft (§5.2), without the comparison of logs.
+//! Logs*, 2018, §2.2. The election is that of Raft (§5.2), but no logs are compared, and a message
+//! of an earlier term gets no answer.
 //!
 //! **Guarantees.** The store is *linearizable*, and it serves while a majority is up and no message
-//! is lost. It refines `store.spec`, which is proved for any size. `cargo model check store` checks
-//! all three claims in small clusters.
+//! is lost. It refines `store.spec`, which is proved for any size. `cargo papers check store`
+//! checks all three claims in small clusters.
 //!
 //! **Assumes.** The nodes are fixed, none lies, and a disk keeps what it has acknowledged. A record
 //! fits in a message. Nodes may crash, and messages may be lost, repeated and reordered.

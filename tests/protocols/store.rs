@@ -5,11 +5,11 @@ use proptest::option;
 use proptest::prelude::*;
 use quorate_checker::contract;
 use quorate_machine::protocol::{Member, Numbered};
-use quorate_machine::{NodeId, NodeSet};
-use quorate_papers::store::{Call, Message, Record, Store, Timer};
+use quorate_machine::{Input, NodeId, NodeSet, boot};
+use quorate_papers::store::{Call, Disk, Message, Record, Store, Timer};
 
 use crate::cap::{key, number, value};
-use crate::harness::{any_move, any_of, call_id, node};
+use crate::harness::{any_move, any_of, call_id, give, node};
 
 fn record() -> impl Strategy<Value = Record> {
     any_of!(Record {
@@ -83,4 +83,28 @@ proptest! {
     ) {
         contract::check(&Member::new(Store, NodeId(id), NodeSet::first(count)), moves);
     }
+}
+
+#[test]
+fn terms_and_versions_do_not_wrap_around() {
+    let alone = Member::new(Store, NodeId(0), NodeSet::first(1));
+    let mut disk = Disk {
+        term: u64::MAX - 1,
+        ..Disk::default()
+    };
+    let last = Record {
+        version: u64::MAX,
+        ..Record::NONE
+    };
+    disk.records.insert("x".into(), last);
+    let mut state = boot(&alone, disk).state;
+    give(&alone, &mut state, Input::Timer(Timer::Election));
+    let put = Call::Put("x".into(), "A".into());
+    give(&alone, &mut state, Input::Call(put.into()));
+    assert_eq!(state.durable.record("x").stamp(), (u64::MAX, u64::MAX));
+
+    let restarted = boot(&alone, state.durable).state;
+    let mut later = restarted.clone();
+    give(&alone, &mut later, Input::Timer(Timer::Election));
+    assert_eq!(later, restarted, "no leader follows the last term");
 }

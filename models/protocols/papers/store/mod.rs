@@ -14,7 +14,6 @@ use quorate_checker::calls::{SERVES_WHILE_CUT, TOLERATES};
 use quorate_checker::check::{SoundnessCheck, Suite};
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_checker::prelude::*;
-use quorate_checker::refinement::REFINES;
 use quorate_checker::tooling::AnyWorld;
 use quorate_checker::world::DiskModel;
 use quorate_papers::store::{Call, Message, Store, Term, Timer};
@@ -245,35 +244,83 @@ fn alone() -> WorldOf<Store> {
         .crashes(0..1, 1)
 }
 
+/// The leader n0 gets the call of client 0, and makes a record that no other node has yet.
+const FIRST_RECORD: &[PrefixStep<Message, Timer>] = &[
+    client_calls(0, N0),
+    deliver(N0, N1, pattern!(Message::Query { .. })),
+    deliver(N1, N0, pattern!(Message::Answer { .. })),
+];
+
+const ELECTION_OF_N1: &[PrefixStep<Message, Timer>] = &[
+    fire(N1, pattern!(Timer::Election)),
+    deliver(N1, N0, pattern!(Message::RequestVote { .. })),
+    deliver(N1, N2, pattern!(Message::RequestVote { .. })),
+    deliver(N2, N1, pattern!(Message::Vote { .. })),
+];
+
+/// A world that begins after two swaps were given up: one that creates the key, and the first of
+/// the `calls`.
+fn after_two_swaps(bounds: Bounds, name: &str, calls: &[Call]) -> WorldOf<Store> {
+    let first = swap(None, "A");
+    let replies = [
+        format!("{first:?} [call 1] gets a reply"),
+        format!("{:?} [call 2] gets a reply", calls[0]),
+    ];
+    bounds
+        .world(name, &[&[first], calls])
+        .never(kind!(call Call::CompareAndSwap))
+        .except(&replies[0])
+        .except(&replies[1])
+}
+
 /// A deposed leader holds a higher version than the one that its successor commits.
 fn lost_versions() -> WorldOf<Store> {
-    const TWO_PUTS_AND_AN_ELECTION: &[PrefixStep<Message, Timer>] = &[
-        client_calls(0, N0),
-        deliver(N0, N1, pattern!(Message::Query { round: 1, .. })),
-        deliver(N1, N0, pattern!(Message::Answer { round: 1, .. })),
+    const SECOND_RECORD: &[PrefixStep<Message, Timer>] = &[
         client_calls(1, N0),
         deliver(N0, N1, pattern!(Message::Query { round: 2, .. })),
         deliver(N1, N0, pattern!(Message::Answer { round: 2, .. })),
-        fire(N1, pattern!(Timer::Election)),
-        deliver(N1, N2, pattern!(Message::RequestVote { .. })),
-        deliver(N1, N0, pattern!(Message::RequestVote { .. })),
     ];
-    TWO_TERMS
-        .world(
-            "lost-versions",
-            &[&[put("A")], &[put("B"), put("C"), get()]],
-        )
-        .describe("three nodes; the first leader alone holds two puts; then a put and a get")
-        .begins_after(
-            "n0 is elected, prepares two puts that reach nobody, and is deposed by n1",
-            &[ELECTION_OF_N0, TWO_PUTS_AND_AN_ELECTION].concat(),
-        )
-        .except(r#"Put("x", "A") [call 1] gets a reply"#)
-        .except(r#"Put("x", "B") [call 2] gets a reply"#)
-        .sometimes(
-            "a lower version of a later term is committed",
-            properties::term_beats_version,
-        )
+    after_two_swaps(
+        TWO_TERMS,
+        "lost-versions",
+        &[swap(Some("A"), "B"), put("C"), get()],
+    )
+    .describe("three nodes; the first leader alone holds two swaps; then a put and a get")
+    .begins_after(
+        "n0 is elected, prepares two swaps that reach nobody, and is replaced by n1",
+        &[ELECTION_OF_N0, FIRST_RECORD, SECOND_RECORD, ELECTION_OF_N1].concat(),
+    )
+    .sometimes(
+        "a lower version of a later term is committed",
+        properties::term_beats_version,
+    )
+}
+
+/// Two deposed leaders hold rival records, and a query of the third leader may find either.
+fn rival_records() -> WorldOf<Store> {
+    const RIVAL_AND_THIRD_TERM: &[PrefixStep<Message, Timer>] = &[
+        client_calls(1, N1),
+        deliver(N1, N2, pattern!(Message::Query { .. })),
+        deliver(N2, N1, pattern!(Message::Answer { .. })),
+        fire(N2, pattern!(Timer::Election)),
+        deliver(N2, N1, pattern!(Message::RequestVote { .. })),
+    ];
+    after_two_swaps(
+        THREE_TERMS,
+        "rival-records",
+        &[swap(None, "B"), get(), get()],
+    )
+    .describe("three nodes; two leaders have each prepared a swap; then two gets at a third")
+    .begins_after(
+        "n0 and n1 lead in turn, each prepares a swap on its own disk, and n2 campaigns",
+        &[
+            ELECTION_OF_N0,
+            FIRST_RECORD,
+            ELECTION_OF_N1,
+            RIVAL_AND_THIRD_TERM,
+        ]
+        .concat(),
+    )
 }
 
 /// A world in which a new call must be served while `cut` affects any one node.
@@ -331,6 +378,7 @@ fn worlds() -> Vec<Check> {
         Check::holds(two_keys),
         Check::holds(alone),
         Check::holds(lost_versions),
+        Check::holds(rival_records),
         Check::holds(|| under_cuts("lasting-cuts", Cut::Isolate)),
         Check::holds_by_subsumption(crash_and_new_leader),
     ]
@@ -488,14 +536,14 @@ fn query_bugs() -> Vec<Check> {
             "a new leader takes the prepared records of other nodes for aborted ones",
         ),
         violates(
-            REFINES,
+            LINEARIZABLE,
             "presumes-commit",
             Bug::PresumesCommit,
-            put_then_get,
+            rival_records,
             "a new leader takes the prepared records of other nodes for committed ones",
         ),
         violates(
-            REFINES,
+            LINEARIZABLE,
             "highest-version-wins",
             Bug::HighestVersionWins,
             lost_versions,
