@@ -99,6 +99,10 @@ impl Bounds {
         if self.nodes > 2 {
             world = world.tolerates(all, self.nodes - all.majority());
         }
+        if self.nodes == 2 {
+            // The only follower has voted for the leader, so a heartbeat tells it nothing.
+            world = world.never(kind!(deliver Message::Heartbeat));
+        }
         world
             .refines(abstraction::refinement())
             .picture(picture::draw)
@@ -290,6 +294,7 @@ fn lost_versions() -> WorldOf<Store> {
         "n0 is elected, prepares two swaps that reach nobody, and is replaced by n1",
         &[ELECTION_OF_N0, FIRST_RECORD, SECOND_RECORD, ELECTION_OF_N1].concat(),
     )
+    .never(kind!(fire Timer::Election))
     .sometimes(
         "a lower version of a later term is committed",
         properties::term_beats_version,
