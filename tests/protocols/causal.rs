@@ -1,4 +1,4 @@
-//! The causal store: single nodes, a member that is behind, and the laws of its values.
+//! The causal store: single nodes, the resending of updates, and the laws of its values.
 
 use quorate_checker::engine::{Options, ignore_progress, search};
 use quorate_checker::tooling::AnyWorld;
@@ -8,7 +8,6 @@ use quorate_protocols::storage::causal::{
     Update, VALUE_BYTES_MAX, Version, WAITING_MAX,
 };
 use quorate_protocols::values::clock::{Relation, Vector};
-use quorate_simulation::Manual;
 use quorate_tests::published::causal_broadcast::{causal_broadcast, repeated_broadcast};
 
 use crate::prelude::*;
@@ -287,25 +286,30 @@ fn the_longest_messages_fit_a_datagram() {
     }
 }
 
-/// A member that gained only one update in each interval would never catch up under load, and the
-/// logs of the others would grow without end.
+/// The number of updates that n0 resends to n1, which acknowledges each of 1,000 updates twice.
+/// Before the first acknowledgement arrives, the push timer fires `tick_count` times.
+fn resent_after(tick_count: usize) -> usize {
+    let puts = (0..1_000).map(|call_id| put(call_id, Vector::new(), "A"));
+    let ticks = vec![Input::Timer(Timer::Push); tick_count];
+    let acknowledgements = (1..=1_000)
+        .flat_map(|count| [count; 2])
+        .map(|count| Input::Message {
+            from: NodeId(1),
+            message: Message::Acknowledge(vector([(0, count)])),
+        });
+    let outputs = outputs_of(&machine(0), puts.chain(ticks).chain(acknowledgements));
+    pick!(outputs, Output::Send { to: NodeId(1), message } => message).len() - 1_000
+}
+
 #[test]
-fn a_member_that_has_missed_updates_gains_a_full_batch_from_each_push() {
-    let mut cluster = Manual::new(3, |me| Causal {
-        held_max: 0,
-        ..machine(me)
-    });
-    for call_id in 0..3 * PUSHED_MAX as u64 {
-        cluster.give(0, put(call_id, Vector::new(), "A"));
-    }
-    cluster.in_flight.clear();
-    for _ in 0..3 {
-        cluster.give(0, Input::Timer(Timer::Push));
-        cluster.deliver(|_, _, _| true);
-    }
-    for state in cluster.states() {
-        assert_eq!(state.durable.clock, cluster.state(0).durable.clock);
-    }
+fn acknowledgements_resend_nothing_to_a_member_that_keeps_up() {
+    assert_eq!(resent_after(1), PUSHED_MAX);
+}
+
+#[test]
+fn acknowledgements_resend_each_update_once_to_a_member_that_is_behind() {
+    // Both ticks send the first batch.
+    assert_eq!(resent_after(2), PUSHED_MAX + 1_000);
 }
 
 fn node() -> impl Strategy<Value = NodeId> {
@@ -361,10 +365,11 @@ proptest! {
         me in 0..4_u64,
         members in 1..4_usize,
         held_max in 0..4_usize,
+        pushed_max in 1..4_usize,
         moves in vec(one_move(), 0..80),
     ) {
         let members = NodeSet::first(members);
-        let machine = Causal { held_max, ..Causal::new(NodeId(me), members) };
+        let machine = Causal { held_max, pushed_max, ..Causal::new(NodeId(me), members) };
         contract::check(&machine, moves);
     }
 

@@ -63,7 +63,8 @@
 //! |---|---|
 //! | `update.rs` | updates, their order, and the condition for delivery |
 //! | `durable.rs` | the disk |
-//! | `stability.rs` | acknowledgements, resending, and the *inquiries* that carry acknowledgements around a broken link |
+//! | `resending.rs` | the repair of losses, and the catching up of a member that is far behind |
+//! | `stability.rs` | acknowledgements, and the *inquiries* that carry acknowledgements around a broken link |
 
 use alloc::string::String;
 use alloc::vec::Vec;
@@ -79,19 +80,23 @@ use quorate_values::kv::{FromOperation, IntoReply, Operation, Reply};
 use quorate_values::timeouts::spread;
 
 mod durable;
+mod resending;
 mod stability;
 mod update;
 
 use durable::dots;
 
 pub use durable::{Change, Durable};
+pub use resending::Backlog;
 pub use update::{COUNT_MAX, KEY_BYTES_MAX, Update, VALUE_BYTES_MAX, Version};
 
 /// The maximum number of calls that wait at one node. While that many wait, further calls are
 /// refused with [`Refusal::Busy`].
 pub const WAITING_MAX: usize = 1024;
-/// The maximum number of updates that are resent to one member each time the push timer fires.
+/// The default for [`Causal::pushed_max`].
 pub const PUSHED_MAX: usize = 32;
+/// The default for [`Causal::catch_up_max`].
+pub const CATCH_UP_MAX: usize = 256;
 /// The default for [`Causal::held_max`].
 pub const HELD_MAX: usize = 1024;
 
@@ -105,6 +110,14 @@ pub struct Causal {
     /// The maximum number of updates that wait for their causes in the hold-back queue. Further
     /// updates are dropped, and their senders resend them later.
     pub held_max: usize,
+    /// The maximum number of updates that are resent to one member each time the push timer fires.
+    /// It must not be zero. A larger value wastes more traffic on updates that are still in flight,
+    /// and on members that are down.
+    pub pushed_max: usize,
+    /// The maximum number of updates that an acknowledgement brings to a member that is behind.
+    /// That member catches up only if clients write fewer updates in one round trip. A larger value
+    /// sends longer bursts.
+    pub catch_up_max: usize,
     /// True if a node asks other members for acknowledgements when its log stops shrinking. Without
     /// such inquiries, the logs at both ends of a broken link grow until the link heals.
     pub has_inquiries: bool,
@@ -261,6 +274,8 @@ pub struct Volatile {
     pub held: Map<Stamp, Update>,
     /// Calls whose clients have seen more than this node has delivered.
     pub waiting: Seq<Call>,
+    /// The members that may lack more updates than the push timer resends at once.
+    pub backlogs: Map<NodeId, Backlog>,
 }
 
 impl Call {
@@ -389,6 +404,7 @@ impl Machine for Causal {
                 }
             }
         }
+        self.continue_catch_up(state, out);
         self.update_timers(before.as_ref(), &state.durable, out);
     }
 
@@ -397,7 +413,7 @@ impl Machine for Causal {
             Timer::Push => {
                 if !state.durable.log.is_empty() {
                     out.set_timer(Timer::Push);
-                    self.push(&state.durable, out);
+                    self.push(state, out);
                 }
             }
             Timer::Inquire => {
@@ -464,6 +480,8 @@ impl Causal {
             me,
             members,
             held_max: HELD_MAX,
+            pushed_max: PUSHED_MAX,
+            catch_up_max: CATCH_UP_MAX,
             has_inquiries: true,
             timeouts: Timeouts::DEFAULT,
         }
@@ -482,7 +500,7 @@ impl Causal {
             store,
             ..
         } = &state.durable;
-        let Volatile { held, waiting } = &state.volatile;
+        let Volatile { held, waiting, .. } = &state.volatile;
         held.len() <= self.held_max
             && waiting.len() <= WAITING_MAX
             // Nothing waits that could be delivered or answered.

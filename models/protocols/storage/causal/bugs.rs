@@ -6,11 +6,11 @@
 )]
 
 use quorate_checker::variant::Modification;
-use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State};
+use quorate_machine::{Input, Machine as _, Map, NodeId, Outbox, Output, State};
 use quorate_storage::causal::{Call, Causal, Durable, Event, Message, Timer, Update, Version};
 use quorate_values::clock::Stamp;
 
-/// A seeded bug. The checks in `mod.rs` and `served.rs` describe each one.
+/// A seeded bug. The checks in `mod.rs`, `served.rs` and `simulation.rs` describe each one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Bug {
     MergedFirst,
@@ -29,6 +29,7 @@ pub(super) enum Bug {
     RankByOwnCount,
     WaitForever,
     DirectAcknowledgementsOnly,
+    OneBatchPerTick,
 }
 
 /// The member whose counts `Bug::LaterMembersDropped` leaves out of stamps, as if it had joined
@@ -98,6 +99,9 @@ impl Modification<Causal> for Bug {
         outputs.extend(sent);
         if *self == Self::RankByOwnCount {
             rank_by_own_count(before, state, &outputs);
+        }
+        if *self == Self::OneBatchPerTick {
+            state.volatile.backlogs = Map::new();
         }
         if *self == Self::TruncatesAtTwoAcks {
             let Durable { log, known, .. } = &mut state.durable;

@@ -10,7 +10,7 @@
 
 use quorate_checker::refinement::REFINES;
 use quorate_checker::world::Draw;
-use quorate_storage::causal::{Call, Causal, Timeouts, Timer};
+use quorate_storage::causal::{Call, Causal, Timer};
 use quorate_values::clock::Vector;
 
 mod abstraction;
@@ -163,11 +163,9 @@ fn world(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_, Causal
     let members = cluster.all();
     let member = |me| Member {
         store: make(Causal {
-            me,
-            members,
             held_max: cluster.held_max,
             has_inquiries: false,
-            timeouts: Timeouts::DEFAULT,
+            ..Causal::new(me, members)
         }),
         sessions: sessions.clone(),
     };

@@ -34,8 +34,11 @@ impl Subject for SimulatedCausal {
     fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Causal> {
         let members = NodeSet::first(members.unwrap_or_else(|| dice.any_of(&[1, 2, 3, 3, 4, 4])));
         let held_max = dice.any_of(&[0, 2, 1_024]);
+        let pushed_max = dice.any_of(&[1, 2, 32]);
         let member = |me| Causal {
             held_max,
+            pushed_max,
+            catch_up_max: 4 * pushed_max,
             timeouts: Timeouts {
                 push_ms: 40,
                 inquire_ms: 200,
@@ -93,8 +96,10 @@ impl Subject for SimulatedCausal {
     fn unfinished(&self, cluster: &Simulation<Causal>) -> Option<String> {
         let keeps = cluster.members.iter().find_map(|(node, member)| {
             let State { durable, volatile } = &member.state;
-            let is_empty =
-                durable.log.is_empty() && volatile.held.is_empty() && volatile.waiting.is_empty();
+            let is_empty = durable.log.is_empty()
+                && volatile.held.is_empty()
+                && volatile.waiting.is_empty()
+                && volatile.backlogs.is_empty();
             (!is_empty).then(|| format!("{node} has {:?}", member.state))
         });
         keeps.or_else(|| self.unrepaired(cluster))
@@ -134,6 +139,11 @@ impl Subject for SimulatedCausal {
                 "resends-only-own-updates",
                 "a member does not pass on the updates of others",
                 Seeded::ResendsOnlyOwnUpdates,
+            ),
+            Bug::new(
+                "one-batch-per-tick",
+                "only the timer resends updates, however far a member is behind",
+                Seeded::OneBatchPerTick,
             ),
         ]
     }

@@ -304,11 +304,9 @@ fn gossip(plan: Plan) -> Model<Gossip> {
 
 fn causal(plan: Plan) -> Model<Causal> {
     convergent(plan, &[], &|me, members| Causal {
-        me,
-        members,
         held_max: 2,
         has_inquiries: false,
-        timeouts: causal::Timeouts::DEFAULT,
+        ..Causal::new(me, members)
     })
 }
 

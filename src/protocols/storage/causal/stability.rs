@@ -2,9 +2,9 @@
 //! log.
 
 use super::update::is_counted;
-use super::{Causal, Durable, Message, PUSHED_MAX, Timer};
+use super::{Causal, Durable, Message, Timer};
 use quorate_machine::{NodeId, NodeSet, Outbox, State};
-use quorate_values::clock::{Dot, Vector};
+use quorate_values::clock::Vector;
 
 impl Causal {
     /// Receives the vector of what a member has delivered.
@@ -43,30 +43,6 @@ impl Causal {
         };
         let counts = self.members.iter().map(|origin| (origin, count(origin)));
         counts.filter(|(_, count)| *count > 0).collect()
-    }
-
-    /// Sends each member the first updates that it may lack, causes first, so that it can deliver
-    /// each at once.
-    pub(super) fn push(&self, durable: &Durable, out: &mut Outbox<Self>) {
-        for member in self.others() {
-            let mut clock = durable.known.get(&member).cloned().unwrap_or_default();
-            for _ in 0..PUSHED_MAX {
-                let next = |origin| {
-                    let counter = clock.get(origin).checked_add(1)?;
-                    let dot = Dot {
-                        node: origin,
-                        counter,
-                    };
-                    let update = durable.log.get(&dot)?;
-                    update.version.is_next(&clock).then(|| update.clone())
-                };
-                let Some(update) = self.members.iter().find_map(next) else {
-                    break; // Nothing is left to send.
-                };
-                clock.merge(&update.version.stamp);
-                out.send(member, Message::Update(update));
-            }
-        }
     }
 
     /// Builds an acknowledgement of the other nodes' updates that this node has delivered. The
