@@ -6,6 +6,7 @@ mod backoff;
 mod batch;
 mod cache;
 mod cap;
+mod catching_up;
 mod causal;
 mod citations;
 mod clock;
