@@ -91,6 +91,9 @@ pub struct Branches {
     pub values: Map<String, String>,
     /// The keys on which the application has put a [veto](super::Call::Veto).
     pub vetoed: Map<String, ()>,
+    /// An index of the prepared branches in `known`. Without it, each vote would search all past
+    /// transactions for locks.
+    pub undecided: Map<Transaction, ()>,
 }
 
 /// An update of one entry of [`Branches`], which [`Branches::apply`] carries out.
@@ -150,7 +153,7 @@ impl Branches {
                 .keys()
                 .any(|key| self.is_locked(key) || self.vetoed.contains_key(key)) =>
             {
-                self.known.insert(transaction, Branch::Aborted);
+                self.record(transaction, Branch::Aborted);
                 (Vote::No, true)
             }
             None => {
@@ -159,7 +162,7 @@ impl Branches {
                     participants,
                     writes,
                 };
-                self.known.insert(transaction, prepared);
+                self.record(transaction, prepared);
                 (Vote::Yes, true)
             }
         }
@@ -177,16 +180,25 @@ impl Branches {
             (None | Some(Branch::Prepared { .. }), Outcome::Abort) => {
                 // Record the abort even without a vote, so that a delayed prepare request gets a
                 // no.
-                self.known.insert(transaction, Branch::Aborted);
+                self.record(transaction, Branch::Aborted);
                 return true;
             }
             (Some(Branch::Prepared { writes, .. }), Outcome::Commit) => writes.clone(),
         };
-        self.known.insert(transaction, Branch::Committed);
+        self.record(transaction, Branch::Committed);
         for (key, value) in &writes {
             self.values.insert(key.clone(), value.clone());
         }
         true
+    }
+
+    /// Sets the state of a branch, and keeps the index up to date.
+    fn record(&mut self, transaction: Transaction, branch: Branch) {
+        match branch {
+            Branch::Prepared { .. } => self.undecided.insert(transaction, ()),
+            Branch::Committed | Branch::Aborted => self.undecided.remove(&transaction),
+        };
+        self.known.insert(transaction, branch);
     }
 
     /// Answers with the committed value of a key, unless the key is locked.
@@ -219,7 +231,10 @@ impl Branches {
 
     /// True if a transaction in doubt has locked the key.
     pub(crate) fn is_locked(&self, key: &str) -> bool {
-        self.locks().any(|lock| lock == key)
+        self.undecided.keys().any(|transaction| {
+            let branch = self.known.get(transaction);
+            matches!(branch, Some(Branch::Prepared { writes, .. }) if writes.contains_key(key))
+        })
     }
 
     /// True if no key is locked by two transactions at once.
@@ -265,7 +280,7 @@ impl Branches {
     pub fn apply(&mut self, change: BranchChange) {
         match change {
             BranchChange::Known(transaction, branch) => {
-                self.known.insert(transaction, branch);
+                self.record(transaction, branch);
             }
             BranchChange::Value(key, value) => {
                 self.values.insert(key, value);
