@@ -188,6 +188,7 @@ impl Durable {
         let Ok(cell) = Cell::try_from(versions) else {
             return false;
         };
+        index.note_tombstones(key, &cell);
         let new = cell.context();
         let old = if new.is_empty() {
             self.cells.remove(key)
@@ -202,7 +203,8 @@ impl Durable {
     pub(super) fn collect(&mut self, stable: u64, index: &mut Index) {
         let stays =
             |version: &&Version<Value>| version.value.is_some() || version.dot.counter > stable;
-        for (key, cell) in &self.cells.clone() {
+        for key in index.with_tombstones.clone().keys() {
+            let cell = self.cell(key);
             let left = cell.versions().iter().filter(stays);
             if left.clone().count() < cell.versions().len() {
                 self.put(key, left.cloned().collect(), index);
@@ -235,6 +237,8 @@ pub struct Index {
     /// The time of each origin's last write to each key, even if that write is superseded. Entries
     /// are sorted by origin and time.
     writes: Map<LastWrite, ()>,
+    /// The keys whose cells have a tombstone. A collection looks only at these.
+    with_tombstones: Map<Key, ()>,
     /// For each block of the digest, the XOR of the hashes of its entries.
     hashes: Vec<u64>,
     /// For each origin, the XOR of the hashes of its *strays*. A stray is a write that is stored
@@ -265,6 +269,7 @@ impl Index {
         }
         for (key, cell) in &durable.cells {
             index.replace(key, &Vector::new(), &cell.context(), &durable.seen);
+            index.note_tombstones(key, cell);
         }
         index
     }
@@ -278,6 +283,15 @@ impl Index {
             }
         }
         hashes
+    }
+
+    /// Records whether the new cell of a key has a tombstone.
+    fn note_tombstones(&mut self, key: &Key, cell: &Cell) {
+        if cell.values().any(Option::is_none) {
+            self.with_tombstones.insert(key.clone(), ());
+        } else {
+            self.with_tombstones.remove(key);
+        }
     }
 
     fn toggle_strays(&mut self, origin: NodeId, hash: u64) {
