@@ -14,6 +14,8 @@ use std::process::ExitCode;
 #[path = "../common/program.rs"]
 mod program;
 mod scenarios;
+#[expect(dead_code, reason = "the benchmark `growth` uses the rest")]
+#[path = "../common/servers.rs"]
 mod servers;
 
 use scenarios::{DATA_BYTES, KEYS};

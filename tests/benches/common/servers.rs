@@ -1,4 +1,4 @@
-//! Processes of `quorate` and of `redis-server`, and their memory as Linux reports it.
+//! Processes of `quorate` and of `redis-server`, and their use of resources as Linux reports it.
 
 use std::error::Error;
 use std::fs::{self, File};
@@ -75,7 +75,7 @@ impl Server {
         })
     }
 
-    fn connect(&self) -> Outcome<Remote> {
+    pub(crate) fn connect(&self) -> Outcome<Remote> {
         let mut remote = Remote::connect(self.address, Duration::from_secs(30))?;
         if let Some(password) = &self.password {
             remote.ask(&["AUTH", password])?;
@@ -110,12 +110,42 @@ impl Server {
         Ok(fs::write(path, "5")?)
     }
 
+    /// The CPU time of all threads so far, in seconds.
+    pub(crate) fn processor_seconds(&self) -> Outcome<f64> {
+        let folder = format!("/proc/{}", self.process.0.id());
+        let mut nanoseconds = 0.0;
+        for task in fs::read_dir(format!("{folder}/task"))? {
+            // A thread may end at any time.
+            if let Ok(times) = fs::read_to_string(task?.path().join("schedstat")) {
+                nanoseconds += number_at(&times, 0)?;
+            }
+        }
+        // That sum lacks the threads that have ended. The user and system time of the process
+        // include them, but are rounded down to hundredths of a second.
+        let stat = fs::read_to_string(format!("{folder}/stat"))?;
+        let after_name = stat.rsplit(')').next().unwrap_or_default();
+        let hundredths = number_at(after_name, 11)? + number_at(after_name, 12)?;
+        Ok(f64::max(nanoseconds / 1e9, hundredths / 100.0))
+    }
+
+    /// The bytes that the process has passed to `write` so far: Linux's `wchar`.
+    pub(crate) fn written_bytes(&self) -> Outcome<f64> {
+        let counters = fs::read_to_string(format!("/proc/{}/io", self.process.0.id()))?;
+        number_at(&counters, 3)
+    }
+
     fn status(&self, label: &str) -> Outcome<f64> {
         let status = fs::read_to_string(format!("/proc/{}/status", self.process.0.id()))?;
         let line = status.lines().find_map(|line| line.strip_prefix(label));
         let line = line.ok_or("a server has ended")?;
         Ok(line.trim_end_matches("kB").trim().parse::<f64>()? * 1024.0)
     }
+}
+
+/// The number that is the word with this index in a file of `/proc`.
+fn number_at(text: &str, index: usize) -> Outcome<f64> {
+    let word = text.split_whitespace().nth(index);
+    Ok(word.ok_or("a server has ended")?.parse()?)
 }
 
 /// The settings and journals of a cluster. The measured program writes its own settings, because
@@ -126,11 +156,12 @@ pub(crate) struct Cluster<'a> {
 }
 
 impl<'a> Cluster<'a> {
+    /// Writes the settings. Further flags of `quorate init` may follow the name in `protocol`.
     pub(crate) fn create(program: &'a str, protocol: &str, members: usize) -> Outcome<Self> {
-        let directory = TempDir::with_prefix("quorate-memory-")?;
+        let directory = TempDir::with_prefix("quorate-bench-")?;
         let cluster = Self { program, directory };
         let mut init = Command::new(program);
-        init.args(["init", "--protocol", protocol]);
+        init.args(["init", "--protocol"]).args(protocol.split(' '));
         init.arg(cluster.path("cluster"));
         for _ in 0..members {
             // Each member gets a random loopback address, on which the default ports are free.
