@@ -10,9 +10,9 @@ use quorate_machine::{
 use quorate_models::pbft::Symbolic;
 use quorate_protocols::consensus::pbft::{
     Assignment, Batch, Call, Certificate, Checkpoint, Commit, Digest, Durable, Event, Keys, Kind,
-    Message, NewView, OPERATION_BYTES_MAX, Page, Pbft, PrePrepare, Prepare, Proof, Reads, Refusal,
-    Request, Sequence, Service, Signature, Signed, Sizes, Stable, Stage, Statement, Timer, View,
-    ViewChange, ViewStatus, Watermarks,
+    Message, NewView, Node, OPERATION_BYTES_MAX, Part, Path, Pbft, PrePrepare, Prepare, Proof,
+    Reads, Refusal, Request, Root, Sequence, Service, Signature, Signed, Sizes, Stable, Stage,
+    Statement, Timer, View, ViewChange, ViewStatus, Watermarks,
 };
 use quorate_protocols::values::kv::{Operation, Reply, RequestId};
 use serde::Serialize;
@@ -26,6 +26,7 @@ mod mishaps;
 mod promises;
 mod replicas;
 mod transfer;
+mod tree;
 
 #[test]
 fn two_quorums_share_a_correct_replica_and_correct_replicas_form_one() {
@@ -455,15 +456,23 @@ fn messages() -> impl Strategy<Value = Message> {
         Batch(vec![request(5, 1)]),
         Batch(vec![request(6, 1)]),
     ]);
-    let pages = (0_u64..5).prop_map(|executed| Page {
+    let page = Node::Page(Vec::new());
+    let parent = Node::Digests([Some(Symbolic::Checked.digest(&page)), None, None, None]);
+    let nodes = prop::sample::select(vec![page, parent]);
+    let paths = vec(0_u8..5, 0..3).prop_map(Path);
+    let parts = (paths.clone(), nodes.clone(), 0_u64..2).prop_map(|(path, node, kept)| Part {
+        path,
+        node,
+        kept,
+    });
+    let roots = (0_u64..5, nodes).prop_map(|(executed, node)| Root {
         executed: Sequence(executed),
         forgotten: executed / 2,
-        entries: Vec::new(),
-        rest: None,
+        node,
     });
-    let checkpoint = |page: &Page| Checkpoint {
-        sequence: page.executed,
-        digest: Symbolic::Checked.digest(page),
+    let checkpoint = |root: &Root| Checkpoint {
+        sequence: root.executed,
+        digest: Symbolic::Checked.digest(root),
     };
     prop_oneof![
         (4_u64..7, 0_u64..3).prop_map(|(client, serial)| Message::Request(request(client, serial))),
@@ -476,21 +485,21 @@ fn messages() -> impl Strategy<Value = Message> {
             .prop_map(|(by, one)| Message::Prepare(in_name_of(by, Prepare(one)))),
         (0_u64..5, assignments())
             .prop_map(|(by, one)| Message::Commit(in_name_of(by, Commit(one)))),
-        (0_u64..5, pages.clone())
-            .prop_map(move |(by, page)| { Message::Checkpoint(in_name_of(by, checkpoint(&page))) }),
+        (0_u64..5, roots.clone())
+            .prop_map(move |(by, root)| { Message::Checkpoint(in_name_of(by, checkpoint(&root))) }),
         (4_u64..7, 0_u64..3).prop_map(|(client, serial)| {
             let mut read = request(client, serial);
             read.value.operation = Operation::Get { key: "x".into() };
             Message::Read(read)
         }),
-        (0_u64..3, pages.clone()).prop_map(move |(index, page)| Message::Fetch {
-            checkpoint: checkpoint(&page),
-            index,
+        (vec(paths, 0..3), roots.clone()).prop_map(move |(wanted, root)| Message::Fetch {
+            checkpoint: checkpoint(&root),
+            base: None,
+            wanted,
         }),
-        (0_u64..3, pages.clone()).prop_map(move |(index, page)| Message::Page {
-            checkpoint: checkpoint(&page),
-            index,
-            page,
+        (vec(parts.clone(), 0..3), roots.clone()).prop_map(move |(parts, root)| Message::Parts {
+            checkpoint: checkpoint(&root),
+            parts,
         }),
         changes().prop_map(Message::ViewChange),
         (vec(changes(), 3), vec(assignments(), 0..2)).prop_map(|(changes, orders)| {
@@ -519,12 +528,14 @@ fn messages() -> impl Strategy<Value = Message> {
             long_batches: Vec::new(),
             declined: NodeSet::EMPTY,
         }),
-        pages.prop_map(move |page| Message::State {
+        (roots, vec(parts, 0..2)).prop_map(move |(root, parts)| Message::State {
             stable: Stable {
-                checkpoint: checkpoint(&page),
+                checkpoint: checkpoint(&root),
                 proof: valid_proof(),
             },
-            page,
+            root,
+            base: None,
+            parts,
         }),
     ]
 }

@@ -12,9 +12,8 @@
 //!   messages arrive in time, a silent or faulty primary is replaced, and requests are executed.
 //! - **Assumes.** At most f of n replicas are Byzantine, and n > 3f. Signatures cannot be forged,
 //!   and digests do not collide ([`Keys`]). Disks keep what they acknowledged.
-//! - **Leaves out.** MACs instead of signatures, tentative execution, proactive recovery, and the
-//!   thesis's tree of digests. The book has the full lists and the limits of the check, in
-//!   `models/book/protocols/pbft.md`.
+//! - **Leaves out.** MACs instead of signatures, tentative execution, and proactive recovery. The
+//!   book has the full lists and the limits of the check, in `models/book/protocols/pbft.md`.
 //!
 //! # Three layers
 //!
@@ -100,7 +99,8 @@
 //! | `batching.rs` | several requests at one sequence number, and limits on their size |
 //! | `reading.rs` | read-only requests, which are answered without an order (§5.1) |
 //! | `repair.rs` | status messages and retransmission (thesis §5.2) |
-//! | `transfer.rs`, `pages.rs` | state transfer to a replica that lags (thesis §5.3.2) |
+//! | `tree.rs` | the tree of digests, with which a checkpoint hashes only changes (thesis §5.3.1) |
+//! | `transfer.rs`, `fetching.rs` | state transfer to a replica that lags (thesis §5.3.2) |
 //! | `time.rs` | requests that carry the time of a clock, so that keys can expire |
 
 use core::ops::Range;
@@ -114,11 +114,11 @@ mod checkpoints;
 mod client;
 mod durable;
 mod execution;
+mod fetching;
 mod interface;
 mod keys;
 mod log;
 mod ordering;
-mod pages;
 mod reading;
 mod repair;
 mod service;
@@ -127,26 +127,28 @@ mod statements;
 mod time;
 mod timers;
 mod transfer;
+mod tree;
 mod view_change;
 mod volatile;
 
-pub use durable::{Change, Durable, Slot, Stage};
+pub use durable::{Change, Durable, Slot, Snapshot, Stage};
+pub use fetching::Fetching;
 pub use interface::{Call, Event, Refusal, Timer};
 pub use keys::{Digest, Keys, Kind, Proof, Signature, Signed, Statement};
-pub use pages::Snapshot;
 pub use quorate_values::kv::{Operation, Reply, RequestId};
 pub use service::{Service, client};
 pub use settings::{
     BATCH_BYTES_MAX, BATCH_REQUESTS_MAX, FLIGHT_BYTES_MAX, OPERATION_BYTES_MAX, PAGE_BYTES_MAX,
-    PENDING_MAX, Pbft, Reads, SHORT_BYTES_MAX, Sizes, TimeoutReset, Timeouts, WAITING_MAX,
-    Watermarks,
+    PENDING_MAX, Pbft, Reads, SHORT_BYTES_MAX, Sizes, TRANSFER_BYTES, TimeoutReset, Timeouts,
+    WAITING_MAX, Watermarks,
 };
 pub use statements::{
-    Answer, Assignment, Batch, Certificate, Checkpoint, Client, Commit, Entry, Message, NewView,
-    Page, Patch, Piece, PrePrepare, Prepare, Reading, Request, Sequence, Stable, Start, View,
+    Answer, Assignment, Batch, Certificate, Checkpoint, Client, Commit, Entry, FAN_OUT, Message,
+    NewView, Node, Part, Path, PrePrepare, Prepare, Reading, Request, Root, Sequence, Stable, View,
     ViewChange, ViewStatus,
 };
-pub use transfer::{Fetching, Loan, ROUNDS_MAX, Source};
+pub use transfer::{Loan, ROUNDS_MAX, Source};
+pub use tree::StateTree;
 pub use volatile::{Volatile, Votes, Waiting};
 
 use repair::Report;
@@ -167,6 +169,7 @@ impl<K: Keys> Machine for Pbft<K> {
             volatile: Volatile::default(),
         };
         self.restore_view_change(&mut state);
+        self.restore_trees(&mut state);
         self.restore_checkpoint_votes(&mut state);
         self.update_timers(&Progress::default(), &mut state, out);
         state.volatile
@@ -200,8 +203,7 @@ impl<K: Keys> Machine for Pbft<K> {
             | Message::Status { .. }
             | Message::State { .. }
             | Message::Fetch { .. }
-            | Message::Page { .. }
-            | Message::Patches { .. } => self.on_replica_message(state, from, message, out),
+            | Message::Parts { .. } => self.on_replica_message(state, from, message, out),
         }
     }
 
@@ -317,20 +319,20 @@ impl<K: Keys> Pbft<K> {
                 };
                 self.on_status(state, from, &theirs, out);
             }
-            Message::State { stable, page } => self.on_state(state, from, stable, page, out),
-            Message::Fetch { checkpoint, index } => {
-                self.on_fetch(state, from, (checkpoint, index), out);
-            }
-            Message::Page {
-                checkpoint,
-                index,
-                page,
-            } => self.on_page(state, from, (checkpoint, index), page, out),
-            Message::Patches {
+            Message::State {
                 stable,
-                index,
-                patches,
-            } => self.on_patches(state, from, (stable, index), patches, out),
+                root,
+                base,
+                parts,
+            } => self.on_state(state, from, (stable, root), (base, parts), out),
+            Message::Fetch {
+                checkpoint,
+                base,
+                wanted,
+            } => self.on_fetch(state, from, checkpoint, (base, wanted), out),
+            Message::Parts { checkpoint, parts } => {
+                self.on_parts(state, from, checkpoint, parts, out);
+            }
 
             // `on_message` has passed these to the client.
             Message::Answer(_) | Message::Reading(_) => {}

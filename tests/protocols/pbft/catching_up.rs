@@ -2,14 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use quorate_machine::{NodeId, State};
-use quorate_models::pbft::{Symbolic, signed};
-use quorate_protocols::consensus::pbft::{
-    Digest, Keys, Message, Patch, Pbft, Piece, ROUNDS_MAX, Signature, Sizes, Start, Statement, View,
-};
+use quorate_machine::NodeId;
+use quorate_models::pbft::signed;
+use quorate_protocols::consensus::pbft::{Message, Pbft, ROUNDS_MAX, Signature, Sizes, View};
 use quorate_protocols::values::kv::Operation;
-use quorate_simulation::encoded_bytes;
-use serde::Serialize;
 
 use super::replicas::{OUTSIDER, Replica, Replicas, increment, put, request, small};
 use crate::harness::is_ignored;
@@ -35,31 +31,28 @@ fn lagging(settings: Replica) -> Replicas {
 }
 
 fn is_page(message: &Message) -> bool {
-    matches!(message, Message::State { .. } | Message::Page { .. })
-}
-
-fn is_patch(message: &Message) -> bool {
-    matches!(message, Message::Patches { .. })
+    matches!(message, Message::State { .. } | Message::Parts { .. })
 }
 
 /// The messages that transfer the stable state, which any replica can keep and send at any time.
 fn pages(cluster: &Replicas) -> impl Iterator<Item = Message> + use<> {
     let durable = &cluster.state(SOURCE).durable;
     let stable = durable.stable.clone().unwrap();
-    let snapshot = durable.snapshots.get(&durable.low()).unwrap().clone();
-    let bytes_max = cluster.settings.page_bytes_max;
-    (0..).map_while(move |index| {
-        let page = snapshot.page(index, bytes_max)?;
-        let stable = stable.clone();
-        Some(match index {
-            0 => Message::State { stable, page },
-            _ => Message::Page {
-                checkpoint: stable.checkpoint,
-                index,
-                page,
-            },
-        })
-    })
+    let checkpoint = stable.checkpoint;
+    let trees = &cluster.state(SOURCE).volatile.trees;
+    let tree = trees.get(&checkpoint.sequence).unwrap();
+    let mut messages = vec![Message::State {
+        stable,
+        root: tree.root(),
+        base: None,
+        parts: Vec::new(),
+    }];
+    // Four nodes of these states fill a message.
+    for chunk in tree.parts(None).collect::<Vec<_>>().chunks(4) {
+        let parts = chunk.to_vec();
+        messages.push(Message::Parts { checkpoint, parts });
+    }
+    messages.into_iter()
 }
 
 fn send_to_laggard(cluster: &mut Replicas, messages: impl Iterator<Item = Message>) {
@@ -126,15 +119,13 @@ fn interfere(cluster: &mut Replicas) {
     }
 }
 
-/// Each whole page takes as long as four checkpoints, so only patches can close the gap. These are
-/// lost for a while, which must not cost the pages that have arrived.
+/// Each message of the first round takes as long as four checkpoints, so only later rounds can
+/// close the gap. These are lost for a while, which must not cost the pages that have arrived.
 fn assert_catches_up_under_load(settings: Replica, duration_ms: u64) {
     let mut cluster = lagging(settings);
-    cluster
-        .simulation
-        .lose(|_, _, message| is_page(message) || is_patch(message));
+    cluster.simulation.lose(|_, _, message| is_page(message));
     let mut on_their_way = Vec::new();
-    let mut first_patch_ms = None;
+    let mut second_round_ms = None;
     let mut asked = BTreeMap::new();
     for ms in 0..duration_ms {
         if ms % 10 == 0 {
@@ -146,18 +137,22 @@ fn assert_catches_up_under_load(settings: Replica, duration_ms: u64) {
             interfere(&mut cluster);
         }
         for (from, to, message) in cluster.tick() {
-            if let Message::Fetch { checkpoint, index } = message {
-                let times = asked.entry((to, checkpoint, index)).or_insert(0);
+            let loan = cluster.state(from).volatile.loans.get(&to);
+            let is_later_round = loan.is_some_and(|it| it.base.is_some());
+            if let Message::Fetch {
+                checkpoint, wanted, ..
+            } = message
+            {
+                let times = asked.entry((to, checkpoint, wanted)).or_insert(0);
                 *times += 1;
                 assert!(*times <= 2, "copies of a page would fill a slow link");
-            } else if is_patch(&message) {
-                first_patch_ms.get_or_insert(ms);
+            } else if is_page(&message) && is_later_round {
+                if ms > *second_round_ms.get_or_insert(ms) + 50 {
+                    on_their_way.push((ms, from, to, message));
+                }
             } else if is_page(&message) && from != NodeId(2) {
                 on_their_way.push((ms + 80, from, to, message));
             }
-        }
-        if first_patch_ms.is_some_and(|first| ms == first + 50) {
-            cluster.simulation.lose(|_, _, message| is_page(message));
         }
         for (_, from, to, page) in on_their_way.extract_if(.., |it| it.0 == ms) {
             cluster.simulation.inject(from, to, page);
@@ -178,6 +173,7 @@ fn a_slow_transfer_of_many_pages_ends_despite_writes_and_a_byzantine_rival() {
 fn a_slow_transfer_of_one_page_ends_despite_writes_and_a_byzantine_rival() {
     let settings = Pbft {
         page_bytes_max: 4_000,
+        transfer_bytes: 4_000,
         ..small()
     };
     assert_catches_up_under_load(settings, 300);
@@ -189,7 +185,7 @@ fn a_source_that_keeps_sending_outdated_states_loses_its_turn() {
     let mut cluster = lagging(small());
     cluster
         .simulation
-        .lose(|from, _, message| from == SOURCE && (is_page(message) || is_patch(message)));
+        .lose(|from, _, message| from == SOURCE && is_page(message));
     let first = pages(&cluster).take(1);
     send_to_laggard(&mut cluster, first);
     cluster.write(0..2, 10);
@@ -269,7 +265,7 @@ fn a_transfer_survives_a_view_change() {
     }
 }
 
-/// The laggard waits for a request that the others have long executed, and no patch reaches it.
+/// The laggard waits for a request that the others have long executed, and no state reaches it.
 #[test]
 fn a_replica_does_not_blame_the_primary_for_a_wait_between_two_rounds() {
     let mut cluster = lagging(small());
@@ -303,52 +299,19 @@ fn a_replica_passes_on_a_state_that_it_has_only_received() {
     cluster.expect_one_state_within(200);
 }
 
-/// Keys that refuse to digest a value that is much larger than a page.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-struct FrugalKeys(Symbolic);
-
-impl Keys for FrugalKeys {
-    fn digest<T: Serialize>(&self, value: &T) -> Digest {
-        assert!(encoded_bytes(value) <= 2 * small().page_bytes_max);
-        self.0.digest(value)
-    }
-
-    fn sign<T: Statement>(&self, statement: &T) -> Signature {
-        self.0.sign(statement)
-    }
-
-    fn verify<T: Statement>(&self, by: NodeId, statement: &T, signature: &Signature) -> bool {
-        self.0.verify(by, statement, signature)
-    }
-}
-
-/// Each piece of the patch takes a few bytes, and names the whole state. A receiver that built this
-/// page before it refused the digest could be made to run out of memory.
+/// A source that could send one true node before each timeout would keep its turn almost forever.
 #[test]
-fn a_short_patch_cannot_make_its_receiver_build_a_huge_page() {
+fn an_answer_that_is_neither_complete_nor_full_is_ignored() {
     let mut cluster = lagging(small());
-    cluster
-        .simulation
-        .lose(|from, _, message| is_page(message) && from != SOURCE);
-    cluster.expect_one_state_within(50);
     cluster.simulation.isolate(LAGGARD);
-    cluster.write(0..3, 10);
-    let patch = Patch {
-        forgotten: 0,
-        pieces: vec![Piece::Kept(Start::Value("".into()), u32::MAX); 50],
-        rest: None,
-    };
-    let message = Message::Patches {
-        stable: cluster.state(SOURCE).durable.stable.clone().unwrap(),
-        index: 0,
-        patches: vec![patch],
-    };
-    let keys = FrugalKeys(Symbolic::Of(LAGGARD));
-    let laggard = Pbft {
-        page_bytes_max: small().page_bytes_max,
-        ..Pbft::new(LAGGARD, small().sizes, small().watermarks, keys)
-    };
-    let State { durable, volatile } = cluster.state(LAGGARD).clone();
-    let state = State { durable, volatile };
-    assert!(is_ignored(&laggard, &state, SOURCE, message));
+    let mut state = pages(&cluster);
+    send_to_laggard(&mut cluster, state.by_ref().take(1));
+    let laggard = &cluster.simulation.members[&LAGGARD];
+    let ignores = |message| is_ignored(&laggard.machine, &laggard.state, SOURCE, message);
+    let mut answer = state.next().unwrap();
+    assert!(!ignores(answer.clone()));
+    if let Message::Parts { parts, .. } = &mut answer {
+        parts.truncate(1);
+    }
+    assert!(ignores(answer));
 }

@@ -11,8 +11,8 @@ use quorate_machine::{Input, NodeId, State};
 use quorate_models::pbft::signed;
 use quorate_protocols::consensus::pbft::{
     Answer, Assignment, Batch, Certificate, Checkpoint, Commit, Digest, Keys as _, Message,
-    NewView, OPERATION_BYTES_MAX, Page, PrePrepare, Prepare, Proof, Reading, Request, Sequence,
-    Signature, Signed, Stable, Statement, Timer, View, ViewChange,
+    NewView, Node, OPERATION_BYTES_MAX, Part, PrePrepare, Prepare, Proof, Reading, Request,
+    Sequence, Signature, Signed, Stable, Statement, Timer, View, ViewChange,
 };
 use quorate_protocols::values::kv::{self, Operation};
 
@@ -58,11 +58,21 @@ fn false_stables(stable: &Stable) -> [Stable; 4] {
     false_proofs(&stable.proof).map(|proof| with(stable, |it| it.proof = proof))
 }
 
-fn false_pages(page: &Page) -> [Page; 2] {
-    [
-        with(page, |it| it.entries.clear()),
-        with(page, |it| it.rest = Some(FALSE_DIGEST)),
-    ]
+const FALSE_NODES: [Node; 2] = [
+    Node::Page(Vec::new()),
+    Node::Digests([Some(FALSE_DIGEST), None, None, None]),
+];
+
+/// Copies of the parts, in each of which one node is false.
+fn false_parts(parts: &[Part]) -> impl Iterator<Item = Vec<Part>> {
+    (0..parts.len()).flat_map(|index| {
+        FALSE_NODES.map(|node| {
+            with(&parts.to_vec(), |it| {
+                it[index].node = node;
+                it[index].kept = 0;
+            })
+        })
+    })
 }
 
 fn too_large(request: &Request) -> Request {
@@ -247,46 +257,36 @@ fn forgeries(receiver: &Replica, message: &Message) -> Vec<Message> {
             all.map(Message::NewView).collect()
         }
         Message::Status { .. } | Message::Fetch { .. } => Vec::new(),
-        Message::State { .. } | Message::Page { .. } | Message::Patches { .. } => {
-            false_parts_of_states(message)
-        }
+        Message::State { .. } | Message::Parts { .. } => false_parts_of_states(message),
     }
 }
 
 fn false_parts_of_states(message: &Message) -> Vec<Message> {
     let mut all = Vec::new();
-    if let Message::State { stable, page } = message {
-        let unproved = false_stables(stable).map(|stable| (stable, page.clone()));
-        let altered = false_pages(page).map(|page| (stable.clone(), page));
-        let both = unproved.into_iter().chain(altered);
-        all.extend(both.map(|(stable, page)| Message::State { stable, page }));
-    } else if let &Message::Page {
-        checkpoint,
-        index,
-        ref page,
+    if let Message::State {
+        stable,
+        root,
+        base,
+        parts,
     } = message
     {
-        all.extend(false_pages(page).map(|page| Message::Page {
-            checkpoint,
-            index,
-            page,
-        }));
-    } else if let &Message::Patches {
-        ref stable,
-        index,
-        ref patches,
-    } = message
-    {
-        let altered = with(patches, |it| it.last_mut().unwrap().pieces.clear());
-        let mut parts = vec![(stable.clone(), altered), (stable.clone(), Vec::new())];
-        if index == 0 {
-            parts.extend(false_stables(stable).map(|stable| (stable, patches.clone())));
-        }
-        all.extend(parts.into_iter().map(|(stable, patches)| Message::Patches {
+        let state = |stable, root, parts| Message::State {
             stable,
-            index,
-            patches,
-        }));
+            root,
+            base: *base,
+            parts,
+        };
+        let false_roots = FALSE_NODES.map(|node| with(root, |it| it.node = node));
+        all.extend(false_stables(stable).map(|it| state(it, root.clone(), parts.clone())));
+        all.extend(false_roots.map(|it| state(stable.clone(), it, parts.clone())));
+        all.extend(false_parts(parts).map(|it| state(stable.clone(), root.clone(), it)));
+    } else if let &Message::Parts {
+        checkpoint,
+        ref parts,
+    } = message
+    {
+        let lists = false_parts(parts).chain([Vec::new()]);
+        all.extend(lists.map(|parts| Message::Parts { checkpoint, parts }));
     }
     all
 }
@@ -337,7 +337,8 @@ fn a_replayed_message_or_one_with_any_defect_has_no_effect() {
         cluster.call(cluster.client(), operation);
         for _ in 0..ms {
             for (from, to, message) in cluster.tick() {
-                let kind = (discriminant(&message), to);
+                let is_later_round = matches!(message, Message::State { base: Some(_), .. });
+                let kind = ((discriminant(&message), is_later_round), to);
                 if let Some(member) = cluster.simulation.members.get(&to)
                     && !tried.contains(&kind)
                     && !is_ignored(&member.machine, &member.state, from, message.clone())

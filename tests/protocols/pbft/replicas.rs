@@ -35,6 +35,7 @@ pub(super) fn small() -> Replica {
         flight_bytes_max: 300,
         short_bytes_max: 90,
         page_bytes_max: 400,
+        transfer_bytes: 400,
         timeouts: Timeouts {
             suspect_ms: 200,
             resend_ms: 20,

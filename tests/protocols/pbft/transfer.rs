@@ -1,6 +1,6 @@
 //! PBFT: a replica behind a slow link catches up while the writes go on.
 //!
-//! Four replicas run in simulated time. Replica 3 has missed a state of 70 pages. Its link needs
+//! Four replicas run in simulated time. Replica 3 has missed 1,000 values. Its link needs
 //! over two seconds for them, and the others reach a checkpoint about every 0.16 s.
 
 use std::time::Duration;
@@ -8,7 +8,7 @@ use std::time::Duration;
 use quorate_machine::{NodeId, State};
 use quorate_models::pbft::Symbolic;
 use quorate_protocols::consensus::pbft::{
-    Call, Durable, Event, Message, Pbft, Sizes, View, Watermarks,
+    Call, Durable, Event, Message, Node, Pbft, Sizes, View, Watermarks,
 };
 use quorate_protocols::values::kv::{Operation, RequestId};
 use quorate_simulation::{Simulation, Speed, encoded_bytes, ms};
@@ -51,7 +51,9 @@ impl Transfer {
         let mut simulation = Simulation::new([], speed, 0);
         for me in (0..4).map(NodeId) {
             let machine = Pbft {
-                page_bytes_max: 4_000,
+                // As in a deployment, a page has room for about three entries.
+                page_bytes_max: 900,
+                transfer_bytes: 4_000,
                 ..Pbft::new(me, Sizes::of(4), watermarks, Symbolic::Of(me))
             };
             let mut durable = Durable::default();
@@ -151,17 +153,17 @@ fn a_replica_catches_up_although_its_transfer_outlasts_many_checkpoints() {
 #[test]
 fn a_lost_page_does_not_restart_the_transfer() {
     let mut cluster = Transfer::new(|second, _, message| {
-        let is_page = matches!(message, Message::Page { .. });
+        let is_page = matches!(message, Message::Parts { .. });
         (!is_page || second != 3).then_some(Duration::ZERO)
     });
     cluster.write_for(5);
     let begun = |cluster: &Transfer| {
         let fetching = cluster.state(LAGGARD).volatile.fetching.as_ref().unwrap();
-        (fetching.stable.checkpoint, fetching.pages)
+        (fetching.stable.checkpoint, fetching.service.values.count())
     };
-    let (checkpoint, pages) = begun(&cluster);
+    let (checkpoint, key_count) = begun(&cluster);
     cluster.write_for(2);
-    assert!(begun(&cluster).0 == checkpoint && begun(&cluster).1 > pages);
+    assert!(begun(&cluster).0 == checkpoint && begun(&cluster).1 > key_count);
     cluster.assert_catches_up_within(8);
 }
 
@@ -172,24 +174,27 @@ fn after_replica_0(second: u64, from: NodeId, message: &Message) -> Option<Durat
 }
 
 #[test]
-fn a_source_that_sends_false_patches_is_replaced() {
+fn a_source_that_sends_false_changes_is_replaced() {
     let mut cluster = Transfer::new(|second, from, message| {
-        if let Message::Patches { patches, .. } = message
+        if let Message::State { parts, .. } = message
+            && let Some(last) = parts.last_mut()
             && from == NodeId(0)
         {
-            patches[0].pieces.pop();
+            last.node = Node::Page(Vec::new());
+            last.kept = 0;
         }
         after_replica_0(second, from, message)
     });
     cluster.write_for(10);
-    assert_eq!(cluster.installed, 1, "no false patch is applied");
+    assert_eq!(cluster.installed, 1, "no false change is applied");
     cluster.assert_catches_up_within(12);
 }
 
 #[test]
 fn a_source_that_is_just_fast_enough_to_avoid_timeouts_is_replaced() {
     let mut cluster = Transfer::new(|second, from, message| {
-        if from == NodeId(0) && matches!(message, Message::Patches { index: 0, .. }) {
+        let begins_later_round = matches!(message, Message::State { base: Some(_), .. });
+        if from == NodeId(0) && begins_later_round {
             return Some(ms(500));
         }
         after_replica_0(second, from, message)

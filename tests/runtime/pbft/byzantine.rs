@@ -18,8 +18,8 @@ use std::time::{Duration, Instant};
 use quorate_machine::{Map, NodeId};
 use quorate_protocols::consensus::pbft::{
     Answer, Assignment, Batch, Certificate, Checkpoint, Commit, Digest, Entry, Keys as _, Message,
-    NewView, Page, Pbft, PrePrepare, Prepare, Proof, Reading, Reply, Request, RequestId, Sequence,
-    Signature, Signed, Sizes, Stable, View, ViewChange,
+    NewView, Node, Pbft, PrePrepare, Prepare, Proof, Reading, Reply, Request, RequestId, Root,
+    Sequence, Signature, Signed, Sizes, Stable, View, ViewChange,
 };
 use quorate_runtime::net::{Received, Transport};
 use quorate_server::served::FromSettings as _;
@@ -205,8 +205,7 @@ impl Replica {
             | Message::Reading(_)
             | Message::State { .. }
             | Message::Fetch { .. }
-            | Message::Page { .. }
-            | Message::Patches { .. } => {}
+            | Message::Parts { .. } => {}
         }
         self.replay(message);
     }
@@ -369,20 +368,25 @@ impl Replica {
     /// Offers a fabricated state.
     fn on_status(&mut self, from: NodeId, executed: Sequence) {
         Self::count(&self.counters.fabrications);
-        let page = Page {
+        let root = Root {
             executed: Sequence(executed.0.saturating_add(1_000)),
             forgotten: 0,
-            entries: vec![Entry::Value("colour".into(), "forged".into())],
-            rest: None,
+            node: Node::Page(vec![Entry::Value("colour".into(), "forged".into())]),
         };
         let checkpoint = Checkpoint {
-            sequence: page.executed,
-            digest: self.keys.digest(&page),
+            sequence: root.executed,
+            digest: self.keys.digest(&root),
         };
         let signature = self.keys.sign(&checkpoint);
         let signers = self.sizes.replicas.iter().take(self.sizes.checkpoints);
         let proof = Proof(signers.map(|node| (node, signature.clone())).collect());
         let stable = Stable { checkpoint, proof };
-        self.transport.send(from, &Message::State { stable, page });
+        let offer = Message::State {
+            stable,
+            root,
+            base: None,
+            parts: Vec::new(),
+        };
+        self.transport.send(from, &offer);
     }
 }

@@ -138,8 +138,8 @@ fn run(
         .unwrap()
         .with_keys(secret.clone(), cluster.public_keys.clone());
     let machine = Pbft {
-        // A small state has many of these pages.
-        page_bytes_max: 32 << 10,
+        // A small state takes many of these messages.
+        transfer_bytes: 32 << 10,
         keys: KeyRing::new(cluster.id, node, secret, cluster.public_keys.clone()),
         ..Machine::machine(cluster, node)
     };

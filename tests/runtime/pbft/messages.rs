@@ -1,13 +1,16 @@
 //! The longest messages, and states that are transferred in pages.
 
+use std::collections::BTreeMap;
+
 use fastrand::Rng;
 use quorate_machine::{NodeId, NodeSet, Output, boot};
 use quorate_protocols::consensus::pbft::{
     Assignment, BATCH_BYTES_MAX, Batch, Certificate, Checkpoint, Digest, Durable, Entry, Keys as _,
-    Message, NewView, OPERATION_BYTES_MAX, PAGE_BYTES_MAX, Page, PrePrepare, Proof, Request,
-    Sequence, Service, Signature, Signed, Sizes, Snapshot, Stable, View, ViewChange, ViewStatus,
-    Watermarks,
+    Message, NewView, Node, OPERATION_BYTES_MAX, PAGE_BYTES_MAX, Part, Path, PrePrepare, Proof,
+    Request, Root, Sequence, Service, Signature, Signed, Sizes, Snapshot, Stable, StateTree,
+    TRANSFER_BYTES, View, ViewChange, ViewStatus, Watermarks,
 };
+use quorate_protocols::values::keyspace::Limits;
 use quorate_protocols::values::kv::{Operation, Record, Reply, RequestId};
 use quorate_runtime::net::MESSAGE_BYTES_MAX;
 use quorate_server::served::BuiltIn;
@@ -15,25 +18,27 @@ use quorate_server::served::pbft::{NEW_VIEW_BYTES_MAX, new_view_bytes_max, water
 
 use super::{assignment, deliver, key_rings, machine, stable};
 
-const SMALL_PAGE_BYTES: usize = 32 << 10;
+const SMALL_BYTES: usize = 32 << 10;
 
 #[test]
 fn the_low_watermark_never_decreases() {
     let keys = key_rings();
     let machine = machine(&keys[1], 1);
-    let snapshot = |sequence| {
+    let tree = |sequence| {
         let service = Service {
             executed: Sequence(sequence),
             ..Service::default()
         };
-        Snapshot::of(&keys[0], service, PAGE_BYTES_MAX)
+        StateTree::of(&keys[0], service, None, PAGE_BYTES_MAX)
     };
     let mut state = boot(&machine, Durable::default()).state;
     // A new view proved that 4 is stable elsewhere. This replica has no state of it yet.
-    state.durable.stable = Some(stable(&keys, snapshot(4).checkpoint()));
+    state.durable.stable = Some(stable(&keys, tree(4).checkpoint()));
     let earlier = Message::State {
-        stable: stable(&keys, snapshot(2).checkpoint()),
-        page: snapshot(2).page(0, PAGE_BYTES_MAX).unwrap(),
+        stable: stable(&keys, tree(2).checkpoint()),
+        root: tree(2).root(),
+        base: None,
+        parts: Vec::new(),
     };
     let (after, outputs) = deliver(&machine, &state, 0, &earlier);
     assert!(after == state && outputs.is_empty());
@@ -62,17 +67,17 @@ fn large_service(count: u64, bytes: usize) -> Service {
     service
 }
 
-/// Altered copies of a page: with another index, without its successor, and without entries.
+/// Altered copies of an answer: for another checkpoint, without nodes, and with a false node.
 fn altered_pages(message: &Message) -> Vec<Message> {
     let mut altered = vec![message.clone(); 3];
     for (kind, message) in altered.iter_mut().enumerate() {
-        let Message::Page { index, page, .. } = message else {
+        let Message::Parts { checkpoint, parts } = message else {
             return Vec::new();
         };
         match kind {
-            0 => *index += 1,
-            1 => page.rest = None,
-            _ => page.entries.clear(),
+            0 => checkpoint.sequence.0 += 2,
+            1 => parts.clear(),
+            _ => parts[0].node = Node::Page(Vec::new()),
         }
     }
     altered.retain(|altered| altered != message);
@@ -84,10 +89,12 @@ fn a_large_state_is_transferred_page_by_page() {
     let keys = key_rings();
     let mut sender = machine(&keys[0], 0);
     let mut receiver = machine(&keys[1], 1);
-    sender.page_bytes_max = SMALL_PAGE_BYTES;
-    receiver.page_bytes_max = SMALL_PAGE_BYTES;
-    let snapshot = Snapshot::of(&keys[0], large_service(200, 1_000), SMALL_PAGE_BYTES);
-    assert!(12 < snapshot.pages.len(), "{} pages", snapshot.pages.len());
+    sender.transfer_bytes = SMALL_BYTES;
+    receiver.transfer_bytes = SMALL_BYTES;
+    let service = large_service(200, 1_000);
+    let tree = StateTree::of(&keys[0], service.clone(), None, PAGE_BYTES_MAX);
+    let digest = tree.checkpoint().digest;
+    let snapshot = Snapshot { digest, service };
     let mut durable = Durable {
         service: snapshot.service.clone(),
         stable: Some(stable(&keys, snapshot.checkpoint())),
@@ -103,7 +110,7 @@ fn a_large_state_is_transferred_page_by_page() {
         long_batches: Vec::new(),
         declined: NodeSet::EMPTY,
     });
-    let mut pages = 0;
+    let mut part_count = 0;
     let mut altered = 0;
     while let Some(message) = request.take() {
         let (next, outputs) = deliver(&sender, &sender_state, 1, &message);
@@ -118,8 +125,9 @@ fn a_large_state_is_transferred_page_by_page() {
             };
             let length = postcard::to_stdvec(&message).unwrap().len();
             assert!(length <= MESSAGE_BYTES_MAX, "{length} bytes");
-            // The answer to the status also repeats the vote for the stable checkpoint.
-            pages += usize::from(!matches!(message, Message::Checkpoint(_)));
+            if let Message::Parts { parts, .. } = &message {
+                part_count += parts.len();
+            }
             for message in altered_pages(&message) {
                 let (after, outputs) = deliver(&receiver, &state, 0, &message);
                 assert!(after == state && outputs.is_empty());
@@ -140,7 +148,7 @@ fn a_large_state_is_transferred_page_by_page() {
             request = fetch.or(request);
         }
     }
-    assert_eq!(pages, snapshot.pages.len());
+    assert_eq!(part_count, tree.parts(None).count());
     assert!(0 < altered);
     assert_eq!(state.durable.service, snapshot.service);
     assert_eq!(state.durable.low(), Sequence(2));
@@ -148,29 +156,39 @@ fn a_large_state_is_transferred_page_by_page() {
 }
 
 #[test]
-fn pages_are_bounded_sorted_and_chained_by_digests() {
+fn pages_are_bounded_sorted_and_linked_by_digests() {
     let keys = key_rings();
     let mut rng = Rng::with_seed(1);
     for count in [0, 1, 7, 40] {
         let service = large_service(count, rng.usize(1..OPERATION_BYTES_MAX - 9));
-        let snapshot = Snapshot::of(&keys[0], service.clone(), SMALL_PAGE_BYTES);
-        let mut rest = Some(snapshot.checkpoint().digest);
-        let mut entries = Vec::new();
-        for page in (0..).map_while(|index| snapshot.page(index, SMALL_PAGE_BYTES)) {
-            assert_eq!(Some(keys[0].digest(&page)), rest);
-            assert!(postcard::to_stdvec(&page).unwrap().len() < SMALL_PAGE_BYTES + 100);
-            rest = page.rest;
-            entries.extend(page.entries);
+        let tree = StateTree::of(&keys[0], service.clone(), None, SMALL_BYTES);
+        assert_eq!(keys[0].digest(&tree.root()), tree.checkpoint().digest);
+        let top = Part {
+            path: Path::default(),
+            node: tree.root().node,
+            kept: 0,
+        };
+        let mut listed = BTreeMap::from([(Vec::new(), keys[0].digest(&top.node))]);
+        let mut entry_count = 0;
+        for Part { path, node, .. } in std::iter::once(top).chain(tree.parts(None)) {
+            assert_eq!(listed.remove(&path.0), Some(keys[0].digest(&node)));
+            assert!(postcard::to_stdvec(&node).unwrap().len() < SMALL_BYTES + 100);
+            match node {
+                Node::Page(entries) => {
+                    assert!(entries.is_sorted());
+                    entry_count += entries.len();
+                }
+                Node::Digests(digests) => {
+                    for (digit, digest) in (0_u8..).zip(digests) {
+                        let child = [&path.0[..], &[digit]].concat();
+                        listed.extend(digest.map(|digest| (child, digest)));
+                    }
+                }
+            }
         }
-        assert_eq!(rest, None, "the last page has no successor");
+        assert!(listed.is_empty(), "each digest has its node");
         let count = service.values.rows().len() + service.sessions.len();
-        assert_eq!(entries.len(), count);
-        assert!(entries.is_sorted_by(|one, next| match (one, next) {
-            (Entry::Value(one, _), Entry::Value(next, _)) => one < next,
-            (Entry::Session(one, ..), Entry::Session(next, ..)) => one < next,
-            (Entry::Value(..), Entry::Session(..)) => true,
-            (Entry::Session(..), Entry::Value(..)) => false,
-        }));
+        assert_eq!(entry_count, count);
     }
 }
 
@@ -275,12 +293,25 @@ fn the_longest_batch_and_the_longest_page_fit_a_message() {
     };
     assert!(BATCH_BYTES_MAX < length(&order) && length(&order) <= MESSAGE_BYTES_MAX);
 
-    let page = Page {
-        forgotten: 0,
+    // A message is almost full, and its last node is as long as the longest reply.
+    let reply_bytes = Limits::DEPLOYED.batch_cost_max + Limits::DEPLOYED.transaction_cost_max;
+    let part = |bytes| Part {
+        path: Path(vec![3; 128]),
+        kept: u64::MAX,
+        node: Node::Page(vec![Entry::Value("".into(), "v".repeat(bytes).into())]),
+    };
+    let parts = vec![part(TRANSFER_BYTES), part(reply_bytes)];
+    let root = Root {
+        forgotten: u64::MAX,
         executed: Sequence(u64::MAX),
-        entries: vec![Entry::Value("".into(), "v".repeat(PAGE_BYTES_MAX).into())],
-        rest: Some(DIGEST),
+        node: Node::Digests([Some(DIGEST); 4]),
     };
     let stable = longest_stable(&Sizes::of(*BuiltIn::Pbft.profile().members().end()));
-    assert!(length(&Message::State { stable, page }) <= MESSAGE_BYTES_MAX);
+    let state = Message::State {
+        stable,
+        root,
+        base: None,
+        parts,
+    };
+    assert!(length(&state) <= MESSAGE_BYTES_MAX);
 }

@@ -252,14 +252,14 @@ impl<K: Keys> Facts<'_, '_, K> {
             Message::Checkpoint(vote) => self.checkpoint(vote),
             Message::ViewChange(change) => self.view_change(change),
             Message::NewView(new_view) => self.new_view(new_view),
-            Message::State { stable, .. } | Message::Patches { stable, .. } => self.stable(stable),
+            Message::State { stable, .. } => self.stable(stable),
             Message::Request(_)
             | Message::Read(_)
             | Message::Answer(_)
             | Message::Reading(_)
             | Message::Status { .. }
             | Message::Fetch { .. }
-            | Message::Page { .. } => {}
+            | Message::Parts { .. } => {}
         }
     }
 

@@ -145,8 +145,7 @@ fn affects_safety(replica: &Replica, durable: &Durable, message: &Message) -> bo
         | Message::Checkpoint(_)
         | Message::NewView(_)
         | Message::State { .. }
-        | Message::Page { .. }
-        | Message::Patches { .. } => true,
+        | Message::Parts { .. } => true,
     }
 }
 

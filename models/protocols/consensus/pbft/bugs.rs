@@ -387,8 +387,8 @@ impl Bug {
                     answer.value.of = waiting.request.value.operation.digest();
                 }
             }
-            (Self::StateUnchecked, Message::State { stable, page }) => {
-                stable.checkpoint.digest = correct.keys.digest(page);
+            (Self::StateUnchecked, Message::State { stable, root, .. }) => {
+                stable.checkpoint.digest = correct.keys.digest(root);
                 stable.proof = enough();
             }
             (Self::CertificatesUnchecked, Message::ViewChange(change)) => {

@@ -33,8 +33,8 @@ use quorate_checker::variant::Variant;
 use quorate_checker::world::Byzantine;
 use quorate_consensus::pbft::{
     Answer, Assignment, Batch, Certificate, Checkpoint, Commit, Digest, Keys, Message, NewView,
-    Page, PrePrepare, Prepare, Proof, Reading, Reply, Request, Sequence, Signature, Signed, Stable,
-    Statement, View, ViewChange,
+    Node, PrePrepare, Prepare, Proof, Reading, Reply, Request, Root, Sequence, Signature, Signed,
+    Stable, Statement, View, ViewChange,
 };
 use quorate_machine::{Map, NodeId, NodeSet};
 
@@ -105,8 +105,7 @@ impl Received {
                 | Message::Status { .. }
                 | Message::State { .. }
                 | Message::Fetch { .. }
-                | Message::Page { .. }
-                | Message::Patches { .. } => {}
+                | Message::Parts { .. } => {}
             }
         }
         received
@@ -426,13 +425,17 @@ impl Forger {
                 checkpoint,
                 proof: Proof::default(),
             };
-            let page = Page {
+            let root = Root {
                 executed: checkpoint.sequence,
                 forgotten: 0,
-                entries: Vec::new(),
-                rest: None,
+                node: Node::Page(Vec::new()),
             };
-            messages.push(Message::State { stable, page });
+            messages.push(Message::State {
+                stable,
+                root,
+                base: None,
+                parts: Vec::new(),
+            });
         }
     }
 }

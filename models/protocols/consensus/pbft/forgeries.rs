@@ -18,8 +18,8 @@ use quorate_checker::variant::Variant;
 use quorate_checker::world::Byzantine;
 use quorate_consensus::pbft::{
     Answer, Assignment, Batch, Certificate, Checkpoint, Commit, Digest, Entry, Keys as _, Message,
-    NewView, OPERATION_BYTES_MAX, Operation, Page, PrePrepare, Prepare, Proof, Reading, Reply,
-    Request, RequestId, Sequence, Signed, Snapshot, Stable, Statement, View, ViewChange,
+    NewView, Node, OPERATION_BYTES_MAX, Operation, Part, PrePrepare, Prepare, Proof, Reading,
+    Reply, Request, RequestId, Sequence, Signed, Stable, StateTree, Statement, View, ViewChange,
 };
 use quorate_machine::{Map, NodeId};
 
@@ -450,45 +450,59 @@ pub(super) fn about_checkpoint(
     votes.map(Message::Checkpoint).into()
 }
 
-/// The true first page of each of these states, which begins a transfer that never continues, and
-/// invalid pages of the last state.
-pub(super) fn about_states(replica: &Replica, states: &[(Stable, Snapshot)]) -> Vec<Message> {
-    let offer = |(stable, snapshot): &(Stable, Snapshot)| {
-        let page = snapshot.page(0, replica.page_bytes_max)?;
-        let stable = stable.clone();
-        Some(Message::State { stable, page })
+/// The true root of each of these states, which begins a transfer that never continues, and invalid
+/// roots and parts of the last state.
+pub(super) fn about_states(replica: &Replica, states: &[(Stable, StateTree)]) -> Vec<Message> {
+    let offer = |stable, root| Message::State {
+        stable,
+        root,
+        base: None,
+        parts: Vec::new(),
     };
-    let mut messages: Vec<Message> = states.iter().filter_map(offer).collect();
-    let (_, snapshot) = states.last().expect("a stable checkpoint");
-    let checkpoint = snapshot.checkpoint();
+    let mut messages: Vec<Message> = states
+        .iter()
+        .map(|(stable, tree)| offer(stable.clone(), tree.root()))
+        .collect();
+    let (_, tree) = states.last().expect("a stable checkpoint");
+    let checkpoint = tree.checkpoint();
     let later = altered(&checkpoint, |it| {
         it.sequence.0 += replica.watermarks.interval;
     });
-    let pages = (0..).map_while(|index| snapshot.page(index, replica.page_bytes_max));
-    for (index, page) in (0..).zip(pages) {
-        let false_entry = vec![Entry::Value("x".into(), "wrong".into())];
-        let false_pages = [
-            altered(&page, |it| it.entries = false_entry),
-            altered(&page, |it| it.forgotten += 1),
-            // The state ends too early, or continues after its last page.
-            altered(&page, |it| it.rest = it.rest.xor(Some(UNKNOWN))),
-        ];
-        let first = |stable, page: Page| Message::State { stable, page };
-        let next = |checkpoint, index, page| Message::Page {
-            checkpoint,
-            index,
-            page,
-        };
-        if index == 0 {
-            let stables = false_stables(checkpoint).into_iter().chain([stable(later)]);
-            messages.extend(stables.map(|stable| first(stable, page.clone())));
-            messages.extend(false_pages.map(|page| first(stable(checkpoint), page)));
-        } else {
-            messages.extend(false_pages.map(|page| next(checkpoint, index, page)));
-            messages.push(first(stable(checkpoint), page.clone()));
-            messages.push(next(checkpoint, index + 1, page.clone()));
-            messages.push(next(later, index, page));
+    let false_nodes = [
+        Node::Page(vec![Entry::Value("x".into(), "wrong".into())]),
+        // The tree ends too early, or continues below a page.
+        Node::Page(Vec::new()),
+        Node::Digests([Some(UNKNOWN), None, None, None]),
+    ];
+
+    let root = tree.root();
+    let parts: Vec<Part> = tree.parts(None).collect();
+    let stables = false_stables(checkpoint).into_iter().chain([stable(later)]);
+    messages.extend(stables.map(|stable| offer(stable, root.clone())));
+    let false_roots = false_nodes
+        .iter()
+        .chain(parts.iter().map(|part| &part.node))
+        .map(|node| altered(&root, |it| it.node = node.clone()))
+        .chain([altered(&root, |it| it.forgotten += 1)]);
+    messages.extend(false_roots.map(|root| offer(stable(checkpoint), root)));
+
+    // Each list has all parts, so that it can be refused only for its one false node.
+    for index in 0..parts.len() {
+        let misplaced = &parts[(index + 1) % parts.len()].node;
+        for node in false_nodes.iter().chain([misplaced]) {
+            let parts = altered(&parts, |it| it[index].node = node.clone());
+            messages.push(Message::State {
+                stable: stable(checkpoint),
+                root: root.clone(),
+                base: None,
+                parts: parts.clone(),
+            });
+            messages.push(Message::Parts { checkpoint, parts });
         }
     }
+    messages.push(Message::Parts {
+        checkpoint: later,
+        parts,
+    });
     messages
 }

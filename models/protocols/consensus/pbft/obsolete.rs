@@ -124,8 +124,7 @@ impl Obsolete {
             | Message::Read(_)
             | Message::Status { .. }
             | Message::Fetch { .. }
-            | Message::Page { .. }
-            | Message::Patches { .. } => false,
+            | Message::Parts { .. } => false,
         }
     }
 
@@ -171,8 +170,7 @@ impl Obsolete {
             | Message::Status { .. }
             | Message::State { .. }
             | Message::Fetch { .. }
-            | Message::Page { .. }
-            | Message::Patches { .. } => true,
+            | Message::Parts { .. } => true,
         }
     }
 }

@@ -56,6 +56,8 @@ fn scaled(me: NodeId, replicas: usize) -> Replica {
         // Room for two puts with one-letter keys and values, in a batch and on a page of a state.
         batch_bytes_max: 4,
         page_bytes_max: 132,
+        // A state takes several messages.
+        transfer_bytes: 132,
         // Pages are short, so each firing of the resend timer is a timeout of their source.
         timeouts: Timeouts {
             fetch_ms: Timeouts::DEFAULT.resend_ms,

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use quorate_checker::refinement::Oracle;
 use quorate_consensus::pbft::{
-    self, Assignment, Batch, Call, Checkpoint, Commit, Digest, Event, Keys as _, Message, Pbft,
-    PrePrepare, Prepare, Reading, Reads, Request, Sequence, Signed, Sizes, Timeouts, View,
-    Watermarks,
+    self, Assignment, Batch, Call, Checkpoint, Commit, Digest, Event, Keys as _, Message, Node,
+    Part, Pbft, PrePrepare, Prepare, Reading, Reads, Request, Sequence, Signed, Sizes, Timeouts,
+    View, Watermarks,
 };
 use quorate_simulation::{
     Adversary, Attempt, Bug, Collection, Dice, Member, Promises, Retries, Simulation, Subject,
@@ -37,7 +37,7 @@ impl Subject for SimulatedPbft {
         "event Entered",
         "event Stabilised",
         "event Transferred",
-        "message Page",
+        "message Parts",
     ];
 
     fn workload(&self, dice: &mut Dice, _: &Replica) -> KeyValues {
@@ -49,13 +49,13 @@ impl Subject for SimulatedPbft {
         let sizes = Sizes::of(count.max(4));
         let interval = dice.any_of(&[1, 2, 3]);
         let window = 2 * interval;
-        let replica = Pbft {
+        let mut replica = Pbft {
             batch_requests_max: 3,
             batch_bytes_max: 250,
             flight_bytes_max: 300,
             orders_max: dice.any_of(&[1, 2, 4]),
             short_bytes_max: dice.any_of(&[90, 1_000]),
-            page_bytes_max: dice.any_of(&[150, 400, 1_000]),
+            transfer_bytes: dice.any_of(&[150, 400, 1_000]),
             reads: dice.any_of(&[Reads::Optimistic, Reads::Optimistic, Reads::Ordered]),
             clients_max: dice.any_of(&[3, CLIENTS_MAX]),
             pending_max: dice.any_of(&[3, 100]),
@@ -73,6 +73,8 @@ impl Subject for SimulatedPbft {
                 Symbolic::Checked,
             )
         };
+        // A page has room for one, two or about five entries.
+        replica.page_bytes_max = replica.transfer_bytes * 2 / 5;
         let node = |me| Pbft {
             me,
             keys: Symbolic::Of(me),
@@ -157,10 +159,10 @@ impl Subject for SimulatedPbft {
         if let Message::PrePrepare { batch, .. } = message {
             batch.0.len() <= replica.batch_requests_max as usize
                 && (batch.0.len() == 1 || batch.bytes() <= replica.batch_bytes_max)
-        } else if let Message::State { page, .. } | Message::Page { page, .. } = message {
-            page.entries.len() == 1 || encoded_bytes(&page.entries) <= replica.page_bytes_max
-        } else if let Message::Patches { patches, .. } = message {
-            patches.len() == 1 || encoded_bytes(patches) <= replica.page_bytes_max
+        } else if let Message::State { root, parts, .. } = message {
+            node_fits(replica, &root.node) && parts_fit(replica, parts)
+        } else if let Message::Parts { parts, .. } = message {
+            parts_fit(replica, parts)
         } else {
             true
         }
@@ -197,6 +199,15 @@ impl Subject for SimulatedPbft {
                     && durable.snapshots.len() <= checkpoints
                     && durable.service.sessions.len() <= size(replica.clients_max.into()),
             ),
+            ("few trees are kept", volatile.trees.len() <= checkpoints),
+            (
+                "the stable snapshot has the digest that a quorum signed",
+                durable
+                    .stable
+                    .iter()
+                    .zip(durable.snapshots.get(&durable.low()))
+                    .all(|(stable, snapshot)| stable.checkpoint == snapshot.checkpoint()),
+            ),
             (
                 "few requests wait",
                 volatile.pending.len().max(volatile.arrivals.len()) <= replica.pending_max
@@ -230,6 +241,21 @@ impl Subject for SimulatedPbft {
             ReadWaitsForSlots,
         )]
     }
+}
+
+fn node_fits(replica: &Replica, node: &Node) -> bool {
+    match node {
+        Node::Page(entries) => {
+            entries.len() == 1 || encoded_bytes(entries) <= replica.page_bytes_max
+        }
+        Node::Digests(_) => true,
+    }
+}
+
+/// True if no page is too large, and the message was not yet full before its last part.
+fn parts_fit(replica: &Replica, parts: &[Part]) -> bool {
+    let bytes: usize = parts.iter().rev().skip(1).map(encoded_bytes).sum();
+    bytes < replica.transfer_bytes && parts.iter().all(|part| node_fits(replica, &part.node))
 }
 
 /// The two differ only during a view change, which empties the slots and keeps the certificates.
@@ -337,9 +363,13 @@ fn lie(me: NodeId, mut message: Message) -> Message {
             *start = signed(me, start.value.clone());
         }
         Message::Status { executed, .. } => *executed = Sequence(0),
-        Message::Fetch { index, .. } => *index += 1,
-        Message::State { page, .. } | Message::Page { page, .. } => page.entries.clear(),
-        Message::Patches { patches, .. } => patches[0].pieces.clear(),
+        Message::Fetch { wanted, .. } => drop(wanted.pop()),
+        Message::State { root, parts, .. } if parts.is_empty() => root.forgotten += 1,
+        Message::State { parts, .. } | Message::Parts { parts, .. } => {
+            if let Some(last) = parts.last_mut() {
+                last.node = Node::Page(Vec::new());
+            }
+        }
         Message::Request(it) | Message::Read(it) => it.value.operation = forged_write(),
     }
     message

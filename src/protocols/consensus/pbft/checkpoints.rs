@@ -18,10 +18,10 @@
 
 use alloc::vec::Vec;
 
-use super::durable::Durable;
+use super::durable::{Durable, Snapshot};
 use super::keys::{Keys, Signed};
-use super::pages::Snapshot;
 use super::statements::{Checkpoint, Message, Sequence, Stable};
+use super::tree::StateTree;
 use super::{Event, Pbft};
 use quorate_machine::{Map, NodeId, Outbox, State};
 
@@ -33,11 +33,21 @@ impl<K: Keys> Pbft<K> {
         if !self.is_checkpoint(service.executed) {
             return;
         }
-        let snapshot = Snapshot::of(&self.keys, service.clone(), self.page_bytes_max);
-        let checkpoint = self.keys.signed(self.me, snapshot.checkpoint());
-        state.durable.snapshots.insert(service.executed, snapshot);
+        let base = state.volatile.latest_tree();
+        let tree = StateTree::of(&self.keys, service.clone(), base, self.page_bytes_max);
+        let checkpoint = self.keys.signed(self.me, tree.checkpoint());
+        Self::keep_snapshot(state, tree);
         out.broadcast(self.others(), &Message::Checkpoint(checkpoint.clone()));
         self.count_checkpoint(state, checkpoint, out);
+    }
+
+    /// Keeps the state at a checkpoint on the disk, and its tree in memory.
+    pub(super) fn keep_snapshot(state: &mut State<Self>, tree: StateTree) {
+        let Checkpoint { sequence, digest } = tree.checkpoint();
+        let service = tree.service().clone();
+        let snapshot = Snapshot { digest, service };
+        state.durable.snapshots.insert(sequence, snapshot);
+        state.volatile.trees.insert(sequence, tree);
     }
 
     /// §4.3: a replica collects the checkpoint messages of the others.
@@ -132,6 +142,10 @@ impl<K: Keys> Pbft<K> {
             .volatile
             .checkpoints
             .retain(|sequence, _| *sequence > low);
+        // A new view may start beyond all snapshots. The latest tree then shortens the transfer.
+        let trees = &mut state.volatile.trees;
+        let first_kept = trees.last().map_or(low, |(latest, _)| low.min(*latest));
+        trees.retain(|sequence, _| *sequence >= first_kept);
         self.update_transfers(state, out);
         out.emit(Event::Stabilised { checkpoint });
     }
@@ -166,6 +180,27 @@ impl<K: Keys> Pbft<K> {
             }
         }
         checkpoints.retain(|_, votes| !votes.is_empty());
+    }
+
+    /// Rebuilds the trees of digests after a crash, which hashes the whole state once.
+    pub(super) fn restore_trees(&self, state: &mut State<Self>) {
+        let State { durable, volatile } = state;
+        // Snapshots that were decoded from the disk share no memory with the current state, so the
+        // next checkpoint would have to compare every value.
+        let mut services: Vec<_> = durable
+            .snapshots
+            .values()
+            .map(|snapshot| snapshot.service.sharing_memory_with(&durable.service))
+            .collect();
+        if durable.service.executed < durable.low() {
+            // A new view has discarded all snapshots, and the coming transfer needs a base.
+            services.push(durable.service.clone());
+        }
+        for service in services {
+            let base = volatile.latest_tree();
+            let tree = StateTree::of(&self.keys, service, base, self.page_bytes_max);
+            volatile.trees.insert(tree.checkpoint().sequence, tree);
+        }
     }
 
     /// Restores this replica's own checkpoint votes after a crash. No other node sends them back,

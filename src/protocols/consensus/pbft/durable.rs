@@ -6,10 +6,9 @@ use alloc::vec::Vec;
 use serde::{Deserialize, Serialize};
 
 use super::keys::{Digest, Signature, Signed};
-use super::pages::Snapshot;
 use super::service::Service;
 use super::statements::{
-    Batch, Certificate, Client, NewView, Sequence, Stable, Start, View, ViewStatus,
+    Batch, Certificate, Checkpoint, Client, NewView, Sequence, Stable, View, ViewStatus,
 };
 use quorate_machine::{Element, Map, MapOf, Tree};
 use quorate_values::bytes::Bytes;
@@ -35,6 +34,26 @@ pub struct Slot {
     pub pre_prepare: Signature,
     /// The phase that the batch has reached at this replica.
     pub stage: Stage,
+}
+
+/// The state at a checkpoint. Its tree of digests is not stored, but rebuilt after a restart.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Snapshot {
+    /// The digest of the state. It comes first, so that a comparison of two different snapshots
+    /// ends here.
+    pub digest: Digest,
+    /// The values and client sessions after the checkpoint's sequence number was executed.
+    pub service: Service,
+}
+
+impl Snapshot {
+    /// The checkpoint that a replica with this state signs.
+    pub fn checkpoint(&self) -> Checkpoint {
+        Checkpoint {
+            sequence: self.service.executed,
+            digest: self.digest,
+        }
+    }
 }
 
 /// The state that survives a crash. Other replicas rely on all of it: a replica that forgot what it
@@ -107,9 +126,9 @@ pub enum Change {
     Stable(Option<Stable>),
     /// The state at a checkpoint.
     Snapshot(Sequence, Option<Snapshot>),
-    /// A snapshot of the current state, with these pages. The content follows from earlier changes,
+    /// A snapshot of the current state, with this digest. The content follows from earlier changes,
     /// so it is not written again.
-    SnapshotTaken(Vec<(Start, Digest)>),
+    SnapshotTaken(Digest),
     /// The last executed sequence number.
     Executed(Sequence),
     /// A value of the store.
@@ -159,6 +178,9 @@ impl Service {
     }
 }
 
+/// This journal is written by hand, because one that is derived field by field cannot say that one
+/// field is a copy of another. It would see each checkpoint as a new entry of `snapshots`, and
+/// write the whole state. [`Change::SnapshotTaken`] writes a digest, and recovery copies `service`.
 impl quorate_machine::Durable for Durable {
     type Change = Change;
 
@@ -189,7 +211,7 @@ impl quorate_machine::Durable for Durable {
         for (sequence, snapshot) in self.snapshots.changed_since(&older.snapshots) {
             if (reached.executed..=self.service.executed).contains(sequence) {
                 snapshot.service.add_changes_since(reached, &mut changes);
-                changes.push(Change::SnapshotTaken(snapshot.pages.clone()));
+                changes.push(Change::SnapshotTaken(snapshot.digest));
                 reached = &snapshot.service;
             } else {
                 changes.push(Change::Snapshot(*sequence, Some(snapshot.clone())));
@@ -213,9 +235,9 @@ impl quorate_machine::Durable for Durable {
             Change::Batch(digest, batch) => set(&mut self.batches, digest, batch),
             Change::Stable(stable) => self.stable = stable,
             Change::Snapshot(sequence, service) => set(&mut self.snapshots, sequence, service),
-            Change::SnapshotTaken(pages) => {
+            Change::SnapshotTaken(digest) => {
                 let service = self.service.clone();
-                let snapshot = Snapshot { service, pages };
+                let snapshot = Snapshot { digest, service };
                 self.snapshots.insert(self.service.executed, snapshot);
             }
             Change::Executed(sequence) => self.service.executed = sequence,

@@ -7,7 +7,7 @@
 //! On a slow link, a long message (see [`Pbft::short_bytes_max`]) is in flight for many periods of
 //! the resend timer, and further copies would only delay it. So a status lists the long batches
 //! that its sender already has, and the replies leave those out. Only the primary retransmits a
-//! long batch without being asked, and it does so rarely. A replica that waits for a long page of a
+//! long batch without being asked, and it does so rarely. A replica that waits for long parts of a
 //! state transfer waits for `fetch_ms` before it asks again.
 
 use alloc::vec::Vec;
@@ -39,20 +39,20 @@ impl<K: Keys> Pbft<K> {
         self.wait_for_source(state, out);
         let durable = &state.durable;
         let fetching = state.volatile.fetching.as_ref();
-        let awaits_long_page = fetching.is_some() && self.page_bytes_max > self.short_bytes_max;
-        let pause_ms = if awaits_long_page {
+        let awaits_long_parts = fetching.is_some() && self.transfer_bytes > self.short_bytes_max;
+        let pause_ms = if awaits_long_parts {
             self.timeouts.fetch_ms
         } else {
             self.timeouts.resend_long_ms
         };
         let round = state.volatile.held_rounds.saturating_add(1);
         let is_due = round.saturating_mul(self.timeouts.resend_ms) >= pause_ms;
-        let mut has_long = awaits_long_page;
-        // While a long page is expected, the status is held back, because the replies to it would
-        // compete with the page for the link.
-        if is_due || !awaits_long_page {
+        let mut has_long = awaits_long_parts;
+        // While long parts are expected, the status is held back, because the replies to it would
+        // compete with the parts for the link.
+        if is_due || !awaits_long_parts {
             out.broadcast(self.others(), &self.status(state));
-            self.request_page_again(state, out);
+            self.request_parts_again(state, out);
         }
         if durable.status == ViewStatus::Changing {
             let change = self.view_change(durable);

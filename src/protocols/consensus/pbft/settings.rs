@@ -44,10 +44,15 @@ pub struct Pbft<K> {
     /// The maximum size of all keys and values in a batch of several requests, in bytes. Replicas
     /// refuse larger batches, so the value must be the same at all replicas.
     pub batch_bytes_max: usize,
-    /// The maximum size of the entries on one page of a state transfer, in bytes. A larger entry
-    /// gets a page of its own. The value must be the same at all replicas, because the digest of a
+    /// The maximum size of the entries on one page of the tree of digests, in bytes. A larger entry
+    /// gets a page of its own. Small pages cost memory, and large ones cost hashing and bandwidth
+    /// for each write. The value must be the same at all replicas, because the digest of a
     /// checkpoint is computed from the pages.
     pub page_bytes_max: usize,
+    /// The size at which a message of a state transfer is full, in bytes. The node that reaches
+    /// this size is the last of its message. The value must not be 0. It must be the same at all
+    /// replicas, because they refuse an incomplete answer that is not full.
+    pub transfer_bytes: usize,
     /// The maximum number of calls in progress at this node. Further calls are refused with
     /// [`Refusal::Busy`](super::Refusal::Busy).
     pub waiting_max: usize,
@@ -79,6 +84,7 @@ impl<K> Pbft<K> {
             clients_max: CLIENTS_MAX,
             batch_bytes_max: BATCH_BYTES_MAX,
             page_bytes_max: PAGE_BYTES_MAX,
+            transfer_bytes: TRANSFER_BYTES,
             waiting_max: WAITING_MAX,
             pending_max: PENDING_MAX,
         }
@@ -186,10 +192,12 @@ pub const BATCH_BYTES_MAX: usize = 128 << 10;
 /// The [`Pbft::flight_bytes_max`] of a deployment. Sending this much to three backups takes 0.63 s
 /// at 10 Mbit/s, which is less than the time after which the backups suspect the primary.
 pub const FLIGHT_BYTES_MAX: usize = 2 * BATCH_BYTES_MAX;
-/// The [`Pbft::page_bytes_max`] of a deployment. Any two successive pages together exceed this
-/// size, so a transfer moves more than 1 MiB in an average round trip, whatever the sizes of the
-/// entries.
-pub const PAGE_BYTES_MAX: usize = 2 << 20;
+/// The [`Pbft::page_bytes_max`] of a deployment. The keyspace packs short keys and values into
+/// entries of up to 1 KiB, so a page has a few of those.
+pub const PAGE_BYTES_MAX: usize = 2 << 10;
+/// The [`Pbft::transfer_bytes`] of a deployment. The last node of a message may be a session with
+/// a reply of over 4 MiB, and the whole message must fit the 5 MiB that the transport takes.
+pub const TRANSFER_BYTES: usize = 512 << 10;
 /// The [`Pbft::short_bytes_max`] of a deployment: about one datagram.
 pub const SHORT_BYTES_MAX: usize = 1024;
 
@@ -206,9 +214,9 @@ quorate_values::timeouts! {
         /// The interval at which a replica repeats long batches and requests unasked. A small
         /// value fills a slow link with copies.
         resend_long_ms = 500,
-        /// The time for which a replica waits for a page of a state before it asks again. After
+        /// The time for which a replica waits for parts of a state before it asks again. After
         /// twice this time, another sender may take over. It should cover the transmission of a
-        /// page. A large value lets a dead or faulty sender delay the transfer.
+        /// full message. A large value lets a dead or faulty sender delay the transfer.
         fetch_ms = 3_000,
         /// The time after which a node sends the unanswered requests of its clients to all
         /// replicas, which then watch the primary.

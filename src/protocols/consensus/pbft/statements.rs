@@ -153,7 +153,7 @@ pub struct Reading(pub Answer);
 pub struct Checkpoint {
     /// n: the last sequence number that the state includes.
     pub sequence: Sequence,
-    /// d: the digest of the state, which is the digest of its first [`Page`].
+    /// d: the digest of the state, which is the digest of its [`Root`].
     pub digest: Digest,
 }
 
@@ -309,66 +309,83 @@ pub enum Entry {
     Session(Client, Record),
 }
 
-/// A part of the replicated state that fits into one message. Each page contains the digest of the
-/// next page, so the digest of the first page authenticates the whole state.
+/// The maximum number of children of a node in the tree of digests. With more, a transfer would
+/// take fewer round trips, but would send more digests for each page that has changed.
+pub const FAN_OUT: usize = 4;
+
+/// A node in the tree of digests over a state.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum Node {
+    /// A leaf. Values precede sessions, each in the order of their keys.
+    Page(Vec<Entry>),
+    /// The digest of each child, or `None` where a child would have no entries.
+    Digests([Option<Digest>; FAN_OUT]),
+}
+
+/// The top of the tree of digests. Its digest authenticates the whole state.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Page {
+pub struct Root {
     /// The last sequence number that the state includes.
     pub executed: Sequence,
     /// The sequence number up to which sessions may be forgotten: [`kv::Records::forgotten`].
     pub forgotten: u64,
-    /// The elements on this page.
-    pub entries: Vec<Entry>,
-    /// The digest of the next page, or `None` on the last page.
-    pub rest: Option<Digest>,
+    /// The node that covers all entries.
+    pub node: Node,
 }
 
-impl fmt::Debug for Page {
+impl fmt::Debug for Root {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?}", self.entries)?;
-        match &self.rest {
-            None => Ok(()),
-            Some(rest) => write!(f, ", then {rest:?}"),
-        }
+        self.node.fmt(f)
     }
 }
 
-/// The start of a page, or of a part of one. Values precede sessions, each in the order of their
-/// keys.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Start {
-    /// The first value at or after this key.
-    Value(Bytes),
-    /// The first session at or after this client.
-    Session(Client),
+/// The way from the root to a node. Each digit selects a child.
+#[derive(Clone, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Path(pub Vec<u8>);
+
+impl Path {
+    pub(super) const DIGITS: [u8; FAN_OUT] = [0, 1, 2, 3];
+
+    pub(super) fn child(&self, digit: u8) -> Self {
+        Self([&self.0[..], &[digit]].concat())
+    }
 }
 
-/// A [`Page`], described for a receiver that has an earlier state.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Patch {
-    /// The page's [`Page::forgotten`].
-    pub forgotten: u64,
-    /// The entries of the page, in their order.
-    pub pieces: Vec<Piece>,
-    /// The page's [`Page::rest`].
-    pub rest: Option<Digest>,
+impl fmt::Debug for Path {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "/")?;
+        self.0.iter().try_for_each(|digit| write!(f, "{digit}"))
+    }
 }
 
-/// Successive entries of a [`Patch`].
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Piece {
-    /// An entry that the earlier state lacks.
-    New(Entry),
-    /// This many successive entries of the earlier state, from this start on.
-    Kept(Start, u32),
+/// A node below the root, as it is sent in a state transfer.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub struct Part {
+    /// The place of the node in the tree.
+    pub path: Path,
+    /// The node, without the entries or digests that `kept` names.
+    pub node: Node,
+    /// Bit i is set if the node keeps entry or digest i of the node at the same path in the
+    /// receiver's earlier state. Sending those too would multiply the bytes for each write.
+    pub kept: u64,
+}
+
+impl fmt::Debug for Part {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:?} at {:?}", self.node, self.path)?;
+        if self.kept != 0 {
+            write!(f, " keeping {:#b}", self.kept)?;
+        }
+        Ok(())
+    }
 }
 
 /// A message between nodes. A signed statement is attributed to its signer, whichever node sent the
 /// message.
 ///
 /// All messages are bounded: requests by [`super::OPERATION_BYTES_MAX`], batches by
-/// [`super::BATCH_BYTES_MAX`], lists of sequence numbers by the watermarks, and pages of a state by
-/// [`super::PAGE_BYTES_MAX`].
+/// [`super::BATCH_BYTES_MAX`], lists of sequence numbers by the watermarks, and parts of a state by
+/// [`super::TRANSFER_BYTES`] plus one node.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Message {
     /// A request of a client, possibly forwarded.
@@ -412,40 +429,34 @@ pub enum Message {
         /// The replicas that must not offer a state, because a transfer is in progress.
         declined: NodeSet,
     },
-    /// The first page of a state at a stable checkpoint, for a replica that lags too far behind
+    /// The beginning of a state at a stable checkpoint, for a replica that lags too far behind
     /// (thesis §5.3.2).
     State {
         /// The checkpoint, with its proof.
         stable: Stable,
-        /// The first page, which has the digest of the checkpoint.
-        page: Page,
+        /// The root, which has the digest of the checkpoint.
+        root: Root,
+        /// The earlier state that the sender expects the receiver to have, if any.
+        base: Option<Checkpoint>,
+        /// Further nodes that differ from that state, each before its children.
+        parts: Vec<Part>,
     },
-    /// Requests a page of a state.
+    /// Requests nodes of a state's tree.
     Fetch {
         /// The checkpoint whose state is being transferred.
         checkpoint: Checkpoint,
-        /// The index of the page, from 0. The index after the last page requests the next stable
-        /// state, as patches to this one.
-        index: u64,
+        /// The earlier state that the sender already has, if any.
+        base: Option<Checkpoint>,
+        /// The nodes to send. If there are none, the sender has the whole state, and requests the
+        /// next stable one.
+        wanted: Vec<Path>,
     },
-    /// A later page of a state.
-    Page {
+    /// The answer to a request for nodes.
+    Parts {
         /// The checkpoint whose state is being transferred.
         checkpoint: Checkpoint,
-        /// The index of the page, from 0.
-        index: u64,
-        /// The page. The previous page contains its digest.
-        page: Page,
-    },
-    /// Successive pages of a state, for a replica that has received an earlier state from the same
-    /// sender.
-    Patches {
-        /// The checkpoint whose state is being transferred, with its proof.
-        stable: Stable,
-        /// The index of the first of these pages, from 0.
-        index: u64,
-        /// One patch for each page.
-        patches: Vec<Patch>,
+        /// The nodes, each before its children.
+        parts: Vec<Part>,
     },
 }
 
@@ -482,18 +493,30 @@ impl fmt::Debug for Message {
                 }
                 Ok(())
             }
-            Self::State { stable, page } => write!(f, "State {stable:?}: {page:?}"),
-            Self::Fetch { checkpoint, index } => write!(f, "Fetch page {index} of {checkpoint:?}"),
-            Self::Page {
-                checkpoint,
-                index,
-                page,
-            } => write!(f, "Page {index} of {checkpoint:?}: {page:?}"),
-            Self::Patches {
+            Self::State {
                 stable,
-                index,
-                patches,
-            } => write!(f, "Patches from page {index} of {stable:?}: {patches:?}"),
+                root,
+                base,
+                parts,
+            } => {
+                write!(f, "State {stable:?}: {root:?}")?;
+                if let Some(base) = base {
+                    write!(f, ", changed since {base:?}")?;
+                }
+                parts.iter().try_for_each(|part| write!(f, ", {part:?}"))
+            }
+            Self::Fetch {
+                checkpoint, wanted, ..
+            } if wanted.is_empty() => write!(f, "Fetch what follows {checkpoint:?}"),
+            Self::Fetch {
+                checkpoint,
+                base,
+                wanted,
+            } => {
+                write!(f, "Fetch {wanted:?} of {checkpoint:?}")?;
+                base.iter().try_for_each(|base| write!(f, ", has {base:?}"))
+            }
+            Self::Parts { checkpoint, parts } => write!(f, "Parts of {checkpoint:?}: {parts:?}"),
         }
     }
 }

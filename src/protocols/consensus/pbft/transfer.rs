@@ -1,62 +1,49 @@
 //! State transfer (thesis §5.3.2), for a replica that lacks batches which the others have dropped.
 //!
-//! A state is sent in pages. The checkpoint's proof authenticates the digest, the digest
-//! authenticates the first page, and each page authenticates the next. So a single replica, the
-//! *source*, can send the state, and need not be trusted.
+//! A state is sent as the nodes of its tree of digests (`tree.rs`). The checkpoint's proof
+//! authenticates the root, and each node authenticates its children. So a single replica, the
+//! *source*, can send the state, and need not be trusted. The receiver asks, level by level, for
+//! the nodes that differ from those of its own latest checkpoint (`fetching.rs`).
 //!
 //! **The target moves.** A large state takes longer to send than the others take to reach their
 //! next checkpoint. So the source keeps the state that it has begun to send (a [`Loan`]), and the
-//! transfer proceeds in *rounds*. After each round, the source sends its latest stable state as
-//! [patches](Patch), which leave out the entries that the previous round has brought.
+//! transfer proceeds in *rounds*. After each round, the source sends its latest stable state. It
+//! now knows what the receiver has, so it sends the changed nodes of all levels at once.
 //!
 //! ```text
-//! round 1   the state at 32, whole      10 s    meanwhile the others reach 3200
-//! round 2   patches from 32 to 3200      1 s    the others reach 3520
-//! round 3   patches from 3200 to 3520  0.1 s    the others reach 3552
-//! round 4   patches from 3520 to 3552           the replica has the batches after 3552
+//! round 1   the state at 32              10 s    meanwhile the others reach 3200
+//! round 2   changes from 32 to 3200       1 s    the others reach 3520
+//! round 3   changes from 3200 to 3520   0.1 s    the others reach 3552
+//! round 4   changes from 3520 to 3552            the replica has the batches after 3552
 //! ```
 //!
-//! A round carries only what was written during the previous one, so the rounds shrink if the link
-//! is faster than the writes. Each round raises the replica's watermarks. Once a round takes less
-//! time than a checkpoint interval, the current batches fall between those watermarks. The replica
-//! then takes part in ordering them, and executes them after one more round.
+//! A round carries only the nodes that changed during the previous one, so the rounds shrink if the
+//! link carries nodes faster than writes change them. Each round raises the replica's watermarks.
+//! Once a round takes less time than a checkpoint interval, the current batches fall between those
+//! watermarks. The replica then takes part in ordering them, and executes them after another round.
 //!
 //! **A Byzantine receiver** makes a source keep at most two states, whatever it asks for.
 //!
-//! **A Byzantine source** cannot send a false page, because a patched page is verified like any
-//! other. It can be slow, so its turn is limited. After [`ROUNDS_MAX`] rounds, or two timeouts
-//! without a page, the replica with the next id may take over, and one more replica may after each
-//! further timeout. No other replica can interrupt a turn. So each correct replica that has a state
-//! to offer gets its turn.
+//! **A Byzantine source** cannot send a false node, because each is verified on arrival. It can be
+//! slow, so its turn is limited. After [`ROUNDS_MAX`] rounds, or two timeouts without an answer,
+//! the replica with the next id may take over, and one more replica may after each further timeout.
+//! No other replica can interrupt a turn. So each correct replica that has a state to offer gets
+//! its turn.
 
 use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
-use super::durable::Durable;
-use super::keys::{Digest, Keys, Signed};
-use super::pages::Snapshot;
-use super::service::Service;
-use super::statements::{Checkpoint, Message, Page, Patch, Sequence, Stable};
+use super::fetching::{Fetching, WANTED_MAX};
+use super::keys::{Keys, Signed};
+use super::statements::{Checkpoint, Message, Node, Part, Path, Root, Sequence, Stable};
+use super::tree::StateTree;
 use super::{Event, Pbft};
 use quorate_machine::{NodeId, NodeSet, Outbox, State};
 
 /// The maximum number of rounds in the turn of one source. If the link is twice as fast as the
 /// writes, the last round is 30,000 times shorter than the first.
 pub const ROUNDS_MAX: u32 = 16;
-
-/// A state that is received page by page.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Fetching {
-    /// The checkpoint, with its proof.
-    pub stable: Stable,
-    /// The content of the pages received.
-    pub service: Service,
-    /// The number of pages received.
-    pub pages: u64,
-    /// The digest of the next page.
-    pub next: Digest,
-}
 
 /// The replica whose turn it is to send states to this one.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -65,11 +52,11 @@ pub struct Source {
     pub node: NodeId,
     /// The number of rounds that have begun in this turn.
     pub rounds: u32,
-    /// The number of times that [`super::Timer::Resend`] has fired since the last page. The count
-    /// stops once every replica may take over.
+    /// The number of times that [`super::Timer::Resend`] has fired since the last answer. The
+    /// count stops once every replica may take over.
     pub silence: u32,
-    /// The state that the last complete round has brought. Patches refer to this state.
-    pub base: Option<Snapshot>,
+    /// The checkpoint of the latest round, once that round is complete.
+    pub delivered: Option<Checkpoint>,
 }
 
 /// A state that a source keeps for one receiver, even after a later checkpoint is stable.
@@ -78,22 +65,26 @@ pub struct Loan {
     /// The checkpoint of the current round, with its proof.
     pub stable: Stable,
     /// The state at that checkpoint.
-    pub snapshot: Snapshot,
+    pub tree: StateTree,
     /// The state of the previous round, if the receiver has it.
-    pub base: Option<Snapshot>,
-    /// True if the receiver has all pages, and waits for the next round.
+    pub base: Option<StateTree>,
+    /// True if the receiver has the whole state, and waits for the next round.
     pub is_delivered: bool,
 }
 
 impl Loan {
     /// A loan of the state at the last stable checkpoint, if the replica has that state.
-    fn of_stable(durable: &Durable) -> Option<Self> {
+    fn of_stable<K: Keys>(State { durable, volatile }: &State<Pbft<K>>) -> Option<Self> {
         Some(Self {
             stable: durable.stable.clone()?,
-            snapshot: durable.snapshots.get(&durable.low())?.clone(),
+            tree: volatile.trees.get(&durable.low())?.clone(),
             base: None,
             is_delivered: false,
         })
+    }
+
+    fn base_checkpoint(&self) -> Option<Checkpoint> {
+        self.base.as_ref().map(StateTree::checkpoint)
     }
 
     fn sequence(&self) -> Sequence {
@@ -112,88 +103,60 @@ impl<K: Keys> Pbft<K> {
 
 /// The receiver's side.
 impl<K: Keys> Pbft<K> {
-    /// Handles the first page of a whole state.
+    /// Handles the first message of a round.
     pub(super) fn on_state(
         &self,
         state: &mut State<Self>,
         from: NodeId,
-        stable: Stable,
-        page: Page,
+        (stable, root): (Stable, Root),
+        (base, mut parts): (Option<Checkpoint>, Vec<Part>),
         out: &mut Outbox<Self>,
     ) {
         let checkpoint = stable.checkpoint;
-        let Some(mut source) = self.source_of_round(state, from, checkpoint) else {
+        let Some(source) = self.source_of_round(state, from, checkpoint) else {
             return;
         };
-        let is_first = page.executed == checkpoint.sequence;
-        if !is_first || self.keys.digest(&page) != checkpoint.digest || !self.is_stable(&stable) {
+        if root.executed != checkpoint.sequence
+            || self.keys.digest(&root) != checkpoint.digest
+            || !self.is_stable(&stable)
+        {
             return; // No quorum signed this.
         }
-        source.base = None;
-        let source = self.is_large(&page).then_some(source);
-        self.add_pages(state, source, Self::begin(stable), [page], out);
+        let source = self.is_large(&root).then_some(source);
+        let own = state.volatile.latest_tree();
+        if base.is_some() && base != own.map(StateTree::checkpoint) {
+            // This replica has reached another checkpoint since the previous round.
+            parts.clear();
+        }
+        let mut fetching = Fetching::new(stable, root, own.cloned());
+        if fetching.add(&self.keys, parts).is_some() {
+            self.continue_round(state, source, fetching, out);
+        }
     }
 
-    /// Handles a later page of a whole state.
-    pub(super) fn on_page(
+    /// Handles the answer to a request for nodes.
+    pub(super) fn on_parts(
         &self,
         state: &mut State<Self>,
         from: NodeId,
-        (checkpoint, index): (Checkpoint, u64),
-        page: Page,
+        checkpoint: Checkpoint,
+        parts: Vec<Part>,
         out: &mut Outbox<Self>,
     ) {
-        if let Some((source, fetching)) = self.continued(state, from, checkpoint, index)
-            && self.keys.digest(&page) == fetching.next
-        {
-            self.add_pages(state, Some(source), fetching, [page], out);
-        }
-    }
-
-    /// Handles successive pages that are sent as patches. The page with index 0 begins a round.
-    pub(super) fn on_patches(
-        &self,
-        state: &mut State<Self>,
-        from: NodeId,
-        (stable, index): (Stable, u64),
-        patches: Vec<Patch>,
-        out: &mut Outbox<Self>,
-    ) {
-        let checkpoint = stable.checkpoint;
-        let round = if index == 0 {
-            let source = self.source_of_round(state, from, checkpoint);
-            let source = source.filter(|_| self.is_stable(&stable));
-            source.map(|source| (source, Self::begin(stable)))
-        } else {
-            self.continued(state, from, checkpoint, index)
-        };
-        let Some((source, fetching)) = round else {
+        let Some((source, before)) = self.continued(state, from, checkpoint) else {
             return;
         };
-        let Some(base) = &source.base else {
+        let mut fetching = before.clone();
+        let Some(bytes) = fetching.add(&self.keys, parts) else {
             return;
         };
-        let mut next = Some(fetching.next);
-        let mut pages = Vec::new();
-        for patch in patches {
-            let page = base.apply(patch, checkpoint.sequence, self.page_bytes_max);
-            let Some(page) = page.filter(|page| Some(self.keys.digest(page)) == next) else {
-                return;
-            };
-            next = page.rest;
-            pages.push(page);
-        }
-        if !pages.is_empty() {
-            self.add_pages(state, Some(source), fetching, pages, out);
-        }
-    }
-
-    fn begin(stable: Stable) -> Fetching {
-        Fetching {
-            next: stable.checkpoint.digest,
-            stable,
-            service: Service::default(),
-            pages: 0,
+        // An answer must be complete or full. Otherwise a Byzantine source could keep its turn for
+        // days, by sending one small node just before each timeout.
+        let is_complete = before
+            .wanted()
+            .all(|path| !fetching.missing.contains_key(path));
+        if is_complete || bytes >= self.transfer_bytes {
+            self.continue_round(state, Some(source), fetching, out);
         }
     }
 
@@ -213,29 +176,29 @@ impl<K: Keys> Pbft<K> {
         match &state.volatile.source {
             Some(source) if source.node == from && source.rounds < ROUNDS_MAX => Some(Source {
                 rounds: source.rounds + 1,
+                delivered: None,
                 ..source.clone()
             }),
             Some(_) | None => self.successor(state, from),
         }
     }
 
-    /// Returns the source and the round that `from` continues with the page at `index`. Returns
-    /// `None` if that page is not the next, or if this replica does not take it from `from`.
-    fn continued(
+    /// Returns the source and the round that `from` continues. Returns `None` if this replica does
+    /// not fetch the state at `checkpoint`, or does not take it from `from`.
+    fn continued<'a>(
         &self,
-        state: &State<Self>,
+        state: &'a State<Self>,
         from: NodeId,
         checkpoint: Checkpoint,
-        index: u64,
-    ) -> Option<(Source, Fetching)> {
+    ) -> Option<(Source, &'a Fetching)> {
         let fetching = state.volatile.fetching.as_ref()?;
-        if fetching.stable.checkpoint != checkpoint || fetching.pages != index {
+        if fetching.stable.checkpoint != checkpoint {
             return None;
         }
         let current = state.volatile.source.clone();
         let source = current.filter(|source| source.node == from);
         let source = source.or_else(|| self.successor(state, from))?;
-        Some((source, fetching.clone()))
+        Some((source, fetching))
     }
 
     /// Returns a new turn for `node`, if that node may take over.
@@ -244,7 +207,7 @@ impl<K: Keys> Pbft<K> {
             node,
             rounds: 1,
             silence: 0,
-            base: None,
+            delivered: None,
         })
     }
 
@@ -263,8 +226,11 @@ impl<K: Keys> Pbft<K> {
 
     /// The number of firings of the resend timer that make one timeout of the source.
     fn patience(&self, state: &State<Self>, source: &Source) -> u32 {
-        let is_one_page = source.base.as_ref().is_some_and(|it| it.pages.len() == 1);
-        let wait_ms = if is_one_page && state.volatile.fetching.is_none() {
+        let is_small = state
+            .volatile
+            .latest_tree()
+            .is_some_and(|tree| self.is_offered_whole(tree));
+        let wait_ms = if is_small && source.delivered.is_some() {
             self.timeouts.resend_long_ms
         } else {
             self.timeouts.fetch_ms
@@ -289,72 +255,70 @@ impl<K: Keys> Pbft<K> {
         state.volatile.source = Some(source);
     }
 
-    /// Repeats the request for the next page, to the source and to the replicas that may take over.
-    pub(super) fn request_page_again(&self, state: &State<Self>, out: &mut Outbox<Self>) {
+    /// Repeats the request for nodes, to the source and to the replicas that may take over.
+    pub(super) fn request_parts_again(&self, state: &State<Self>, out: &mut Outbox<Self>) {
         if let Some(fetching) = &state.volatile.fetching
             && let Some(source) = &state.volatile.source
         {
             let declined = self.declined(state).difference(source.node.into());
             let asked = self.others().filter(|node| !declined.contains(*node));
-            let checkpoint = fetching.stable.checkpoint;
-            let index = fetching.pages;
-            out.broadcast(asked, &Message::Fetch { checkpoint, index });
+            out.broadcast(asked, &fetching.request());
         }
     }
 
     /// Asks for the next round, unless the source has had all its rounds.
     fn request_round(source: &Source, out: &mut Outbox<Self>) {
-        if let Some(base) = &source.base
+        if let Some(checkpoint) = source.delivered
             && source.rounds < ROUNDS_MAX
         {
-            let checkpoint = base.checkpoint();
-            let index = base.pages.len() as u64;
-            out.send(source.node, Message::Fetch { checkpoint, index });
+            let request = Message::Fetch {
+                checkpoint,
+                base: None,
+                wanted: Vec::new(),
+            };
+            out.send(source.node, request);
         }
     }
 
-    /// Adds authenticated pages to the state that is being received. Requests the next page, or
-    /// installs the state after its last page. A state that is one short message has no source.
-    fn add_pages(
+    /// Requests the next nodes, or installs the state if none is missing. A state that is one short
+    /// page has no source.
+    fn continue_round(
         &self,
         state: &mut State<Self>,
         mut source: Option<Source>,
-        mut fetching: Fetching,
-        pages: impl IntoIterator<Item = Page>,
+        fetching: Fetching,
         out: &mut Outbox<Self>,
     ) {
-        let mut rest = None;
-        for page in pages {
-            rest = page.rest;
-            fetching.service.add(page);
-            fetching.pages += 1;
-        }
         state.volatile.held_rounds = 0;
         let checkpoint = fetching.stable.checkpoint;
         if let Some(source) = &mut source {
             source.silence = 0;
-            if let Some(next) = rest {
-                let index = fetching.pages;
-                out.send(source.node, Message::Fetch { checkpoint, index });
-                state.volatile.fetching = Some(Fetching { next, ..fetching });
+            if !fetching.missing.is_empty() {
+                out.send(source.node, fetching.request());
+                state.volatile.fetching = Some(fetching);
                 state.volatile.source = Some(source.clone());
                 return;
             }
-        }
-        let Fetching {
-            stable, service, ..
-        } = fetching;
-        let snapshot = Snapshot::of(&self.keys, service.clone(), self.page_bytes_max);
-        if let Some(source) = &mut source {
-            source.base = Some(snapshot.clone());
+            source.delivered = Some(checkpoint);
             Self::request_round(source, out);
         }
+        let Fetching {
+            stable,
+            base,
+            service,
+            ..
+        } = fetching;
+        let tree = StateTree::of(
+            &self.keys,
+            service.clone(),
+            base.as_ref(),
+            self.page_bytes_max,
+        );
         state.volatile.fetching = None;
         state.volatile.failed_views = 0;
         state.volatile.drop_done_requests(&service);
         state.durable.service = service;
-        let snapshots = &mut state.durable.snapshots;
-        snapshots.insert(checkpoint.sequence, snapshot);
+        Self::keep_snapshot(state, tree);
         out.emit(Event::Transferred { checkpoint });
         self.stabilise(state, stable, out);
         state.volatile.source = source;
@@ -406,15 +370,21 @@ impl<K: Keys> Pbft<K> {
         }
     }
 
-    /// True if the state that begins with this page is more than one short message.
-    fn is_large(&self, first: &Page) -> bool {
-        first.rest.is_some() || first.bytes() > self.short_bytes_max
+    /// True if the state with this root is more than one short page.
+    fn is_large(&self, root: &Root) -> bool {
+        matches!(root.node, Node::Digests(_)) || root.node.bytes() > self.short_bytes_max
+    }
+
+    /// True if the entries fit into one message. Finding out which of them differ would then take
+    /// several round trips, and save little.
+    fn is_offered_whole(&self, tree: &StateTree) -> bool {
+        tree.bytes() <= self.transfer_bytes
     }
 }
 
 /// The source's side.
 impl<K: Keys> Pbft<K> {
-    /// Sends the first page of a whole state that is later than `reached`, if this replica has one.
+    /// Sends the beginning of a state that is later than `reached`, if this replica has one.
     ///
     /// A state that is already lent is offered again, although a later one may be stable. The first
     /// offer may still be on its way, and the receiver will then ask for the rest of that state.
@@ -427,56 +397,53 @@ impl<K: Keys> Pbft<K> {
     ) {
         let is_useful = |loan: &Loan| loan.sequence() > reached;
         let lent = state.volatile.loans.remove(&to).filter(is_useful);
-        let loan = lent.or_else(|| Loan::of_stable(&state.durable).filter(is_useful));
-        if let Some(mut loan) = loan
-            && let Some(page) = loan.snapshot.page(0, self.page_bytes_max)
-        {
-            let stable = loan.stable.clone();
-            if self.is_large(&page) {
-                loan.base = None;
-                loan.is_delivered = false;
+        let loan = lent.or_else(|| Loan::of_stable(state).filter(is_useful));
+        if let Some(mut loan) = loan {
+            loan.base = None;
+            loan.is_delivered = false;
+            out.send(to, self.first_message(&loan));
+            if self.is_large(&loan.tree.root()) {
                 state.volatile.loans.insert(to, loan);
             }
-            out.send(to, Message::State { stable, page });
         }
     }
 
-    /// Answers another replica's request for a page of the state at `checkpoint`, or for the round
+    /// Answers another replica's request for nodes of the state at `checkpoint`, or for the round
     /// after that state.
     pub(super) fn on_fetch(
         &self,
         state: &mut State<Self>,
         from: NodeId,
-        (checkpoint, index): (Checkpoint, u64),
+        checkpoint: Checkpoint,
+        (base, wanted): (Option<Checkpoint>, Vec<Path>),
         out: &mut Outbox<Self>,
     ) {
-        if !self.is_peer(from) {
+        if !self.is_peer(from) || wanted.len() > WANTED_MAX {
             return;
         }
         let lent = state.volatile.loans.get(&from);
         if let Some(loan) = lent.filter(|loan| loan.sequence() > checkpoint.sequence) {
             // The request is for the previous round, or older. If it asks for the current round,
             // the first message of this round was lost.
-            let is_end = |base: &Snapshot| {
-                base.checkpoint() == checkpoint && base.pages.len() as u64 == index
-            };
-            if loan.base.as_ref().is_some_and(is_end) {
-                self.send_pages(loan, from, 0, out);
+            if wanted.is_empty() && loan.base_checkpoint() == Some(checkpoint) {
+                out.send(from, self.first_message(loan));
             }
             return;
         }
         let is_asked = |loan: &Loan| loan.stable.checkpoint == checkpoint;
         let loan = lent.cloned().filter(is_asked);
-        let Some(mut loan) = loan.or_else(|| Loan::of_stable(&state.durable).filter(is_asked))
-        else {
+        let Some(mut loan) = loan.or_else(|| Loan::of_stable(state).filter(is_asked)) else {
             // The requested state is gone, but a later one may be available.
             return self.offer_state(state, from, checkpoint.sequence, out);
         };
-        if index == loan.snapshot.pages.len() as u64 {
+        if wanted.is_empty() {
             loan.base = None;
             loan.is_delivered = true;
         }
-        self.send_pages(&loan, from, index, out);
+        let parts = self.requested_parts(&loan, base, wanted);
+        if !parts.is_empty() {
+            out.send(from, Message::Parts { checkpoint, parts });
+        }
         state.volatile.loans.insert(from, loan);
         self.begin_rounds(state, out);
     }
@@ -487,45 +454,64 @@ impl<K: Keys> Pbft<K> {
             if let Some(done) = state.volatile.loans.get(&to)
                 && done.is_delivered
                 && done.sequence() < state.durable.low()
-                && let Some(mut next) = Loan::of_stable(&state.durable)
+                && let Some(mut next) = Loan::of_stable(state)
             {
-                next.base = Some(done.snapshot.clone());
-                self.send_pages(&next, to, 0, out);
+                next.base = Some(done.tree.clone());
+                out.send(to, self.first_message(&next));
                 state.volatile.loans.insert(to, next);
             }
         }
     }
 
-    /// Sends the page at `index`, if it exists. If the receiver has an earlier state, sends as many
-    /// patches from that page on as fit into the size of one page.
-    fn send_pages(&self, loan: &Loan, to: NodeId, index: u64, out: &mut Outbox<Self>) {
-        let Some(page) = loan.snapshot.page(index, self.page_bytes_max) else {
-            return;
+    /// Returns the message that begins a round.
+    fn first_message(&self, loan: &Loan) -> Message {
+        let parts = if loan.base.is_some() || self.is_offered_whole(&loan.tree) {
+            self.fill_message(loan.tree.parts(loan.base.as_ref()))
+        } else {
+            Vec::new()
         };
-        let Some(base) = &loan.base else {
-            let checkpoint = loan.stable.checkpoint;
-            let message = Message::Page {
-                checkpoint,
-                index,
-                page,
-            };
-            return out.send(to, message);
-        };
-        let first = base.patch(page);
-        let mut bytes = first.bytes();
-        let later = (index + 1..u64::MAX)
-            .map_while(|index| loan.snapshot.page(index, self.page_bytes_max))
-            .map(|page| base.patch(page))
-            .take_while(|patch| {
-                bytes += patch.bytes();
-                bytes <= self.page_bytes_max
-            });
-        let message = Message::Patches {
+        Message::State {
             stable: loan.stable.clone(),
-            index,
-            patches: core::iter::once(first).chain(later).collect(),
-        };
-        out.send(to, message);
+            root: loan.tree.root(),
+            base: loan.base_checkpoint(),
+            parts,
+        }
+    }
+
+    /// Returns the wanted nodes. If the receiver has no earlier state, or that of the previous
+    /// round, this replica can tell which nodes below them it lacks too, and adds those.
+    fn requested_parts(
+        &self,
+        loan: &Loan,
+        base: Option<Checkpoint>,
+        wanted: Vec<Path>,
+    ) -> Vec<Part> {
+        let known = loan
+            .base
+            .as_ref()
+            .filter(|it| Some(it.checkpoint()) == base);
+        let subtrees = wanted
+            .into_iter()
+            .map(|path| loan.tree.parts_from(path, known));
+        if base.is_none() || known.is_some() {
+            self.fill_message(subtrees.flatten())
+        } else {
+            self.fill_message(subtrees.filter_map(|mut parts| parts.next()))
+        }
+    }
+
+    /// Takes parts until a message is full.
+    fn fill_message(&self, parts: impl Iterator<Item = Part>) -> Vec<Part> {
+        let mut taken = Vec::new();
+        let mut bytes = 0;
+        for part in parts {
+            bytes += part.bytes();
+            taken.push(part);
+            if bytes >= self.transfer_bytes {
+                break;
+            }
+        }
+        taken
     }
 
     /// Frees the states that are lent to a replica, if it has voted for a later checkpoint.

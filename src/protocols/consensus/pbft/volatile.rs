@@ -4,10 +4,12 @@ use alloc::vec::Vec;
 
 use serde::{Deserialize, Serialize};
 
+use super::fetching::Fetching;
 use super::keys::{Signature, Signed};
 use super::service::{Service, client};
 use super::statements::{Checkpoint, Client, Request, Sequence, View, ViewChange};
-use super::transfer::{Fetching, Loan, Source};
+use super::transfer::{Loan, Source};
+use super::tree::StateTree;
 use quorate_machine::{CallId, Map, NodeId, NodeSet};
 use quorate_values::kv::Reply;
 
@@ -35,6 +37,9 @@ pub struct Volatile {
     pub waiting: Map<u64, Waiting>,
     /// Optimistic reads that wait until all prepared batches are executed.
     pub reads: Map<Client, Signed<Request>>,
+    /// The tree of digests of each [snapshot](super::Durable::snapshots). The latest tree outlives
+    /// its snapshot, because the next tree is built from it.
+    pub trees: Map<Sequence, StateTree>,
     /// The state that is being received.
     pub fetching: Option<Fetching>,
     /// The replica that sends states to this one, until this one has caught up.
@@ -42,11 +47,15 @@ pub struct Volatile {
     /// The states that this replica is sending, by receiver.
     pub loans: Map<NodeId, Loan>,
     /// The number of times that [`Timer::Resend`](super::Timer::Resend) has held back a long
-    /// message or the request for a long page, since the last progress or the last repetition.
+    /// message or the request for long parts, since the last progress or the last repetition.
     pub held_rounds: u32,
 }
 
 impl Volatile {
+    pub(super) fn latest_tree(&self) -> Option<&StateTree> {
+        self.trees.last().map(|(_, tree)| tree)
+    }
+
     /// The pending requests, oldest first.
     pub(super) fn queue(&self) -> impl Iterator<Item = &Signed<Request>> {
         self.arrivals

@@ -148,6 +148,12 @@ impl<C: Element + Ord, R: Element + Ord> Records<C, R> {
         self.of.changed_since(&older.of)
     }
 
+    /// Returns the clients whose records have expired since `older`, an earlier version of these
+    /// records.
+    pub fn removed_since<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = &'a C> {
+        self.of.removed_since(&older.of)
+    }
+
     /// Looks up a command that would be executed at moment `now`.
     pub fn look(
         &self,

@@ -27,7 +27,7 @@ use crate::settings::{Cluster, ConfigurationError, LocalMember};
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, State};
 use quorate_protocols::consensus::pbft::{
     BATCH_BYTES_MAX, BATCH_REQUESTS_MAX, Call, Client, Event, Keys, Message, OPERATION_BYTES_MAX,
-    PAGE_BYTES_MAX, Pbft, Refusal, Sizes, ViewStatus, Watermarks,
+    PAGE_BYTES_MAX, Pbft, Refusal, Sizes, TRANSFER_BYTES, ViewStatus, Watermarks,
 };
 use quorate_protocols::consensus::raft::EncodingError;
 use quorate_protocols::timeouts::Timeout;
@@ -56,6 +56,7 @@ pub struct ClusterParameters {
     batch_requests_max: u32,
     batch_bytes_max: usize,
     page_bytes_max: usize,
+    transfer_bytes: usize,
 }
 
 /// An upper bound on the size of a new-view message, in bytes, if the watermarks are `window`
@@ -136,8 +137,7 @@ pub(super) const PROFILE: Profile = Profile {
 };
 
 impl<K: MemberKeys> FromSettings for Pbft<K> {
-    const VERSION: &'static str = "pbft/4";
-    const REVISION: u32 = 3;
+    const VERSION: &'static str = "pbft/5";
     type ClusterParameters = ClusterParameters;
 
     fn cluster_parameters(cluster: &Cluster) -> ClusterParameters {
@@ -150,6 +150,7 @@ impl<K: MemberKeys> FromSettings for Pbft<K> {
             batch_requests_max: BATCH_REQUESTS_MAX,
             batch_bytes_max: BATCH_BYTES_MAX,
             page_bytes_max: PAGE_BYTES_MAX,
+            transfer_bytes: TRANSFER_BYTES,
         }
     }
 

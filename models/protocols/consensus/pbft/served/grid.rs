@@ -19,7 +19,7 @@ use quorate_checker::refinement::REFINES;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::variant::{Modification, Variant};
 use quorate_checker::world::{TransitionKind, World, kind};
-use quorate_consensus::pbft::{Call, Durable, Message, Sequence, Timer, View, ViewStatus};
+use quorate_consensus::pbft::{Call, Durable, Message, Node, Sequence, Timer, View, ViewStatus};
 use quorate_machine::{Input, NodeId, NodeSet, Outbox, State};
 
 use super::past::{Fate, Past};
@@ -201,10 +201,11 @@ impl Feature {
             Checkpoint => ("checkpoint 4 becomes stable at the subject", |it| {
                 it.durable.low() == Sequence(4)
             }),
-            Transfer => ("the subject installs a state of three pages", |it| {
-                let source = it.volatile.source.iter();
-                let mut installed = source.filter_map(|source| source.base.as_ref());
-                installed.any(|snapshot| snapshot.pages.len() == 3)
+            Transfer => ("the subject installs three pages or more", |it| {
+                let delivered = it.volatile.source.as_ref().and_then(|it| it.delivered);
+                let installed = delivered.and_then(|at| it.volatile.trees.get(&at.sequence));
+                let parts = installed.into_iter().flat_map(|tree| tree.parts(None));
+                parts.filter(|it| matches!(it.node, Node::Page(_))).count() >= 3
             }),
             ViewChange => ("the subject enters view 1", |it| {
                 it.durable.view == View(1) && it.durable.status == ViewStatus::Active
@@ -343,8 +344,7 @@ impl Row {
             | Message::ViewChange(_)
             | Message::NewView(_)
             | Message::State { .. }
-            | Message::Page { .. }
-            | Message::Patches { .. } => false,
+            | Message::Parts { .. } => false,
         }
     }
 
@@ -562,6 +562,15 @@ impl Row {
         // A source may drop its state once it has been timed out.
         if self.is_patient() {
             world = world.always(of_nodes(OUTLASTS), sources_keep_their_states);
+        }
+        // Only here does the source reach a second checkpoint, so that there is a second round.
+        if self.has(Transfer) && self.has(Checkpoint) {
+            world = world.sometimes("a round leaves out what the subject has", |now| {
+                now.running()
+                    .flat_map(|(_, state)| state.volatile.loans.values())
+                    .flat_map(|loan| loan.tree.parts(loan.base.as_ref()))
+                    .any(|part| part.kept != 0)
+            });
         }
         if self.has(Batches) && self.has(Ordering) {
             let machines: Vec<_> = replicas.iter().map(|it| seeded(it, bug)).collect();

@@ -7,7 +7,7 @@ use quorate_checker::error::CheckError;
 use quorate_checker::ghost::Ghost as _;
 use quorate_checker::refinement::{Conclusion, Oracle, Refusal, StateRef, Step};
 use quorate_checker::variant::{Modification, Variant};
-use quorate_consensus::pbft::{Call, Durable, Message, Snapshot, Stable, Volatile};
+use quorate_consensus::pbft::{Call, Durable, Message, Stable, StateTree, Volatile};
 use quorate_machine::{Input, Machine as _, NodeId, Outbox, Output, State, handle};
 
 use crate::pbft::history::History;
@@ -32,7 +32,7 @@ pub(super) struct Past {
     /// The messages in flight, each after its sender and its receiver.
     delayed: Vec<(NodeId, NodeId, Message)>,
     /// Each checkpoint that has become stable, with its state, oldest first.
-    pub(super) checkpoints: Vec<(Stable, Snapshot)>,
+    pub(super) checkpoints: Vec<(Stable, StateTree)>,
 }
 
 fn index(node: NodeId) -> usize {
@@ -98,13 +98,13 @@ impl Past {
     }
 
     fn note_checkpoint(&mut self, node: NodeId) {
-        let durable = &self.states[index(node)].durable;
+        let State { durable, volatile } = &self.states[index(node)];
         let mut known = self.checkpoints.iter();
         if known.all(|(stable, _)| stable.checkpoint.sequence < durable.low())
             && let Some(stable) = &durable.stable
-            && let Some(snapshot) = durable.snapshots.get(&durable.low())
+            && let Some(tree) = volatile.trees.get(&durable.low())
         {
-            self.checkpoints.push((stable.clone(), snapshot.clone()));
+            self.checkpoints.push((stable.clone(), tree.clone()));
         }
     }
 

@@ -87,6 +87,7 @@ fn keeps_limits(replica: &Replica, State { durable, volatile }: &State<Variant<R
         && volatile.votes.keys().all(is_current)
         && volatile.checkpoints.keys().all(is_current)
         && durable.snapshots.keys().all(|at| durable.low() <= *at)
+        && volatile.trees.len() <= durable.snapshots.len().max(1)
         && replica.sizes.replicas.iter().all(has_few_checkpoints)
         && requests.all(fits)
         && volatile.pending.len() <= replica.pending_max
@@ -104,9 +105,9 @@ pub(super) fn sources_keep_their_states(nodes: &[&Node]) -> bool {
         };
         let index = usize::try_from(source.node.0).expect("a node of the world");
         nodes[index].up().is_none_or(|source| {
-            let lent = source.volatile.loans.values().map(|loan| &loan.snapshot);
-            let mut kept = source.durable.snapshots.values().chain(lent);
-            kept.any(|snapshot| snapshot.checkpoint() == fetching.stable.checkpoint)
+            let lent = source.volatile.loans.values().map(|loan| &loan.tree);
+            let mut kept = source.volatile.trees.values().chain(lent);
+            kept.any(|tree| tree.checkpoint() == fetching.stable.checkpoint)
         })
     })
 }

@@ -35,7 +35,7 @@ const SIZES: &str = "batch_entries_max batch_bytes_max messages_max entries kept
                      neighbours_max helpers updates_max update_pings suspicion_periods \
                      max fan_bits bucket_max delivered_max handover_keys_max chunk_keys_max \
                      collected_keys_max missed_polls_max flight_bytes_max short_bytes_max \
-                     lifetime_ticks kept_ticks resend_long_ms \
+                     lifetime_ticks kept_ticks resend_long_ms transfer_bytes \
                      items_max bytes_max item_bytes_max room queue_max page_items_max";
 
 /// The lines of a machine's `Debug` text, without its nodes and the numbers of its sizes.

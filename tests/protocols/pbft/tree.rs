@@ -1,0 +1,233 @@
+//! PBFT: the tree of digests depends only on the state, and a checkpoint or a transfer costs what
+//! has changed. The tests count bytes, and measure no time.
+
+use std::cell::Cell;
+
+use proptest::collection::vec;
+use proptest::prelude::*;
+use quorate_machine::{Durable as _, NodeId};
+use quorate_models::pbft::Symbolic;
+use quorate_protocols::consensus::pbft::{
+    Call, Digest, Durable, Entry, Keys, Node, PAGE_BYTES_MAX, Pbft, Service, Signature, Sizes,
+    StateTree, Statement, TRANSFER_BYTES, Watermarks,
+};
+use quorate_protocols::values::bytes::Bytes;
+use quorate_protocols::values::kv::{Operation, RequestId};
+use quorate_simulation::{Simulation, Speed, encoded_bytes, ms};
+use serde::Serialize;
+
+use super::replicas::put;
+
+const PRIMARY: NodeId = NodeId(0);
+const LAGGARD: NodeId = NodeId(3);
+
+/// A write changes a value, adds a session and expires another. Each of the three has a page, and
+/// less than a page of digests above it. Ordering the write takes less than one more page.
+const WRITE_BYTES_MAX: usize = 7 * PAGE_BYTES_MAX;
+
+thread_local! {
+    static HASHED_BYTES: Cell<usize> = const { Cell::new(0) };
+}
+
+/// Keys that add to [`HASHED_BYTES`].
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+struct CountingKeys(Symbolic);
+
+impl Keys for CountingKeys {
+    fn digest<T: Serialize>(&self, value: &T) -> Digest {
+        HASHED_BYTES.set(HASHED_BYTES.get() + encoded_bytes(value));
+        self.0.digest(value)
+    }
+
+    fn sign<T: Statement>(&self, statement: &T) -> Signature {
+        self.0.sign(statement)
+    }
+
+    fn verify<T: Statement>(&self, by: NodeId, statement: &T, signature: &Signature) -> bool {
+        self.0.verify(by, statement, signature)
+    }
+}
+
+/// Four replicas that take a checkpoint after each write.
+struct Store(Simulation<Pbft<CountingKeys>>);
+
+impl Store {
+    fn new(key_count: u64, page_bytes_max: usize, transfer_bytes: usize) -> Self {
+        let mut durable = Durable::default();
+        for key in 0..key_count {
+            durable.service.values.execute(&put(key, 100));
+        }
+        let watermarks = Watermarks {
+            interval: 1,
+            window: 2,
+        };
+        let speed = Speed {
+            round_trip: ms(2),
+            flush: ms(0),
+        };
+        let mut simulation = Simulation::new([], speed, 0);
+        for me in (0..4).map(NodeId) {
+            let machine = Pbft {
+                page_bytes_max,
+                transfer_bytes,
+                batch_requests_max: 1,
+                clients_max: 3,
+                ..Pbft::new(me, Sizes::of(4), watermarks, CountingKeys(Symbolic::Of(me)))
+            };
+            simulation.start(me, machine, durable.clone());
+        }
+        Self(simulation)
+    }
+
+    /// A store with the sizes of a deployment, after its first checkpoint.
+    fn deployed(key_count: u64) -> Self {
+        let mut store = Self::new(key_count, PAGE_BYTES_MAX, TRANSFER_BYTES);
+        store.write(put(0, 99));
+        store
+    }
+
+    fn durable(&self, node: NodeId) -> &Durable {
+        &self.0.members[&node].state.durable
+    }
+
+    /// Each write has a new client, so that old sessions expire.
+    fn write(&mut self, operation: Operation) {
+        let since = self.durable(PRIMARY).service.executed.0;
+        let request_id = RequestId {
+            since,
+            ..RequestId::new(since, 1)
+        };
+        self.0.call(PRIMARY, |call_id| Call {
+            call_id,
+            request_id,
+            operation,
+        });
+        self.0.run_for(ms(10));
+        assert_eq!(self.durable(PRIMARY).low().0, since + 1);
+    }
+
+    /// Reconnects the laggard, makes one more write, and waits until the laggard has caught up.
+    fn catch_up(&mut self) {
+        self.0.heal();
+        self.write(put(0, 98));
+        self.0.run_for(ms(500));
+        assert!(self.durable(LAGGARD).snapshots == self.durable(PRIMARY).snapshots);
+    }
+}
+
+#[test]
+fn a_checkpoint_hashes_and_journals_only_what_has_changed() {
+    for key_count in [1_000, 30_000] {
+        let mut store = Store::deployed(key_count);
+        // The first checkpoint after a restart is no exception.
+        store.0.restart(LAGGARD);
+        for key in (0..key_count).step_by(331).take(10) {
+            let before = store.durable(PRIMARY).clone();
+            HASHED_BYTES.set(0);
+            store.write(put(key, 101));
+            let hashed = HASHED_BYTES.get() / store.0.members.len();
+            assert!((1..WRITE_BYTES_MAX).contains(&hashed), "{hashed} bytes");
+            let journalled = encoded_bytes(&store.durable(PRIMARY).changes_since(&before));
+            assert!(journalled < WRITE_BYTES_MAX, "{journalled} bytes");
+        }
+    }
+}
+
+#[test]
+fn a_restarted_replica_fetches_and_hashes_only_what_differs() {
+    let mut store = Store::deployed(10_000);
+    store.0.isolate(LAGGARD);
+    let missed = [1_111, 4_444, 7_777];
+    for key in missed {
+        store.write(put(key, 101));
+    }
+    store.0.restart(LAGGARD);
+    store.0.sent = Some(Vec::new());
+    HASHED_BYTES.set(0);
+    store.catch_up();
+    let received: usize = store
+        .0
+        .sent
+        .iter()
+        .flatten()
+        .filter(|(_, to, _)| *to == LAGGARD)
+        .map(|(.., message)| encoded_bytes(message))
+        .sum();
+    let bytes_max = (missed.len() + 1) * WRITE_BYTES_MAX;
+    assert!(received < bytes_max, "{received} bytes");
+    // The laggard hashes each node on arrival and for its own tree. The others hash the last write.
+    assert!(HASHED_BYTES.get() < 2 * bytes_max + 3 * WRITE_BYTES_MAX);
+}
+
+/// The client tries many keys, and keeps those that fall into the same 64th of the tree.
+#[test]
+fn keys_that_are_chosen_for_their_positions_make_no_large_page() {
+    let tree_of = |keys: &[Bytes]| {
+        let mut service = Service::default();
+        for key in keys {
+            service
+                .values
+                .restore_row(key, Some("v".repeat(300).into()));
+        }
+        StateTree::of(&Symbolic::Checked, service, None, PAGE_BYTES_MAX)
+    };
+    let tried: Vec<Bytes> = (0..5_000).map(|key| key.to_string().into()).collect();
+    let mut chosen = Vec::new();
+    for part in tree_of(&tried).parts(None) {
+        if let Node::Page(entries) = part.node
+            && part.path.0.starts_with(&[0, 0, 0])
+        {
+            chosen.extend(entries.into_iter().filter_map(|entry| match entry {
+                Entry::Value(key, _) => Some(key),
+                Entry::Session(..) => None,
+            }));
+        }
+    }
+    let sizes: Vec<usize> = tree_of(&chosen)
+        .parts(None)
+        .map(|part| encoded_bytes(&part.node))
+        .collect();
+    assert!(sizes.iter().sum::<usize>() > 5 * PAGE_BYTES_MAX);
+    assert!(sizes.iter().all(|bytes| *bytes <= PAGE_BYTES_MAX));
+}
+
+fn writes() -> impl Strategy<Value = Vec<Operation>> {
+    let write = prop_oneof![
+        (0_u64..20, prop::sample::select(vec![1, 50, 500]))
+            .prop_map(|(key, bytes)| put(key, bytes)),
+        (0_u64..20).prop_map(|key| Operation::Delete {
+            key: key.to_string()
+        }),
+    ];
+    vec(write, 1..25)
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig::with_cases(48))]
+
+    /// The writes split, join and empty pages, both before and after the laggard's last checkpoint.
+    #[test]
+    fn execution_transfer_and_restart_lead_to_the_same_tree(
+        key_count in 0_u64..20,
+        page_bytes_max in 0_usize..800,
+        transfer_bytes in 1_usize..1_500,
+        shared in writes(),
+        missed in writes(),
+    ) {
+        let mut store = Store::new(key_count, page_bytes_max, transfer_bytes);
+        for write in shared {
+            store.write(write);
+        }
+        store.0.isolate(LAGGARD);
+        for write in missed {
+            store.write(write);
+        }
+        store.catch_up();
+        store.0.restart(NodeId(1));
+        let service = store.durable(PRIMARY).service.clone();
+        let from_scratch = StateTree::of(&Symbolic::Checked, service, None, page_bytes_max);
+        for member in store.0.members.values() {
+            prop_assert!(member.state.volatile.trees.values().eq([&from_scratch]));
+        }
+    }
+}
