@@ -57,6 +57,10 @@ impl Store {
         for key in 0..key_count {
             durable.service.values.execute(&put(key, 100));
         }
+        Self::with_disk(&durable, page_bytes_max, transfer_bytes)
+    }
+
+    fn with_disk(durable: &Durable, page_bytes_max: usize, transfer_bytes: usize) -> Self {
         let watermarks = Watermarks {
             interval: 1,
             window: 2,
@@ -106,11 +110,23 @@ impl Store {
         assert_eq!(self.durable(PRIMARY).low().0, since + 1);
     }
 
+    fn bytes_sent_to_laggard(&self) -> usize {
+        self.0
+            .sent
+            .iter()
+            .flatten()
+            .filter(|(_, to, _)| *to == LAGGARD)
+            .map(|(.., message)| encoded_bytes(message))
+            .sum()
+    }
+
     /// Reconnects the laggard, makes one more write, and waits until the laggard has caught up.
     fn catch_up(&mut self) {
         self.0.heal();
         self.write(put(0, 98));
-        self.0.run_for(ms(500));
+        // If a round was lost during the cut, the laggard asks again only after a timeout.
+        let fetch_ms = self.0.members[&LAGGARD].machine.timeouts.fetch_ms;
+        self.0.run_for(ms(500) + fetch_ms * ms(1));
         assert!(self.durable(LAGGARD).snapshots == self.durable(PRIMARY).snapshots);
     }
 }
@@ -145,18 +161,34 @@ fn a_restarted_replica_fetches_and_hashes_only_what_differs() {
     store.0.sent = Some(Vec::new());
     HASHED_BYTES.set(0);
     store.catch_up();
-    let received: usize = store
-        .0
-        .sent
-        .iter()
-        .flatten()
-        .filter(|(_, to, _)| *to == LAGGARD)
-        .map(|(.., message)| encoded_bytes(message))
-        .sum();
+    let received = store.bytes_sent_to_laggard();
     let bytes_max = (missed.len() + 1) * WRITE_BYTES_MAX;
     assert!(received < bytes_max, "{received} bytes");
     // The laggard hashes each node on arrival and for its own tree. The others hash the last write.
     assert!(HASHED_BYTES.get() < 2 * bytes_max + 3 * WRITE_BYTES_MAX);
+}
+
+/// Each write adds a session and expires another, which moves the long pages beside them.
+#[test]
+fn a_long_value_is_not_hashed_or_sent_again_when_its_neighbours_change() {
+    const LONG_BYTES: usize = 100_000;
+    let mut durable = Durable::default();
+    for key in 1..=12 {
+        durable.service.values.execute(&put(key, LONG_BYTES));
+    }
+    let mut store = Store::with_disk(&durable, PAGE_BYTES_MAX, TRANSFER_BYTES);
+    store.write(put(0, 1));
+    for _ in 0..5 {
+        store.0.sent = Some(Vec::new());
+        HASHED_BYTES.set(0);
+        store.0.isolate(LAGGARD);
+        (0..3).for_each(|_| store.write(put(0, 1)));
+        store.catch_up();
+        let received = store.bytes_sent_to_laggard();
+        assert!(received < LONG_BYTES, "{received} bytes");
+        let hashed = HASHED_BYTES.get();
+        assert!(hashed < LONG_BYTES, "{hashed} bytes");
+    }
 }
 
 /// The client tries many keys, and keeps those that fall into the same 64th of the tree.

@@ -94,6 +94,7 @@ impl Fetching {
 
     fn add_node(&mut self, path: &Path, node: Node) {
         let service = &mut self.service;
+        let mut differing = Vec::new();
         let old = self.base.as_ref().and_then(|base| base.subtree(path));
         match node {
             Node::Page(entries) => {
@@ -113,11 +114,16 @@ impl Fetching {
                     match digest {
                         None => remove_values(service, old_child),
                         Some(digest) if old_child.is_some_and(|it| it.digest == digest) => {}
-                        Some(digest) => {
-                            self.missing.insert(path.child(digit), digest);
-                        }
+                        Some(digest) => differing.push((path.child(digit), digest)),
                     }
                 }
+            }
+        }
+        for (child, digest) in differing {
+            if let Some(moved) = self.base.as_ref().and_then(|it| it.long_page(digest)) {
+                self.add_node(&child, moved);
+            } else {
+                self.missing.insert(child, digest);
             }
         }
     }

@@ -19,6 +19,10 @@
 //! c and d share a page again. So the tree depends only on the entries, and replicas agree on it
 //! whether they have executed, fetched or recovered their state.
 //!
+//! **Long pages.** An entry that is larger than a page gets a *long page* of its own, which may
+//! have megabytes. That page moves down when a neighbour is added, as d did above, and up when the
+//! neighbour is deleted. Its digest stays the same, so it is neither hashed nor fetched again.
+//!
 //! **Chosen keys.** The thesis adds up the digests of the children. Here they are hashed together,
 //! because a client that chooses many values can make two sums collide. Nor can a client overfill a
 //! page, since a full page is split. It can only deepen a branch, by searching for keys with
@@ -34,6 +38,7 @@ use serde::{Deserialize, Serialize};
 use super::keys::{Digest, Keys};
 use super::service::Service;
 use super::statements::{Checkpoint, Client, Entry, FAN_OUT, Node, Part, Path, Root};
+use quorate_machine::Map;
 use quorate_values::bytes::Bytes;
 
 /// The number of digits in a position. Only keys whose digests collide share all of them.
@@ -47,6 +52,8 @@ pub struct StateTree {
     service: Service,
     /// The whole tree, or `None` if the state has no entries.
     top: Option<Arc<Subtree>>,
+    /// The key on each long page, by the digest of the page.
+    long_pages: Map<Digest, Key>,
 }
 
 /// A node with everything below it. It covers at least one entry.
@@ -84,10 +91,11 @@ impl StateTree {
         base: Option<&Self>,
         page_bytes_max: usize,
     ) -> Self {
-        let builder = Builder {
+        let mut builder = Builder {
             keys,
             service: &service,
             page_bytes_max,
+            long_pages: base.map_or_else(Map::new, |it| it.long_pages.clone()),
         };
         let changed = service
             .keys_changed_since(base.map_or(&Service::default(), Self::service))
@@ -96,6 +104,7 @@ impl StateTree {
         let top = builder.update(base.and_then(|it| it.top.as_ref()), 0, changed);
         Self {
             digest: keys.digest(&service.root(top.as_deref())),
+            long_pages: builder.long_pages,
             service,
             top,
         }
@@ -134,11 +143,9 @@ impl StateTree {
         let mut stack = Vec::from_iter(self.subtree(&start).map(|subtree| (start, subtree)));
         core::iter::from_fn(move || {
             let (path, subtree) = stack.pop()?;
-            let known = base.and_then(|it| it.subtree(&path));
             for digit in Path::DIGITS.into_iter().rev() {
-                let known_digest = known.and_then(|it| it.child(digit)).map(|it| it.digest);
                 if let Some(child) = subtree.child(digit)
-                    && Some(child.digest) != known_digest
+                    && !base.is_some_and(|it| it.has(&path.child(digit), child.digest))
                 {
                     stack.push((path.child(digit), child));
                 }
@@ -148,6 +155,18 @@ impl StateTree {
             let kept = old.map_or(0, |old| node.remove_kept(old));
             Some(Part { path, node, kept })
         })
+    }
+
+    /// True if a replica with this tree need not fetch the node that has `digest` at `path`.
+    fn has(&self, path: &Path, digest: Digest) -> bool {
+        self.subtree(path).is_some_and(|it| it.digest == digest)
+            || self.long_pages.contains_key(&digest)
+    }
+
+    /// Returns the long page with this digest, wherever it is in the tree.
+    pub(super) fn long_page(&self, digest: Digest) -> Option<Node> {
+        let entry = self.service.entry(self.long_pages.get(&digest)?)?;
+        Some(Node::Page(Vec::from([entry])))
     }
 
     /// The total size of the entries.
@@ -195,12 +214,14 @@ impl Subtree {
     }
 }
 
-/// A key with the two facts that determine its page.
+/// A key with the facts that determine its page.
 struct Placed {
     key: Key,
     position: Digest,
     /// The size of the entry, or `None` if the entry has been removed.
     bytes: Option<usize>,
+    /// The entry's page in the base, if the entry was alone there and has not changed.
+    own_page: Option<Arc<Subtree>>,
 }
 
 /// Builds the subtrees of one state.
@@ -208,6 +229,8 @@ struct Builder<'a, K> {
     keys: &'a K,
     service: &'a Service,
     page_bytes_max: usize,
+    /// Becomes [`StateTree::long_pages`].
+    long_pages: Map<Digest, Key>,
 }
 
 impl<K: Keys> Builder<'_, K> {
@@ -218,6 +241,7 @@ impl<K: Keys> Builder<'_, K> {
         Placed {
             position: self.keys.digest(&(LABEL, &key)),
             bytes: self.service.entry(&key).map(|entry| entry.bytes()),
+            own_page: None,
             key,
         }
     }
@@ -225,13 +249,16 @@ impl<K: Keys> Builder<'_, K> {
     /// Returns the subtree that replaces `old`, in which the keys `changed` have been written or
     /// removed. Returns `None` if no entry is left.
     fn update(
-        &self,
+        &mut self,
         old: Option<&Arc<Subtree>>,
         depth: usize,
         mut changed: Vec<Placed>,
     ) -> Option<Arc<Subtree>> {
         if changed.is_empty() {
             return old.cloned();
+        }
+        if let Some(replaced) = old {
+            self.long_pages.remove(&replaced.digest);
         }
         match old.map(|it| &it.content) {
             Some(Content::Children(children)) => {
@@ -241,7 +268,10 @@ impl<K: Keys> Builder<'_, K> {
             Some(Content::Page(keys)) => {
                 for key in keys {
                     if changed.iter().all(|it| it.key != *key) {
-                        changed.push(self.place(key.clone()));
+                        changed.push(Placed {
+                            own_page: old.filter(|_| keys.len() == 1).cloned(),
+                            ..self.place(key.clone())
+                        });
                     }
                 }
             }
@@ -249,7 +279,16 @@ impl<K: Keys> Builder<'_, K> {
         }
         changed.retain(|it| it.bytes.is_some());
         let bytes = changed.iter().filter_map(|it| it.bytes).sum();
-        if self.fits_on_page(changed.len(), bytes) || depth == DEPTH_MAX {
+        if let [only] = &changed[..] {
+            let page = only
+                .own_page
+                .clone()
+                .or_else(|| self.page(Vec::from([only.key.clone()]), bytes))?;
+            if bytes > self.page_bytes_max {
+                self.long_pages.insert(page.digest, only.key.clone());
+            }
+            Some(page)
+        } else if bytes <= self.page_bytes_max || depth == DEPTH_MAX {
             // `into_iter` would reuse the far larger allocation of `changed` for the page.
             self.page(changed.iter().map(|it| it.key.clone()).collect(), bytes)
         } else {
@@ -259,7 +298,7 @@ impl<K: Keys> Builder<'_, K> {
 
     /// Passes each changed key to its child. Joins the children if they then fit on one page.
     fn update_children(
-        &self,
+        &mut self,
         old: &[Option<Arc<Subtree>>; FAN_OUT],
         depth: usize,
         changed: Vec<Placed>,
@@ -277,16 +316,14 @@ impl<K: Keys> Builder<'_, K> {
         let present = || children.iter().flatten();
         let entry_count = present().map(|it| it.entry_count).sum();
         let bytes = present().map(|it| it.bytes).sum();
-        if self.fits_on_page(entry_count, bytes) {
+        if entry_count == 1 {
+            // The only page moves up, and keeps its digest.
+            present().next().cloned()
+        } else if bytes <= self.page_bytes_max {
             self.page(present().flat_map(|it| it.keys()).collect(), bytes)
         } else {
             Some(self.hash(Content::Children(children), entry_count, bytes))
         }
-    }
-
-    /// An entry that is larger than a page gets a page of its own.
-    fn fits_on_page(&self, entry_count: usize, bytes: usize) -> bool {
-        entry_count <= 1 || bytes <= self.page_bytes_max
     }
 
     fn page(&self, mut keys: Vec<Key>, bytes: usize) -> Option<Arc<Subtree>> {
