@@ -5,11 +5,11 @@ use std::cell::Cell;
 
 use proptest::collection::vec;
 use proptest::prelude::*;
-use quorate_machine::{Durable as _, NodeId};
+use quorate_machine::{Durable as _, Input, NodeId};
 use quorate_models::pbft::Symbolic;
 use quorate_protocols::consensus::pbft::{
-    Call, Digest, Durable, Entry, Keys, Node, PAGE_BYTES_MAX, Pbft, Service, Signature, Sizes,
-    StateTree, Statement, TRANSFER_BYTES, Watermarks,
+    Call, Digest, Durable, Entry, Keys, Message, Node, PAGE_BYTES_MAX, Path, Pbft, Service,
+    Signature, Sizes, StateTree, Statement, TRANSFER_BYTES, Watermarks,
 };
 use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::kv::{Operation, RequestId};
@@ -17,6 +17,7 @@ use quorate_simulation::{Simulation, Speed, encoded_bytes, ms};
 use serde::Serialize;
 
 use super::replicas::put;
+use crate::harness::give;
 
 const PRIMARY: NodeId = NodeId(0);
 const LAGGARD: NodeId = NodeId(3);
@@ -189,6 +190,40 @@ fn a_long_value_is_not_hashed_or_sent_again_when_its_neighbours_change() {
         let hashed = HASHED_BYTES.get();
         assert!(hashed < LONG_BYTES, "{hashed} bytes");
     }
+}
+
+#[test]
+fn a_source_builds_no_node_twice_and_none_that_the_receiver_has() {
+    let mut store = Store::deployed(1_000);
+    let stable = |store: &Store| store.durable(PRIMARY).stable.as_ref().unwrap().checkpoint;
+    let base = stable(&store);
+    store.0.isolate(LAGGARD);
+    let next_round = Message::Fetch {
+        checkpoint: base,
+        base: None,
+        wanted: Vec::new(),
+    };
+    store.0.inject(LAGGARD, PRIMARY, next_round);
+    store.write(put(0, 1));
+    let source = &store.0.members[&PRIMARY];
+    let is_answered = |paths: &[&[u8]]| {
+        let message = Message::Fetch {
+            checkpoint: stable(&store),
+            base: Some(base),
+            wanted: paths.iter().map(|it| Path(it.to_vec())).collect(),
+        };
+        let input = Input::Message {
+            from: LAGGARD,
+            message,
+        };
+        !give(&source.machine, &mut source.state.clone(), input).is_empty()
+    };
+    assert!(is_answered(&[&[0], &[1], &[2], &[3]]));
+    assert!(!is_answered(&[&[3], &[2], &[1], &[0]]), "out of order");
+    assert!(!is_answered(&[&[], &[]]), "repeated");
+    assert!(!is_answered(&[&[], &[0]]), "nested");
+    // The write has changed too few entries to touch all four children of the root.
+    assert!((0..4).any(|digit| !is_answered(&[&[digit]])), "unchanged");
 }
 
 /// The client tries many keys, and keeps those that fall into the same 64th of the tree.

@@ -81,7 +81,7 @@ impl Fetching {
                 kept,
             } = part;
             if kept != 0 {
-                node.restore_kept(self.base.as_ref()?.node(&path)?, kept);
+                node.restore_kept(self.base.as_ref()?.short_node(&path)?, kept);
             }
             if keys.digest(&node) != *expected {
                 return None;

@@ -447,8 +447,8 @@ pub enum Message {
         checkpoint: Checkpoint,
         /// The earlier state that the sender already has, if any.
         base: Option<Checkpoint>,
-        /// The nodes to send. If there are none, the sender has the whole state, and requests the
-        /// next stable one.
+        /// The nodes to send, in increasing order, and none below another. If there are none, the
+        /// sender has the whole state, and requests the next stable one.
         wanted: Vec<Path>,
     },
     /// The answer to a request for nodes.

@@ -418,7 +418,10 @@ impl<K: Keys> Pbft<K> {
         (base, wanted): (Option<Checkpoint>, Vec<Path>),
         out: &mut Outbox<Self>,
     ) {
-        if !self.is_peer(from) || wanted.len() > WANTED_MAX {
+        // Overlapping subtrees would make this replica build the same nodes many times.
+        let are_disjoint =
+            wanted.is_sorted_by(|path, next| path < next && !next.0.starts_with(&path.0));
+        if !self.is_peer(from) || wanted.len() > WANTED_MAX || !are_disjoint {
             return;
         }
         let lent = state.volatile.loans.get(&from);

@@ -133,25 +133,26 @@ impl StateTree {
         self.parts_from(Path::default(), base).skip(1)
     }
 
-    /// Returns the node at `start` if there is one, and then the nodes below it that `base` lacks,
-    /// each before its children.
+    /// Returns the nodes at and below `start` that `base` lacks, each before its children.
     pub(super) fn parts_from<'a>(
         &'a self,
         start: Path,
         base: Option<&'a Self>,
     ) -> impl Iterator<Item = Part> {
-        let mut stack = Vec::from_iter(self.subtree(&start).map(|subtree| (start, subtree)));
+        let lacking = move |path: Path| {
+            let subtree = self.subtree(&path)?;
+            let is_known = base.is_some_and(|it| it.has(&path, subtree.digest));
+            (!is_known).then_some((path, subtree))
+        };
+        let mut stack = Vec::from_iter(lacking(start));
         core::iter::from_fn(move || {
             let (path, subtree) = stack.pop()?;
             for digit in Path::DIGITS.into_iter().rev() {
-                if let Some(child) = subtree.child(digit)
-                    && !base.is_some_and(|it| it.has(&path.child(digit), child.digest))
-                {
-                    stack.push((path.child(digit), child));
-                }
+                stack.extend(lacking(path.child(digit)));
             }
             let mut node = self.service.node(&subtree.content);
-            let old = base.and_then(|it| it.node(&path));
+            // A long page has nothing in common with another node, and may be costly to copy.
+            let old = base.and_then(|it| it.short_node(&path));
             let kept = old.map_or(0, |old| node.remove_kept(old));
             Some(Part { path, node, kept })
         })
@@ -174,8 +175,11 @@ impl StateTree {
         self.top.as_ref().map_or(0, |top| top.bytes)
     }
 
-    pub(super) fn node(&self, path: &Path) -> Option<Node> {
-        Some(self.service.node(&self.subtree(path)?.content))
+    /// Returns the node at `path`, unless it is a long page.
+    pub(super) fn short_node(&self, path: &Path) -> Option<Node> {
+        let subtree = self.subtree(path)?;
+        let is_long = self.long_pages.contains_key(&subtree.digest);
+        (!is_long).then(|| self.service.node(&subtree.content))
     }
 
     pub(super) fn subtree(&self, path: &Path) -> Option<&Subtree> {
