@@ -12,7 +12,7 @@ use quorate_protocols::consensus::pbft::{
     Signature, Sizes, StateTree, Statement, TRANSFER_BYTES, Watermarks,
 };
 use quorate_protocols::values::bytes::Bytes;
-use quorate_protocols::values::kv::{Operation, RequestId};
+use quorate_protocols::values::kv::{Operation, Record, Reply, RequestId};
 use quorate_simulation::{Simulation, Speed, encoded_bytes, ms};
 use serde::Serialize;
 
@@ -121,6 +121,12 @@ impl Store {
             .sum()
     }
 
+    fn restart_laggard_from(&mut self, disk: Durable) {
+        let machine = self.0.members[&LAGGARD].machine.clone();
+        self.0.crash(LAGGARD);
+        self.0.start(LAGGARD, machine, disk);
+    }
+
     /// Reconnects the laggard, makes one more write, and waits until the laggard has caught up.
     fn catch_up(&mut self) {
         self.0.heal();
@@ -130,6 +136,15 @@ impl Store {
         self.0.run_for(ms(500) + fetch_ms * ms(1));
         assert!(self.durable(LAGGARD).snapshots == self.durable(PRIMARY).snapshots);
     }
+}
+
+/// Encodes the changes from `old` to `new` as a journal does, decodes them, and applies them.
+fn replayed(mut old: Durable, new: &Durable) -> Durable {
+    let journal = postcard::to_allocvec(&new.changes_since(&old)).unwrap();
+    for change in postcard::from_bytes::<Vec<_>>(&journal).unwrap() {
+        old.apply(change);
+    }
+    old
 }
 
 #[test]
@@ -224,6 +239,29 @@ fn a_source_builds_no_node_twice_and_none_that_the_receiver_has() {
     assert!(!is_answered(&[&[], &[0]]), "nested");
     // The write has changed too few entries to touch all four children of the root.
     assert!((0..4).any(|digit| !is_answered(&[&[digit]])), "unchanged");
+}
+
+#[test]
+fn a_transfer_removes_a_stray_session_from_memory_and_from_the_journal() {
+    // The first state is a single short page, which is sent without a turn of a source.
+    for key_count in [0, 100] {
+        let mut store = Store::deployed(key_count);
+        let mut diverged = store.durable(LAGGARD).clone();
+        let stray = Record {
+            serial: 1,
+            digest: put(0, 1).digest(),
+            reply: Reply::Forgotten,
+            moment: 1_000,
+        };
+        diverged.service.sessions.insert((LAGGARD, 77), stray);
+        store.restart_laggard_from(diverged.clone());
+        store.write(put(0, 1));
+        store.0.isolate(LAGGARD);
+        (0..3).for_each(|_| store.write(put(0, 1)));
+        store.catch_up();
+        let healed = store.durable(LAGGARD);
+        assert!(replayed(diverged, healed) == *healed);
+    }
 }
 
 /// The client tries many keys, and keeps those that fall into the same 64th of the tree.

@@ -12,7 +12,7 @@ use super::statements::{
 };
 use quorate_machine::{Element, Map, MapOf, Tree};
 use quorate_values::bytes::Bytes;
-use quorate_values::kv::Record;
+use quorate_values::kv::{Record, Records};
 
 /// The progress of a sequence number in the current view.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -137,6 +137,9 @@ pub enum Change {
     Session(Client, Record),
     /// The sequence number up to which sessions were forgotten.
     Forgotten(u64),
+    /// Drops all sessions and resets [`Change::Forgotten`], when a transfer replaces a state that
+    /// has diverged. The true sessions follow.
+    SessionsCleared,
 }
 
 /// Returns the changes between two versions of a map: first the changed entries, then the removed
@@ -169,12 +172,30 @@ impl Service {
         }
         let rows = differences(self.values.rows(), old.values.rows(), Change::Value);
         changes.extend(rows);
-        let sessions = self.sessions.changed_since(&old.sessions);
+        let cleared = Records::default();
+        let old_sessions = if self.sessions_can_follow(old) {
+            &old.sessions
+        } else {
+            changes.push(Change::SessionsCleared);
+            &cleared
+        };
+        let sessions = self.sessions.changed_since(old_sessions);
         changes.extend(sessions.map(|(client, last)| Change::Session(*client, last.clone())));
         let forgotten = self.sessions.forgotten();
-        if forgotten != old.sessions.forgotten() {
+        if forgotten != old_sessions.forgotten() {
             changes.push(Change::Forgotten(forgotten));
         }
+    }
+
+    /// True if writing and forgetting sessions can turn those of `old` into those of this state.
+    fn sessions_can_follow(&self, old: &Self) -> bool {
+        let forgotten = self.sessions.forgotten();
+        old.sessions.forgotten() <= forgotten
+            && self
+                .sessions
+                .removed_since(&old.sessions)
+                .filter_map(|client| old.sessions.get(client))
+                .all(|last| last.moment <= forgotten)
     }
 }
 
@@ -244,6 +265,7 @@ impl quorate_machine::Durable for Durable {
             Change::Value(key, value) => self.service.values.restore_row(&key, value),
             Change::Session(client, last) => self.service.sessions.insert(client, last),
             Change::Forgotten(sequence) => self.service.sessions.forget(sequence),
+            Change::SessionsCleared => self.service.sessions = Records::default(),
         }
     }
 }

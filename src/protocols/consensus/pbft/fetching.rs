@@ -27,6 +27,8 @@ pub(super) const WANTED_MAX: usize = 2048;
 pub struct Fetching {
     /// The checkpoint, with its proof.
     pub stable: Stable,
+    /// The root of its tree, which is kept in case the transfer must begin again without the base.
+    pub root: Root,
     /// The receiver's own earlier state, whose nodes need not be fetched.
     pub base: Option<StateTree>,
     /// The state of the base, changed by the nodes that have arrived.
@@ -45,6 +47,7 @@ impl Fetching {
         service.sessions.forget(root.forgotten);
         let mut fetching = Self {
             stable,
+            root: root.clone(),
             base,
             service,
             missing: Map::new(),
@@ -130,7 +133,8 @@ impl Fetching {
 }
 
 /// Removes the values that a subtree of the base covers. A session ends only by being forgotten, so
-/// [`Fetching::new`] has already removed the sessions that the later state lacks.
+/// [`Fetching::new`] has already removed the sessions that the later state lacks. If the base has
+/// diverged, a stray session may remain. The digest of the complete state then shows that.
 fn remove_values(service: &mut Service, subtree: Option<&Subtree>) {
     for key in subtree.into_iter().flat_map(Subtree::keys) {
         if let Key::Value(name) = key {

@@ -299,11 +299,10 @@ impl<K: Keys> Pbft<K> {
                 state.volatile.source = Some(source.clone());
                 return;
             }
-            source.delivered = Some(checkpoint);
-            Self::request_round(source, out);
         }
         let Fetching {
             stable,
+            root,
             base,
             service,
             ..
@@ -315,6 +314,18 @@ impl<K: Keys> Pbft<K> {
             self.page_bytes_max,
         );
         state.volatile.fetching = None;
+        if tree.checkpoint() != checkpoint {
+            // Every node was verified, so the base has diverged from the other replicas. Without a
+            // base, only another `page_bytes_max` can be the cause, and no transfer would help.
+            if base.is_some() {
+                self.continue_round(state, source, Fetching::new(stable, root, None), out);
+            }
+            return;
+        }
+        if let Some(source) = &mut source {
+            source.delivered = Some(checkpoint);
+            Self::request_round(source, out);
+        }
         state.volatile.failed_views = 0;
         state.volatile.drop_done_requests(&service);
         state.durable.service = service;
