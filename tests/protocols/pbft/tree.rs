@@ -152,7 +152,7 @@ fn a_checkpoint_hashes_and_journals_only_what_has_changed() {
     for key_count in [1_000, 30_000] {
         let mut store = Store::deployed(key_count);
         // The first checkpoint after a restart is no exception.
-        store.0.restart(LAGGARD);
+        store.restart_laggard_from(replayed(Durable::default(), store.durable(LAGGARD)));
         for key in (0..key_count).step_by(331).take(10) {
             let before = store.durable(PRIMARY).clone();
             HASHED_BYTES.set(0);
@@ -261,6 +261,39 @@ fn a_transfer_removes_a_stray_session_from_memory_and_from_the_journal() {
         store.catch_up();
         let healed = store.durable(LAGGARD);
         assert!(replayed(diverged, healed) == *healed);
+    }
+}
+
+#[test]
+fn a_compacted_journal_has_each_entry_once_and_recovers_it_once() {
+    let mut store = Store::deployed(1_000);
+    // Without the votes of the others, the laggard keeps all its snapshots.
+    store
+        .0
+        .lose(|_, to, message| to == LAGGARD && matches!(message, Message::Checkpoint(_)));
+    (0..2).for_each(|_| store.write(put(0, 1)));
+    let durable = store.durable(LAGGARD);
+    assert_eq!(durable.snapshots.len(), 3);
+    let journalled = encoded_bytes(&durable.changes_since(&Durable::default()));
+    assert!(journalled < encoded_bytes(&durable.service) + 2 * WRITE_BYTES_MAX);
+
+    store.restart_laggard_from(replayed(Durable::default(), durable));
+    let state = &store.0.members[&LAGGARD].state;
+    let current = state.durable.service.values.rows();
+    let snapshots = state.durable.snapshots.values().map(|it| &it.service);
+    for service in snapshots.chain(state.volatile.trees.values().map(StateTree::service)) {
+        let copied: usize = service
+            .values
+            .rows()
+            .iter()
+            .filter(|(name, value)| {
+                current
+                    .get(*name)
+                    .is_none_or(|it| it.as_ptr() != value.as_ptr())
+            })
+            .map(|(_, value)| value.len())
+            .sum();
+        assert!(copied < WRITE_BYTES_MAX, "{copied} bytes");
     }
 }
 

@@ -185,12 +185,12 @@ impl<K: Keys> Pbft<K> {
     /// Rebuilds the trees of digests after a crash, which hashes the whole state once.
     pub(super) fn restore_trees(&self, state: &mut State<Self>) {
         let State { durable, volatile } = state;
-        // Snapshots that were decoded from the disk share no memory with the current state, so the
-        // next checkpoint would have to compare every value.
+        // The journal recovers each snapshot as a clone of the state (`Change::SnapshotTaken`).
+        // They share their memory, so each tree after the first costs only what has changed.
         let mut services: Vec<_> = durable
             .snapshots
             .values()
-            .map(|snapshot| snapshot.service.sharing_memory_with(&durable.service))
+            .map(|snapshot| snapshot.service.clone())
             .collect();
         if durable.service.executed < durable.low() {
             // A new view has discarded all snapshots, and the coming transfer needs a base.

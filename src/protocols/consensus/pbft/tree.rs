@@ -365,21 +365,6 @@ impl Service {
         values.chain(sessions)
     }
 
-    /// Returns an equal state, whose values share their memory with those of `other` where the two
-    /// agree.
-    pub(super) fn sharing_memory_with(&self, other: &Self) -> Self {
-        let mut values = other.values.clone();
-        for key in self.keys_changed_since(other) {
-            if let Key::Value(name) = key {
-                values.restore_row(&name, self.values.rows().get(&name).cloned());
-            }
-        }
-        Self {
-            values,
-            ..self.clone()
-        }
-    }
-
     fn entry(&self, key: &Key) -> Option<Entry> {
         Some(match key {
             Key::Value(name) => Entry::Value(name.clone(), self.values.rows().get(name)?.clone()),
