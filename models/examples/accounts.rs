@@ -1,11 +1,9 @@
 //! The state machine of a bank. `bank.rs` checks it, and `teller.rs` embeds it.
 
-use std::collections::BTreeMap;
-
 use quorate::prelude::*;
 
 state! {
-    #[derive(Default)] pub struct Bank { pub accounts: BTreeMap<u64, u64> }
+    #[derive(Default)] pub struct Bank { pub accounts: Map<u64, u64> }
     pub enum Command { Deposit(u64, u64), Transfer { from: u64, to: u64, sum: u64 }, Balance(u64) }
 }
 

@@ -1,18 +1,16 @@
 //! The bank's second version, with a new field: each account may make a hundred transfers.
 
-use std::collections::BTreeMap;
-
 use quorate::prelude::*;
 
 use crate::accounts::{Bank, Command};
 
 state! {
-    #[derive(Default)] pub struct LimitedBank { bank: Bank, transfers: BTreeMap<u64, u32> }
+    #[derive(Default)] pub struct LimitedBank { bank: Bank, transfers: Map<u64, u32> }
 }
 
 impl From<Bank> for LimitedBank {
     fn from(bank: Bank) -> Self {
-        let transfers = BTreeMap::new();
+        let transfers = Map::new();
         Self { bank, transfers }
     }
 }
@@ -25,7 +23,7 @@ impl StateMachine for LimitedBank {
 
     fn apply(&mut self, command: Command) -> Self::Reply {
         if let Command::Transfer { from, .. } = command {
-            let count = self.transfers.entry(from).or_default();
+            let count = self.transfers.entry_or_default(from);
             if *count == 100 {
                 return Err("too many transfers".into());
             }

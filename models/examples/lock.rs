@@ -7,8 +7,8 @@ state! {
     enum Call { Acquire }
     enum Message { Acquire(CallId), Granted(CallId, usize) }
     enum Timer { Retry(CallId), Expire }
-    // A token is a position in `granted`.
-    #[derive(Default)] struct Durable { granted: Vec<CallId>, is_held: bool }
+    // `granted` has the token of each call. Tokens count from 0.
+    #[derive(Default)] struct Durable { granted: Map<CallId, usize>, is_held: bool }
 }
 
 impl Protocol for Lock {
@@ -33,12 +33,12 @@ impl Protocol for Lock {
     fn on_message(&self, node: &mut Node<Self>, from: NodeId, message: Message) {
         match message {
             Message::Acquire(id) => {
-                if !node.durable.is_held && !node.durable.granted.contains(&id) {
-                    node.durable.granted.push(id);
+                if !node.durable.is_held && !node.durable.granted.contains_key(&id) {
+                    node.durable.granted.insert(id, node.durable.granted.len());
                     node.durable.is_held = true;
                     self.on_start(node);
                 }
-                if let Some(token) = node.durable.granted.iter().position(|other| *other == id) {
+                if let Some(&token) = node.durable.granted.get(&id) {
                     node.send(from, Message::Granted(id, token));
                 }
             }

@@ -56,8 +56,8 @@ mod seq;
 mod tree;
 
 pub use erased::Element;
-pub use map::{FastMap, Map, MapIter, MapOf};
-pub use seq::{Seq, SeqIter};
+pub use map::{FastMap, Map, MapChange, MapIter, MapOf};
+pub use seq::{Seq, SeqChange, SeqIter};
 pub use tree::{Erased, Tree, Typed};
 /// A set of cluster members, such as the voters for a candidate or a quorum. It has one bit for
 /// each of the node ids 0 to 63.

@@ -19,56 +19,58 @@ use crate::{Durable, Map, NodeId, NodeSet, Seq, Signed, Value};
 )]
 pub trait Data: Value {}
 
+/// Makes standard types [`Data`], and [`Durable`] if they have a default. A journal stores the
+/// whole value whenever any part of it has changed.
 macro_rules! data {
+    (@one $type:ty; $($part:ident)*) => {
+        #[diagnostic::do_not_recommend]
+        impl<$($part: Data),*> Data for $type {}
+
+        #[diagnostic::do_not_recommend]
+        impl<$($part: Data),*> Durable for $type where for<'any> Self: Default {
+            crate::written_whole!();
+        }
+    };
     ($($name:ident $(<$($part:ident),+>)?)*) => {
-        $(
-            #[diagnostic::do_not_recommend]
-            impl$(<$($part: Data),+>)? Data for $name$(<$($part),+>)? {}
-        )*
+        $(data! { @one $name$(<$($part),+>)?; $($($part)+)? })*
     };
     ($(($($part:ident),*))*) => {
-        $(#[diagnostic::do_not_recommend] impl<$($part: Data),*> Data for ($($part,)*) {})*
+        $(data! { @one ($($part,)*); $($part)* })*
     };
 }
 
 data! { bool char u8 u16 u32 u64 u128 usize i8 i16 i32 i64 i128 String NodeId NodeSet }
 data! { Box<T> Option<T> Result<T, E> Signed<T> }
-data! { Vec<T> VecDeque<T> BTreeSet<T> BTreeMap<K, V> Seq<T> Map<K, V> }
+data! { Vec<T> VecDeque<T> BTreeSet<T> BTreeMap<K, V> }
 data! { () (A, B) (A, B, C) (A, B, C, D) }
 
-/// Writes the whole value to the journal whenever any part of it has changed. For state that grows,
-/// implement [`Durable`] instead of [`Data`], so that only the changes are written.
 #[diagnostic::do_not_recommend]
-impl<T: Data + Default> Durable for T {
-    type Change = Self;
-
-    fn changes_since(&self, older: &Self) -> Vec<Self> {
-        Vec::from_iter((self != older).then(|| self.clone()))
-    }
-
-    fn apply(&mut self, change: Self) {
-        *self = change;
-    }
-}
+impl<T: Data> Data for Seq<T> {}
+#[diagnostic::do_not_recommend]
+impl<K: Data, V: Data> Data for Map<K, V> {}
 
 /// Declares structs and enums, and implements [`Data`] for them. Derives `Clone`, `Debug`,
-/// `PartialEq`, `Eq`, `PartialOrd`, `Ord`, `Hash`, `Serialize` and `Deserialize`. The name `serde`
-/// must be in scope; quorate's preludes import it.
+/// `PartialEq`, `Eq`, `PartialOrd`, `Ord`, `Hash`, `Serialize` and `Deserialize`. A type with a
+/// default also becomes [`Durable`]. The name `serde` must be in scope; quorate's preludes import
+/// it.
 ///
 /// ```
+/// # use quorate_machine::Seq;
 /// quorate_machine::state! {
 ///     enum Message { Write(u64), Stored }
-///     #[derive(Default)] struct Durable { log: Vec<u64> }
+///     #[derive(Default)] struct Durable { log: Seq<u64> }
 /// }
 /// ```
 ///
-/// For a generic type, write the derives and `impl Data` yourself.
+/// For a generic type, write the derives and `impl Data` yourself. A durable state also needs
+/// `#[derive(Durable)]`.
 #[macro_export]
 macro_rules! state {
     () => {};
     (@one $name:ident $item:item $($rest:tt)*) => {
         #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-        #[derive(serde::Serialize, serde::Deserialize)]
+        #[derive(serde::Serialize, serde::Deserialize, $crate::Durable)]
+        #[durable(crate = $crate)]
         #[serde(crate = "serde")]
         $item
         impl $crate::Data for $name {}

@@ -29,7 +29,7 @@ use core::fmt;
 
 use serde::Serialize;
 
-use crate::Value;
+use crate::{Durable, Value};
 
 /// The bytes that come before `MessagePack`. An encoding in postcard may begin with them too, so
 /// they only say which format to try first.
@@ -101,6 +101,15 @@ pub fn decode<T: Value>(bytes: &[u8]) -> Option<T> {
 pub fn for_hashing(value: &impl Serialize) -> Vec<u8> {
     let bytes = postcard::to_allocvec(value).or_else(|_| to_described(value));
     bytes.unwrap_or_default()
+}
+
+/// Returns bytes that stand for the fields of a durable state in a hash: their names, their order
+/// and their defaults.
+///
+/// A journal knows a field by its position, and does not store a field that still has its default.
+/// So a journal is labelled with these bytes, and is refused once they change.
+pub fn layout_of<D: Durable>() -> Vec<u8> {
+    to_described(&D::default()).unwrap_or_default()
 }
 
 // Both directions claim to be readable by humans, because serde claims that for whatever stands in

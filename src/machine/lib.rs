@@ -42,6 +42,8 @@ extern crate alloc;
 mod coins;
 mod collections;
 mod data;
+#[doc(hidden)]
+pub mod derived;
 pub mod encoding;
 mod mark;
 pub mod protocol;
@@ -50,6 +52,7 @@ pub mod signatures;
 
 use alloc::string::String;
 use alloc::vec::Vec;
+use core::cmp::Ordering;
 use core::fmt::{self, Debug, Display};
 use core::hash::Hash;
 use core::ops::Range;
@@ -60,10 +63,12 @@ use serde::{Deserialize, Serialize};
 
 pub use coins::{Choice, Coins};
 pub use collections::{
-    Element, Erased, FastMap, Map, MapIter, MapOf, NodeSet, NodeSetIter, Seq, SeqIter, Tree, Typed,
+    Element, Erased, FastMap, Map, MapChange, MapIter, MapOf, NodeSet, NodeSetIter, Seq, SeqChange,
+    SeqIter, Tree, Typed,
 };
 pub use data::Data;
 pub use mark::{Mark, MarkError};
+pub use quorate_derive::Durable;
 pub use quorum::{QuorumError, Quorums};
 pub use signatures::{Signature, Signed};
 
@@ -105,6 +110,45 @@ impl<T> Value for T where
 
 /// State that survives a crash. The [`Default`] value stands for the empty disk of a first boot.
 ///
+/// A journal stores only what each step has changed. [`state!`] and `#[derive(Durable)]` find the
+/// changes of a struct field by field:
+///
+/// | type of a field | what is written when it changes |
+/// |---|---|
+/// | [`Map`] | each entry that was added, changed or removed |
+/// | [`Seq`] | the new elements, and how many were removed at either end; but see [`Seq::retain`] |
+/// | a struct with a default, or another `Durable` type | its own changes |
+/// | anything else, such as a number, an enum, an `Option`, a `Vec` or a `BTreeMap` | its whole value |
+///
+/// ```
+/// use quorate_machine::{Durable, Map, state};
+///
+/// state! { #[derive(Default)] struct Disk { term: u64, values: Map<u32, char> } }
+///
+/// let old = Disk { term: 1, values: (0..10_000).map(|key| (key, 'a')).collect() };
+/// let mut new = old.clone();
+/// new.values.insert(7, 'b');
+/// assert_eq!(format!("{:?}", new.changes_since(&old)), "[values(Insert(7, 'b'))]");
+/// ```
+///
+/// So keep what grows in a `Map` or a `Seq`. Every step copies the durable state, which costs
+/// nothing for these two. The value of an entry is written whole, so prefer `Map<(K, u64), V>` to
+/// `Map<K, Seq<V>>`.
+///
+/// A field with `#[serde(with = ..)]` is also written whole, and so is a struct that serde converts
+/// to another type, of which it skips a field, or that has a `#[repr]`. A field whose type has a
+/// generic parameter is written whole unless that type is spelled `Map`, `FastMap` or `Seq`, or the
+/// field is marked `#[durable(nested)]`.
+///
+/// The names, the order and the defaults of the fields are part of a journal's format. A deployed
+/// node refuses its journal if they have changed. It does not notice every change of a field's
+/// type: raise [`Protocol::VERSION`](protocol::Protocol::VERSION) then.
+///
+/// # Implementing it by hand
+///
+/// This pays only if recovery can compute one part of the state from another, as Raft computes a
+/// snapshot from its log.
+///
 /// An implementation must obey two rules, which the checker tests at every step that it explores:
 ///
 /// 1. If a node's durable state is `old` and later `new`, then applying the changes of
@@ -112,7 +156,7 @@ impl<T> Value for T where
 /// 2. Applying the changes of `new.changes_since(&Self::default())` to the default value also gives
 ///    `new`. The runtime relies on this rule to compact its journal (write-ahead log).
 #[diagnostic::on_unimplemented(message = "declare `{Self}` inside `state! {{ .. }}` with \
-    `#[derive(Default)]`, or implement `Durable` for it")]
+    `#[derive(Default)]`, or derive `Durable` for it")]
 pub trait Durable: Value + Default {
     /// One change of the state, in the form in which it is written to the journal.
     type Change: Value;
@@ -183,21 +227,26 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     fn delay(&self, timer: &Self::Timer) -> Range<Duration>;
 
     /// Returns true if `state` satisfies the node's local invariant, as every reachable state must.
-    /// The checker checks the invariant as a property, and the runtime asserts it before it
-    /// persists a step. The default accepts every state.
+    /// The default accepts every state. Worlds and simulations check the invariant after every
+    /// step.
+    ///
+    /// A deployed node checks it when it boots, and before it persists a batch of steps. It spends
+    /// at most 20 µs of CPU time for each batch on that, plus 1% of a core. So an invariant may
+    /// walk the whole state, but a busy node with a large state then checks only some of its
+    /// batches.
     fn holds(&self, state: &State<Self>) -> bool {
         let _ = state;
         true
     }
 
     /// Returns true if the invariant holds in `after`, assuming that it held in an earlier state of
-    /// the same node, whose durable part was `before`. The runtime calls this method even in
-    /// release builds. It keeps no earlier volatile state, so that handlers change that part in
-    /// place.
+    /// the same node, whose durable part was `before`. The runtime calls this method in place of
+    /// [`Machine::holds`] after a batch, within the same budget. It keeps no earlier volatile
+    /// state, so that handlers change that part in place.
     ///
-    /// The default calls [`Machine::holds`]. A machine with a large state should check only what
-    /// changed (see [`Map::changed_since`](crate::Map::changed_since)), so that the cost of a step
-    /// does not grow with the size of the state.
+    /// The default calls `holds`. Override it to compare the two states, or to look only at what
+    /// has changed (see [`Map::changed_since`](crate::Map::changed_since)), so that the check stays
+    /// cheap enough for every batch.
     fn still_holds(&self, before: &Self::Durable, after: &State<Self>) -> bool {
         let _ = before;
         self.holds(after)
@@ -205,6 +254,9 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
 
     /// Tells an operator what to do about a state in which [`Machine::holds`] is false. The default
     /// is `None`, which means that only a mistake in the protocol leads to such a state.
+    ///
+    /// A deployed node asks this after every batch, and never skips the check of a state that has a
+    /// remedy. So this must be cheap, and must return `None` for a healthy state.
     fn remedy(&self, state: &State<Self>) -> Option<String> {
         let _ = state;
         None
@@ -228,12 +280,26 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
 }
 
 /// The whole state of one node, apart from its timers, which the runtime or the checker tracks.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[serde(bound = "")]
 pub struct State<M: Machine> {
     /// The part that survives a crash.
     pub durable: M::Durable,
     /// The part that is lost in a crash.
     pub volatile: M::Volatile,
+}
+
+// A derived order would require one of the machine too.
+impl<M: Machine> Ord for State<M> {
+    fn cmp(&self, other: &Self) -> Ordering {
+        (&self.durable, &self.volatile).cmp(&(&other.durable, &other.volatile))
+    }
+}
+
+impl<M: Machine> PartialOrd for State<M> {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
 }
 
 /// An input that makes a node take a step.

@@ -29,8 +29,9 @@ pub trait Protocol: Data {
     type Message: Data;
     /// Identifies a timer. Use `()` if the protocol has at most one timer.
     type Timer: Data;
-    /// The state that survives a crash. Any [`Data`] type with a default will do, and is then
-    /// rewritten as a whole at each change. To write only the changes, implement [`Durable`].
+    /// The state that survives a crash. Any type from [`state!`](crate::state) with a default will
+    /// do. Keep what grows in a [`Map`](crate::Map) or a [`Seq`](crate::Seq), of which a journal
+    /// stores only the changes: see [`Durable`](trait@Durable).
     type Durable: Durable;
     /// The state that a crash resets to its default.
     type Volatile: Data + Default;

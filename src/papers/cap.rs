@@ -41,8 +41,8 @@
 //! **Assumes.** The nodes are fixed, none lies, and a disk keeps what it has acknowledged. A record
 //! fits in a message. Nodes may crash, and messages may be lost, repeated and reordered.
 //!
-//! **Leaves out.** Every call rewrites the whole copy on disk, anti-entropy sends all of it, and
-//! tombstones stay forever. For many keys, use the served protocols `register` and `gossip`.
+//! **Leaves out.** Tombstones stay forever. Anti-entropy sends every record, so with 1,000 keys an
+//! idle cluster in the available mode needs half a core. For more, use the protocol `gossip`.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;
@@ -50,7 +50,7 @@ use core::ops::Range;
 use core::time::Duration;
 
 use quorate_machine::protocol::{Node, Protocol};
-use quorate_machine::{CallId, NodeId, NodeSet, state};
+use quorate_machine::{CallId, Map, NodeId, NodeSet, state};
 
 /// The name of an item in the store.
 pub type Key = String;
@@ -105,7 +105,7 @@ state! {
     #[derive(Default)]
     pub struct Disk {
         /// The newest record of each key that this node knows.
-        pub records: BTreeMap<Key, Record>,
+        pub records: Map<Key, Record>,
         /// The number of the latest operation. No number is used twice, even after a restart, so a
         /// late answer cannot count for another operation.
         pub last_operation: u64,
@@ -290,7 +290,9 @@ impl Protocol for Cap {
             Timer::GiveUp(number) => give_up(node, number),
             // A node passes on the writes of others too, so a write gets around a broken link.
             Timer::AntiEntropy => {
-                for (key, record) in node.durable.records.clone() {
+                for (key, record) in &node.durable.records.clone() {
+                    let key = key.clone();
+                    let record = record.clone();
                     node.broadcast(Message::Spread { key, record });
                 }
                 node.set_timer(Timer::AntiEntropy);

@@ -35,17 +35,16 @@
 //! - **Assumes.** The sites are fixed and not Byzantine, and their disks keep what they have
 //!   acknowledged. The whole database fits in a message. Messages may be lost, repeated or late.
 //! - **Leaves out.** Checksums and lists of recent updates (§1.3), the discarding of old death
-//!   certificates (§2), and spatial distributions (§3). Each change rewrites the whole database on
-//!   disk. The served protocol, `src/protocols/storage/gossip.rs`, exchanges digests, writes only
-//!   changes, and frees its death certificates.
+//!   certificates (§2), and spatial distributions (§3). The served protocol,
+//!   `src/protocols/storage/gossip.rs`, exchanges digests, and frees its death certificates.
 
-use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::collections::BTreeSet;
 use alloc::string::String;
 use core::ops::Range;
 use core::time::Duration;
 
 use quorate_machine::protocol::{Node, Protocol};
-use quorate_machine::{CallId, NodeId, state};
+use quorate_machine::{CallId, Map, NodeId, state};
 
 /// The paper's `k`: after each unnecessary contact, a site loses interest in a rumor with
 /// probability `1 / K`. With 2, a rumor misses about 6% of many sites (§1.4).
@@ -55,7 +54,7 @@ const K: usize = 2;
 pub type Key = String;
 
 /// A site's copy of the database (§1.1).
-pub type ValueOf = BTreeMap<Key, Entry>;
+pub type ValueOf = Map<Key, Entry>;
 
 state! {
     /// The protocol, which has no settings.

@@ -34,7 +34,7 @@
 //! a minute.
 //!
 //! **Leaves out.** Checkpoints (§4.3) and the optimisations (§5). Without checkpoints the log grows
-//! forever, each change rewrites it, and a view change repeats all of it. So this file suits only
+//! forever, the primary searches it, and a view change repeats all of it. So this file suits only
 //! short runs: once a new-view message is too large for the transport, no view can begin. No
 //! checkpoint holds the water marks back, so a faulty member can force that with its own requests.
 //! It can also fill the window of sequence numbers, and so get a correct primary deposed.
@@ -58,13 +58,14 @@
 //! Each node is a replica, and also plays the paper's client for the calls that are made at it.
 
 use alloc::collections::{BTreeMap, BTreeSet};
+use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::mem::take;
 use core::ops::Range;
 use core::time::Duration;
 
 use quorate_machine::protocol::{Node, Protocol};
-use quorate_machine::{CallId, NodeId, NodeSet, Signed, state};
+use quorate_machine::{CallId, Map, NodeId, NodeSet, Seq, Signed, state};
 
 /// The number of a view. Views count from 0.
 pub type View = u32;
@@ -221,13 +222,14 @@ state! {
         /// The view that the replica is in, or is moving to.
         pub view: View,
         /// The message that began this view. `None` in view 0, and during a view change.
-        pub new_view: Option<Signed<NewView>>,
+        /// It grows with the log, so it is shared, and not copied at each step.
+        pub new_view: Option<Arc<Signed<NewView>>>,
         /// The message log of this view.
-        pub log: BTreeMap<Sequence, Entry>,
+        pub log: Map<Sequence, Entry>,
         /// The latest certificate of each sequence number, from any view.
-        pub prepared: BTreeMap<Sequence, Certificate>,
+        pub prepared: Map<Sequence, Certificate>,
         /// The requests that were executed as number 1, 2 and so on.
-        pub executed: Vec<Digest>,
+        pub executed: Seq<Digest>,
         /// The state of the service.
         pub counter: u64,
         /// The last reply to each client.
@@ -532,7 +534,7 @@ fn accept(node: &mut Node<Pbft>, pre_prepare: Signed<PrePrepare>) {
     let assignment = pre_prepare.value.0.clone();
     let sequence = assignment.sequence;
     let is_backup = node.id != pre_prepare.by;
-    node.durable.log.entry(sequence).or_default().pre_prepare = Some(pre_prepare);
+    node.durable.log.entry_or_default(sequence).pre_prepare = Some(pre_prepare);
     if is_backup {
         let prepare = node.sign(Prepare(assignment));
         multicast(node, Message::Prepare(prepare));
@@ -548,7 +550,7 @@ fn on_prepare(node: &mut Node<Pbft>, prepare: Signed<Prepare>) {
         return;
     }
     let sequence = assignment.sequence;
-    let entry = node.durable.log.entry(sequence).or_default();
+    let entry = node.durable.log.entry_or_default(sequence);
     if entry.phase == Phase::Preparing {
         entry.prepares.entry(prepare.by).or_insert(prepare);
         check_prepared(node, sequence);
@@ -558,7 +560,7 @@ fn on_prepare(node: &mut Node<Pbft>, prepare: Signed<Prepare>) {
 /// *prepared* becomes true when the log has a pre-prepare and 2*f* prepares from different backups
 /// that match it. The replica then multicasts a commit.
 fn check_prepared(node: &mut Node<Pbft>, sequence: Sequence) {
-    let entry = node.durable.log.entry(sequence).or_default();
+    let entry = node.durable.log.entry_or_default(sequence);
     let Some(pre_prepare) = entry.pre_prepare.clone() else {
         return;
     };
@@ -589,7 +591,7 @@ fn on_commit(node: &mut Node<Pbft>, commit: Signed<Commit>) {
     if !node.durable.admits(assignment) {
         return;
     }
-    let entry = node.durable.log.entry(assignment.sequence).or_default();
+    let entry = node.durable.log.entry_or_default(assignment.sequence);
     if entry.phase != Phase::CommittedLocal {
         entry.commits.entry(commit.by).or_insert(commit);
     }
@@ -667,7 +669,7 @@ fn on_view_change(node: &mut Node<Pbft>, view_change: Signed<ViewChange>) {
     let view = view_change.value.view;
     if node.durable.has_begun(view) {
         // Not in the paper: the sender has missed the new-view message, and gets a copy.
-        if let Some(new_view) = node.durable.new_view.clone() {
+        if let Some(new_view) = node.durable.new_view.as_deref().cloned() {
             node.send(sender, Message::NewView(new_view));
         }
         return;
@@ -755,7 +757,7 @@ fn on_new_view(node: &mut Node<Pbft>, new_view: Signed<NewView>) {
         move_to(node, view);
     }
     let pre_prepares = new_view.value.pre_prepares.clone();
-    node.durable.new_view = Some(new_view);
+    node.durable.new_view = Some(Arc::new(new_view));
     node.cancel_timer(Timer::RepeatViewChange);
     let view_changes = &mut node.volatile.view_changes;
     view_changes.retain(|_, view_change| view_change.value.view > view);

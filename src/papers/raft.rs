@@ -38,8 +38,8 @@
 //! messages may be lost, repeated and reordered.
 //!
 //! **Leaves out.** Changes of the members (§6), snapshots (§7), and the sessions, no-op entries and
-//! fast reads of §8. The log only grows, and each change writes all of it to disk. Without
-//! pre-votes, one server that can send but hears nothing may stop the cluster.
+//! fast reads of §8. The log only grows, and a leader sends a follower all that it lacks in every
+//! request. Without pre-votes, one server that can send but hears nothing may stop the cluster.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -48,7 +48,7 @@ use core::ops::Range;
 use core::time::Duration;
 
 use quorate_machine::protocol::{Node, Protocol};
-use quorate_machine::{CallId, NodeId, NodeSet, state};
+use quorate_machine::{CallId, NodeId, NodeSet, Seq, state};
 
 /// The number of a term. The first election is for term 1.
 pub type Term = u64;
@@ -73,7 +73,7 @@ state! {
         /// `votedFor`: the candidate that has this server's vote in the current term.
         pub voted_for: Option<NodeId>,
         /// `log[]`: the entries, committed or not.
-        pub log: Vec<Entry>,
+        pub log: Seq<Entry>,
     }
 
     /// An entry of the log.
@@ -372,12 +372,11 @@ fn replicate(server: &mut Server) {
 /// Leaders: send the entries from nextIndex on. That index is at most one past the end of the log.
 fn send_entries(server: &mut Server, follower: NodeId, next_index: Index) {
     let prev_log_index = next_index - 1;
-    let (before, entries) = server.durable.log.split_at(prev_log_index);
     let request = Message::AppendEntries {
         term: server.durable.current_term,
         prev_log_index,
-        prev_log_term: before.last().map_or(0, |entry| entry.term),
-        entries: entries.to_vec(),
+        prev_log_term: server.durable.term_at(prev_log_index).unwrap_or(0),
+        entries: server.durable.log.suffix(prev_log_index).cloned().collect(),
         leader_commit: server.volatile.commit_index,
     };
     server.send(follower, request);

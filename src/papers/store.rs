@@ -46,8 +46,8 @@
 //!
 //! **Leaves out.** A node that does not lead refuses all calls. A call that is repeated after an
 //! unknown outcome may take effect twice. A node that can send but not receive deposes one leader
-//! after another. Every write rewrites the whole copy on disk, and the record of a deleted key
-//! stays forever. The served protocol `raft` has none of these limits.
+//! after another. The record of a deleted key stays forever. The served protocol `raft` has none of
+//! these limits.
 
 use alloc::collections::BTreeMap;
 use alloc::string::String;

@@ -213,7 +213,7 @@ fn a_journal_that_does_not_restore_the_durable_state_is_noticed() {
 }
 
 /// A value whose `Eq`, `Hash` or `Ord` ignores the field `payload`, as the parameters say.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, Durable)]
 struct Blind<const EQ: bool, const HASH: bool, const ORD: bool> {
     payload: u8,
 }

@@ -24,16 +24,16 @@ pub(crate) struct RandomMachine {
     nodes: u64,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(crate) struct Stored(u64);
+quorate_machine::state! {
+    #[derive(Default)]
+    pub(crate) struct Stored(u64);
+}
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(crate) struct Volatile {
     value: u64,
     pending: Vec<CallId>,
 }
-
-impl quorate_machine::Data for Stored {}
 
 impl RandomMachine {
     /// A number below `below`. The label is part of the hash: another label is another world for

@@ -18,7 +18,6 @@ use quorate_checker::value::{AnyValue, fingerprint};
 use quorate_checker::world::{Byzantine, DiskModel, NO_PANIC, World};
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
 use quorate_tests::published::{Message, Stage, Timer, TwoPhase, two_phase};
-use serde::{Deserialize, Serialize};
 use stateright::{Checker as _, Model as _};
 
 /// Searches up to the first violation.
@@ -154,10 +153,10 @@ struct Counter {
     panics_at: u8,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-struct Count(u8);
-
-impl quorate_machine::Data for Count {}
+quorate_machine::state! {
+    #[derive(Default)]
+    struct Count(u8);
+}
 
 impl Machine for Counter {
     type Call = ();

@@ -304,8 +304,8 @@ fn a_journal_of_the_old_store_is_refused_with_advice_and_left_as_it_is() {
     let refusal = run(quorate("serve --config").arg(&members.settings[0]));
     assert_eq!(refusal.status, 2, "{refusal:?}");
     for part in [
-        "is of store/2",
-        "the quorate that wrote it",
+        "is of an earlier format",
+        "quorate that wrote it",
         "`quorate export`",
     ] {
         assert!(refusal.errors.contains(part), "{refusal:?}");

@@ -4,14 +4,16 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use quorate_machine::{Durable as _, NodeId};
-use quorate_protocols::storage::register::{Change, Durable};
+use quorate_machine::{Durable as _, MapChange, NodeId};
+use quorate_protocols::storage::register::Durable;
 use quorate_runtime::Identity;
 use quorate_runtime::journal::{Journal, JournalError, Problem, Recovered};
 use quorate_server::member::inline_disk::Disk;
 use tempfile::TempDir;
 
 use crate::{identity, version};
+
+type Change = <Durable as quorate_machine::Durable>::Change;
 
 fn create(directory: &Path) -> Journal {
     Journal::create(directory, &identity(1)).unwrap()
@@ -34,7 +36,10 @@ fn changes(number: u64) -> Vec<Change> {
     let key = format!("key-{}", number % 3);
     let value = "v".repeat(usize::try_from(number).unwrap());
     let version = version(number, 2, &value);
-    vec![Change::Booted(number), Change::Version(key, version)]
+    vec![
+        Change::incarnation(number),
+        Change::versions(MapChange::Insert(key, version)),
+    ]
 }
 
 /// The state after the first `count` commits.
@@ -290,9 +295,9 @@ fn the_journal_of_another_node_is_refused() {
 fn newer_and_older_formats_are_refused() {
     let closed = written([1]);
     let mut newer = closed.bytes.clone();
-    newer[8] = 5;
-    assert!(matches!(closed.refused(&newer), Problem::NewerFormat(5)));
-    for version in 1..=3 {
+    newer[8] = 6;
+    assert!(matches!(closed.refused(&newer), Problem::NewerFormat(6)));
+    for version in 1..=4 {
         let mut older = closed.bytes.clone();
         older[8] = version;
         assert!(matches!(closed.refused(&older), Problem::OlderFormat));
@@ -447,7 +452,7 @@ fn the_size_of_a_journal_is_bounded() {
     for number in 1..=100 {
         // 40 kB each, of which one version is current.
         let version = version(number, 2, &"v".repeat(768));
-        let batch = vec![Change::Version("key".into(), version); 50];
+        let batch = vec![Change::versions(MapChange::Insert("key".into(), version)); 50];
         commit(&mut journal, &batch);
         batch.into_iter().for_each(|change| durable.apply(change));
         journal.tidy(&durable).unwrap();

@@ -343,7 +343,7 @@ fn the_checkpoints_of_a_restarted_pbft_replica_share_their_values() {
         durable.service.executed.0 += 1;
         let snapshot = pbft::Snapshot {
             service: durable.service.clone(),
-            pages: Vec::new(),
+            digest: pbft::Digest([0; 32]),
         };
         durable.snapshots.insert(durable.service.executed, snapshot);
     }

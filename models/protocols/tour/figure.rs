@@ -78,7 +78,7 @@ fn describe(before: &Server, after: &Server) -> Option<String> {
     let old = &before.durable.log;
     let new = &after.durable.log;
     let at = (0..new.len()).find(|at| old.get(*at) != new.get(*at))?;
-    let entry = command(&new[at]);
+    let entry = command(new.get(at)?);
     Some(match old.get(at) {
         Some(lost) => format!("replaces {} by {entry}", command(lost)),
         None if leads(after) => format!("gets {entry} from a client"),

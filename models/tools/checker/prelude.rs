@@ -8,7 +8,9 @@ pub use std::time::Duration;
 pub use quorate_machine::protocol::{Node, Protocol};
 // `Durable` is left out. Every data type implements it, so its method `apply` would clash with the
 // `apply` of a user's state machine.
-pub use quorate_machine::{CallId, Data, Machine, NodeId, NodeSet, Outbox, Signed, State, state};
+pub use quorate_machine::{
+    CallId, Data, Machine, Map, NodeId, NodeSet, Outbox, Seq, Signed, State, state,
+};
 pub use serde;
 
 pub use crate::Network;

@@ -1,6 +1,6 @@
 use alloc::boxed::Box;
 use alloc::sync::Arc;
-use alloc::vec::Vec;
+use alloc::vec::{self, Vec};
 use core::borrow::Borrow;
 use core::cmp::Ordering;
 use core::fmt::{self, Debug};
@@ -12,6 +12,7 @@ use core::slice;
 
 use super::erased::Element;
 use super::tree::{Erased, Tree, TreeCursor, Typed};
+use crate::{Durable, Value};
 use im::ordmap::DiffItem;
 use serde::de::{Error, MapAccess, Visitor};
 use serde::ser::SerializeMap;
@@ -187,24 +188,8 @@ impl<K: Element + Ord, V: Element, T: Tree<K, V>> MapOf<K, V, T> {
     where
         V: PartialEq,
     {
-        let (shared, plain) = match (&self.0, &older.0) {
-            (Entries::Many(new, _), Entries::Many(old, _)) => {
-                (Some(old.entries().diff(new.entries())), None)
-            }
-            (Entries::Few(new), Entries::Few(old)) if new.is_shared(old) => (None, None),
-            (Entries::Few(_), _) | (_, Entries::Few(_)) => (None, Some(self.iter())),
-        };
-        let shared = shared.into_iter().flatten().filter_map(|item| match item {
-            DiffItem::Add(key, value) => Some(T::entry((key, value))),
-            // `im` compares the erased values by address, so it also reports a value that was
-            // replaced by an equal one.
-            DiffItem::Update { old, new } => {
-                Some(T::entry(new)).filter(|it| it.1 != T::entry(old).1)
-            }
-            DiffItem::Remove(..) => None,
-        });
-        let plain = plain.into_iter().flatten();
-        shared.chain(plain.filter(|(key, value)| older.get(*key) != Some(*value)))
+        let differences = self.differences(older);
+        differences.filter_map(|(key, value)| Some((key, value?)))
     }
 
     /// Returns the keys that were removed since `older`, an earlier version of this map. Memory
@@ -213,19 +198,46 @@ impl<K: Element + Ord, V: Element, T: Tree<K, V>> MapOf<K, V, T> {
     where
         V: PartialEq,
     {
-        let (shared, plain) = match (&self.0, &older.0) {
+        let differences = self.differences(older);
+        differences.filter_map(|(key, value)| value.is_none().then_some(key))
+    }
+
+    /// Each key whose entry differs from that in `older`, with its value here if it has one.
+    fn differences<'a>(&'a self, older: &'a Self) -> vec::IntoIter<(&'a K, Option<&'a V>)>
+    where
+        V: PartialEq,
+    {
+        let mut found = Vec::new();
+        match (&self.0, &older.0) {
+            (Entries::Few(new), Entries::Few(old)) if new.is_shared(old) => {}
             (Entries::Many(new, _), Entries::Many(old, _)) => {
-                (Some(old.entries().diff(new.entries())), None)
+                for item in old.entries().diff(new.entries()) {
+                    let (entry, is_present) = match item {
+                        DiffItem::Add(key, value) => ((key, value), true),
+                        DiffItem::Remove(key, value) => ((key, value), false),
+                        // `im` compares the erased values by address, so it also reports a value
+                        // that was replaced by an equal one.
+                        DiffItem::Update { old, new } if T::entry(old) == T::entry(new) => continue,
+                        DiffItem::Update { new, .. } => (new, true),
+                    };
+                    let (key, value) = T::entry(entry);
+                    found.push((key, is_present.then_some(value)));
+                }
             }
-            (Entries::Few(new), Entries::Few(old)) if new.is_shared(old) => (None, None),
-            (Entries::Few(_), _) | (_, Entries::Few(_)) => (None, Some(older.keys())),
-        };
-        let shared = shared.into_iter().flatten().filter_map(|item| match item {
-            DiffItem::Remove(key, value) => Some(T::entry((key, value)).0),
-            DiffItem::Add(..) | DiffItem::Update { .. } => None,
-        });
-        let plain = plain.into_iter().flatten();
-        shared.chain(plain.filter(|key| !self.contains_key(*key)))
+            (Entries::Few(_), _) | (_, Entries::Few(_)) => {
+                for (key, value) in self {
+                    if older.get(key) != Some(value) {
+                        found.push((key, Some(value)));
+                    }
+                }
+                for (key, _) in older {
+                    if !self.contains_key(key) {
+                        found.push((key, None));
+                    }
+                }
+            }
+        }
+        found.into_iter()
     }
 
     /// The entries whose keys are in `range`, by increasing key. Empty if the range ends before it
@@ -280,6 +292,20 @@ impl<K: Element + Ord, V: Element, T: Tree<K, V>> MapOf<K, V, T> {
         }
         self.get_mut(&key)
             .expect("a key that was absent has been inserted")
+    }
+
+    /// Returns a mutable reference to the value at `key`. If the key is absent, the default value
+    /// is inserted first.
+    pub fn entry_or_default(&mut self, key: K) -> &mut V
+    where
+        V: Default,
+    {
+        self.entry_or_insert_with(key, V::default)
+    }
+
+    /// Removes all entries.
+    pub fn clear(&mut self) {
+        *self = Self::new();
     }
 
     /// Sets the value at `key`. Returns the previous one.
@@ -375,6 +401,38 @@ impl<K: Element + Ord, V: Element, T: Tree<K, V>> MapOf<K, V, T> {
 /// Returns the index of `key`, or as an error the index at which the key would be inserted.
 fn search<K: Borrow<Q>, V, Q: Ord + ?Sized>(entries: &[(K, V)], key: &Q) -> Result<usize, usize> {
     entries.binary_search_by(|(present, _)| present.borrow().cmp(key))
+}
+
+/// One change of a [`Map`], as a journal stores it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum MapChange<K, V> {
+    /// The key has this value.
+    Insert(K, V),
+    /// The key is absent.
+    Remove(K),
+}
+
+impl<K: Value, V: Value, T: Tree<K, V>> Durable for MapOf<K, V, T> {
+    type Change = MapChange<K, V>;
+
+    fn changes_since(&self, older: &Self) -> Vec<Self::Change> {
+        let differences = self.differences(older);
+        let mut changes = Vec::with_capacity(differences.len());
+        for (key, value) in differences {
+            changes.push(match value {
+                Some(value) => MapChange::Insert(key.clone(), value.clone()),
+                None => MapChange::Remove(key.clone()),
+            });
+        }
+        changes
+    }
+
+    fn apply(&mut self, change: Self::Change) {
+        match change {
+            MapChange::Insert(key, value) => self.insert(key, value),
+            MapChange::Remove(key) => self.remove(&key),
+        };
+    }
 }
 
 impl<K, V, T> Default for MapOf<K, V, T> {

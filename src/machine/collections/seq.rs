@@ -1,9 +1,11 @@
+use alloc::vec::Vec;
 use core::cmp::Ordering;
 use core::fmt::{self, Debug};
 use core::hash::{Hash, Hasher};
 use core::marker::PhantomData;
 
 use super::erased::{AnyElement, Element};
+use crate::{Durable, Value};
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -97,11 +99,63 @@ impl<T: Element> Seq<T> {
     }
 
     /// Keeps only the elements that satisfy `keep`. If all do, the sequence keeps sharing its
-    /// memory with other versions.
+    /// memory with other versions. Otherwise a journal stores all elements after the first removed
+    /// one again, so a queue from whose middle elements leave is better kept in a `Map<u64, T>`.
     pub fn retain(&mut self, mut keep: impl FnMut(&T) -> bool) {
         let kept: Self = self.iter().filter(|value| keep(value)).cloned().collect();
         if kept.len() < self.len() {
             *self = kept;
+        }
+    }
+}
+
+/// One change of a [`Seq`], as a journal stores it.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+pub enum SeqChange<T> {
+    /// This element is added at the back.
+    Push(T),
+    /// Only this many elements remain, counted from the front.
+    Truncate(usize),
+    /// This many elements are removed from the front.
+    PopFront(usize),
+}
+
+impl<T: Value> Durable for Seq<T> {
+    type Change = SeqChange<T>;
+
+    fn changes_since(&self, older: &Self) -> Vec<Self::Change> {
+        let mut changes = Vec::new();
+        if self.0.ptr_eq(&older.0) {
+            return changes;
+        }
+        // Erased elements are compared by address, so this finds the very element that is now the
+        // first. The search passes only elements that have been removed.
+        let first = self.0.front();
+        let popped = first.and_then(|first| older.0.index_of(first));
+        let mut rest = older.clone();
+        if let Some(count @ 1..) = popped {
+            changes.push(SeqChange::PopFront(count));
+            rest.apply(SeqChange::PopFront(count));
+        }
+        let kept = self.shared_prefix(&rest);
+        if kept < rest.len() {
+            changes.push(SeqChange::Truncate(kept));
+        }
+        for element in self.suffix(kept) {
+            changes.push(SeqChange::Push(element.clone()));
+        }
+        changes
+    }
+
+    fn apply(&mut self, change: Self::Change) {
+        match change {
+            SeqChange::Push(element) => self.push(element),
+            SeqChange::Truncate(len) => self.truncate(len),
+            SeqChange::PopFront(count) => {
+                for _ in 0..count.min(self.len()) {
+                    self.0.pop_front();
+                }
+            }
         }
     }
 }

@@ -53,14 +53,13 @@
 //! range of each wait is in `delay`, under [`Timer::Retry`].
 
 use alloc::collections::BTreeSet;
-use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use quorate_machine::protocol::Answer;
-use quorate_machine::{CallId, Machine, NodeId, Outbox, State};
+use quorate_machine::{CallId, Machine, Map, NodeId, Outbox, State};
 
 /// One node: the server, or a client.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -144,27 +143,12 @@ pub enum Event {
     Refused { call_id: CallId },
 }
 
-/// State that survives a crash. Only the server has any.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Durable {
-    /// The executed requests, each identified by its client and its call id.
-    pub done: BTreeSet<(NodeId, u64)>,
-}
-
-/// One change of the durable state: an executed request.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Change(NodeId, u64);
-
-impl quorate_machine::Durable for Durable {
-    type Change = Change;
-
-    fn changes_since(&self, older: &Self) -> Vec<Change> {
-        let new = self.done.difference(&older.done);
-        new.map(|(node, call_id)| Change(*node, *call_id)).collect()
-    }
-
-    fn apply(&mut self, Change(node, call_id): Change) {
-        self.done.insert((node, call_id));
+quorate_machine::state! {
+    /// State that survives a crash. Only the server has any.
+    #[derive(Default)]
+    pub struct Durable {
+        /// The executed requests, each identified by its client and its call id.
+        pub done: Map<(NodeId, u64), ()>,
     }
 }
 
@@ -296,7 +280,7 @@ impl Backoff {
 
     fn on_try(state: &mut State<Self>, from: NodeId, call_id: CallId, out: &mut Outbox<Self>) {
         // The request has already been executed, and the answer may have been lost.
-        if state.durable.done.contains(&(from, call_id)) {
+        if state.durable.done.contains_key(&(from, call_id)) {
             return out.send(from, Message::Done { call_id });
         }
         if state.volatile.slot.is_empty() {
@@ -317,7 +301,7 @@ impl Backoff {
                 done,
             });
             if done {
-                state.durable.done.insert((from, call_id));
+                state.durable.done.insert((from, call_id), ());
                 out.send(from, Message::Done { call_id });
             } else {
                 out.send(from, Message::Overlapped { call_id });

@@ -245,16 +245,18 @@ pub enum Refusal {
     NotHere,
 }
 
-/// State that survives a crash: the server's log and records, and a batcher's incarnation.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Durable {
-    /// A batcher's number of boots.
-    pub incarnation: u64,
-    /// The appended items.
-    pub log: Seq<String>,
-    /// The server's record of each batcher. A record changes in the same step as the log, so a
-    /// crash keeps both changes or neither.
-    pub batchers: Map<NodeId, Batcher>,
+quorate_machine::state! {
+    /// State that survives a crash: the server's log and records, and a batcher's incarnation.
+    #[derive(Default)]
+    pub struct Durable {
+        /// A batcher's number of boots.
+        pub incarnation: u64,
+        /// The appended items.
+        pub log: Seq<String>,
+        /// The server's record of each batcher. A record changes in the same step as the log, so a
+        /// crash keeps both changes or neither.
+        pub batchers: Map<NodeId, Batcher>,
+    }
 }
 
 /// The server's record of a batcher.
@@ -268,43 +270,6 @@ pub struct Batcher {
     pub next: u64,
     /// The outcomes of the items from `first` on, by serial.
     pub outcomes: Map<u64, Outcome>,
-}
-
-/// One change of the durable state.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Change {
-    /// A batcher booted, and this is its new incarnation number.
-    Booted(u64),
-    /// The server appended an item.
-    Appended(String),
-    /// The server's record of a batcher.
-    Batcher(NodeId, Batcher),
-}
-
-impl quorate_machine::Durable for Durable {
-    type Change = Change;
-
-    fn changes_since(&self, older: &Self) -> Vec<Change> {
-        let mut changes = Vec::new();
-        if self.incarnation != older.incarnation {
-            changes.push(Change::Booted(self.incarnation));
-        }
-        let appended = self.log.suffix(older.log.len());
-        changes.extend(appended.cloned().map(Change::Appended));
-        let batchers = self.batchers.changed_since(&older.batchers);
-        changes.extend(batchers.map(|(node, batcher)| Change::Batcher(*node, batcher.clone())));
-        changes
-    }
-
-    fn apply(&mut self, change: Change) {
-        match change {
-            Change::Booted(incarnation) => self.incarnation = incarnation,
-            Change::Appended(value) => self.log.push(value),
-            Change::Batcher(node, batcher) => {
-                self.batchers.insert(node, batcher);
-            }
-        }
-    }
 }
 
 /// State lost in a crash.

@@ -376,75 +376,16 @@ pub enum Age {
     Ticks(u32),
 }
 
-/// State that survives a crash: the store's data, and a cache's incarnation.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Durable {
-    /// A cache's number of boots. Answers to earlier incarnations are ignored.
-    pub incarnation: u64,
-    /// The store's values, by key.
-    pub values: Map<String, (Version, String)>,
-    /// The recent puts that the store has executed for each cache: see [`Cache::is_new_put`].
-    pub executed: Map<(NodeId, RequestId), ()>,
-}
-
-/// One change of the durable state.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the types of the fields explain them")]
-pub enum Change {
-    /// A cache booted, and this is its new incarnation number.
-    Booted(u64),
-    /// The store has a new value.
-    Value {
-        key: String,
-        /// The version that the store gave the put. It is larger than the key's earlier versions.
-        version: Version,
-        /// The value that replaces the key's previous one, if there was any.
-        value: String,
-    },
-    /// The store has executed this put of a cache.
-    Executed(NodeId, RequestId),
-    /// This put of a cache is now too old to be remembered.
-    Forgotten(NodeId, RequestId),
-}
-
-impl quorate_machine::Durable for Durable {
-    type Change = Change;
-
-    fn changes_since(&self, older: &Self) -> Vec<Change> {
-        let mut changes = Vec::new();
-        if self.incarnation != older.incarnation {
-            changes.push(Change::Booted(self.incarnation));
-        }
-        let values = self.values.changed_since(&older.values);
-        changes.extend(values.map(|(key, (version, value))| Change::Value {
-            key: key.clone(),
-            version: *version,
-            value: value.clone(),
-        }));
-        let executed = self.executed.changed_since(&older.executed);
-        changes.extend(executed.map(|((node, request), ())| Change::Executed(*node, *request)));
-        let forgotten = self.executed.removed_since(&older.executed);
-        changes.extend(forgotten.map(|(node, request)| Change::Forgotten(*node, *request)));
-        changes
-    }
-
-    fn apply(&mut self, change: Change) {
-        match change {
-            Change::Booted(incarnation) => self.incarnation = incarnation,
-            Change::Value {
-                key,
-                version,
-                value,
-            } => {
-                self.values.insert(key, (version, value));
-            }
-            Change::Executed(node, request) => {
-                self.executed.insert((node, request), ());
-            }
-            Change::Forgotten(node, request) => {
-                self.executed.remove(&(node, request));
-            }
-        }
+quorate_machine::state! {
+    /// State that survives a crash: the store's data, and a cache's incarnation.
+    #[derive(Default)]
+    pub struct Durable {
+        /// A cache's number of boots. Answers to earlier incarnations are ignored.
+        pub incarnation: u64,
+        /// The store's values, by key.
+        pub values: Map<String, (Version, String)>,
+        /// The recent puts that the store has executed for each cache: see [`Cache::is_new_put`].
+        pub executed: Map<(NodeId, RequestId), ()>,
     }
 }
 

@@ -67,7 +67,6 @@
 //! `on_call` admits a call, [`Service::on_try`] is the whole server, and
 //! [`Service::on_attempt_over`] decides whether to retry.
 
-use alloc::vec::Vec;
 use core::fmt::{self, Debug};
 use core::hash::Hash;
 use core::ops::Range;
@@ -314,13 +313,25 @@ pub enum Refusal {
 }
 
 /// State that survives a crash. Only the server has any.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Debug,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    quorate_machine::Durable,
+)]
 pub struct Durable<S = i64, O: Element + Ord = Add, R: Element + Ord = i64> {
     /// The state of the service.
     pub state: S,
     /// The executed requests and their results. The result is `None` for a declined operation. That
     /// too must be recorded, or a delayed copy could be executed after the client had been told
     /// that it was declined.
+    #[durable(nested)]
     pub sessions: Sessions<O, Option<R>>,
 }
 
@@ -330,29 +341,6 @@ impl<S: Default, O: Element + Ord, R: Element + Ord> Default for Durable<S, O, R
             state: S::default(),
             sessions: Sessions::default(),
         }
-    }
-}
-
-/// One change of the durable state.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Change<D = Durable> {
-    /// The whole state: effects and records change atomically.
-    Whole(D),
-}
-
-impl<S: Value + Default, O: Value, R: Value> quorate_machine::Durable for Durable<S, O, R> {
-    type Change = Change<Self>;
-
-    fn changes_since(&self, older: &Self) -> Vec<Change<Self>> {
-        let changed = self != older;
-        changed
-            .then(|| Change::Whole(self.clone()))
-            .into_iter()
-            .collect()
-    }
-
-    fn apply(&mut self, Change::Whole(all): Change<Self>) {
-        *self = all;
     }
 }
 

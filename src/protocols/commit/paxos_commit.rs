@@ -68,15 +68,13 @@
 //! [`Leading::outcome`] decides. `models/book/proofs/paxos-commit.md` explains the specification,
 //! which is proved for any size.
 
-use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::two_phase_commit::{
-    BranchChange, Branches, Call, Event, Outcome, Transaction, VOTING_MAX, Vote, Writes, fits,
-    refusal,
+    Branches, Call, Event, Outcome, Transaction, VOTING_MAX, Vote, Writes, fits, refusal,
 };
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, Quorums, State};
@@ -196,53 +194,17 @@ pub enum Timer {
     Lead(Transaction),
 }
 
-/// State that survives a crash.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Durable {
-    /// The number of times this node has booted. It keeps transaction ids and ballots unique across
-    /// restarts.
-    pub incarnation: u64,
-    /// The node's state as an acceptor: its promise and accepted values for each transaction.
-    pub acceptances: Map<Transaction, Acceptance>,
-    /// The node's state as a participant: its votes, locks, outcomes and committed values.
-    pub branches: Branches,
-}
-
-/// One change of the durable state.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Change {
-    /// The node booted, and this is its new incarnation number.
-    Booted(u64),
-    /// The acceptor made a promise or accepted values, and this is its new state for the
-    /// transaction.
-    Accepted(Transaction, Acceptance),
-    /// A change of the participant's state.
-    Branch(BranchChange),
-}
-
-impl quorate_machine::Durable for Durable {
-    type Change = Change;
-
-    fn changes_since(&self, older: &Self) -> Vec<Change> {
-        let mut changes = Vec::new();
-        if self.incarnation != older.incarnation {
-            changes.push(Change::Booted(self.incarnation));
-        }
-        let acceptances = self.acceptances.changed_since(&older.acceptances);
-        changes.extend(acceptances.map(|(name, acceptance)| Change::Accepted(*name, *acceptance)));
-        let branches = self.branches.changes_since(&older.branches);
-        changes.extend(branches.map(Change::Branch));
-        changes
-    }
-
-    fn apply(&mut self, change: Change) {
-        match change {
-            Change::Booted(incarnation) => self.incarnation = incarnation,
-            Change::Accepted(transaction, acceptance) => {
-                self.acceptances.insert(transaction, acceptance);
-            }
-            Change::Branch(change) => self.branches.apply(change),
-        }
+quorate_machine::state! {
+    /// State that survives a crash.
+    #[derive(Default)]
+    pub struct Durable {
+        /// The number of times this node has booted. It keeps transaction ids and ballots unique
+        /// across restarts.
+        pub incarnation: u64,
+        /// The node's state as an acceptor: its promise and accepted values for each transaction.
+        pub acceptances: Map<Transaction, Acceptance>,
+        /// The node's state as a participant: its votes, locks, outcomes and committed values.
+        pub branches: Branches,
     }
 }
 
@@ -406,7 +368,7 @@ impl Machine for PaxosCommit {
             } => leader == self.me && own == *incarnation,
         };
         pending.len() <= VOTING_MAX
-            && branches.locks_are_exclusive()
+            && branches.is_sound()
             && acceptances
                 .values()
                 .all(|one| one.accepted <= one.promised && one.values.is_sound())

@@ -80,8 +80,7 @@ mod branches;
 
 pub(crate) use branches::fits;
 pub use branches::{
-    BRANCH_BYTES_MAX, BRANCH_KEYS_MAX, Branch, BranchChange, Branches, Outcome, Transaction, Vote,
-    Writes,
+    BRANCH_BYTES_MAX, BRANCH_KEYS_MAX, Branch, Branches, Outcome, Transaction, Vote, Writes,
 };
 
 /// The maximum number of undecided transactions that one node coordinates at once. Further calls
@@ -233,59 +232,19 @@ pub enum Refusal {
     Locked,
 }
 
-/// State that survives a crash.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Durable {
-    /// The number of times this node has booted. It keeps transaction ids unique across restarts.
-    pub incarnation: u64,
-    /// The coordinator's commit records, each with the transaction's participants other than this
-    /// node. A record exists from the decision until all those participants have acknowledged it.
-    pub commits: Map<Transaction, NodeSet>,
-    /// The node's state as a participant: its votes, locks, outcomes and committed values.
-    pub branches: Branches,
-}
-
-/// One change of the durable state.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Change {
-    /// The node booted, and this is its new incarnation number.
-    Booted(u64),
-    /// The coordinator decided to commit, and must tell these other participants.
-    Commit(Transaction, NodeSet),
-    /// Every participant has acknowledged the commit.
-    End(Transaction),
-    /// A change of the participant's state.
-    Branch(BranchChange),
-}
-
-impl quorate_machine::Durable for Durable {
-    type Change = Change;
-
-    fn changes_since(&self, older: &Self) -> Vec<Change> {
-        let mut changes = Vec::new();
-        if self.incarnation != older.incarnation {
-            changes.push(Change::Booted(self.incarnation));
-        }
-        let commits = self.commits.changed_since(&older.commits);
-        changes.extend(commits.map(|(name, others)| Change::Commit(*name, *others)));
-        let ended = self.commits.removed_since(&older.commits);
-        changes.extend(ended.map(|name| Change::End(*name)));
-        let branches = self.branches.changes_since(&older.branches);
-        changes.extend(branches.map(Change::Branch));
-        changes
-    }
-
-    fn apply(&mut self, change: Change) {
-        match change {
-            Change::Booted(incarnation) => self.incarnation = incarnation,
-            Change::Commit(transaction, others) => {
-                self.commits.insert(transaction, others);
-            }
-            Change::End(transaction) => {
-                self.commits.remove(&transaction);
-            }
-            Change::Branch(change) => self.branches.apply(change),
-        }
+quorate_machine::state! {
+    /// State that survives a crash.
+    #[derive(Default)]
+    pub struct Durable {
+        /// The number of times this node has booted. It keeps transaction ids unique across
+        /// restarts.
+        pub incarnation: u64,
+        /// The coordinator's commit records, each with the transaction's participants other than
+        /// this node. A record exists from the decision until all those participants have
+        /// acknowledged it.
+        pub commits: Map<Transaction, NodeSet>,
+        /// The node's state as a participant: its votes, locks, outcomes and committed values.
+        pub branches: Branches,
     }
 }
 
@@ -438,7 +397,7 @@ impl Machine for Commit {
             unacknowledged,
         } = &state.volatile;
         voting.len() <= VOTING_MAX
-            && branches.locks_are_exclusive()
+            && branches.is_sound()
             && voting.iter().all(|(name, voting)| {
                 name.coordinator == self.me
                     && name.incarnation == *incarnation

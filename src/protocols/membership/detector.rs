@@ -60,7 +60,6 @@
 //! Incarnations are not in the paper, whose nodes never restart. Nor is [`Message::Outdated`],
 //! which tells a node that has lost its disk which incarnations it has already used.
 
-use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
@@ -146,23 +145,12 @@ pub enum Event {
     Suspects { call_id: CallId, suspects: NodeSet },
 }
 
-/// State that survives a crash.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Durable {
-    /// Number of boots.
-    pub starts: u64,
-}
-
-impl quorate_machine::Durable for Durable {
-    type Change = u64;
-
-    fn changes_since(&self, older: &Self) -> Vec<u64> {
-        let changed = self.starts != older.starts;
-        changed.then_some(self.starts).into_iter().collect()
-    }
-
-    fn apply(&mut self, starts: u64) {
-        self.starts = starts;
+quorate_machine::state! {
+    /// State that survives a crash.
+    #[derive(Default)]
+    pub struct Durable {
+        /// Number of boots.
+        pub starts: u64,
     }
 }
 

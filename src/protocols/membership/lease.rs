@@ -282,63 +282,16 @@ pub enum Outcome {
     NoHolder,
 }
 
-/// State that survives a crash. Each role uses only its own field.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Durable {
-    /// The number of times a holder has booted. It keeps request ids unique across restarts.
-    pub incarnation: u64,
-    /// The authority's state.
-    pub authority: Authority,
-    /// The resource's state.
-    pub resource: Resource,
-}
-
-/// One change of the durable state.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Change {
-    /// A holder booted, and this is its new incarnation number.
-    Booted(u64),
-    /// A lease was granted, renewed or ended.
-    Lease(Epoch, Option<Grant>),
-    /// The last granted request of a node.
-    Latest(NodeId, RequestId),
-    /// The resource accepted a write.
-    Write(Resource),
-}
-
-impl quorate_machine::Durable for Durable {
-    type Change = Change;
-
-    fn changes_since(&self, older: &Self) -> Vec<Change> {
-        let mut changes = Vec::new();
-        if self.incarnation != older.incarnation {
-            changes.push(Change::Booted(self.incarnation));
-        }
-        let ours = &self.authority;
-        let theirs = &older.authority;
-        if (ours.epoch, &ours.grant) != (theirs.epoch, &theirs.grant) {
-            changes.push(Change::Lease(ours.epoch, ours.grant.clone()));
-        }
-        let latest = ours.latest.changed_since(&theirs.latest);
-        changes.extend(latest.map(|(node, request)| Change::Latest(*node, *request)));
-        if self.resource != older.resource {
-            changes.push(Change::Write(self.resource.clone()));
-        }
-        changes
-    }
-
-    fn apply(&mut self, change: Change) {
-        match change {
-            Change::Booted(incarnation) => self.incarnation = incarnation,
-            Change::Lease(epoch, grant) => {
-                self.authority.epoch = epoch;
-                self.authority.grant = grant;
-            }
-            Change::Latest(node, request) => {
-                self.authority.latest.insert(node, request);
-            }
-            Change::Write(resource) => self.resource = resource,
-        }
+quorate_machine::state! {
+    /// State that survives a crash. Each role uses only its own field.
+    #[derive(Default)]
+    pub struct Durable {
+        /// The number of times a holder has booted. It keeps request ids unique across restarts.
+        pub incarnation: u64,
+        /// The authority's state.
+        pub authority: Authority,
+        /// The resource's state.
+        pub resource: Resource,
     }
 }
 

@@ -143,40 +143,14 @@ pub enum Event {
     Singleton(singleton::Event),
 }
 
-/// State that survives a crash.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Durable {
-    /// The state of the SWIM failure detector.
-    pub swim: swim::Durable,
-    /// The durable state of the singleton service, which is that of its lease protocol.
-    pub lease: lease::Durable,
-}
-
-/// One change of the durable state.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Change {
-    /// A change of SWIM's part.
-    Swim(<swim::Durable as quorate_machine::Durable>::Change),
-    /// A change of the service's part.
-    Lease(lease::Change),
-}
-
-impl quorate_machine::Durable for Durable {
-    type Change = Change;
-
-    fn changes_since(&self, older: &Self) -> Vec<Change> {
-        let swim = self.swim.changes_since(&older.swim).into_iter();
-        let lease = self.lease.changes_since(&older.lease).into_iter();
-        swim.map(Change::Swim)
-            .chain(lease.map(Change::Lease))
-            .collect()
-    }
-
-    fn apply(&mut self, change: Change) {
-        match change {
-            Change::Swim(change) => self.swim.apply(change),
-            Change::Lease(change) => self.lease.apply(change),
-        }
+quorate_machine::state! {
+    /// State that survives a crash.
+    #[derive(Default)]
+    pub struct Durable {
+        /// The state of the SWIM failure detector.
+        pub swim: swim::Durable,
+        /// The durable state of the singleton service, which is that of its lease protocol.
+        pub lease: lease::Durable,
     }
 }
 

@@ -85,7 +85,7 @@ use quorate_machine::{CallId, Machine, Map, NodeId, NodeSet, Outbox, State};
 mod roster;
 mod view;
 
-pub use roster::{Change, Durable, MEMBERS_MAX, Stage, Stages};
+pub use roster::{Durable, MEMBERS_MAX, Stage, Stages};
 pub use view::{Alone, CHANGES_MAX, Roster, Strategy, Turn, Verdict, View, resolve};
 
 /// One node of a cluster that resolves partitions.

@@ -364,23 +364,12 @@ pub enum Event {
     Left { call_id: CallId },
 }
 
-/// State that survives a crash.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Durable {
-    /// The lowest incarnation that the member has not begun.
-    pub next: u64,
-}
-
-impl quorate_machine::Durable for Durable {
-    type Change = u64;
-
-    fn changes_since(&self, older: &Self) -> Vec<u64> {
-        let changed = self.next != older.next;
-        changed.then_some(self.next).into_iter().collect()
-    }
-
-    fn apply(&mut self, next: u64) {
-        self.next = next;
+quorate_machine::state! {
+    /// State that survives a crash.
+    #[derive(Default)]
+    pub struct Durable {
+        /// The lowest incarnation that the member has not begun.
+        pub next: u64,
     }
 }
 

@@ -86,7 +86,7 @@ mod update;
 
 use durable::dots;
 
-pub use durable::{Change, Durable};
+pub use durable::Durable;
 pub use resending::Backlog;
 pub use update::{COUNT_MAX, KEY_BYTES_MAX, Update, VALUE_BYTES_MAX, Version};
 

@@ -145,7 +145,7 @@ pub use read_repair::Repair;
 pub use settings::{
     Conflicts, Hints, Limits, Promises, QuorumMode, ReadRepair, Timeouts, Tombstones, Turns,
 };
-pub use state::{Change, Durable, Volatile};
+pub use state::{Durable, Volatile};
 pub use table::{Cell, Lineage, Stamp, Table, Value, Version, moment, physical};
 pub use transaction::{Phase, Promised, Transaction};
 pub use turns::{Answer, Ticket};

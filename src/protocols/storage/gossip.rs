@@ -100,9 +100,7 @@ pub use message::{Call, Event, Message, Overwrites, Refusal, Timer, Update};
 pub use poll::Tally;
 pub use repair::{BATCH_BYTES_MAX, Batch, Cursor, Repair};
 pub use settings::{Conflicts, Timeouts};
-pub use store::{
-    Cell, Change, Durable, Index, KEY_BYTES_MAX, SIBLINGS_MAX, VALUE_BYTES_MAX, stamp,
-};
+pub use store::{Cell, Durable, Index, KEY_BYTES_MAX, SIBLINGS_MAX, VALUE_BYTES_MAX, stamp};
 pub use sweep::{Side, Sweep};
 
 /// A key of the store, at most [`KEY_BYTES_MAX`] bytes long.

@@ -323,58 +323,19 @@ pub enum Refusal {
     Unreachable(NodeSet),
 }
 
-/// State that survives a crash.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Durable {
-    /// Ring known to the node. `None` is the initial one.
-    pub view: Option<View>,
-    /// At nodes that keep the log: every proposal that was chosen, keyed by the stage that it
-    /// ended.
-    pub changes: Map<Stage, Proposal>,
-    /// Paxos state for the next step.
-    pub vote: Vote,
-    /// State of the database.
-    pub database: database::Durable,
-}
-
-/// One change of the durable state.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Change {
-    /// New view of the ring.
-    View(View),
-    /// The proposal that ended a stage.
-    Chosen(Stage, Proposal),
-    /// Change of the database.
-    Database(database::Change),
-    /// New Paxos state.
-    Vote(Vote),
-}
-
-impl quorate_machine::Durable for Durable {
-    type Change = Change;
-
-    fn changes_since(&self, older: &Self) -> Vec<Change> {
-        let mut changes = Vec::new();
-        if self.view != older.view {
-            changes.extend(self.view.clone().map(Change::View));
-        }
-        let chosen = self.changes.changed_since(&older.changes);
-        changes.extend(chosen.map(|(stage, proposal)| Change::Chosen(*stage, *proposal)));
-        if self.vote != older.vote {
-            changes.push(Change::Vote(self.vote));
-        }
-        let database = self.database.changes_since(&older.database);
-        changes.extend(database.into_iter().map(Change::Database));
-        changes
-    }
-
-    fn apply(&mut self, change: Change) {
-        match change {
-            Change::View(view) => self.view = Some(view),
-            Change::Chosen(stage, proposal) => _ = self.changes.insert(stage, proposal),
-            Change::Vote(vote) => self.vote = vote,
-            Change::Database(change) => self.database.apply(change),
-        }
+quorate_machine::state! {
+    /// State that survives a crash.
+    #[derive(Default)]
+    pub struct Durable {
+        /// Ring known to the node. `None` is the initial one.
+        pub view: Option<View>,
+        /// At nodes that keep the log: every proposal that was chosen, keyed by the stage that it
+        /// ended.
+        pub changes: Map<Stage, Proposal>,
+        /// Paxos state for the next step.
+        pub vote: Vote,
+        /// State of the database.
+        pub database: database::Durable,
     }
 }
 

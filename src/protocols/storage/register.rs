@@ -52,7 +52,6 @@
 //! `models/book/proofs/register.md` explains the specification, which is proved for any size.
 
 use alloc::string::String;
-use alloc::vec::Vec;
 use core::fmt;
 use core::ops::Range;
 use core::time::Duration;
@@ -267,47 +266,16 @@ pub enum Refusal {
     TooLong,
 }
 
-/// State that survives a crash.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Durable {
-    /// The number of times this node has booted. It keeps operation ids unique across restarts.
-    pub incarnation: u64,
-    /// The newest version of each key that this node has received or created. At a replica, this is
-    /// the replicated data. A coordinator also records its own writes here, so that it never uses a
-    /// tag twice.
-    pub versions: Map<String, Version>,
-}
-
-/// One journal entry.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Change {
-    /// The node booted, and this is its new incarnation number.
-    Booted(u64),
-    /// The key has this new version.
-    Version(String, Version),
-}
-
-impl quorate_machine::Durable for Durable {
-    type Change = Change;
-
-    fn changes_since(&self, older: &Self) -> Vec<Change> {
-        let mut changes = Vec::new();
-        if self.incarnation != older.incarnation {
-            changes.push(Change::Booted(self.incarnation));
-        }
-        let versions = self.versions.changed_since(&older.versions);
-        changes
-            .extend(versions.map(|(key, version)| Change::Version(key.clone(), version.clone())));
-        changes
-    }
-
-    fn apply(&mut self, change: Change) {
-        match change {
-            Change::Booted(incarnation) => self.incarnation = incarnation,
-            Change::Version(key, version) => {
-                self.versions.insert(key, version);
-            }
-        }
+quorate_machine::state! {
+    /// State that survives a crash.
+    #[derive(Default)]
+    pub struct Durable {
+        /// The number of times this node has booted. It keeps operation ids unique across restarts.
+        pub incarnation: u64,
+        /// The newest version of each key that this node has received or created. At a replica,
+        /// this is the replicated data. A coordinator also records its own writes here, so that it
+        /// never uses a tag twice.
+        pub versions: Map<String, Version>,
     }
 }
 

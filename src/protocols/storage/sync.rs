@@ -218,39 +218,14 @@ pub enum Event {
     Refused { call_id: CallId },
 }
 
-/// State that survives a crash.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Durable {
-    /// Entries by key, tombstones included.
-    pub entries: Map<String, Entry>,
-    /// The replica's Lamport clock: the latest time of any of its entries.
-    pub time: u64,
-}
-
-/// One change of the durable state.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Change {
-    /// The key whose entry changed.
-    pub key: String,
-    /// New entry.
-    pub entry: Entry,
-}
-
-impl quorate_machine::Durable for Durable {
-    type Change = Change;
-
-    fn changes_since(&self, older: &Self) -> Vec<Change> {
-        let changed = self.entries.changed_since(&older.entries);
-        let change = |(key, entry): (&String, &Entry)| Change {
-            key: key.clone(),
-            entry: entry.clone(),
-        };
-        changed.map(change).collect()
-    }
-
-    fn apply(&mut self, Change { key, entry }: Change) {
-        self.time = self.time.max(entry.version.time);
-        self.entries.insert(key, entry);
+quorate_machine::state! {
+    /// State that survives a crash.
+    #[derive(Default)]
+    pub struct Durable {
+        /// Entries by key, tombstones included.
+        pub entries: Map<String, Entry>,
+        /// The replica's Lamport clock: the latest time of any of its entries.
+        pub time: u64,
     }
 }
 

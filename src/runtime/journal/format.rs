@@ -12,7 +12,7 @@ use crate::Identity;
 use quorate_machine::NodeId;
 
 const MAGIC: [u8; 8] = *b"quorate\n";
-pub(super) const VERSION: u32 = 4;
+pub(super) const VERSION: u32 = 5;
 /// An upper bound of the length of a file's header, in bytes.
 pub(super) const HEADER_BYTES_MAX: usize = 512;
 const RECORD_HEADER_BYTES: usize = 20;

@@ -101,7 +101,7 @@ impl Options {
 
     /// The program to measure, followed by the one to compare it with, if there is any.
     fn programs(&self, store: Store) -> Outcome<Vec<String>> {
-        if store.name == own::NAME {
+        if store.name == stores::OWN {
             // No `quorate` serves this protocol, so there is nothing to compare it with.
             return Ok(vec![env::current_exe()?.display().to_string()]);
         }

@@ -9,7 +9,7 @@ use quorate_machine::{CallId, Map, NodeId, NodeSet, state};
 use quorate_server::command::{self, Registry};
 use quorate_server::served::own;
 
-pub(crate) const NAME: &str = "own";
+use crate::stores::OWN;
 
 state! {
     /// Copies each write to all members, and then replies. It tolerates no fault.
@@ -63,6 +63,6 @@ impl Protocol for Mirror {
 
 /// Runs this process as the server's command line for the protocol.
 pub(crate) fn main() -> ExitCode {
-    let factory = own::protocol(NAME, 2..=64, Mirror, identity);
+    let factory = own::protocol(OWN, 2..=64, Mirror, identity);
     command::main("growth", &Registry::of(factory))
 }

@@ -1,6 +1,7 @@
 //! The protocols that store data, and how a client writes to each.
 
-use crate::own;
+/// The name of a user's protocol, which only the benchmark's own program serves.
+pub(crate) const OWN: &str = "own";
 
 /// A protocol, as the benchmark runs it.
 #[derive(Clone, Copy)]
@@ -44,7 +45,7 @@ pub(crate) const STORES: &[Store] = &[
     Store::new("paxos_commit", BEGIN),
     Store::new("cap", PUT),
     Store::new("raft_paper", "CALL Set x 1"),
-    Store::new(own::NAME, PUT),
+    Store::new(OWN, PUT),
     // The algorithms below send all that they hold, so they reach only small sizes.
     Store {
         sizes: [100, 1_000],

@@ -66,7 +66,7 @@ impl Modification<Backoff> for Bug {
                             ..
                         }) => {
                             *done = true;
-                            state.durable.done.insert((*from, *call_id));
+                            state.durable.done.insert((*from, *call_id), ());
                         }
                         Output::Send { message, .. } => {
                             if let Message::Overlapped { call_id } = *message {

@@ -12,7 +12,7 @@ pub(super) fn draw(node: &Drawn<'_, Variant<Backoff>>) -> Picture {
         let request = |(client, _): &(NodeId, u64)| Tile::new(client).colour(client.0);
         let slot = node.volatile.into_iter().flat_map(|it| &it.slot);
         let picture = Picture::default().of_kind("server");
-        let executed = node.durable.done.iter().map(|it| request(it).settled(true));
+        let executed = node.durable.done.keys().map(|it| request(it).settled(true));
         return picture
             .row("slot", slot.map(request))
             .row_if_any("executed", executed);

@@ -84,8 +84,10 @@ impl Modification<Site> for Bug {
         } else if *self == Self::CertificateDiscarded {
             database.retain(|key, entry| entry.v.is_some() || hot.contains(key));
         } else if *self == Self::EqualTimestamps {
-            for entry in database.values_mut() {
+            for (key, entry) in &database.clone() {
+                let mut entry = entry.clone();
                 entry.t.site = NodeId(0);
+                database.insert(key.clone(), entry);
             }
         }
         outputs

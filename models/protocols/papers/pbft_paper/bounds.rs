@@ -76,7 +76,7 @@ impl Bounds {
         let is_awaited = |vote: &Assignment, phase| {
             self.votes == Votes::AnyTime
                 || durable.accepted(vote.sequence) == Some(vote)
-                    && durable.log[&vote.sequence].phase == phase
+                    && durable.log.get(&vote.sequence).map(|it| it.phase) == Some(phase)
         };
         let is_at_will = self.timeouts == Timeouts::AtWill;
         let is_primary = me == primary(members(), durable.view);
@@ -113,8 +113,8 @@ impl Bounds {
             };
         };
         let has_reached = |it: &Assignment, phase| {
-            let is_there =
-                durable.accepted(it.sequence).is_some() && durable.log[&it.sequence].phase >= phase;
+            let is_there = durable.accepted(it.sequence).is_some()
+                && durable.log.get(&it.sequence).map(|entry| entry.phase) >= Some(phase);
             it.view < durable.view || it.view == durable.view && is_there
         };
         match sent.message {

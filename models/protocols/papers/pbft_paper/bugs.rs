@@ -97,7 +97,9 @@ impl Modification<Replica> for Bug {
                     && new_view.value.view_changes.len() == 3
                     && new_view.value.pre_prepares.is_empty() =>
             {
-                durable.new_view.get_or_insert_with(|| new_view.clone());
+                durable
+                    .new_view
+                    .get_or_insert_with(|| new_view.clone().into());
                 out.cancel_timer(Timer::RepeatViewChange);
             }
             (Self::TimestampsIgnored, Message::Commit(_)) => durable.last_replies.clear(),
@@ -178,14 +180,14 @@ fn accepted_instead(durable: &Durable, other: &Assignment) -> Option<Assignment>
 
 /// Puts a prepare that `by` has not signed into the log.
 fn log_prepare(durable: &mut Durable, by: NodeId, assignment: &Assignment) {
-    let entry = durable.log.entry(assignment.sequence).or_default();
+    let entry = durable.log.entry_or_default(assignment.sequence);
     let prepare = unsigned(by, Prepare(assignment.clone()));
     entry.prepares.insert(by, prepare);
 }
 
 /// Puts a commit that `by` has not signed into the log.
 fn log_commit(durable: &mut Durable, by: NodeId, assignment: &Assignment) {
-    let entry = durable.log.entry(assignment.sequence).or_default();
+    let entry = durable.log.entry_or_default(assignment.sequence);
     let commit = unsigned(by, Commit(assignment.clone()));
     entry.commits.insert(by, commit);
 }

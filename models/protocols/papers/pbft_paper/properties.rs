@@ -116,7 +116,10 @@ pub(super) fn carrying_over(world: Model) -> Model {
 /// Requires a run in which a null request fills a gap, and the request after it is executed.
 pub(super) fn filling_a_gap(world: Model) -> Model {
     world.sometimes(of_nodes("a null request fills a gap"), |nodes| {
-        disks(nodes).any(|it| matches!(it.executed[..], [Digest::Null, Digest::Of(_)]))
+        disks(nodes).any(|it| {
+            let nulls = it.executed.iter().map(|digest| *digest == Digest::Null);
+            nulls.eq([true, false])
+        })
     })
 }
 

@@ -10,7 +10,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use quorate_checker::variant::Variant;
-use quorate_machine::{CallId, Data, Machine, NodeId, Outbox, Output, State, Value};
+use quorate_machine::{CallId, Machine, NodeId, Outbox, Output, State};
 use serde::{Deserialize, Serialize};
 
 use super::stores::{Replica, Reply};
@@ -84,7 +84,19 @@ pub(super) enum Timer<T> {
     Settled,
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    quorate_machine::Durable,
+)]
 pub(super) struct HostDurable<D> {
     /// The number of the journal of n0 that this node admits, or that n0 has. The first is 1.
     pub(super) journal: u32,
@@ -93,8 +105,6 @@ pub(super) struct HostDurable<D> {
     pub(super) copied: u32,
     pub(super) store: D,
 }
-
-impl<D: Value> Data for HostDurable<D> {}
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct HostVolatile<V, T: Ord> {

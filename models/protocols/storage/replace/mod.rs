@@ -14,7 +14,7 @@ use quorate_checker::state::{Snapshot, nobody_waits};
 use quorate_checker::variant::Variant;
 use quorate_checker::world::World;
 use quorate_machine::{Machine, NodeId, NodeSet, Quorums, State};
-use quorate_storage::causal::{self, Causal};
+use quorate_storage::causal::Causal;
 use quorate_storage::database::{self, Database};
 use quorate_storage::gossip::{self, Gossip};
 use quorate_storage::rebalance::{self, Rebalance};

@@ -3,7 +3,7 @@
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_machine::{NodeId, NodeSet};
-use quorate_papers::raft::{Entry, Index, Message, Raft, Role};
+use quorate_papers::raft::{Index, Message, Raft, Role};
 use quorate_prover::{
     Abstraction, Quorum, Refinement, Specification, Suggestions, Value, View, hashed, specification,
 };
@@ -31,7 +31,10 @@ pub(super) struct Figure2 {
 }
 
 /// Pairs each of the entries that follow `previous` with its index.
-fn indexed(previous: Index, entries: &[Entry]) -> impl Iterator<Item = (u64, &Entry)> {
+fn indexed<T>(
+    previous: Index,
+    entries: impl IntoIterator<Item = T>,
+) -> impl Iterator<Item = (u64, T)> {
     (previous as u64 + 1..).zip(entries)
 }
 

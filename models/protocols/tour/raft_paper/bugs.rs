@@ -87,7 +87,7 @@ impl Modification<Server> for Bug {
             durable.voted_for = None;
         }
         if *self == Self::LogForgotten {
-            durable.log.clear();
+            durable.log.truncate(0);
         }
         correct(durable, out)
     }

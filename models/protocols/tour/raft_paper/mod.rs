@@ -246,7 +246,7 @@ fn old_entries() -> WorldOf<Raft> {
     ] {
         world = world.sometimes(name, move |world| {
             let mut logs = world.running().map(|(_, server)| applied(server));
-            logs.any(|log| matches!(log, [old, new] if old.term == term && new.term > 2))
+            logs.any(|log| matches!(log[..], [old, new] if old.term == term && new.term > 2))
         });
     }
     world

@@ -44,10 +44,19 @@ pub fn leads(server: &Server) -> bool {
 
 /// The entries that the server has applied. It applies an entry as soon as it knows that the entry
 /// is committed.
-pub fn applied(server: &Server) -> &[Entry] {
-    let log = &server.durable.log;
-    // A seeded bug may have deleted some of them.
-    &log[..server.volatile.last_applied.min(log.len())]
+pub fn applied(server: &Server) -> Vec<&Entry> {
+    let log = server.durable.log.iter();
+    log.take(applied_count(server)).collect()
+}
+
+fn applied_count(server: &Server) -> usize {
+    // A seeded bug may have deleted some of the applied entries.
+    server.volatile.last_applied.min(server.durable.log.len())
+}
+
+/// The number of entries up to the first index at which the two logs differ.
+fn common_count(one: &Server, other: &Server) -> usize {
+    one.durable.log.shared_prefix(&other.durable.log)
 }
 
 fn election_safety(one: &Server, other: &Server) -> bool {
@@ -55,18 +64,20 @@ fn election_safety(one: &Server, other: &Server) -> bool {
 }
 
 fn log_matching(one: &Server, other: &Server) -> bool {
-    let one = &one.durable.log;
-    let other = &other.durable.log;
-    let shared = one.len().min(other.len());
-    (0..shared).all(|at| one[at].term != other[at].term || one[..=at] == other[..=at])
+    let common = common_count(one, other);
+    let mut later = one
+        .durable
+        .log
+        .suffix(common)
+        .zip(other.durable.log.suffix(common));
+    later.all(|(ours, theirs)| ours.term != theirs.term)
 }
 
 fn leader_completeness(leader: &Server, other: &Server) -> bool {
     let is_bound = leads(leader) && leader.durable.current_term >= other.durable.current_term;
-    !is_bound || leader.durable.log.starts_with(applied(other))
+    !is_bound || applied_count(other) <= common_count(leader, other)
 }
 
 fn state_machine_safety(one: &Server, other: &Server) -> bool {
-    let mut pairs = applied(one).iter().zip(applied(other));
-    pairs.all(|(ours, theirs)| ours == theirs)
+    applied_count(one).min(applied_count(other)) <= common_count(one, other)
 }

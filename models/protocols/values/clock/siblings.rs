@@ -138,13 +138,23 @@ impl<V: fmt::Debug> fmt::Debug for Message<V> {
     }
 }
 
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    quorate_machine::Durable,
+)]
 pub(super) struct Durable<V> {
     pub(super) versions: V,
     pub(super) known: Known,
 }
-
-impl<V: Value> quorate_machine::Data for Durable<V> {}
 
 impl<V: Versioning> Machine for Replica<V> {
     type Call = ();

@@ -182,7 +182,19 @@ pub(super) enum Event<S> {
 }
 
 /// The state that survives a crash: the disk and the physical clock.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(
+    Clone,
+    Debug,
+    Default,
+    PartialEq,
+    Eq,
+    PartialOrd,
+    Ord,
+    Hash,
+    Serialize,
+    Deserialize,
+    quorate_machine::Durable,
+)]
 pub(super) struct Durable<C> {
     /// The number of events so far.
     pub(super) events: u64,
@@ -191,8 +203,6 @@ pub(super) struct Durable<C> {
     pub(super) now: u64,
     pub(super) latest: u64,
 }
-
-impl<C: Value> quorate_machine::Data for Durable<C> {}
 
 impl<R: Rules> Machine for Process<R> {
     type Call = ();

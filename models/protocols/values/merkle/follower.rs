@@ -71,12 +71,13 @@ pub enum Event {
     Accused(Head<Term>, Head<Term>),
 }
 
-/// The durable state of a node.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Durable {
-    /// The head of the log, as far as this node knows.
-    pub(super) head: Head<Term>,
-    pub(super) trust: Trust,
+quorate_machine::state! {
+    /// The durable state of a node.
+    pub struct Durable {
+        /// The head of the log, as far as this node knows.
+        pub(super) head: Head<Term>,
+        pub(super) trust: Trust,
+    }
 }
 
 /// A client's opinion of the log. A client follows only a log that it trusts.
@@ -107,8 +108,6 @@ impl Default for Durable {
         }
     }
 }
-
-impl quorate_machine::Data for Durable {}
 
 fn log_of(entries: &[String]) -> Log<Term> {
     let mut log = Log::new();

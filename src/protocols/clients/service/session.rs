@@ -4,7 +4,7 @@ use core::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use quorate_machine::{Element, Map};
+use quorate_machine::{Durable, Element, Map};
 
 /// The maximum number of results that are kept for one client. Further requests are refused and not
 /// executed.
@@ -32,7 +32,7 @@ impl fmt::Debug for RequestId {
 ///
 /// Store the sessions in the same durable value as the effects of the requests, so that a crash
 /// keeps both or neither.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, Durable)]
 pub struct Sessions<O: Element + Ord, R: Element + Ord> {
     clients: Map<u64, Records<O, R>>,
 }

@@ -79,32 +79,23 @@ pub enum Branch {
     Aborted,
 }
 
-/// A participant's durable state.
-///
-/// There is no separate lock table. A key is locked if a prepared branch writes it, so a lock is
-/// exactly as durable as the vote that needs it.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Branches {
-    /// The branches, by transaction.
-    pub known: Map<Transaction, Branch>,
-    /// The values that committed transactions wrote, by key.
-    pub values: Map<String, String>,
-    /// The keys on which the application has put a [veto](super::Call::Veto).
-    pub vetoed: Map<String, ()>,
-    /// An index of the prepared branches in `known`. Without it, each vote would search all past
-    /// transactions for locks.
-    pub undecided: Map<Transaction, ()>,
-}
-
-/// An update of one entry of [`Branches`], which [`Branches::apply`] carries out.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum BranchChange {
-    /// A branch has this state.
-    Known(Transaction, Branch),
-    /// A key has this value.
-    Value(String, String),
-    /// A key has a veto, or has none.
-    Veto(String, bool),
+quorate_machine::state! {
+    /// A participant's durable state.
+    ///
+    /// There is no separate lock table. A key is locked if a prepared branch writes it, so a lock
+    /// is exactly as durable as the vote that needs it.
+    #[derive(Default)]
+    pub struct Branches {
+        /// The branches, by transaction.
+        pub known: Map<Transaction, Branch>,
+        /// The values that committed transactions wrote, by key.
+        pub values: Map<String, String>,
+        /// The keys on which the application has put a [veto](super::Call::Veto).
+        pub vetoed: Map<String, ()>,
+        /// An index of the prepared branches in `known`. Without it, each vote would search all
+        /// past transactions for locks.
+        pub undecided: Map<Transaction, ()>,
+    }
 }
 
 impl Branches {
@@ -237,6 +228,11 @@ impl Branches {
         })
     }
 
+    /// True if the index lists exactly the transactions in doubt, and their locks are exclusive.
+    pub(crate) fn is_sound(&self) -> bool {
+        self.in_doubt().eq(self.undecided.keys().copied()) && self.locks_are_exclusive()
+    }
+
     /// True if no key is locked by two transactions at once.
     pub fn locks_are_exclusive(&self) -> bool {
         let mut locks: Vec<&str> = self.locks().collect();
@@ -251,47 +247,6 @@ impl Branches {
             Branch::Committed | Branch::Aborted => None,
         });
         held.flatten().map(String::as_str)
-    }
-
-    /// The changes since `older`.
-    pub fn changes_since<'a>(
-        &'a self,
-        older: &'a Self,
-    ) -> impl Iterator<Item = BranchChange> + use<'a> {
-        let known = self.known.changed_since(&older.known);
-        let known = known.map(|(name, branch)| BranchChange::Known(*name, branch.clone()));
-        let values = self.values.changed_since(&older.values);
-        let values = values.map(|(key, value)| BranchChange::Value(key.clone(), value.clone()));
-        let put = self
-            .vetoed
-            .changed_since(&older.vetoed)
-            .map(|(key, ())| (key, true));
-        let lifted = self
-            .vetoed
-            .removed_since(&older.vetoed)
-            .map(|key| (key, false));
-        let vetoes = put
-            .chain(lifted)
-            .map(|(key, is_put)| BranchChange::Veto(key.clone(), is_put));
-        known.chain(values).chain(vetoes)
-    }
-
-    /// Applies one change.
-    pub fn apply(&mut self, change: BranchChange) {
-        match change {
-            BranchChange::Known(transaction, branch) => {
-                self.record(transaction, branch);
-            }
-            BranchChange::Value(key, value) => {
-                self.values.insert(key, value);
-            }
-            BranchChange::Veto(key, true) => {
-                self.vetoed.insert(key, ());
-            }
-            BranchChange::Veto(key, false) => {
-                self.vetoed.remove(&key);
-            }
-        }
     }
 }
 

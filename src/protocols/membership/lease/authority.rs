@@ -5,16 +5,18 @@ use super::{
     Timer,
 };
 
-/// The authority's durable state.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Authority {
-    /// The token of the last lease.
-    pub epoch: Epoch,
-    /// The current lease, or `None` once its term is over.
-    pub grant: Option<Grant>,
-    /// The last granted request of each node. A node's requests are granted in order, and each
-    /// once.
-    pub latest: Map<NodeId, RequestId>,
+quorate_machine::state! {
+    /// The authority's durable state.
+    #[derive(Default)]
+    pub struct Authority {
+        /// The token of the last lease.
+        pub epoch: Epoch,
+        /// The current lease, or `None` once its term is over.
+        pub grant: Option<Grant>,
+        /// The last granted request of each node. A node's requests are granted in order, and each
+        /// once.
+        pub latest: Map<NodeId, RequestId>,
+    }
 }
 
 /// A lease whose term is not over.

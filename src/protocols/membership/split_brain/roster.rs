@@ -6,8 +6,6 @@
 //! removed differ by at most one step of each member, whatever the partition.
 //! [`resolve`](super::resolve) relies on this.
 
-use alloc::vec::Vec;
-
 use serde::{Deserialize, Serialize};
 
 use super::{Answer, Roster, SplitBrain, Status, Strategy, Timer, Verdict, resolve, set_status};
@@ -32,37 +30,13 @@ pub enum Stage {
 /// Stages, by member.
 pub type Stages = Map<NodeId, Stage>;
 
-/// State that survives a crash. A node that forgot its members would fall back on its initial
-/// configuration, and could miscount a majority.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Durable {
-    /// The stages that this node knows. Empty if the node was never a member and is to join.
-    pub stages: Stages,
-}
-
-/// One change of the durable state: a member advanced, perhaps by several stages.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Change {
-    /// The member whose stage advanced.
-    pub node: NodeId,
-    /// The new stage.
-    pub stage: Stage,
-}
-
-impl quorate_machine::Durable for Durable {
-    type Change = Change;
-
-    fn changes_since(&self, older: &Self) -> Vec<Change> {
-        let changed = self.stages.changed_since(&older.stages);
-        let change = |(node, stage): (&NodeId, &Stage)| Change {
-            node: *node,
-            stage: *stage,
-        };
-        changed.map(change).collect()
-    }
-
-    fn apply(&mut self, Change { node, stage }: Change) {
-        self.stages.insert(node, stage);
+quorate_machine::state! {
+    /// State that survives a crash. A node that forgot its members would fall back on its initial
+    /// configuration, and could miscount a majority.
+    #[derive(Default)]
+    pub struct Durable {
+        /// The stages that this node knows. Empty if the node was never a member and is to join.
+        pub stages: Stages,
     }
 }
 

@@ -260,11 +260,13 @@ impl Cell {
     }
 }
 
-/// Cells of one replica.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Table {
-    /// Cells by key. An absent key is [`Cell::Empty`].
-    pub cells: Map<Key, Cell>,
+quorate_machine::state! {
+    /// Cells of one replica.
+    #[derive(Default)]
+    pub struct Table {
+        /// Cells by key. An absent key is [`Cell::Empty`].
+        pub cells: Map<Key, Cell>,
+    }
 }
 
 impl Table {

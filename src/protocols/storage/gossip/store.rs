@@ -22,55 +22,16 @@ pub const SIBLINGS_MAX: usize = 16;
 /// `past` covers the versions that it has superseded at this node.
 pub type Cell = Siblings<Value>;
 
-/// State that survives a crash.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub struct Durable {
-    /// The digest: for each origin, the time up to which this node has seen all of that origin's
-    /// writes. Each such write is in `cells`, was superseded, or was deleted by a tombstone that
-    /// every member had seen. Only writes change the digest.
-    pub seen: Vector,
-    /// Versions of each key, including tombstones.
-    pub cells: Map<Key, Cell>,
-}
-
-/// One journal entry.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum Change {
-    /// New versions of a key.
-    Cell(Key, Cell),
-    /// The key was removed.
-    Forgotten(Key),
-    /// The digest has this new value. It is written after the cells, because it claims that their
-    /// writes are stored.
-    Seen(Vector),
-}
-
-impl quorate_machine::Durable for Durable {
-    type Change = Change;
-
-    fn changes_since(&self, older: &Self) -> Vec<Change> {
-        let cells = self.cells.changed_since(&older.cells);
-        let mut changes: Vec<Change> = cells
-            .map(|(key, cell)| Change::Cell(key.clone(), cell.clone()))
-            .collect();
-        let gone = self.cells.removed_since(&older.cells);
-        changes.extend(gone.map(|key| Change::Forgotten(key.clone())));
-        if self.seen != older.seen {
-            changes.push(Change::Seen(self.seen.clone()));
-        }
-        changes
-    }
-
-    fn apply(&mut self, change: Change) {
-        match change {
-            Change::Cell(key, cell) => {
-                self.cells.insert(key, cell);
-            }
-            Change::Forgotten(key) => {
-                self.cells.remove(&key);
-            }
-            Change::Seen(seen) => self.seen = seen,
-        }
+quorate_machine::state! {
+    /// State that survives a crash.
+    #[derive(Default)]
+    pub struct Durable {
+        /// The digest: for each origin, the time up to which this node has seen all of that
+        /// origin's writes. Each such write is in `cells`, was superseded, or was deleted by a
+        /// tombstone that every member had seen. Only writes change the digest.
+        pub seen: Vector,
+        /// Versions of each key, including tombstones.
+        pub cells: Map<Key, Cell>,
     }
 }
 
