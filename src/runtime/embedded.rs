@@ -11,11 +11,13 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use quorate_machine::encoding::layout_of;
 use quorate_machine::protocol::{Member, Protocol};
 use quorate_machine::{Durable, Machine, NodeId, NodeSet};
 
 pub use handle::{CallError, Calls, Events, EventsError, Handle};
 
+use crate::InvariantBudget;
 use crate::event_loop::{EventLoop, Io, Stop, catch_panic};
 use crate::journal::{Journal, JournalError, Problem, Writer};
 use crate::net::{Ed25519, MEMBERS_MAX, PublicKey, Roster, SecretKey, Transport};
@@ -277,12 +279,14 @@ pub fn start<M: Machine>(
     let identity = Identity::new(options.cluster, name, parameters, options.node);
     // The journal holds frames, so it must not be taken for one with the machine's bare changes.
     let label = format!("framed/{name}");
-    let of_journal = Identity::new(options.cluster, &label, parameters, options.node);
+    let layout = layout_of::<M::Durable>();
+    let of_journal = Identity::new(options.cluster, &label, &(parameters, layout), options.node);
     let OpenedJournal {
-        journal,
+        mut journal,
         durable,
         roster,
     } = open_journal(&options.data, &of_journal, options.start)?;
+    journal.warn_of_large_changes();
     let mut transport = Transport::new(socket, &identity, options.members)?.with_roster(roster);
     if let Security::Keys { secret, public } = options.security {
         transport = transport.with_keys(secret, public);
@@ -301,6 +305,7 @@ pub fn start<M: Machine>(
     let booted = catch_panic(|| EventLoop::boot(machine, options.node, durable, io, seed));
     let mut event_loop = booted.map_err(Stop::Panic)??;
     event_loop.is_heartbeat = |message| message.is_heartbeat;
+    event_loop.set_invariant_budget(InvariantBudget::default());
     Ok(Handle::spawn(
         event_loop,
         options.call_timeout,

@@ -19,6 +19,7 @@ use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
+use crate::InvariantBudget;
 use crate::journal::{BATCHES_IN_FLIGHT_MAX, Flush, JournalError};
 use crate::net::{Class, Received, Transport};
 use crate::runner::{Effect, Interceptor, InvariantViolation, Runner};
@@ -206,6 +207,11 @@ impl<M: Machine, R: Observer<M>> EventLoop<M, R> {
         };
         event_loop.submit(sealed)?;
         Ok(event_loop)
+    }
+
+    /// See [`Runner::set_invariant_budget`].
+    pub fn set_invariant_budget(&mut self, budget: InvariantBudget) {
+        self.runner.set_invariant_budget(budget);
     }
 
     /// Passes all later steps of the machine through `interceptor`.

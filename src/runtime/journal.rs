@@ -79,6 +79,7 @@ use std::path::{Path, PathBuf};
 mod directory;
 mod flush;
 mod format;
+mod large_changes;
 mod storage;
 mod stream;
 
@@ -88,6 +89,7 @@ use format::{
     Apply, HEADER_BYTES_MAX, VERSION, WORD_BYTES, check_header, encode_header, encode_record,
     measure, record_bytes, replay, restore, write_record,
 };
+use large_changes::LargeChanges;
 pub use storage::{FileName, Fill, ReadSeek, Storage};
 use stream::{Source, Window, blocks};
 
@@ -141,6 +143,8 @@ pub struct Journal {
     failed_at_bytes: u64,
     failed: bool,
     record: Vec<u8>,
+    /// `None` if the journal is not to warn of large changes, or has done so.
+    large_changes: Option<LargeChanges>,
 }
 
 /// A journal that was opened, with its content.
@@ -267,8 +271,9 @@ impl fmt::Display for JournalError {
             ),
             Problem::OtherParameters => write!(
                 f,
-                "the journal {path} was written with other members or parameters of the protocol: \
-                 set them back, for what was acknowledged under those may be missed under these"
+                "the journal {path} was written with other members or parameters of the protocol, \
+                 or with other fields or defaults of its durable state: set them back, for what \
+                 was acknowledged under those may be missed under these"
             ),
             Problem::Damaged { offset, how } => write!(
                 f,
@@ -538,6 +543,7 @@ impl Journal {
             snapshot_bytes: 0,
             growth_bytes: GROWTH_BYTES_MIN,
             snapshot_running: false,
+            large_changes: None,
             failed_at_bytes: 0,
             failed: false,
             record: Vec::new(),
@@ -657,6 +663,12 @@ impl Journal {
         self.growth_bytes = bytes;
     }
 
+    /// Logs one warning if commits keep holding single changes of 16 KiB or more. It tells the
+    /// machine's author which types to use instead.
+    pub fn warn_of_large_changes(&mut self) {
+        self.large_changes = Some(LargeChanges::default());
+    }
+
     /// Begins a new segment, and returns a snapshot of all earlier ones for the caller to write.
     /// `durable` must be the state after all commits. Commits may continue whether or not the
     /// snapshot is written.
@@ -691,6 +703,9 @@ impl Journal {
         self.guarded(|journal| {
             let number = journal.commits + 1;
             let length = measure(changes)?;
+            journal
+                .large_changes
+                .take_if(|it| it.count(changes, length));
             if record_bytes(length) <= RECORD_BYTES_MAX {
                 let offset = usize::try_from(journal.end).map_err(io::Error::other)?;
                 encode_record(number, changes, length, offset, &mut journal.record)?;

@@ -108,6 +108,9 @@
 //! - **Nothing is written that cannot be read.** Messages and durable states may use any of serde's
 //!   attributes, and each is [read back](quorate_machine::encoding) first. If that fails, the node
 //!   stops, and nothing of that step is stored or sent. The log names the type.
+//! - **A step costs what it changes**, if the durable state keeps what grows in a `Map` or a `Seq`:
+//!   see [`Durable`](trait@quorate_machine::Durable). An invariant that walks a large state is
+//!   [only sampled](InvariantBudget).
 //! - **A failed write stops the node.** The content of the disk is unknown until it is read again.
 //! - **With keys, only messages from members are accepted.** Forged, changed and replayed packets
 //!   are dropped. The lengths and times of packets are not hidden.
@@ -123,6 +126,7 @@
 mod embedded;
 mod event_loop;
 mod identity;
+mod invariant_budget;
 pub mod journal;
 pub mod net;
 mod runner;
@@ -140,6 +144,7 @@ pub use embedded::{
 };
 pub use event_loop::{EventLoop, Io, Observed, Observer, Panic, Stop, catch_panic};
 pub use identity::Identity;
+pub use invariant_budget::InvariantBudget;
 pub use quorate_machine::NodeId;
 pub use runner::{Effect, Interceptor, InvariantViolation, Runner};
 pub use statistics::Histogram;

@@ -9,6 +9,7 @@ use std::fmt;
 use std::ops::Range;
 use std::time::Duration;
 
+use crate::InvariantBudget;
 use crate::statistics::Histogram;
 use quorate_machine::{Coins, Input, Machine, NodeId, Outbox, Output, Sealed, State, Step, handle};
 
@@ -38,6 +39,10 @@ pub struct Runner<M: Machine> {
     recorded_inputs: Option<Vec<Input<M>>>,
     timer_lateness: Histogram,
     interceptor: Option<Box<dyn Interceptor<M>>>,
+    /// Without a budget, the invariant is checked after every batch.
+    invariant_budget: Option<InvariantBudget>,
+    /// The durable state before the latest batch, until that batch has been checked.
+    unchecked_since: Option<M::Durable>,
 }
 
 /// A layer between a runner and its machine, by which a simulator watches the machine's steps or
@@ -128,18 +133,26 @@ impl<M: Machine> Runner<M> {
             recorded_inputs: None,
             timer_lateness: Histogram::default(),
             interceptor: None,
+            invariant_budget: None,
+            unchecked_since: None,
         };
         runner.set_timers(Duration::ZERO, &sealed);
         (runner, sealed)
     }
 
-    /// Checks the whole state. A batch checks only what it has changed.
+    /// Checks the whole state, whatever that costs.
     pub(crate) fn check_invariant(&self) -> Result<(), InvariantViolation> {
         if self.machine.holds(&self.state) {
             Ok(())
         } else {
             Err(self.violation())
         }
+    }
+
+    /// From now on, checks the invariant only as often as `budget` allows. This is for a deployed
+    /// node. In a simulation or a replay, a violation must be found at the same step every time.
+    pub fn set_invariant_budget(&mut self, budget: InvariantBudget) {
+        self.invariant_budget = Some(budget);
     }
 
     /// Passes all later steps through `interceptor`.
@@ -177,11 +190,17 @@ impl<M: Machine> Runner<M> {
         &self.state
     }
 
-    /// Returns the time at which the next batch is due: the earliest deadline of a timer, or zero
-    /// if the node has queued a message to itself. Returns `None` if nothing is scheduled.
+    /// Returns the time at which the next batch is due: the earliest deadline of a timer or of a
+    /// postponed check of the invariant, or zero if the node has queued a message to itself.
+    /// Returns `None` if nothing is scheduled.
     pub fn wakes_at(&self) -> Option<Duration> {
         if self.self_messages.is_empty() {
-            self.timers.next()
+            let postponed = self
+                .unchecked_since
+                .as_ref()
+                .and(self.invariant_budget.as_ref());
+            let check = postponed.map(InvariantBudget::next_check);
+            self.timers.next().into_iter().chain(check).min()
         } else {
             Some(Duration::ZERO)
         }
@@ -222,7 +241,8 @@ impl<M: Machine> Runner<M> {
     /// # Errors
     ///
     /// If the machine violated its own invariant, or an earlier batch did so or panicked. The node
-    /// must then stop. No change and no output of such a batch ever leaves the runner.
+    /// must then stop. No change and no output of the batch that fails ever leaves the runner. With
+    /// a [budget](Self::set_invariant_budget), the violation may stem from an earlier batch.
     pub fn run_batch(
         &mut self,
         now: Duration,
@@ -249,11 +269,32 @@ impl<M: Machine> Runner<M> {
             self.step(now, input, &coins, &mut batch);
         }
         self.outcomes = coins.outcomes();
-        if !self.machine.still_holds(&before, &self.state) {
+        if batch.is_some() {
+            self.unchecked_since = Some(before);
+        }
+        if self.finds_violation(now) {
             return Err(self.violation());
         }
         self.is_spoilt = false;
         Ok(batch)
+    }
+
+    /// Checks the latest batch, unless that is done or has to wait for the budget.
+    fn finds_violation(&mut self, now: Duration) -> bool {
+        let Some(before) = &self.unchecked_since else {
+            return false;
+        };
+        let holds = || self.machine.still_holds(before, &self.state);
+        let verdict = match &mut self.invariant_budget {
+            Some(budget) if self.machine.remedy(&self.state).is_none() => budget.spend(now, &holds),
+            // A remedy means that there is a known reason to stop, such as a command that this
+            // version cannot read. Nothing of such a batch may be stored.
+            Some(_) | None => Some(holds()),
+        };
+        if verdict.is_some() {
+            self.unchecked_since = None;
+        }
+        verdict == Some(false)
     }
 
     fn step(

@@ -23,7 +23,7 @@ use quorate_protocols::values::{bytes::Bytes, group::Group, keyspace::Keyspace};
 use quorate_runtime::Histogram;
 use quorate_runtime::net::Roster;
 use quorate_runtime::net::{MEMBERS_MAX, Membership, Transport};
-use quorate_runtime::{EventLoop, Io, Stop};
+use quorate_runtime::{EventLoop, InvariantBudget, Io, Stop};
 use recording::Recorder;
 use requests::{IssueError, Order, REQUESTS_MAX, Reply, Request, RequestKind, RequestTable};
 use standing::{Facts, Standing};
@@ -229,6 +229,14 @@ impl<M: Served> Member<M> {
         let node = self.event_loop.node_id();
         let witnesses = self.clock_witnesses();
         self.clock_guard = witnesses.map(|it| ClockGuard::new(node, tolerance_ms, it));
+        self
+    }
+
+    /// Bounds the time that the member spends on its invariant, as a deployment must.
+    #[must_use]
+    pub fn with_invariant_budget(mut self) -> Self {
+        self.event_loop
+            .set_invariant_budget(InvariantBudget::default());
         self
     }
 

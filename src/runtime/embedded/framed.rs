@@ -7,7 +7,6 @@
 //! same. Dropping a message would be safe, but each repetition of it would be dropped too.
 
 use std::hash::{Hash, Hasher};
-use std::mem::{replace, take};
 use std::ops::Range;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
@@ -50,54 +49,17 @@ pub(super) struct Message<T> {
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub(super) struct Disk<D>(D);
 
-/// The state after a step that has violated the machine's invariant, or has sent a message that
-/// cannot be encoded.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub(super) struct Violation {
-    /// The `Debug` text of the volatile state.
-    volatile: String,
-    remedy: Option<String>,
-}
-
 impl<M: Machine> Framed<M> {
     fn step(&self, framed: &mut State<Self>, input: Input<M>, out: &mut Outbox<Self>) {
-        let volatile = match replace(&mut framed.volatile, Err(Violation::default())) {
-            Ok(volatile) => volatile,
-            violation => return framed.volatile = violation,
+        let Ok(state) = &mut framed.volatile else {
+            return;
         };
-        let before = framed.durable.0.clone();
-        let durable = take(&mut framed.durable.0);
-        let mut state = State { durable, volatile };
         let mut inner = out.nested();
-        handle(&self.machine, &mut state, input, &mut inner);
-        let holds = self.machine.still_holds(&before, &state);
-        framed.volatile = self.finish(state, holds, inner, &mut framed.durable, out);
-    }
-
-    /// Ends a step or a boot: passes on the outputs in `inner`, puts the durable state into `disk`,
-    /// and returns the volatile one.
-    fn finish(
-        &self,
-        state: State<M>,
-        holds: bool,
-        inner: Outbox<M>,
-        disk: &mut Disk<M::Durable>,
-        out: &mut Outbox<Self>,
-    ) -> Result<M::Volatile, Violation> {
-        let violated = |remedy| Violation {
-            volatile: format!("{:?}", state.volatile),
-            remedy,
-        };
-        let violation = match self.pass_on(inner, out) {
-            Ok(()) if holds => None,
-            Ok(()) => Some(violated(self.machine.remedy(&state))),
-            Err(error) => {
-                let remedy = format!("{error}, and nothing of that step was stored or sent");
-                Some(violated(Some(remedy)))
-            }
-        };
-        disk.0 = state.durable;
-        violation.map_or(Ok(state.volatile), Err)
+        handle(&self.machine, state, input, &mut inner);
+        framed.durable.0.clone_from(&state.durable);
+        if let Err(error) = self.pass_on(inner, out) {
+            framed.volatile = Err(error.to_string());
+        }
     }
 
     fn pass_on(&self, mut inner: Outbox<M>, out: &mut Outbox<Self>) -> Result<(), Unencodable> {
@@ -126,15 +88,17 @@ impl<M: Machine> Machine for Framed<M> {
     type Timer = M::Timer;
     type Event = M::Event;
     type Durable = Disk<M::Durable>;
-    type Volatile = Result<M::Volatile, Violation>;
+    /// The whole state of `M`, so that its invariant can be checked without a copy. After a message
+    /// that cannot be encoded, this is the reason instead.
+    type Volatile = Result<State<M>, String>;
 
     fn boot(&self, disk: &mut Self::Durable, out: &mut Outbox<Self>) -> Self::Volatile {
-        let mut durable = take(&mut disk.0);
         let mut inner = out.nested();
-        let volatile = self.machine.boot(&mut durable, &mut inner);
-        let state = State { durable, volatile };
-        let holds = self.machine.holds(&state);
-        self.finish(state, holds, inner, disk, out)
+        let volatile = self.machine.boot(&mut disk.0, &mut inner);
+        self.pass_on(inner, out)
+            .map_err(|error| error.to_string())?;
+        let durable = disk.0.clone();
+        Ok(State { durable, volatile })
     }
 
     fn on_call(&self, state: &mut State<Self>, call: M::Call, out: &mut Outbox<Self>) {
@@ -161,11 +125,22 @@ impl<M: Machine> Machine for Framed<M> {
     }
 
     fn holds(&self, state: &State<Self>) -> bool {
-        state.volatile.is_ok()
+        let inner = state.volatile.as_ref();
+        inner.is_ok_and(|it| self.machine.holds(it))
+    }
+
+    fn still_holds(&self, before: &Self::Durable, after: &State<Self>) -> bool {
+        let inner = after.volatile.as_ref();
+        inner.is_ok_and(|it| self.machine.still_holds(&before.0, it))
     }
 
     fn remedy(&self, state: &State<Self>) -> Option<String> {
-        state.volatile.as_ref().err()?.remedy.clone()
+        match &state.volatile {
+            Ok(inner) => self.machine.remedy(inner),
+            Err(why) => Some(format!(
+                "{why}, and nothing of that step was stored or sent"
+            )),
+        }
     }
 }
 

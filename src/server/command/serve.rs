@@ -37,6 +37,7 @@ use crate::served::{Factory, Served};
 use crate::settings::connections::ConnectionLimits;
 use crate::settings::credentials::Admission;
 use crate::settings::keys::{KeyError, SecretKey};
+use crate::settings::profile::Data;
 use crate::settings::profile::Profile;
 use crate::settings::timeouts;
 use crate::settings::{Cluster, ConfigurationError, LocalMember, Network, Settings};
@@ -506,10 +507,14 @@ impl Serving<'_> {
         let Self { cluster, local, .. } = self;
         let node = local.node;
         let OpenedJournal {
-            journal,
+            mut journal,
             durable,
             roster,
         } = bootstrap::open_journal(&local.data, &boot.identity).map_err(ServeError::Journal)?;
+        // In a built-in store, a large change is a client's large value.
+        if cluster.protocol.data == Data::Calls {
+            journal.warn_of_large_changes();
+        }
         // The recording must be a new file, so it is created after all that a member may wait for.
         let recorder = self.recorder(boot.started)?;
         let wake = Arc::clone(&self.control.wake);
@@ -523,7 +528,9 @@ impl Serving<'_> {
         let member = Member::with_machine(machine, node, durable, io, boot.seeds)
             .map_err(|stop| ServeError::Stopped(node, stop))?;
         Ok(Box::new(
-            member.comparing_clocks(cluster.clock_tolerance_ms),
+            member
+                .comparing_clocks(cluster.clock_tolerance_ms)
+                .with_invariant_budget(),
         ))
     }
 

@@ -209,7 +209,8 @@ fn requests(
         let requests = postcard::from_bytes::<Vec<RememberedRequest>>(
             &operator.fetch(node, &["FETCH", "REQUESTS"])?,
         );
-        for request in requests.map_err(|_| Invalid(format!("{node} sent no request ids")))? {
+        let unreadable = || format!("{node} runs another version of quorate: use that one");
+        for request in requests.map_err(|_| Invalid(unreadable()))? {
             holders
                 .entry(request)
                 .or_insert(NodeSet::EMPTY)

@@ -83,6 +83,9 @@ pub(super) trait Handlers: Debug + Send + Sync {
         out: &mut Outbox<AnyMachine>,
     ) -> Option<()>;
     fn delay(&self, timer: &Packed) -> Option<Range<Duration>>;
+    /// Asks [`Machine::still_holds`] if there is an earlier durable state, or [`Machine::holds`].
+    fn holds(&self, before: Option<&AnyState>, memory: &AnyState) -> bool;
+    fn remedy(&self, memory: &AnyState) -> Option<String>;
 }
 
 /// An encoded value. One that this process has made also keeps the original, for logs and metrics.
@@ -97,7 +100,7 @@ pub struct AnyEvent(
     pub(super) Option<(CallId, Answer<()>, Option<String>)>,
 );
 
-/// The durable or the volatile state of a machine.
+/// The durable or the whole state of a machine.
 #[derive(Clone, Debug)]
 pub enum AnyState {
     /// The changes that a journal holds. Only the machine can decode them, when it boots.
@@ -106,7 +109,8 @@ pub enum AnyState {
     Typed(Arc<dyn Typed>),
 }
 
-/// The volatile state, or the reason why the node must stop.
+/// The machine's whole state, so that its invariant can be checked without a copy, or the reason
+/// why the node must stop.
 type Memory = Result<AnyState, Fault>;
 
 /// The reason why an [`AnyMachine`] must stop.
@@ -114,8 +118,6 @@ type Memory = Result<AnyState, Fault>;
 pub enum Fault {
     /// The journal holds changes of another type.
     Undecodable,
-    /// The invariant is violated, with this volatile state.
-    Violation(String),
     /// The step has made a message, a timer or a change that cannot be encoded, for this reason.
     Unencodable(String),
 }
@@ -148,7 +150,7 @@ impl<D: Durable, C: Codec> Typed for OnDisk<D, C> {
     }
 }
 
-/// No volatile state is written to a journal, so its text is enough to compare it.
+/// What is in memory is never written to a journal, so its text is enough to compare it.
 impl<V: Value> Typed for InMemory<V> {
     fn changes_since(&self, _: &AnyState) -> Vec<Packed> {
         vec![Packed(format!("{self:?}").into(), None)]
@@ -210,7 +212,7 @@ impl<M: Machine, C: Codec> Translated<M, C> {
     /// Erases the types of a state and of the outputs that have led to it.
     fn erase(
         &self,
-        (state, holds): (State<M>, bool),
+        state: State<M>,
         mut inner: Outbox<M>,
         durable: &mut AnyState,
         out: &mut Outbox<AnyMachine>,
@@ -219,11 +221,9 @@ impl<M: Machine, C: Codec> Translated<M, C> {
         for output in inner.drain() {
             out.push(self.erase_output(output).map_err(unencodable)?);
         }
-        *durable = AnyState::Typed(Arc::new(OnDisk::<_, C>(state.durable, PhantomData)));
-        if !holds {
-            return Err(Fault::Violation(format!("{:?}", state.volatile)));
-        }
-        Ok(AnyState::Typed(Arc::new(InMemory(state.volatile))))
+        let on_disk = OnDisk::<_, C>(state.durable.clone(), PhantomData);
+        *durable = AnyState::Typed(Arc::new(on_disk));
+        Ok(AnyState::Typed(Arc::new(InMemory(state))))
     }
 
     fn erase_output(&self, output: Output<M>) -> Result<Output<AnyMachine>, Unencodable> {
@@ -262,9 +262,7 @@ impl<M: Machine, C: Codec> Handlers for Translated<M, C> {
         let mut durable = erased.durable::<_, C>().ok_or(Fault::Undecodable)?;
         let mut inner = out.nested();
         let volatile = self.machine.boot(&mut durable, &mut inner);
-        let state = State { durable, volatile };
-        let holds = self.machine.holds(&state);
-        self.erase((state, holds), inner, erased, out)
+        self.erase(State { durable, volatile }, inner, erased, out)
     }
 
     fn handle(
@@ -286,19 +284,15 @@ impl<M: Machine, C: Codec> Handlers for Translated<M, C> {
             }
             Input::Timer(timer) => Input::Timer(C::decode(&timer.0)?),
         };
-        let OnDisk(before, _) = erased.durable.get::<OnDisk<M::Durable, C>>()?;
-        // The volatile state is moved, and not copied.
-        let AnyState::Typed(volatile) = std::mem::take(erased.volatile.as_mut().ok()?) else {
+        // The state is moved, and not copied.
+        let AnyState::Typed(memory) = std::mem::take(erased.volatile.as_mut().ok()?) else {
             return None;
         };
-        let volatile = (volatile as Arc<dyn Any + Send + Sync>).downcast().ok()?;
-        let InMemory(volatile) = Arc::unwrap_or_clone(volatile);
-        let durable = before.clone();
-        let mut state = State { durable, volatile };
+        let memory = (memory as Arc<dyn Any + Send + Sync>).downcast().ok()?;
+        let InMemory(mut state) = Arc::unwrap_or_clone(memory);
         let mut inner = out.nested();
         quorate_machine::handle(&self.machine, &mut state, input, &mut inner);
-        let holds = self.machine.still_holds(before, &state);
-        erased.volatile = self.erase((state, holds), inner, &mut erased.durable, out);
+        erased.volatile = self.erase(state, inner, &mut erased.durable, out);
         // The client of a call that no event answers learns that the call was handled.
         if let Some((id, call)) = unanswered {
             out.emit(AnyEvent(
@@ -311,6 +305,21 @@ impl<M: Machine, C: Codec> Handlers for Translated<M, C> {
 
     fn delay(&self, timer: &Packed) -> Option<Range<Duration>> {
         Some(self.machine.delay(&C::decode(&timer.0)?))
+    }
+
+    fn holds(&self, before: Option<&AnyState>, memory: &AnyState) -> bool {
+        let Some(InMemory(state)) = memory.get::<InMemory<State<M>>>() else {
+            return false;
+        };
+        match before.and_then(AnyState::get::<OnDisk<M::Durable, C>>) {
+            Some(OnDisk(before, _)) => self.machine.still_holds(before, state),
+            None => self.machine.holds(state),
+        }
+    }
+
+    fn remedy(&self, memory: &AnyState) -> Option<String> {
+        let InMemory(state) = memory.get::<InMemory<State<M>>>()?;
+        self.machine.remedy(state)
     }
 }
 
@@ -350,20 +359,26 @@ impl Machine for AnyMachine {
     }
 
     fn holds(&self, state: &State<Self>) -> bool {
-        state.volatile.is_ok()
+        let memory = state.volatile.as_ref();
+        memory.is_ok_and(|it| self.handlers.holds(None, it))
+    }
+
+    fn still_holds(&self, before: &AnyState, after: &State<Self>) -> bool {
+        let memory = after.volatile.as_ref();
+        memory.is_ok_and(|it| self.handlers.holds(Some(before), it))
     }
 
     fn remedy(&self, state: &State<Self>) -> Option<String> {
-        match state.volatile.as_ref().err()? {
-            Fault::Undecodable => Some(
+        match &state.volatile {
+            Ok(memory) => self.handlers.remedy(memory),
+            Err(Fault::Undecodable) => Some(
                 "this program cannot decode its journal, which was not changed: put back the type \
                  of the durable state, or raise the version and begin a new cluster"
                     .into(),
             ),
-            Fault::Unencodable(why) => Some(format!(
+            Err(Fault::Unencodable(why)) => Some(format!(
                 "{why}, and nothing of that step was stored or sent"
             )),
-            Fault::Violation(_) => None,
         }
     }
 

@@ -201,9 +201,10 @@ fn erased<M: Machine, C: Codec>(
     make: impl Fn(&Cluster, NodeId, Option<Ed25519>) -> Translated<M, C> + Send + Sync + 'static,
 ) -> Factory<AnyMachine> {
     let signs = !profile.can_change_keys;
+    let layout = encoding::layout_of::<M::Durable>();
     let identity = Arc::new(move |cluster: &Cluster, node| {
         let keys = signs.then_some(&cluster.public_keys);
-        let parameters = (cluster.quorums.members(), &settings, keys);
+        let parameters = (cluster.quorums.members(), &settings, keys, &layout);
         let label = format!("own/{}/{version}", profile.name);
         Identity::new(cluster.id, &label, &parameters, node)
     });

@@ -70,8 +70,9 @@ impl Display for ForOperators<'_, JournalError> {
                 f,
                 "the journal {path} was written under other settings of the cluster: \
                  set `members`, `spares`, `writes`, `replication_factor` and `racks` (or the \
-                 settings of leases, or the fields of your protocol) back, for what was \
-                 acknowledged under those may be missed under these"
+                 settings of leases, or the fields of your protocol, or the fields and defaults of \
+                 its durable state) back, for what was acknowledged under those may be missed \
+                 under these"
             ),
             Problem::Damaged { offset, how } => write!(
                 f,
