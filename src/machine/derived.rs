@@ -1,4 +1,4 @@
-//! What the code from `#[derive(Durable)]` calls. No other code needs this module.
+//! The helpers of the code that `#[derive(Durable)]` generates. No other code needs this module.
 //!
 //! A field that is [`Durable`] yields its own changes, and any other field is written whole. Rust
 //! has no bound for "any other", so [`Probe`] turns the question into a constant, and that constant

@@ -146,7 +146,7 @@ state! {
     pub struct Operation {
         /// The id by which the client knows its reply.
         pub id: CallId,
-        /// What the client has asked for.
+        /// The client's request.
         pub call: Call,
         /// The phase that the operation is in.
         pub phase: Phase,

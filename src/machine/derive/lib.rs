@@ -96,7 +96,7 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
         const _: () = {
             use #machine::derived::NotDurable as _;
             // The import would be unused if all fields were durable.
-            let _ = #machine::derived::Probe::<f32>::IS_DURABLE;
+            let _ = #machine::derived::Probe::<fn()>::IS_DURABLE;
 
             #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
             #[derive(serde::Serialize, serde::Deserialize)]

@@ -150,7 +150,7 @@ impl<D: Durable, C: Codec> Typed for OnDisk<D, C> {
     }
 }
 
-/// What is in memory is never written to a journal, so its text is enough to compare it.
+/// The state in memory is never written to a journal, so its text is enough to compare it.
 impl<V: Value> Typed for InMemory<V> {
     fn changes_since(&self, _: &AnyState) -> Vec<Packed> {
         vec![Packed(format!("{self:?}").into(), None)]

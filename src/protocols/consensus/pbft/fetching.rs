@@ -5,8 +5,8 @@
 //! child is missing, and only a node with the digest B is accepted for it. If that node is a page,
 //! its entries replace those that the base has there, and the state is complete.
 //!
-//! Nothing is kept before it is verified. So whatever a liar sends, the receiver stores no more
-//! than its base and the true state.
+//! Nothing is kept before it is verified. So whatever a faulty source sends, the receiver stores no
+//! more than its base and the true state.
 
 use alloc::vec::Vec;
 
