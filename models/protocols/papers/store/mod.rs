@@ -537,7 +537,7 @@ fn query_bugs() -> Vec<Check> {
             LINEARIZABLE,
             "ignores-prepared",
             Bug::IgnoresPrepared,
-            put_then_get,
+            new_leader,
             "a new leader takes the prepared records of other nodes for aborted ones",
         ),
         violates(
@@ -624,7 +624,7 @@ fn timeout_bugs() -> Vec<Check> {
             LINEARIZABLE,
             "unknown-reported-as-failed",
             Bug::UnknownReportedAsFailed,
-            put_then_get,
+            new_leader,
             "a deposed leader reports a write of unknown outcome as failed",
         ),
         violates(
