@@ -23,8 +23,11 @@ fn bytes_per_write(members: &Members, store: &Store, keys: Range<u32>) -> u64 {
     let mut lengths = Vec::new();
     for key in keys {
         eventually(store.name, || {
-            // The other members of `log` store nothing, and pass each write on to n0.
-            let holder = if store.name == "log" { 0 } else { serving };
+            // In these two, only n0 stores anything, and the others pass each write on to it.
+            let holder = match store.name {
+                "cache" | "log" => 0,
+                _ => serving,
+            };
             let before = journal_bytes(holder);
             let words = store.write(key);
             let words: Vec<&str> = words.iter().map(String::as_str).collect();

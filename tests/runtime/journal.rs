@@ -250,7 +250,7 @@ fn every_flipped_byte_of_any_record_is_refused() {
             let problem = closed.refused(&damaged);
             let is_expected = match &problem {
                 Problem::NotAJournal => at < 8,
-                Problem::NewerFormat(_) => (8..12).contains(&at),
+                Problem::NewerFormat(_) | Problem::OlderFormat => (8..12).contains(&at),
                 problem => damaged_at(problem) <= at,
             };
             assert!(is_expected, "byte {at}: {problem:?}");

@@ -11,6 +11,7 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
+use quorate::machine::encoding::layout_of;
 use quorate::machine::protocol::{Member, Node, Protocol};
 use quorate::machine::{CallId, NodeId, Signed, signatures, state};
 use quorate::prelude::serde;
@@ -292,6 +293,9 @@ state! {
     struct Vote { view: u32, value: char }
     /// Zyzzyva's message `FastTrack`, which is its seventh.
     enum Message { A, B, C, D, E, F, FastTrack(Vec<Signed<Vote>>) }
+    /// The fields of Zyzzyva's durable state, which are part of its label.
+    #[derive(Default)]
+    struct Durable { view: u32, vote: Option<()>, certificate: Option<()>, decided: Option<()> }
 }
 
 impl Protocol for Attacker {
@@ -335,7 +339,8 @@ fn a_served_member_refuses_a_certificate_with_a_wrong_signature() {
     let secret = |id| local(id).secret(&cluster).unwrap();
     let (members, public) = (cluster.quorums.members(), &cluster.public_keys);
     // The label of `own::protocol`. The protocol's one setting is its second variant.
-    let (name, parameters) = ("own/zyzzyva/1", (members, vec![1_u8], Some(public)));
+    let name = "own/zyzzyva/1";
+    let parameters = (members, vec![1_u8], Some(public), layout_of::<Durable>());
     let identity = Identity::new(cluster.id, name, &parameters, NodeId(0));
     let votes = |value, keys: [u64; 4]| {
         let votes = members.iter().zip(keys).map(|(by, key)| {
