@@ -1,4 +1,4 @@
-//! The modes of files with keys and passwords.
+//! The modes of files with keys and passwords, and those files as a secret of Kubernetes.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, chown, symlink};
@@ -62,6 +62,45 @@ fn a_secret_is_private_if_no_other_account_can_get_at_it() {
     assert!(!alone.is_private(&directory.path().join("link")).unwrap());
     fs::hard_link(&file, public.path().join("second")).unwrap();
     assert!(!alone.is_private(&file).unwrap());
+}
+
+/// `kubectl create secret --from-file DIRECTORY` makes a key of each regular file's name, and skips
+/// subdirectories. It fails unless every key has only letters, digits, `-`, `_` and `.`.
+#[test]
+fn the_directory_of_the_kubernetes_page_makes_a_valid_secret() {
+    let page = include_str!("../../models/book/operations/hosts.md");
+    let init = page.lines().find(|line| line.starts_with("quorate init "));
+    let arguments = init.unwrap().strip_prefix("quorate ").unwrap();
+    assert!(page.contains("kubectl create secret generic quorate --from-file prod\n"));
+    let directory = TempDir::new().unwrap();
+    for command in [
+        arguments,
+        "extend prod --host quorate-3.quorate",
+        "rekey prod 0",
+    ] {
+        let finished = run(quorate(command).current_dir(&directory));
+        assert_eq!(finished.status, 0, "{command}: {finished:?}");
+    }
+    let prod = directory.path().join("prod");
+    let keys: Vec<String> = fs::read_dir(&prod)
+        .unwrap()
+        .map(Result::unwrap)
+        .filter(|entry| entry.path().is_file())
+        .map(|entry| entry.file_name().into_string().unwrap())
+        .collect();
+    for key in &keys {
+        let is_allowed = |letter: char| letter.is_ascii_alphanumeric() || "-_.".contains(letter);
+        assert!(key.chars().all(is_allowed), "{key}");
+    }
+    for needed in [
+        "n1.toml",
+        "n1.key",
+        "clients.password",
+        "operators.password",
+    ] {
+        assert!(keys.iter().any(|key| key == needed), "{needed}: {keys:?}");
+    }
+    assert!(prod.join("systemd/quorate@.service").is_file());
 }
 
 #[test]

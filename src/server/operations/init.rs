@@ -27,6 +27,9 @@ const CLIENTS_PORT: u16 = 6379;
 /// The systemd unit of a member.
 const UNIT: &str = include_str!("init/quorate@.service");
 const UNIT_NAME: &str = "quorate@.service";
+/// The unit has a subdirectory of its own. `kubectl create secret --from-file` takes every file of
+/// a directory and refuses a name with `@`, but skips subdirectories.
+const UNIT_DIRECTORY: &str = "systemd";
 
 const CLIENTS_PASSWORD: &str = "clients.password";
 const OPERATORS_PASSWORD: &str = "operators.password";
@@ -233,7 +236,9 @@ pub fn write(
     for file in settings.password.iter().chain(&settings.operator_password) {
         Password::create(&directory.join(file)).map_err(InitError::Key)?;
     }
-    let unit = directory.join(UNIT_NAME);
+    let units = directory.join(UNIT_DIRECTORY);
+    let unit = units.join(UNIT_NAME);
+    fs::create_dir(&units).map_err(|error| InitError::Directory(units, error))?;
     fs::write(&unit, UNIT).map_err(|error| InitError::File(unit, error))?;
     let write = |(node, secret)| write_member(directory, node, &secret, &settings);
     secrets.into_iter().map(write).collect()
