@@ -20,7 +20,7 @@ mod signals;
 mod waiting;
 
 pub use cli::{INVALID, MemberCommand, begin, fail, protocol_parser};
-pub use handle::{Handle, HandleError, Status};
+pub use handle::{Handle, HandleError};
 pub use program::main;
 pub use registry::Registry;
 pub use serve::{Cause, ServeError};

@@ -9,8 +9,10 @@ use std::fmt;
 use std::ops::Bound;
 use std::time::Duration;
 
-use crate::served::{Answer, Command, IssuedId, MemberChange, Members, RequestIds, Served, Stored};
-use changes::{ChangeLog, Readiness};
+use crate::served::{
+    Answer, Command, IssuedId, Line, MemberChange, Members, RequestIds, Served, Stored,
+};
+use changes::ChangeLog;
 use clock_guard::ClockGuard;
 use comparison::Comparison;
 use departure::Departure;
@@ -19,7 +21,7 @@ use metrics::Scrape;
 use notes::Note;
 use quorate_machine::{NodeId, NodeSet, State};
 use quorate_protocols::values::wall_clock::{Doubt, Proposal, Witnesses};
-use quorate_protocols::values::{bytes::Bytes, group::Group, keyspace::Keyspace};
+use quorate_protocols::values::{bytes::Bytes, keyspace::Keyspace};
 use quorate_runtime::Histogram;
 use quorate_runtime::net::Roster;
 use quorate_runtime::net::{MEMBERS_MAX, Membership, Transport};
@@ -41,17 +43,17 @@ pub(crate) mod metrics;
 pub mod notes;
 pub mod pace;
 mod projection;
-mod ready_field;
 pub mod recording;
 pub mod requests;
 mod standing;
+mod status;
 mod value;
 mod watch;
 
 pub use chaos::Chaos;
 pub(crate) use hosted::Hosted;
 pub use metrics::{CommandMetrics, summary};
-pub(crate) use ready_field::ReadyField;
+pub use status::{Memory, Readiness, Status};
 pub use value::Value;
 pub use watch::{TypeCounts, Watch};
 
@@ -490,6 +492,7 @@ impl<M: Served> Member<M> {
         match self.roster().filter(|_| lacks_quorum) {
             Some(roster) => Readiness::NoQuorum {
                 reachable: roster.reachable(),
+                reason,
             },
             None => Readiness::NotReady { reason },
         }
@@ -754,58 +757,71 @@ impl<M: Served> Member<M> {
         Value::Array(keys.into_iter().flat_map(pair).collect())
     }
 
-    /// The machine's status and the member's view of the other members, as names with values.
-    fn states(&self) -> Vec<(&'static str, String)> {
-        let mut states = M::status(self.state());
-        states.extend(self.event_loop.machine().counters());
-        states.extend(self.keyspace().into_iter().flat_map(usage));
-        let resident = memory_stats::memory_stats().map(|it| it.physical_mem.to_string());
-        states.extend(resident.map(|bytes| ("used_memory_rss", bytes)));
-        let unreadiness = self.unreadiness();
-        let ready = match &unreadiness {
-            Some(reason) => ReadyField::No(reason),
-            None if M::KNOWS_ITS_QUORUMS => ReadyField::Yes,
-            None => ReadyField::Unknown,
-        };
-        states.push(("ready", ready.to_string()));
-        if self.event_loop.machine().applied(self.state()).is_some() {
-            states.push((
-                "leader",
-                self.leader().map_or("none".into(), |it| it.to_string()),
-            ));
-            states.push(("differing", self.differing().to_string()));
+    fn status(&self) -> Status {
+        let machine = self.event_loop.machine();
+        let state = self.state();
+        let Io {
+            transport, flush, ..
+        } = self.event_loop.io();
+        let roster = self.roster();
+        let facts = self.facts();
+        let stored = machine.stored(state);
+        Status {
+            protocol: machine.name().into(),
+            readiness: self.readiness(),
+            machine: M::status(state),
+            leader: self.leader(),
+            term: machine.leadership(state).map(|it| it.term),
+            differing: machine.applied(state).map(|_| self.differing()),
+            is_membership_committed: self.membership().map(|it| it.is_committed),
+            memory: self.keyspace().map(|keyspace| {
+                let usage = keyspace.usage();
+                Memory {
+                    used: usage.data_bytes.saturating_add(usage.reply_bytes),
+                    quota: keyspace.quota(),
+                }
+            }),
+            reachable: facts.as_ref().map(|it| it.roster.reachable()),
+            known: roster.into_iter().flat_map(Roster::known).collect(),
+            rejected: roster.into_iter().flat_map(Roster::rejected).collect(),
+            may_stop: facts
+                .filter(|_| M::KNOWS_ITS_QUORUMS)
+                .map(|it| self.standing.may_stop(&it)),
+            uncollected: stored.iter().map(Stored::uncollected).sum(),
+            details: self.details(),
+            counts: metrics::counts(transport, flush.statistics(), &stored),
         }
-        let fault = self.event_loop.machine().snapshot_fault(self.state());
-        states.extend(fault.map(|why| ("snapshot_fault", why)));
+    }
+
+    /// The figures of the member's state that only people read.
+    fn details(&self) -> Vec<Line> {
+        let machine = self.event_loop.machine();
+        let mut details = machine.counters();
+        if let Some(keyspace) = self.keyspace() {
+            let usage = keyspace.usage();
+            details.extend([
+                Line::number("data_bytes", usage.data_bytes),
+                Line::number("reply_bytes", usage.reply_bytes),
+                Line::number("watch_bytes", usage.watch_bytes),
+                Line::number("expiry_backlog", keyspace.backlog().keys),
+            ]);
+        }
+        let memory = memory_stats::memory_stats();
+        details.extend(memory.map(|it| Line::count("used_memory_rss", it.physical_mem)));
+        let fault = machine.snapshot_fault(self.state());
+        details.extend(fault.map(|why| Line::text("snapshot_fault", why)));
         if let Some(guard) = &self.clock_guard {
             let clock = match guard.doubt() {
                 None => "agrees",
                 Some(Doubt::Uncompared) => "uncompared",
                 Some(Doubt::FarOff { .. }) => "far_off",
             };
-            states.push(("clock", clock.into()));
+            details.push(Line::text("clock", clock));
         }
-        if let Some(membership) = self.membership() {
-            let stage = if membership.is_committed {
-                "committed"
-            } else {
-                "changing"
-            };
-            states.push(("membership", stage.into()));
+        if let Some(facts) = self.facts().filter(|_| M::KNOWS_ITS_QUORUMS) {
+            details.push(Line::text("caught_up", self.standing.counted(facts.roster)));
         }
-        if let Some(roster) = self.roster() {
-            if self.facts().is_some() {
-                states.push(("reachable", roster.reachable().to_string()));
-                states.push(("known", roster.known().collect::<Group>().to_string()));
-            }
-            if let Some(facts) = self.facts().filter(|_| M::KNOWS_ITS_QUORUMS) {
-                states.push(("caught_up", self.standing.counted(roster).to_string()));
-                let may_stop = self.standing.may_stop(&facts);
-                states.push(("may_stop", if may_stop { "yes" } else { "no" }.into()));
-            }
-            states.push(("rejected", roster.rejected().collect::<Group>().to_string()));
-        }
-        states
+        details
     }
 
     /// Turns a request into a call of the machine, or replies at once.
@@ -865,7 +881,10 @@ impl<M: Served> Member<M> {
             RequestKind::Consistency(level) => {
                 done(self.requests.set_consistency(machine, connection, &level))
             }
-            RequestKind::Status => Value::Bulk(self.status()),
+            RequestKind::Status => {
+                let _ = reply_to.try_send(Reply::Status(Box::new(self.status())));
+                return Ok(None);
+            }
             RequestKind::Metrics => Value::Bulk(self.metrics()),
             RequestKind::Ready => self
                 .unreadiness()
@@ -929,9 +948,7 @@ impl<M: Served> Member<M> {
         let Io {
             transport, flush, ..
         } = self.event_loop.io();
-        let stored = self.stored();
         let scrape = Scrape {
-            protocol: self.event_loop.machine().name(),
             node: self.event_loop.node_id(),
             has_keys: transport.has_keys(),
             channels: transport.connected(),
@@ -941,43 +958,10 @@ impl<M: Served> Member<M> {
             timer_lateness: self.event_loop.timer_lateness(),
             journal: flush.statistics(),
             calls_waiting: self.requests.waiting(),
-            states: &self.states(),
-            stored: &stored,
-            uncollected: uncollected(&stored),
+            status: &self.status(),
+            stored: &self.event_loop.machine().stored(self.state()),
         };
         scrape.page()
-    }
-
-    /// The reply to Redis's `INFO`, with one `key:value` on each line.
-    fn status(&self) -> String {
-        let Io {
-            transport, flush, ..
-        } = self.event_loop.io();
-        let counters = &transport.counters;
-        let counts = [
-            ("messages_in", counters.messages_in),
-            ("messages_out", counters.messages_out),
-            ("messages_cut", counters.messages_cut),
-            ("batches", counters.batches),
-            ("channels", transport.connected() as u64),
-        ];
-        let journal = flush.statistics().map(|it| metrics::journal_status(&it));
-        let counts = journal.into_iter().flatten().chain(counts);
-        let counts = counts.map(|(what, count)| (what, count.to_string()));
-        let settings = self.states().into_iter().chain(counts);
-        let lines = settings.map(|(what, value)| format!("{what}:{value}\r\n"));
-        let stored = self.stored();
-        let stored_lines = stored
-            .iter()
-            .map(|Stored { name, count, .. }| format!("stored_{name}:{count}\r\n"))
-            .chain([format!("uncollected:{}\r\n", uncollected(&stored))]);
-        let name = self.event_loop.machine().name();
-        format!("# {name}\r\n") + &lines.chain(stored_lines).collect::<String>()
-    }
-
-    /// The counts of the items that the machine keeps besides live data, such as tombstones.
-    fn stored(&self) -> Vec<Stored> {
-        self.event_loop.machine().stored(self.state())
     }
 }
 
@@ -1015,8 +999,8 @@ impl<M: Served> Hosted for Member<M> {
         self.event_loop.io().flush.commits()
     }
 
-    fn machine_status(&self) -> Vec<(&'static str, String)> {
-        M::status(self.state())
+    fn machine_status(&self) -> Vec<Line> {
+        M::status(self.state()).lines()
     }
 
     fn set_listed(&mut self, listed: NodeSet) {
@@ -1149,27 +1133,6 @@ fn facts_of<M: Served>(event_loop: &EventLoop<M, Watch>) -> Option<Facts<'_, M>>
 
 fn describe_members<M: Served>(machine: &M, state: &State<M>) -> Option<String> {
     machine.as_members()?.describe(state)
-}
-
-/// The number of items of all kinds that garbage collection has yet to free.
-fn uncollected(stored: &[Stored]) -> usize {
-    stored.iter().map(Stored::uncollected).sum()
-}
-
-/// The memory usage of a keyspace. The two numbers that decide whether a write gets `OOM` have the
-/// names that Redis gives them.
-fn usage(keyspace: &Keyspace) -> [(&'static str, String); 6] {
-    let usage = keyspace.usage();
-    let used = usage.data_bytes.saturating_add(usage.reply_bytes);
-    let numbers = [
-        ("used_memory", used),
-        ("maxmemory", keyspace.quota()),
-        ("data_bytes", usage.data_bytes),
-        ("reply_bytes", usage.reply_bytes),
-        ("watch_bytes", usage.watch_bytes),
-        ("expiry_backlog", keyspace.backlog().keys),
-    ];
-    numbers.map(|(name, number)| (name, number.to_string()))
 }
 
 /// Returns a page of the keys that follow `after`. Each key is followed by its value or, if the key

@@ -7,7 +7,7 @@
 //! | trait | gives the server | implemented by |
 //! |---|---|---|
 //! | [`Calls`] | the translation of commands into calls, and of events into answers | all |
-//! | [`Health`] | readiness, and the lines of `INFO` | all |
+//! | [`Health`] | readiness, and the status | all |
 //! | [`RequestIds`] | retries that take effect once | `raft`, `pbft`; `database` with agreed writes |
 //! | [`Sessions`] | causal guarantees for a client that changes members | `causal` |
 //! | [`Members`] | changing members, and the return of one with an empty disk | `raft`, `pbft`, `database`, `membership`, `cache`, `log` |
@@ -45,6 +45,7 @@ mod members;
 pub mod own;
 mod request_ids;
 pub mod state;
+mod status;
 mod timestamps;
 
 pub use built_in::{BuiltIn, Visitor, pbft};
@@ -58,6 +59,7 @@ pub use health::{Applied, Health, Leadership, Limit, Progress, Stored};
 pub(crate) use members::Mark;
 pub use members::{Members, RebuildRefusal, Rebuilder};
 pub use request_ids::{IssuedId, RememberedRequest, RequestIds, Serials};
+pub use status::{Figure, Line, MachineStatus, RingStatus};
 pub use timestamps::Timestamps;
 
 /// A machine that a cluster runs for clients outside the cluster. Every item has a default.

@@ -54,6 +54,7 @@ mod resp;
 mod salvage;
 mod served;
 mod starting;
+mod status;
 mod stopping;
 mod timeouts;
 mod tls;

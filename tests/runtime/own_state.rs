@@ -233,7 +233,8 @@ fn an_apply_that_is_not_deterministic_stops_all_members() {
     execute(&handles[0], &Command::PutAnything);
     for handle in &handles {
         eventually("the member's notice", || {
-            let why = block_on(handle.status()).unreadiness;
+            let readiness = block_on(handle.status()).readiness;
+            let why = readiness.obstacle();
             why.is_some_and(|why| why.contains("`apply` is not deterministic"))
         });
     }

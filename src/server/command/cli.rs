@@ -24,7 +24,7 @@ use super::signals::{reload_on_hangup, stop_member_on_signals, stop_on_end_of_in
 use super::waiting::serve_patiently;
 use crate::ParseError;
 use crate::caller::{CallError, Caller, Policy, ServerErrorKind};
-use crate::member::{ReadyField, Value};
+use crate::member::{Readiness, Status, Value};
 use crate::operations::backup::Direction;
 use crate::operations::bootstrap::{Occasion, bootstrap};
 use crate::operations::export::{Needed, export, import};
@@ -839,35 +839,36 @@ fn run_status(arguments: StatusArguments, protocols: &[Profile]) -> ExitCode {
         let reply = match cluster.clients.get(node) {
             None => Err("no address for clients is configured".to_owned()),
             Some(_) => Remote::open(&cluster, &credentials, *node, arguments.timeout)
-                .and_then(|mut remote| remote.ask(&["INFO"]))
+                .and_then(|mut remote| remote.ask(&Status::COMMAND))
                 .map_err(|error| error.to_string()),
         };
-        let line = match reply {
-            Ok(Value::Error(why)) | Err(why) => {
+        let line = match reply.and_then(Status::from_reply) {
+            Err(why) => {
                 status = ExitCode::from(UNAVAILABLE);
                 why
             }
-            Ok(reply) => format_status(&display(&reply)),
+            Ok(reply) => format_status(&reply),
         };
         print(&format!("{node}: {line}"));
     }
     status
 }
 
-/// Formats the reply to `INFO` for a person. The first line says whether the member is ready. The
-/// other fields follow on indented lines, which break only between two fields.
-fn format_status(info: &str) -> String {
+/// Formats a status for a person. The first line says whether the member is ready. The other
+/// fields follow on indented lines, which break only between two fields.
+fn format_status(status: &Status) -> String {
     const COLUMNS: usize = 80;
     const INDENT: &str = "    ";
-    let mut lines = vec![String::new()];
-    for (name, value) in info.lines().filter_map(|line| line.split_once(':')) {
-        let field = format!("{name} {value}");
+    let mut lines = vec![match &status.readiness {
+        Readiness::Ready => "ready".into(),
+        Readiness::Unknown => "runs; whether its protocol can serve is unknown".into(),
+        Readiness::NoQuorum { reason, .. } | Readiness::NotReady { reason } => {
+            format!("not ready: {reason}")
+        }
+    }];
+    for line in status.lines() {
+        let field = format!("{} {}", line.name, line.figure);
         match &mut lines[..] {
-            [first, ..] if name == "ready" => match ReadyField::parse(value) {
-                ReadyField::Yes => *first += "ready",
-                ReadyField::Unknown => *first += "runs; whether its protocol can serve is unknown",
-                ReadyField::No(reason) => *first += &format!("not ready: {reason}"),
-            },
             [_, .., last] if last.len() + ", ".len() + field.len() <= COLUMNS => {
                 *last += &format!(", {field}");
             }

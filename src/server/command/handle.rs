@@ -1,6 +1,5 @@
 //! A member that replicates a state machine of your own, inside your program.
 
-use std::collections::BTreeMap;
 use std::io;
 use std::marker::PhantomData;
 use std::panic::resume_unwind;
@@ -17,7 +16,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::serve::{Control, FaultInjection, Ready, ServeOptions};
 use super::{Registry, ServeError};
 use crate::member::requests::{Reply, RequestKind};
-use crate::member::{ReadyField, Value};
+use crate::member::{Readiness, Status, Value};
 use crate::operations::operator::{Operator, OperatorError};
 use crate::ports::redis::listener::{LocalCall, LocalClients};
 use crate::served::state::{self, StateMachine};
@@ -86,18 +85,6 @@ pub enum HandleError {
     /// way may have taken effect, or may do so later.
     #[error("{0}")]
     Stopped(String),
-}
-
-/// A member's view of itself and of its cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
-pub struct Status {
-    /// The reason why clients should use another member now, or `None` if this one is ready.
-    pub unreadiness: Option<String>,
-    /// The leader, if this member knows one.
-    pub leader: Option<NodeId>,
-    /// All that the command `status` shows, such as `may_stop` and `state_version`.
-    pub fields: BTreeMap<String, String>,
 }
 
 impl<S: StateMachine> Handle<S> {
@@ -201,19 +188,14 @@ impl<S: StateMachine> Handle<S> {
 
     /// Says whether the member is ready, and who leads.
     pub async fn status(&self) -> Status {
-        let text = self.text(RequestKind::Status).await;
-        let text = text.unwrap_or_else(|why| format!("ready:{why}"));
-        let fields = text.lines().filter_map(|line| line.split_once(':'));
-        let fields: BTreeMap<String, String> = fields.map(|(a, b)| (a.into(), b.into())).collect();
-        let leader = fields
-            .get("leader")
-            .and_then(|it| it.get(1..)?.parse().ok());
-        let ready = fields.get("ready");
-        let unreadiness = ready.filter(|it| ReadyField::parse(it) != ReadyField::Yes);
+        let reason = match self.ask(RequestKind::Status).await {
+            Ok(Reply::Status(status)) => return *status,
+            Ok(Reply::Value(_) | Reply::Answer(_)) => "the member waits for its disk".into(),
+            Err(error) => error.to_string(),
+        };
         Status {
-            unreadiness: unreadiness.cloned(),
-            leader: leader.map(NodeId),
-            fields,
+            readiness: Readiness::NotReady { reason },
+            ..Status::default()
         }
     }
 
@@ -300,7 +282,7 @@ impl<S: StateMachine> Handle<S> {
         match self.ask(kind).await? {
             Reply::Value(Value::Bulk(text)) => Ok(text),
             Reply::Value(Value::Error(why)) => Err(HandleError::Declined(why)),
-            Reply::Value(_) | Reply::Answer(_) => Err(HandleError::Declined(
+            Reply::Value(_) | Reply::Status(_) | Reply::Answer(_) => Err(HandleError::Declined(
                 "the member waits for its disk, or for its leader".into(),
             )),
         }
@@ -344,6 +326,6 @@ fn reply<S: StateMachine>(reply: Reply) -> Result<S::Reply, HandleError> {
         Reply::Answer(Answer::Busy) => HandleError::Declined("the member is busy".into()),
         Reply::Answer(Answer::NotLeader(_)) => HandleError::Declined("no leader answers".into()),
         Reply::Answer(Answer::Forgotten | Answer::UnknownForGood) => HandleError::Forgotten,
-        Reply::Answer(_) | Reply::Value(_) => HandleError::Unknown,
+        Reply::Answer(_) | Reply::Status(_) | Reply::Value(_) => HandleError::Unknown,
     })
 }

@@ -551,7 +551,7 @@ fn ready_line(cluster: &Cluster, local: &LocalMember, member: &dyn Hosted) -> St
         .map_or_else(String::new, |at| format!(", clients at {at}"));
     let status = member.machine_status().into_iter();
     let mut status: Vec<String> = status
-        .map(|(what, value)| format!("{what} {value}"))
+        .map(|line| format!("{} {}", line.name, line.figure))
         .collect();
     let trusting = match cluster.network {
         Network::Hostile => "",

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_machine::{NodeId, NodeSet};
 
+use super::status::Readiness;
 use crate::served::Leadership;
 
 /// The interval at which the readiness and the membership are sampled. They are too expensive to
@@ -19,22 +20,6 @@ const STEADY_MIN: Duration = Duration::from_secs(1);
 const START_GRACE: Duration = Duration::from_secs(10);
 /// The time after a member's start during which no other member is logged as unreachable.
 const PEERS_GRACE: Duration = Duration::from_secs(3);
-
-/// A member's ability to serve commands.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Readiness {
-    Ready,
-    /// Nothing is known against the member, but the quorums of its protocol are unknown.
-    Unknown,
-    /// The reachable members, including this one, are not a quorum.
-    NoQuorum {
-        reachable: NodeSet,
-    },
-    /// The member cannot serve for another reason, such as an election.
-    NotReady {
-        reason: String,
-    },
-}
 
 /// The last logged state of a member.
 #[derive(Debug)]
@@ -162,7 +147,7 @@ impl ChangeLog {
             Readiness::Unknown => {
                 tracing::info!(%node, event = "ready", "{node} is no longer known to be unready");
             }
-            Readiness::NoQuorum { reachable } => tracing::warn!(
+            Readiness::NoQuorum { reachable, .. } => tracing::warn!(
                 %node, event = "quorum_lost",
                 "{node} is not ready: it reaches only {reachable}, which is no quorum"
             ),

@@ -9,6 +9,7 @@ use quorate_runtime::net::Transport;
 
 use super::requests::Request;
 use super::{Chaos, Exclusion};
+use crate::served::Line;
 
 /// A [`Member`](super::Member) with the type of its machine erased.
 ///
@@ -39,7 +40,7 @@ pub(crate) trait Hosted {
     fn commits(&self) -> Option<u64>;
 
     /// The machine's lines of `INFO`.
-    fn machine_status(&self) -> Vec<(&'static str, String)>;
+    fn machine_status(&self) -> Vec<Line>;
 
     /// Sets the members that the settings list. They are told of this member's standing.
     fn set_listed(&mut self, listed: NodeSet);

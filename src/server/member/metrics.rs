@@ -45,10 +45,11 @@ use prometheus::{HistogramOpts, HistogramVec, IntCounterVec, Opts, Registry, Tex
 use quorate_machine::NodeId;
 use quorate_runtime::Histogram;
 use quorate_runtime::journal::JournalStatistics;
-use quorate_runtime::net::{Counters, Refusal};
+use quorate_runtime::net::{Counters, Refusal, Transport};
 
+use super::status::Status;
 use super::watch::{TypeCounts, Watch};
-use crate::served::Stored;
+use crate::served::{Figure, Line, Stored};
 
 /// The upper bounds of the buckets for command durations, in seconds. They range from the duration
 /// of a local read to that of a timeout.
@@ -151,7 +152,6 @@ fn code(error: &str) -> &str {
 /// The measurements of a member at one moment. The event loop counts in plain integers, which are
 /// converted to metrics only when the metrics are scraped.
 pub(crate) struct Scrape<'a> {
-    pub(crate) protocol: &'static str,
     pub(crate) node: NodeId,
     pub(crate) has_keys: bool,
     pub(crate) channels: usize,
@@ -162,10 +162,8 @@ pub(crate) struct Scrape<'a> {
     /// `None` if the member has no disk.
     pub(crate) journal: Option<JournalStatistics>,
     pub(crate) calls_waiting: usize,
-    /// The protocol's state, as the names and values that `INFO` shows.
-    pub(crate) states: &'a [(&'static str, String)],
+    pub(crate) status: &'a Status,
     pub(crate) stored: &'a [Stored],
-    pub(crate) uncollected: usize,
 }
 
 impl Scrape<'_> {
@@ -185,7 +183,7 @@ impl Scrape<'_> {
     fn add_member(&self, families: &mut Families) {
         let node = self.node.0.to_string();
         let labels = [
-            ("protocol", self.protocol),
+            ("protocol", self.status.protocol.as_str()),
             ("version", env!("CARGO_PKG_VERSION")),
             ("node", &node),
         ];
@@ -236,10 +234,11 @@ impl Scrape<'_> {
     fn add_state(&self, families: &mut Families) {
         let mut numbers = Vec::new();
         let mut words = Vec::new();
-        for (what, value) in self.states {
-            match value.parse() {
-                Ok(number) => numbers.push(gauge(&[("what", what)], number)),
-                Err(_) => words.push(gauge(&[("what", what), ("value", value)], 1)),
+        let ready = self.status.ready_line();
+        for Line { name, figure } in self.status.state_lines().iter().chain([&ready]) {
+            match figure {
+                Figure::Number(number) => numbers.push(gauge(&[("what", name)], *number)),
+                Figure::Text(text) => words.push(gauge(&[("what", name), ("value", text)], 1)),
             }
         }
         families.gauges(
@@ -262,7 +261,7 @@ impl Scrape<'_> {
         families.gauge(
             "quorate_uncollected",
             "Stored items that the member has yet to free: 0 in an idle, healthy cluster.",
-            self.uncollected as u64,
+            self.status.uncollected as u64,
         );
     }
 }
@@ -391,14 +390,32 @@ fn add_journal(families: &mut Families, journal: &JournalStatistics) {
     );
 }
 
-/// The numbers about the journal that `INFO` shows.
-pub(crate) fn journal_status(journal: &JournalStatistics) -> [(&'static str, u64); 4] {
-    [
-        ("journal_commits", journal.commits),
-        ("journal_bytes", journal.bytes),
-        ("failed_snapshots", journal.failed_snapshots),
-        ("batches_in_flight", journal.batches_in_flight as u64),
-    ]
+/// The counts that a member's status repeats from its metrics.
+pub(super) fn counts(
+    transport: &Transport,
+    journal: Option<JournalStatistics>,
+    stored: &[Stored],
+) -> Vec<Line> {
+    let counters = &transport.counters;
+    let mut counts = journal.map_or_else(Vec::new, |journal| {
+        vec![
+            Line::number("journal_commits", journal.commits),
+            Line::number("journal_bytes", journal.bytes),
+            Line::number("failed_snapshots", journal.failed_snapshots),
+            Line::count("batches_in_flight", journal.batches_in_flight),
+        ]
+    });
+    counts.extend([
+        Line::number("messages_in", counters.messages_in),
+        Line::number("messages_out", counters.messages_out),
+        Line::number("messages_cut", counters.messages_cut),
+        Line::number("batches", counters.batches),
+        Line::count("channels", transport.connected()),
+    ]);
+    for Stored { name, count, .. } in stored {
+        counts.push(Line::count(&format!("stored_{name}"), *count));
+    }
+    counts
 }
 
 /// Metrics in the data model of the `prometheus` crate. The model is built directly, because that

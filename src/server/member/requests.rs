@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use super::chaos::Chaos;
+use super::status::Status;
 use crate::ParseError;
 use crate::member::Value;
 use crate::served::{Answer, Command, IssuedId, Served};
@@ -58,7 +59,7 @@ pub enum RequestKind {
     Resume(String),
     /// Sets the consistency of the client's commands.
     Consistency(String),
-    /// Returns the node's state for an operator.
+    /// Returns the member's [`Status`].
     Status,
     /// Returns the metrics page.
     Metrics,
@@ -94,6 +95,8 @@ pub enum RequestKind {
 pub enum Reply {
     /// The outcome of a command.
     Answer(Answer),
+    /// The reply to [`RequestKind::Status`].
+    Status(Box<Status>),
     /// The reply to any other request.
     Value(Value),
 }

@@ -83,7 +83,7 @@ pub(crate) fn copy<M: Served>(
         // they do not prevent its restore.
         let running = survey(cluster, node).map_err(BackupError::Survey)?;
         let mut running = running.into_iter();
-        if let Some((other, _)) = running.find(|(_, info)| info.nodes("known").contains(node)) {
+        if let Some((other, _)) = running.find(|(_, status)| status.known.contains(&node)) {
             return Err(BackupError::Alone { node, other });
         }
     }

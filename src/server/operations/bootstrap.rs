@@ -65,7 +65,7 @@ pub(crate) fn bootstrap(
                  quorate's book"
             );
         }
-        if let Some((other, _)) = running.find(|(_, info)| info.group("known").contains(node)) {
+        if let Some((other, _)) = running.find(|(_, status)| status.known.contains(&node)) {
             return Err(Invalid(format!(
                 "{node} is not new, because {other} has met it, and nothing was changed: see \"A \
                  lost disk\" in quorate's book"

@@ -360,7 +360,9 @@ fn list_all(
             Ok(entries) => {
                 keys.extend(entries.into_iter().map(|(key, _)| key));
                 sources.push(node);
-                ring = ring.union(operator.info(node)?.nodes("members"));
+                if let Some(known) = operator.status(node)?.machine.ring {
+                    ring = ring.union(known.members);
+                }
                 operator.preferred = node;
             }
             Err(Unavailable(why)) => reasons.push(why),

@@ -11,8 +11,8 @@ use std::time::{Duration, Instant};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::group::Group;
 
-use crate::member::{ReadyField, Value};
-use crate::ports::redis::remote::{Remote, RemoteError, display};
+use crate::member::{Status, Value};
+use crate::ports::redis::remote::{Remote, RemoteError};
 use crate::settings::Cluster;
 use crate::settings::credentials::Credentials;
 use crate::settings::profile::{MemberChanges, Replication};
@@ -42,62 +42,29 @@ pub enum OperatorError {
 
 use OperatorError::{Invalid, Unavailable};
 
-/// The reply to `INFO`.
-pub(crate) struct Info(String);
-
-impl Info {
-    fn new(reply: &Value) -> Self {
-        Self(display(reply))
+/// Checks that the member with this status reaches `nodes`. In a cluster of more than 64, a member
+/// is connected to only some nodes, so it is only required to be ready and to reject the journal of
+/// none of `nodes`.
+pub(super) fn check_reach(status: &Status, nodes: &Group) -> Result<(), OperatorError> {
+    let missing = match (status.reachable, status.readiness.obstacle()) {
+        (Some(reachable), _) => nodes.without(&reachable.into()),
+        (None, None) => status
+            .rejected
+            .iter()
+            .copied()
+            .filter(|it| nodes.contains(*it))
+            .collect(),
+        (None, Some(why)) => return Err(Unavailable(why.into())),
+    };
+    if missing.ids().is_empty() {
+        return Ok(());
     }
+    Err(Unavailable(format!("it does not reach {missing}")))
+}
 
-    pub(crate) fn get(&self, name: &str) -> Option<&str> {
-        self.0
-            .lines()
-            .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
-    }
-
-    /// The field `ready`.
-    pub(crate) fn ready(&self) -> ReadyField<'_> {
-        let missing = ReadyField::No("it is not ready");
-        self.get("ready").map_or(missing, ReadyField::parse)
-    }
-
-    /// The nodes in a line such as `voters:{n0, n1}`. The set is empty if there is no such line.
-    pub(crate) fn nodes(&self, name: &str) -> NodeSet {
-        self.group(name).ids().iter().copied().collect()
-    }
-
-    pub(crate) fn group(&self, name: &str) -> Group {
-        let numbers = self
-            .get(name)
-            .unwrap_or_default()
-            .split(|it: char| !it.is_ascii_digit());
-        let ids = numbers.filter_map(|number| number.parse().ok());
-        ids.map(NodeId).collect()
-    }
-
-    /// Checks that the member that sent this reply reaches `nodes`. In a cluster of more than 64, a
-    /// member is connected to only some nodes, so it is only required to be ready and to reject the
-    /// journal of none of `nodes`.
-    pub(crate) fn reaches(&self, nodes: &Group, cluster: &Cluster) -> Result<(), OperatorError> {
-        let reachable = match self.ready() {
-            _ if !cluster.is_large() => self.group("reachable"),
-            ReadyField::Yes => nodes.without(&self.group("rejected")),
-            why @ (ReadyField::Unknown | ReadyField::No(_)) => {
-                return Err(Unavailable(why.to_string()));
-            }
-        };
-        let missing = nodes.without(&reachable);
-        missing
-            .ids()
-            .is_empty()
-            .then_some(())
-            .ok_or_else(|| Unavailable(format!("it does not reach {missing}")))
-    }
-
-    fn members(&self) -> NodeSet {
-        self.nodes("voters").union(self.nodes("learners"))
-    }
+/// The voters and the learners in a status.
+fn members(status: &Status) -> NodeSet {
+    status.machine.voters.union(status.machine.learners)
 }
 
 /// Asks all members except `absent` for their status, and returns the replies of those that are not
@@ -109,9 +76,9 @@ impl Info {
 pub(crate) fn survey(
     cluster: &Cluster,
     absent: NodeId,
-) -> Result<Vec<(NodeId, Info)>, OperatorError> {
+) -> Result<Vec<(NodeId, Status)>, OperatorError> {
     let ask = |node: NodeId| match status_unless_down(cluster, node) {
-        Ok(info) => info.map(|info| Ok((node, info))),
+        Ok(status) => status.map(|status| Ok((node, status))),
         Err(why) => Some(Err(Invalid(format!(
             "{node} runs but cannot be asked, and nothing was changed: correct the passwords or \
              certificates, here or at {node}, or stop {node} ({why})"
@@ -129,7 +96,7 @@ pub(crate) fn survey(
 
 /// The status of a member, or `None` if it is down: it accepts no TCP connection, or is silent for
 /// a second.
-fn status_unless_down(cluster: &Cluster, node: NodeId) -> Result<Option<Info>, String> {
+fn status_unless_down(cluster: &Cluster, node: NodeId) -> Result<Option<Status>, String> {
     // A cluster may have a password for clients only, and that is enough for `INFO`.
     let credentials = if cluster.operator_password.is_some() {
         Credentials::read(&cluster.for_operators())
@@ -137,11 +104,10 @@ fn status_unless_down(cluster: &Cluster, node: NodeId) -> Result<Option<Info>, S
         Credentials::read(cluster)
     };
     let reply = credentials.map(|credentials| {
-        Remote::open(cluster, &credentials, node, SURVEY_TIMEOUT)?.ask(&["INFO"])
+        Remote::open(cluster, &credentials, node, SURVEY_TIMEOUT)?.ask(&Status::COMMAND)
     });
     let why = match reply {
-        Ok(Ok(Value::Error(why))) => return Err(why),
-        Ok(Ok(info)) => return Ok(Some(Info::new(&info))),
+        Ok(Ok(reply)) => return Status::from_reply(reply).map(Some),
         Ok(Err(RemoteError::Unreachable(_, error) | RemoteError::Lost(error)))
             if matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::WouldBlock) =>
         {
@@ -192,14 +158,13 @@ impl<'a> Operator<'a> {
         }
         self.await_running(node)?;
         self.retry(&format!("connecting {node}"), |it| it.check_admission(node))?;
-        self.change(node, |info| {
-            match (
-                info.members().contains(node),
-                info.nodes("voters").contains(node),
-            ) {
-                (false, _) => Some("ADD"),
-                (true, false) => Some("PROMOTE"),
-                (true, true) => None,
+        self.change(node, |leader| {
+            if leader.machine.voters.contains(node) {
+                None
+            } else if leader.machine.learners.contains(node) {
+                Some("PROMOTE")
+            } else {
+                Some("ADD")
             }
         })?;
         Ok(format!("{node} has the log, and votes"))
@@ -218,14 +183,12 @@ impl<'a> Operator<'a> {
     pub(crate) fn readmit(&mut self, node: NodeId) -> Result<String, OperatorError> {
         let has_voters = self.cluster.protocol.member_changes == MemberChanges::Voters;
         self.await_running(node)?;
-        let members = if has_voters {
-            self.retry("finding the leader", Self::leader)?
-                .members()
-                .into()
+        let group = if has_voters {
+            members(&self.retry("finding the leader", Self::leader)?).into()
         } else {
             self.cluster.group()
         };
-        let others = members.without(&Group::from_iter([node]));
+        let others = group.without(&Group::from_iter([node]));
         // All other members must be running, or the removal might leave no quorum.
         others
             .ids()
@@ -237,8 +200,8 @@ impl<'a> Operator<'a> {
         if has_voters {
             let step = format!("nothing was changed: preparing the removal of {node}");
             self.retry(&step, |it| it.check_removal(node))?;
-            self.change(node, |info| {
-                info.members().contains(node).then_some("REMOVE")
+            self.change(node, |leader| {
+                members(leader).contains(node).then_some("REMOVE")
             })?;
         }
         let forget = ["MEMBERS", "FORGET", &node.0.to_string()];
@@ -256,7 +219,7 @@ impl<'a> Operator<'a> {
             return self.join(node);
         }
         self.retry(&format!("connecting {node}"), |it| {
-            it.info(node)?.reaches(&others, it.cluster)
+            check_reach(&it.status(node)?, &others)
         })?;
         Ok(format!("{node} takes part again"))
     }
@@ -265,14 +228,14 @@ impl<'a> Operator<'a> {
     /// the operator, and still be cut off from the leader or rejected by it.
     fn check_removal(&mut self, node: NodeId) -> Result<(), OperatorError> {
         let leader = self.leader()?;
-        let mut voters = leader.nodes("voters");
+        let mut voters = leader.machine.voters;
         voters.remove(node);
         if voters.is_empty() {
             return Err(Invalid(
                 "it is the only voter, so no other member has its data: restore a backup".into(),
             ));
         }
-        let missing = voters.difference(leader.nodes("reachable"));
+        let missing = voters.difference(leader.reachable.unwrap_or_default());
         if voters.len() - missing.len() < voters.majority() {
             return Err(Unavailable(format!(
                 "the other voters would have no majority: first bring back or replace {missing}, \
@@ -288,12 +251,12 @@ impl<'a> Operator<'a> {
         let faulty_max = others.ids().len() / 3;
         let mut rejections = Vec::new();
         for &other in others.ids() {
-            rejections.push(self.info(other)?.nodes("rejected"));
+            rejections.push(self.status(other)?.rejected);
         }
         // Up to f rejections may come from Byzantine replicas, so a disk counts as lost only with
         // more than f.
         let is_lost = |replica: &NodeId| {
-            faulty_max < rejections.iter().filter(|it| it.contains(*replica)).count()
+            faulty_max < rejections.iter().filter(|it| it.contains(replica)).count()
         };
         let lost = others.ids().iter().copied().filter(is_lost);
         let lost: NodeSet = lost.chain([node]).collect();
@@ -310,9 +273,9 @@ impl<'a> Operator<'a> {
     /// rejected one as outdated, that member would stop taking part once `node` had joined.
     fn check_admission(&mut self, node: NodeId) -> Result<(), OperatorError> {
         let leader = self.leader()?;
-        let own = self.info(node)?;
-        let members = leader.members().difference(leader.nodes("rejected"));
-        let rejected = members.intersection(own.nodes("rejected"));
+        let own = self.status(node)?;
+        let members = members(&leader).difference(leader.rejected.into_iter().collect());
+        let rejected = members.intersection(own.rejected.iter().copied().collect());
         if !rejected.is_empty() {
             return Err(Invalid(format!(
                 "it knew earlier journals of {rejected}: stop {node}, delete its data directory, \
@@ -320,8 +283,8 @@ impl<'a> Operator<'a> {
                 node.0
             )));
         }
-        let running = members.intersection(leader.nodes("reachable"));
-        own.reaches(&running.into(), self.cluster)
+        let running = members.intersection(leader.reachable.unwrap_or_default());
+        check_reach(&own, &running.into())
     }
 
     fn await_running(&mut self, node: NodeId) -> Result<(), OperatorError> {
@@ -331,7 +294,7 @@ impl<'a> Operator<'a> {
             )));
         }
         let step = format!("reaching {node}, which has to run,");
-        self.retry(&step, |it| it.info(node).map(drop))
+        self.retry(&step, |it| it.status(node).map(drop))
     }
 
     /// Changes the membership step by step. `next` chooses the next `MEMBERS` subcommand for `node`
@@ -339,12 +302,12 @@ impl<'a> Operator<'a> {
     fn change(
         &mut self,
         node: NodeId,
-        next: impl Fn(&Info) -> Option<&'static str>,
+        next: impl Fn(&Status) -> Option<&'static str>,
     ) -> Result<(), OperatorError> {
         self.retry(&format!("changing the membership of {node}"), |it| {
-            let info = it.leader()?;
-            match next(&info) {
-                None if info.get("membership") == Some("committed") => return Ok(()),
+            let leader = it.leader()?;
+            match next(&leader) {
+                None if leader.is_membership_committed == Some(true) => return Ok(()),
                 None => {}
                 Some(change) => {
                     // A refusal may be temporary, so the step is retried: the node may catch up, or
@@ -360,24 +323,20 @@ impl<'a> Operator<'a> {
     /// Finds Raft's leader, makes it the preferred member, and returns its status. The member must
     /// lead in the same term before and after a read, which proves that it has all acknowledged
     /// writes.
-    pub(crate) fn leader(&mut self) -> Result<Info, OperatorError> {
-        let term = |info: &Info| {
-            info.get("term")
-                .filter(|_| info.get("role") == Some("leader"))
-                .map(String::from)
-        };
+    pub(crate) fn leader(&mut self) -> Result<Status, OperatorError> {
         let clients = &self.cluster.clients;
         let first = self.preferred;
         let mut reasons = vec![format!("no member leads ({NO_QUORUM})")];
         for (&node, _) in clients.range(first..).chain(clients.range(..first)) {
-            match self.info(node).map(|info| term(&info)) {
+            let term_led = |status: &Status| status.term.filter(|_| status.leader == Some(node));
+            match self.status(node).map(|status| term_led(&status)) {
                 Ok(None) => {}
                 Ok(before) => {
                     self.ask(node, &["EXISTS", ""])?;
-                    let info = self.info(node)?;
-                    if term(&info) == before {
+                    let status = self.status(node)?;
+                    if term_led(&status) == before {
                         self.preferred = node;
-                        return Ok(info);
+                        return Ok(status);
                     }
                 }
                 Err(Unavailable(why)) => reasons.push(why),
@@ -387,17 +346,16 @@ impl<'a> Operator<'a> {
         Err(Unavailable(reasons.join("; ")))
     }
 
-    pub(crate) fn info(&mut self, node: NodeId) -> Result<Info, OperatorError> {
-        Ok(Info::new(&self.ask(node, &["INFO"])?))
+    pub(crate) fn status(&mut self, node: NodeId) -> Result<Status, OperatorError> {
+        let reply = self.ask(node, &Status::COMMAND)?;
+        Status::from_reply(reply).map_err(|why| Invalid(format!("{node}: {why}")))
     }
 
     /// The bytes that the quota still allows, or `None` if the protocol has no quota.
     pub(crate) fn free_quota(&mut self) -> Result<Option<u64>, OperatorError> {
-        let reply = self.retry("reading the quota", |it| it.at_any(&["INFO"]))?;
-        let info = Info::new(&reply);
-        let number = |name| info.get(name)?.parse::<u64>().ok();
-        let figures = number("maxmemory").zip(number("used_memory"));
-        Ok(figures.map(|(quota, used)| quota.saturating_sub(used)))
+        let reply = self.retry("reading the quota", |it| it.at_any(&Status::COMMAND))?;
+        let memory = Status::from_reply(reply).map_err(Invalid)?.memory;
+        Ok(memory.map(|it| it.quota.saturating_sub(it.used)))
     }
 
     /// Sends a `FETCH` command, and then `FETCH NEXT` until no page is left. Returns the bytes of

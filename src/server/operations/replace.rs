@@ -10,8 +10,8 @@
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::group::Group;
 
-use crate::operations::operator::Operator;
 use crate::operations::operator::OperatorError::{self, Invalid, Unavailable};
+use crate::operations::operator::{Operator, check_reach};
 use crate::random;
 use crate::served::{Factory, Mark, RebuildRefusal, Served};
 use crate::settings::Settings;
@@ -39,7 +39,7 @@ pub(crate) fn replace<M: Served>(
         return operator.readmit(node);
     };
     let data = directory(operator, node, settings)?;
-    if operator.info(node).is_ok() {
+    if operator.ask(node, &["PING"]).is_ok() {
         return Err(Invalid(format!(
             "{node} runs, and nothing was changed: stop it first"
         )));
@@ -125,21 +125,17 @@ fn await_others(
 ) -> Result<Option<NodeSet>, OperatorError> {
     for &other in others.ids() {
         let step = format!("reaching {other}, which has to run with its disk,");
-        operator.retry(&step, |it| it.info(other)?.reaches(others, it.cluster))?;
+        operator.retry(&step, |it| check_reach(&it.status(other)?, others))?;
     }
     operator.retry("nothing was changed: waiting for the ring", |it| {
         let mut rings = Vec::new();
         for &other in others.ids() {
-            let info = it.info(other)?;
-            rings.push(
-                info.get("ring")
-                    .map(|stage| (stage.to_owned(), info.nodes("members"))),
-            );
+            rings.push(it.status(other)?.machine.ring);
         }
         rings.dedup();
         match &rings[..] {
             [] | [None] => Ok(None),
-            [Some((stage, members))] if stage.ends_with("settled") => Ok(Some(*members)),
+            [Some(ring)] if ring.is_settled() => Ok(Some(ring.members)),
             _ => Err(refused(RebuildRefusal::RingChanges)),
         }
     })

@@ -12,10 +12,10 @@ use std::path::Path;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_protocols::values::bytes::Bytes;
 
-use crate::member::ReadyField;
+use crate::member::{Readiness, Status};
 use crate::operations::export::{self, Stored};
 use crate::operations::operator::OperatorError::{self, Invalid};
-use crate::operations::operator::{Info, survey};
+use crate::operations::operator::survey;
 use crate::operations::{read_only, verdict};
 use crate::served::{Factory, Salvaged, Served, imported};
 use crate::settings::advice::ForOperators;
@@ -49,9 +49,11 @@ pub(crate) fn salvage<M: Served>(
     // one would lack acknowledged writes. But a member that differs from that quorum may hold
     // writes that exist nowhere else.
     let differs = verdict::read(&local.data).map_err(invalid)?.is_some();
-    for (other, info) in survey(cluster, local.node)? {
-        let serves = info.ready() == ReadyField::Yes || reaches_quorum(cluster, &info, local.node);
-        if serves && !differs && !info.nodes("differing").contains(local.node) {
+    for (other, status) in survey(cluster, local.node)? {
+        let serves =
+            status.readiness == Readiness::Ready || reaches_quorum(cluster, &status, local.node);
+        let is_accused = status.differing.is_some_and(|it| it.contains(local.node));
+        if serves && !differs && !is_accused {
             return Err(Invalid(format!(
                 "{other} reaches a quorum, so the cluster is not lost: once it is ready, use \
                  `quorate export` or `quorate replace`, which lose nothing"
@@ -75,16 +77,19 @@ pub(crate) fn salvage<M: Served>(
     ))
 }
 
-/// True if the member that sent `info` reaches a quorum without `absent`. Such a member may still
+/// True if the member with this status reaches a quorum without `absent`. Such a member may still
 /// not be ready, during an election or while another one catches up.
-fn reaches_quorum(cluster: &Cluster, info: &Info, absent: NodeId) -> bool {
+fn reaches_quorum(cluster: &Cluster, status: &Status, absent: NodeId) -> bool {
     let (voters, byzantine_max) = if cluster.protocol.replication == Replication::Byzantine {
         let replicas: NodeSet = cluster.group().ids().iter().copied().collect();
         (replicas, replicas.len().saturating_sub(1) / 3)
     } else {
-        (info.nodes("voters"), 0)
+        (status.machine.voters, 0)
     };
-    let reached = info.nodes("reachable").difference(absent.into());
+    let reached = status
+        .reachable
+        .unwrap_or_default()
+        .difference(absent.into());
     // Any two quorums share more members than may be Byzantine.
     voters.len() + byzantine_max < 2 * voters.intersection(reached).len()
 }

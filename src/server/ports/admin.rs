@@ -227,7 +227,7 @@ impl Admin {
         match timeout(ANSWER_MAX, replied).await.ok().flatten() {
             Some(Reply::Value(Value::Bulk(text))) => Ok(text),
             Some(Reply::Value(Value::Error(why))) => Err(why),
-            Some(Reply::Value(_) | Reply::Answer(_)) | None => {
+            Some(Reply::Value(_) | Reply::Status(_) | Reply::Answer(_)) | None => {
                 Err("the node does not answer in time".into())
             }
         }

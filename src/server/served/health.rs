@@ -6,6 +6,8 @@ use quorate_machine::{Machine, NodeId, NodeSet, State};
 use quorate_protocols::values::clock::Vector;
 use quorate_protocols::values::keyspace::{Keyspace, WATCHES_MAX};
 
+use super::status::{Line, MachineStatus};
+
 /// A machine that operators monitor. A machine with glue says whether it is ready. The rest fills
 /// `INFO`, the metrics and the log.
 pub trait Health: Machine {
@@ -65,9 +67,9 @@ pub trait Health: Machine {
         None
     }
 
-    /// The node's state as operators see it, in `INFO` and the metrics.
-    fn status(_: &State<Self>) -> Vec<(&'static str, String)> {
-        Vec::new()
+    /// The node's state for operators and their commands. `INFO` and the metrics print it.
+    fn status(_: &State<Self>) -> MachineStatus {
+        MachineStatus::default()
     }
 
     /// The items that the node keeps besides live data, for `INFO` and the metrics.
@@ -76,7 +78,7 @@ pub trait Health: Machine {
     }
 
     /// The machine's own counters, for operators.
-    fn counters(&self) -> Vec<(&'static str, String)> {
+    fn counters(&self) -> Vec<Line> {
         Vec::new()
     }
 }

@@ -15,7 +15,7 @@ use quorate_runtime::{Identity, Panic, catch_panic};
 
 use super::built_in::raft::{Front, PROFILE};
 use super::own::{NO_KEYS, parse, to_json};
-use super::{Answer, Command, Factory, FromSettings, imported, key_value};
+use super::{Answer, Command, Factory, FromSettings, Line, MachineStatus, imported, key_value};
 use crate::settings::profile::{Data, Profile};
 
 /// The application that executes `S` in a server.
@@ -168,8 +168,9 @@ impl<S: StateMachine> Front for Whole<S> {
         self.has_panicked()
     }
 
-    fn status(&self) -> (&'static str, String) {
-        ("state_version", self.current_version().to_string())
+    fn add_status(&self, status: &mut MachineStatus) {
+        let version = self.current_version().into();
+        status.details.push(Line::number("state_version", version));
     }
 
     fn export(store: &Store<Self>) -> Result<Keyspace, EncodingError> {

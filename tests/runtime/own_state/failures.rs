@@ -71,7 +71,9 @@ fn with_frequent_snapshots(settings: &mut [Settings]) {
 }
 
 fn field(handle: &Handle<Numbers>, name: &str) -> Option<String> {
-    block_on(handle.status()).fields.get(name).cloned()
+    let lines = block_on(handle.status()).lines();
+    let line = lines.iter().find(|line| line.name == name)?;
+    Some(line.figure.to_string())
 }
 
 /// The third member starts late, so it gets a snapshot, and has to store it in its journal.

@@ -497,7 +497,11 @@ impl Simulation {
         for node in 0..self.nodes.len() {
             let line = match &self.nodes[node].running {
                 Some(Running { process, .. }) => {
-                    format!("n{node}: {:?}, {}", process.status(), process.traffic())
+                    let lines = process.status().lines().into_iter();
+                    let status: String = lines
+                        .map(|it| format!("{} {}, ", it.name, it.figure))
+                        .collect();
+                    format!("n{node}: {status}{}", process.traffic())
                 }
                 None => format!("n{node} is down"),
             };

@@ -32,7 +32,7 @@ use fastrand::Rng;
 use quorate_machine::NodeId;
 use quorate_server::command::local_cluster::LocalCluster;
 use quorate_server::command::loopback::free_addresses;
-use quorate_server::member::Value;
+use quorate_server::member::{Readiness, Status, Value};
 use quorate_server::ports::redis::remote::{Remote, display};
 use quorate_server::served::BuiltIn;
 use quorate_server::settings::profile::Writes;
@@ -284,6 +284,11 @@ fn ask(server: SocketAddr, words: &[&str]) -> Value {
     reply.unwrap_or_else(|error| Value::Error(error.to_string()))
 }
 
+/// The status of a member, or `None` if it does not answer.
+fn status(server: SocketAddr) -> Option<Status> {
+    Status::from_reply(ask(server, &Status::COMMAND)).ok()
+}
+
 /// The command that writes a value. The log has no keys.
 fn write<'a>(protocol: &Subject, key: &'a str, value: &'a str) -> [&'a str; 3] {
     if *protocol == BuiltIn::Log {
@@ -312,7 +317,7 @@ fn overwrite(
     stop: &AtomicBool,
 ) -> Result<usize, String> {
     let mut replaced = BTreeSet::new();
-    let mut last = String::from("written:");
+    let mut last = String::new();
     let mut worker = 0;
     let mut kept = 0;
     for count in (0..usize::MAX).take_while(|_| !stop.load(Ordering::Relaxed)) {
@@ -321,22 +326,24 @@ fn overwrite(
             Value::Simple(_)
         );
         if is_answered {
-            replaced.insert(std::mem::replace(&mut last, format!("written:k={count}")));
+            replaced.insert(std::mem::replace(&mut last, format!("k={count}")));
         } else {
             // The last two members are the lease authority and the resource, not workers.
             worker = (worker + 1) % (servers.len() - 2);
         }
         (if is_answered { answered } else { failed }).fetch_add(1, Ordering::Relaxed);
         thread::sleep(if is_answered { plan.pause } else { RETRY_PAUSE });
-        let status = display(&ask(servers[servers.len() - 1], &["INFO"]));
+        let Some(resource) = status(servers[servers.len() - 1]) else {
+            continue;
+        };
+        let written = resource.machine.written.unwrap_or_default();
         // A resource that has lost its disk does not participate, and reports that it is not ready.
-        let takes_part = status.contains("ready:yes") || !status.contains("ready:");
-        if takes_part && let Some(line) = status.lines().find(|it| replaced.contains(*it)) {
+        if resource.readiness == Readiness::Ready && replaced.contains(&written) {
             return Err(format!(
-                "the resource has {line:?} after {last:?} was acknowledged"
+                "the resource has {written:?} after {last:?} was acknowledged"
             ));
         }
-        kept += usize::from(is_answered && status.lines().any(|line| line == last));
+        kept += usize::from(is_answered && written == last);
     }
     Ok(kept)
 }

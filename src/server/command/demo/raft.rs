@@ -2,7 +2,7 @@
 //! write is lost.
 
 use super::{DemoCluster, Result, TIMEOUT, cannot, check_reply, eventually, verify, words};
-use crate::member::Value;
+use crate::member::{Status, Value};
 use crate::ports::redis::remote::{Remote, display};
 use quorate_machine::NodeId;
 use std::time::Instant;
@@ -69,7 +69,8 @@ fn leader_but(cluster: &DemoCluster, not: Option<NodeId>) -> Result<NodeId> {
             .into_iter()
             .filter(|node| Some(*node) != not)
         {
-            if display(&cluster.ask(node, "INFO")?).contains("role:leader")
+            let status = Status::from_reply(cluster.ask(node, &Status::COMMAND.join(" "))?);
+            if status.is_ok_and(|it| it.leader == Some(node))
                 && !matches!(cluster.ask(node, "GET n")?, Value::Error(_))
             {
                 return Ok(Ok(node));

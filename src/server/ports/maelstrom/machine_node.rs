@@ -215,7 +215,7 @@ impl<W: MachineWorkload> MachineNode<W> {
                     self.workload
                         .reply(&waiting.request_kind, answer, &self.member)
                 }
-                Ok(requests::Reply::Value(_)) => {
+                Ok(requests::Reply::Value(_) | requests::Reply::Status(_)) => {
                     late.push(*connection);
                     Err(unexpected())
                 }

@@ -23,6 +23,7 @@
 //! | `RPUSH log item`, `LRANGE log first last` | appends to and reads the log of `log` |
 //! | `CALL Put a`, `CALL {"Put":"a"}` | makes a call of a protocol without Redis commands, and returns the reply as JSON |
 //! | `INFO` | the node's status; `INFO replication` says `role:master` at every member, for libraries |
+//! | `INFO json` | the same [`Status`], encoded for quorate's own commands |
 //! | `AUTH password` | required first, if clients have a password. `MEMBERS`, `TRANSFER`, `EXPORT` and `CHAOS` require the operators' password |
 //! | `MULTI` | refused, and so is everything until `EXEC` or `DISCARD` |
 //! | `CHAOS CUT id ...`, `CHAOS LOSE percent`, `CHAOS DELAY ms`, `CHAOS HEAL` | drops all datagrams between this node and those, drops or delays some of those it sends, or ends this; only with `--chaos` |
@@ -56,10 +57,10 @@ use tokio::time::timeout_at;
 
 use crate::member::metrics::CommandMetrics;
 use crate::member::requests::{Reply, Request, RequestKind};
-use crate::member::{Chaos, Hosted, Value};
+use crate::member::{Chaos, Hosted, Status, Value};
 use crate::ports::connections::{self, Connections, Role, Slot};
 use crate::ports::redis::resp::Version;
-use crate::served::{Answer, Command, MemberChange};
+use crate::served::{Answer, Command, Line, MemberChange};
 use crate::settings::Cluster;
 use crate::settings::connections::OWN_BYTES;
 use crate::settings::credentials::Admission;
@@ -558,6 +559,7 @@ impl Connection {
             ("INFO", [section]) if section.eq_ignore_ascii_case("replication") => {
                 Value::Bulk("# Replication\r\nrole:master\r\nconnected_slaves:0\r\n".into())
             }
+            ("INFO", ["json"]) => self.status(Status::to_reply).await,
             ("INFO", _) => self.info().await,
             ("SESSION", []) => self.token().await,
             ("SESSION", [text]) => self.resume(text).await,
@@ -715,19 +717,24 @@ impl Connection {
     }
 
     async fn info(&mut self) -> Value {
-        let mut info = self.request(RequestKind::Status).await;
-        if let Value::Bulk(text) = &mut info {
-            let connections = &self.link.slot.connections;
-            text.push_str(&format!(
-                "client_connections:{}\r\nclient_connections_max:{}\r\n\
-                 shared_request_bytes:{}\r\nshared_reply_bytes:{}\r\n",
-                connections.count(),
-                connections.clients_max(),
-                self.shared.buffers.requests.used.get(),
-                self.shared.buffers.replies.used.get()
-            ));
-        }
-        info
+        self.status(|status| Value::Bulk(status.to_info())).await
+    }
+
+    /// Asks the member for its status, adds the counts of this port, and replies with `encode`.
+    async fn status(&mut self, encode: fn(&Status) -> Value) -> Value {
+        let reply = self.ask(RequestKind::Status).await;
+        let Reply::Status(mut status) = reply else {
+            return self.value(reply);
+        };
+        let connections = &self.link.slot.connections;
+        let buffers = &self.shared.buffers;
+        status.counts.extend([
+            Line::count("client_connections", connections.count()),
+            Line::count("client_connections_max", connections.clients_max()),
+            Line::count("shared_request_bytes", buffers.requests.used.get()),
+            Line::count("shared_reply_bytes", buffers.replies.used.get()),
+        ]);
+        encode(&status)
     }
 
     /// The role to which a password admits, if any.
@@ -907,6 +914,7 @@ impl Connection {
     fn value(&self, reply: Reply) -> Value {
         let answer = match reply {
             Reply::Answer(answer) => answer,
+            Reply::Status(status) => return status.to_reply(),
             Reply::Value(value) => return value,
         };
         if let Some(obstacle) = &*self.shared.obstacle.borrow()

@@ -17,7 +17,9 @@ use serde::Serialize;
 
 use crate::ParseError;
 use crate::served::key_value;
-use crate::served::{Answer, Calls, Command, FromSettings, Health, Members, Served, Stored};
+use crate::served::{
+    Answer, Calls, Command, FromSettings, Health, Line, MachineStatus, Members, Served, Stored,
+};
 use crate::settings::Cluster;
 use crate::settings::profile::{Profile, Suggestion};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
@@ -230,15 +232,14 @@ impl Health for Cache {
         reachable.contains(self.store) && !self.caches.is_disjoint(reachable)
     }
 
-    fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
-        let durable = &state.durable;
+    fn status(state: &State<Self>) -> MachineStatus {
         let volatile = &state.volatile;
-        std::vec![
-            ("keys", durable.values.len().to_string()),
-            ("cached", volatile.entries.len().to_string()),
-            ("asked", volatile.fetches.len().to_string()),
-            ("waiting", volatile.waiting.len().to_string()),
-        ]
+        MachineStatus::new([
+            Line::count("cached", volatile.entries.len()),
+            Line::count("asked", volatile.fetches.len()),
+            Line::count("waiting", volatile.waiting.len()),
+        ])
+        .with_keys(state.durable.values.len())
     }
 
     fn stored(&self, state: &State<Self>) -> Vec<Stored> {

@@ -9,8 +9,8 @@ use crate::served::export::page_of_keys;
 use crate::served::health::format_vector;
 use crate::served::key_value;
 use crate::served::{
-    Answer, Calls, Command, Export, FromSettings, Health, Progress, Rebuilder, Served, Sessions,
-    Stored,
+    Answer, Calls, Command, Export, FromSettings, Health, Line, MachineStatus, Progress, Rebuilder,
+    Served, Sessions, Stored,
 };
 use crate::settings::Cluster;
 use crate::settings::profile::{Profile, Replication};
@@ -118,18 +118,15 @@ impl Health for Causal {
         Some(Progress::of_vector(&state.durable.clock))
     }
 
-    fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
+    fn status(state: &State<Self>) -> MachineStatus {
         let durable = &state.durable;
-        std::vec![
-            (
-                "keys",
-                (durable.store.len() - deleted_keys(state)).to_string()
-            ),
-            ("delivered", format_vector(&durable.clock)),
-            ("held", state.volatile.held.len().to_string()),
-            ("log", durable.log.len().to_string()),
-            ("waiting", state.volatile.waiting.len().to_string()),
-        ]
+        MachineStatus::new([
+            Line::text("delivered", format_vector(&durable.clock)),
+            Line::count("held", state.volatile.held.len()),
+            Line::count("log", durable.log.len()),
+            Line::count("waiting", state.volatile.waiting.len()),
+        ])
+        .with_keys(durable.store.len() - deleted_keys(state))
     }
 
     fn stored(&self, state: &State<Self>) -> Vec<Stored> {

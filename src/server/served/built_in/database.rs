@@ -28,8 +28,8 @@ use crate::served::health::has_majority;
 use crate::served::key_value;
 use crate::served::request_ids::remembered;
 use crate::served::{
-    Answer, Audit, Calls, Command, Export, FromSettings, Health, IssuedId, Members, Rebuilder,
-    RememberedRequest, RequestIds, Served, Stored, Timestamps,
+    Answer, Audit, Calls, Command, Export, FromSettings, Health, IssuedId, Line, MachineStatus,
+    Members, Rebuilder, RememberedRequest, RequestIds, RingStatus, Served, Stored, Timestamps,
 };
 use crate::settings::Cluster;
 use crate::settings::placement::Placement;
@@ -305,20 +305,20 @@ impl Health for Rebalance {
         has_all_quorums(view.old(), reachable) && has_all_quorums(view.next(), reachable)
     }
 
-    fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
+    fn status(state: &State<Self>) -> MachineStatus {
         let durable = &state.durable;
         let cells = durable.database.table.cells.values();
-        let keys = cells.filter(|cell| !cell.is_tombstone()).count();
-        let mut status = std::vec![
-            ("keys", keys.to_string()),
-            ("changes", durable.changes.len().to_string()),
-            ("streams", streams(&state.volatile.stream).into()),
-        ];
-        if let Some(view) = &durable.view {
-            status.push(("ring", std::format!("{:?}", view.stage())));
-            status.push(("members", view.members().to_string()));
+        MachineStatus {
+            keys: Some(cells.filter(|cell| !cell.is_tombstone()).count()),
+            ring: durable.view.as_ref().map(|view| RingStatus {
+                stage: view.stage(),
+                members: view.members(),
+            }),
+            ..MachineStatus::new([
+                Line::count("changes", durable.changes.len()),
+                Line::text("streams", streams(&state.volatile.stream)),
+            ])
         }
-        status
     }
 
     fn stored(&self, state: &State<Self>) -> Vec<Stored> {

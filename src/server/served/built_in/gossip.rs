@@ -10,7 +10,8 @@ use crate::served::export::page_of_keys;
 use crate::served::health::format_vector;
 use crate::served::key_value;
 use crate::served::{
-    Answer, Calls, Command, Export, FromSettings, Health, Progress, Rebuilder, Served, Stored,
+    Answer, Calls, Command, Export, FromSettings, Health, Line, MachineStatus, Progress, Rebuilder,
+    Served, Stored,
 };
 use crate::settings::Cluster;
 use crate::settings::profile::{Profile, Replication};
@@ -122,17 +123,17 @@ impl Health for Gossip {
         Some(Progress::of_vector(&state.durable.seen))
     }
 
-    fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
+    fn status(state: &State<Self>) -> MachineStatus {
         let cells = &state.durable.cells;
         let keys = cells.values().filter(|cell| {
             let mut versions = cell.versions().iter();
             versions.any(|version| version.value.is_some())
         });
-        std::vec![
-            ("keys", keys.count().to_string()),
-            ("tombstones", tombstones(state).to_string()),
-            ("digest", format_vector(&state.durable.seen)),
-        ]
+        MachineStatus::new([
+            Line::count("tombstones", tombstones(state)),
+            Line::text("digest", format_vector(&state.durable.seen)),
+        ])
+        .with_keys(keys.count())
     }
 
     fn stored(&self, state: &State<Self>) -> Vec<Stored> {

@@ -7,7 +7,9 @@
 use serde::Serialize;
 
 use crate::served::calls::unsupported;
-use crate::served::{Answer, Calls, Command, FromSettings, Health, Members, Served, Stored};
+use crate::served::{
+    Answer, Calls, Command, FromSettings, Health, Line, MachineStatus, Members, Served, Stored,
+};
 use crate::settings::Cluster;
 use crate::settings::profile::{Profile, Suggestion};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
@@ -146,14 +148,12 @@ impl Health for Batch {
         reachable.contains(self.server)
     }
 
-    fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
-        let durable = &state.durable;
-        let volatile = &state.volatile;
-        std::vec![
-            ("items", durable.log.len().to_string()),
-            ("batchers", durable.batchers.len().to_string()),
-            ("waiting", volatile.queue.len().to_string()),
-        ]
+    fn status(state: &State<Self>) -> MachineStatus {
+        MachineStatus::new([
+            Line::count("items", state.durable.log.len()),
+            Line::count("batchers", state.durable.batchers.len()),
+            Line::count("waiting", state.volatile.queue.len()),
+        ])
     }
 
     fn stored(&self, state: &State<Self>) -> Vec<Stored> {

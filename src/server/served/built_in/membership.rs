@@ -10,7 +10,8 @@ use super::gossip::MemberIds;
 use crate::served::calls::unsupported;
 use crate::served::health::has_majority;
 use crate::served::{
-    Answer, Calls, Command, FromSettings, Health, Leadership, Members, Served, Stored,
+    Answer, Calls, Command, FromSettings, Health, Leadership, Line, MachineStatus, Members, Served,
+    Stored,
 };
 use crate::settings::Cluster;
 use crate::settings::profile::{Profile, Suggestion};
@@ -163,7 +164,7 @@ impl Health for Membership {
         })
     }
 
-    fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
+    fn status(state: &State<Self>) -> MachineStatus {
         let swim = &state.volatile.swim;
         let service = &state.volatile.singleton;
         let lease = &state.durable.lease;
@@ -171,27 +172,24 @@ impl Health for Membership {
             let grant = lease.authority.grant.as_ref();
             let granted = grant.map_or_else(|| "nobody".to_string(), |grant| grant.to.to_string());
             let token = lease.authority.epoch.max(lease.resource.epoch);
-            let passed_over = state.volatile.singleton.links.passed_over;
-            return std::vec![
-                ("token", token.0.to_string()),
-                ("granted", granted),
-                ("passed_over", passed_over.to_string()),
-                ("written", lease.resource.value.clone()),
-            ];
+            return MachineStatus {
+                written: Some(lease.resource.value.clone()),
+                ..MachineStatus::new([
+                    Line::number("token", token.0),
+                    Line::text("granted", granted),
+                    Line::text("passed_over", service.links.passed_over),
+                ])
+            };
         }
         let role = match service.role {
             Role::Aside => "aside",
             Role::Second => "second",
             Role::Runs => "runs",
         };
-        let holding = service.lease.holding.as_ref();
-        let token = holding.map_or_else(
-            || "none".to_string(),
-            |holding| {
-                let Epoch(number) = holding.epoch;
-                number.to_string()
-            },
-        );
+        let token = match &service.lease.holding {
+            Some(holding) => Line::number("token", holding.epoch.0),
+            None => Line::text("token", "none"),
+        };
         let view: Vec<String> = swim
             .view
             .iter()
@@ -205,11 +203,20 @@ impl Health for Membership {
                 format!("{node} {status} {}", member_state.incarnation)
             })
             .collect();
-        std::vec![
-            ("role", role.into()),
-            ("token", token),
-            ("view", view.join("; ")),
-        ]
+        let suspected = swim
+            .view
+            .iter()
+            .filter(|(_, member)| matches!(member.status, Status::Suspect | Status::Dead))
+            .map(|(node, _)| *node)
+            .collect();
+        MachineStatus {
+            suspected,
+            ..MachineStatus::new([
+                Line::text("role", role),
+                token,
+                Line::text("view", view.join("; ")),
+            ])
+        }
     }
 
     fn stored(&self, state: &State<Self>) -> Vec<Stored> {

@@ -18,8 +18,9 @@ use crate::served::health::stored_watches;
 use crate::served::key_value;
 use crate::served::request_ids::{self, Serials};
 use crate::served::{
-    Answer, Audit, Calls, Command, FromSettings, FullCopy, Health, IssuedId, Leadership, Members,
-    Progress, RememberedRequest, RequestIds, SalvageError, Salvaged, Served, Stored, Transactions,
+    Answer, Audit, Calls, Command, FromSettings, FullCopy, Health, IssuedId, Leadership, Line,
+    MachineStatus, Members, Progress, RememberedRequest, RequestIds, SalvageError, Salvaged,
+    Served, Stored, Transactions,
 };
 use crate::settings::keys::PublicKey;
 use crate::settings::profile::{Data, Deduplication, Profile, Replication};
@@ -312,25 +313,26 @@ impl<K: MemberKeys> Health for Pbft<K> {
         })
     }
 
-    fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
+    fn status(state: &State<Self>) -> MachineStatus {
         let durable = &state.durable;
-        let volatile = &state.volatile;
-        let status = match durable.status {
+        let stance = match durable.status {
             ViewStatus::Active => "active",
             ViewStatus::Changing => "changing",
         };
         let stable = durable.snapshots.get(&durable.low());
         let digest = stable.map(|snapshot| snapshot.checkpoint().digest.0);
         let digest = digest.map_or_else(|| "none".into(), hex::encode);
-        std::vec![
-            ("view", durable.view.0.to_string()),
-            ("stance", status.into()),
-            ("executed", durable.service.executed.0.to_string()),
-            ("stable", durable.low().0.to_string()),
-            ("stable_digest", digest),
-            ("pending", volatile.pending.len().to_string()),
-            ("keys", durable.service.values.count().to_string()),
-        ]
+        MachineStatus {
+            keys: usize::try_from(durable.service.values.count()).ok(),
+            ..MachineStatus::new([
+                Line::number("view", durable.view.0),
+                Line::text("stance", stance),
+                Line::number("executed", durable.service.executed.0),
+                Line::number("stable", durable.low().0),
+                Line::text("stable_digest", digest),
+                Line::count("pending", state.volatile.pending.len()),
+            ])
+        }
     }
 
     fn stored(&self, state: &State<Self>) -> Vec<Stored> {
@@ -369,13 +371,14 @@ impl<K: MemberKeys> Health for Pbft<K> {
         ]
     }
 
-    fn counters(&self) -> Vec<(&'static str, String)> {
+    fn counters(&self) -> Vec<Line> {
         let stats = self.keys.stats();
-        std::vec![
-            ("signatures_made", stats.made.to_string()),
-            ("signatures_verified", stats.verified.to_string()),
-            ("signatures_refused", stats.refused.to_string()),
-            ("crypto_micros", stats.time.as_micros().to_string()),
+        let micros = u64::try_from(stats.time.as_micros()).unwrap_or(u64::MAX);
+        vec![
+            Line::number("signatures_made", stats.made),
+            Line::number("signatures_verified", stats.verified),
+            Line::number("signatures_refused", stats.refused),
+            Line::number("crypto_micros", micros),
         ]
     }
 }

@@ -1,8 +1,5 @@
 //! Clients' access to Raft, with the keyspace or with [another application](Front).
 
-use std::collections::BTreeMap;
-use std::sync::LazyLock;
-
 use serde::Serialize;
 
 use crate::served::calls::unsupported;
@@ -11,8 +8,8 @@ use crate::served::key_value;
 use crate::served::request_ids::{self, Serials, remembered};
 use crate::served::{
     Answer, Applied, Audit, Calls, Command, FromSettings, FullCopy, Health, IssuedId, Leadership,
-    Members, Progress, RememberedRequest, RequestIds, SalvageError, Salvaged, Served, Stored,
-    Transactions,
+    Line, MachineStatus, Members, Progress, RememberedRequest, RequestIds, SalvageError, Salvaged,
+    Served, Stored, Transactions,
 };
 use crate::settings::Cluster;
 use crate::settings::profile::{Data, Deduplication, MemberChanges, Profile, Replication};
@@ -67,8 +64,8 @@ pub trait Front: Application<Query = <Self as Application>::Operation> {
     fn answer(reply: Self::Reply) -> Answer;
     /// See [`Calls::fit`].
     fn fit(answer: Answer, command: &Command) -> Answer;
-    /// One line for `INFO`.
-    fn status(&self) -> (&'static str, String);
+    /// Adds the application's own facts to the status of its node.
+    fn add_status(&self, status: &mut MachineStatus);
     /// See [`FullCopy::export`].
     ///
     /// # Errors
@@ -123,8 +120,8 @@ impl Front for Keyspace {
         answer.to(command)
     }
 
-    fn status(&self) -> (&'static str, String) {
-        ("keys", self.count().to_string())
+    fn add_status(&self, status: &mut MachineStatus) {
+        status.keys = usize::try_from(self.count()).ok();
     }
 
     fn export(store: &Store<Self>) -> Result<Self, EncodingError> {
@@ -337,22 +334,32 @@ impl<A: Front> Health for Server<A> {
         best.map(|(node, _)| *node)
     }
 
-    fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
+    fn status(state: &State<Self>) -> MachineStatus {
         let durable = &state.durable;
         let volatile = &state.volatile.raft;
-        let role = role_name(&volatile.role);
-        let mut status = std::vec![
-            ("role", role.into()),
-            ("term", durable.term.0.to_string()),
-            ("last", durable.log.last().index.0.to_string()),
-            ("commit", volatile.commit.0.to_string()),
-            ("snapshot", durable.snapshot.position.index.0.to_string()),
-            volatile.store.values.status(),
-            ("voters", volatile.members.membership.voters.to_string()),
-            ("learners", volatile.members.membership.learners.to_string()),
-            ("lease", lease(&volatile.role).into()),
-        ];
-        status.extend(lags(state));
+        let last = durable.log.last().index.0;
+        let mut status = MachineStatus {
+            voters: volatile.members.membership.voters,
+            learners: volatile.members.membership.learners,
+            ..MachineStatus::new([
+                Line::text("role", role_name(&volatile.role)),
+                Line::number("term", durable.term.0),
+                Line::number("last", last),
+                Line::number("commit", volatile.commit.0),
+                Line::number("snapshot", durable.snapshot.position.index.0),
+                Line::text("lease", lease(&volatile.role)),
+            ])
+        };
+        if let Role::Leader(leader) = &volatile.role {
+            // A follower's lag is the number of entries that it is not known to have.
+            for (node, progress) in &leader.progress {
+                let lag = last - progress.matching.0;
+                status
+                    .details
+                    .push(Line::number(&format!("lag_{node}"), lag));
+            }
+        }
+        state.volatile.store.values.add_status(&mut status);
         status
     }
 
@@ -532,27 +539,6 @@ fn log_entries_max<A: Application>(server: &Server<A>) -> usize {
     // A snapshot that is due by size keeps up to 32 times the entries that it covers.
     let before_snapshot = kept_max.max(entries.saturating_mul(32));
     before_snapshot.saturating_add(entries) as usize
-}
-
-/// At a leader, the number of entries that each follower is not known to have: `lag_n1`, and so on.
-fn lags<A: Application>(state: &State<Server<A>>) -> Vec<(&'static str, String)> {
-    static NAMES: LazyLock<BTreeMap<NodeId, String>> = LazyLock::new(|| {
-        NodeSet::first(64)
-            .iter()
-            .map(|node| (node, format!("lag_{node}")))
-            .collect()
-    });
-    let Role::Leader(leader) = &state.volatile.raft.role else {
-        return Vec::new();
-    };
-    let last = state.durable.log.last().index.0;
-    let lags = leader.progress.iter().filter_map(|(node, progress)| {
-        Some((
-            NAMES.get(node)?.as_str(),
-            (last - progress.matching.0).to_string(),
-        ))
-    });
-    lags.collect()
 }
 
 /// Translates the reason why Raft refused a call into the client's answer.

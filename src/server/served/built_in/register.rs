@@ -5,7 +5,8 @@ use std::ops::Bound;
 use crate::served::export::page_of_keys;
 use crate::served::key_value;
 use crate::served::{
-    Answer, Calls, Command, Export, FromSettings, Health, Rebuilder, Served, Stored,
+    Answer, Calls, Command, Export, FromSettings, Health, Line, MachineStatus, Rebuilder, Served,
+    Stored,
 };
 use crate::settings::Cluster;
 use crate::settings::profile::Profile;
@@ -90,12 +91,10 @@ impl Health for Register {
         self.quorums.can_read(reachable) && self.quorums.can_write(reachable)
     }
 
-    fn status(state: &State<Self>) -> Vec<(&'static str, String)> {
+    fn status(state: &State<Self>) -> MachineStatus {
         let durable = &state.durable;
-        std::vec![
-            ("boot", durable.incarnation.to_string()),
-            ("keys", durable.versions.len().to_string()),
-        ]
+        MachineStatus::new([Line::number("boot", durable.incarnation)])
+            .with_keys(durable.versions.len())
     }
 
     fn stored(&self, state: &State<Self>) -> Vec<Stored> {

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use quorate_checker::action::Cut;
 use quorate_server::member::requests::CALL_TIMEOUT;
+use quorate_server::served::BuiltIn;
 
 use super::commands::Verb;
 use super::quiet_suffix::task;
@@ -104,7 +105,11 @@ impl Simulation {
         self.share_out(tasks.collect())?;
         // A PBFT replica that is the only one to have left a view executes nothing until the next
         // checkpoint. Further deletes drive the cluster to that checkpoint.
-        if (0..self.nodes.len()).any(|node| self.status(node, "stance") == "changing") {
+        let has_no_leader = |node| {
+            self.log_status(node)
+                .is_some_and(|(leadership, _)| leadership.leader.is_none())
+        };
+        if self.plan.protocol == BuiltIn::Pbft && (0..self.nodes.len()).any(has_no_leader) {
             self.share_out(vec![vec![task(delete, key); DELETES_TO_CHECKPOINT]])?;
         }
         self.await_cleanup(true)
@@ -128,8 +133,8 @@ impl Simulation {
     /// Describes something that a member should have freed.
     fn leftover(&self, are_keys_deleted: bool) -> Option<String> {
         (0..self.nodes.len()).find_map(|node| {
-            let keys = self.status(node, "keys");
-            if are_keys_deleted && !matches!(keys.as_str(), "" | "0") {
+            let keys = self.status(node).keys.unwrap_or(0);
+            if are_keys_deleted && keys > 0 {
                 return Some(format!("n{node} has {keys} keys"));
             }
             let stored = self.nodes[node].running.as_ref()?.process.stored();

@@ -16,7 +16,7 @@ use quorate_runtime::net::is_plain;
 use quorate_server::clock::with_clock_at;
 use quorate_server::member::recording::{Recorder, header_settings};
 use quorate_server::member::requests::Request;
-use quorate_server::served::Limit;
+use quorate_server::served::{Leadership, Limit, MachineStatus, Progress};
 use quorate_server::settings::Settings;
 
 use super::chance::{one_in, up_to, with_tail};
@@ -508,7 +508,7 @@ impl Simulation {
     pub(super) fn sample_freed_items(&mut self, last: Duration) {
         let is_inside_call = self.has_call_since(last);
         for node in 0..self.nodes.len() {
-            let keys: usize = self.status(node, "keys").parse().unwrap_or(0);
+            let keys = self.status(node).keys.unwrap_or(0);
             let Some(running) = &mut self.nodes[node].running else {
                 continue;
             };
@@ -542,21 +542,20 @@ impl Simulation {
         self.crash(node, Crash::Kill);
     }
 
-    /// The value of a line of a node's `INFO`. The value is empty if the node is down, or has no
-    /// such line.
-    pub(super) fn status(&self, node: usize, what: &str) -> String {
-        let running = self.nodes[node].running.iter();
-        let lines = running.flat_map(|running| running.process.status());
-        lines
-            .filter(|line| line.0 == what)
-            .map(|line| line.1)
-            .collect()
+    /// The status of a node's machine, which is empty if the node is down.
+    pub(super) fn status(&self, node: usize) -> MachineStatus {
+        let running = self.nodes[node].running.as_ref();
+        running.map(|it| it.process.status()).unwrap_or_default()
+    }
+
+    /// See [`Process::log_status`]. This is also `None` if the node is down.
+    pub(super) fn log_status(&self, node: usize) -> Option<(Leadership, Progress)> {
+        self.nodes[node].running.as_ref()?.process.log_status()
     }
 
     /// The term or the view of a node, if it runs and its protocol has such a number.
     pub(super) fn epoch(&self, node: usize) -> Option<u64> {
-        let text = self.status(node, "term") + &self.status(node, "view");
-        text.parse().ok()
+        self.log_status(node).map(|(leadership, _)| leadership.term)
     }
 
     /// Makes the terms or views of the members diverge before the run begins. Each member is

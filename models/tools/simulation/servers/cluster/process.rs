@@ -18,7 +18,9 @@ use quorate_server::member::recording::Recorder;
 use quorate_server::member::requests::Request;
 use quorate_server::member::{Member, Seeds, TypeCounts, summary};
 use quorate_server::ports::redis::simulated::{ClientEnd, SimulatedMember};
-use quorate_server::served::{Answer, Command, Factory, Served, Stored};
+use quorate_server::served::{
+    Answer, Command, Factory, Leadership, MachineStatus, Progress, Served, Stored,
+};
 use quorate_server::settings::Cluster;
 
 use super::Tally;
@@ -90,8 +92,10 @@ pub(super) trait Process {
 
     fn write_snapshot(&mut self);
 
-    /// The machine's lines of `INFO`.
-    fn status(&self) -> Vec<(&'static str, String)>;
+    fn status(&self) -> MachineStatus;
+
+    /// The node's view of who leads and its position in the log, if a leader orders that log.
+    fn log_status(&self) -> Option<(Leadership, Progress)>;
 
     /// The items that the machine keeps besides live data.
     fn stored(&self) -> Vec<Stored>;
@@ -277,8 +281,14 @@ impl<M: Served> Process for SimulatedMember<M> {
         io.flush_mut::<SimulatedFlush<M>>().write_snapshot();
     }
 
-    fn status(&self) -> Vec<(&'static str, String)> {
+    fn status(&self) -> MachineStatus {
         M::status(self.member.state())
+    }
+
+    fn log_status(&self) -> Option<(Leadership, Progress)> {
+        let machine = self.member.event_loop().machine();
+        let state = self.member.state();
+        machine.leadership(state).zip(machine.progress(state))
     }
 
     fn stored(&self) -> Vec<Stored> {

@@ -170,14 +170,16 @@ impl Simulation {
     /// The resource is the last node. Also requires that all members see each other alive.
     fn read_resource(&mut self) -> Result<(), Violation> {
         for node in 0..self.nodes.len() {
-            let view = self.status(node, "view");
-            if view.contains("suspect") || view.contains("dead") {
-                return Err(Violation::Unavailable(format!("n{node} sees {view}")));
+            let suspected = self.status(node).suspected;
+            if !suspected.is_empty() {
+                return Err(Violation::Unavailable(format!(
+                    "n{node} suspects {suspected:?}"
+                )));
             }
         }
         let node = self.nodes.len() - 1;
         let key = self.repertoire.key(0);
-        let written = self.status(node, "written");
+        let written = self.status(node).written.unwrap_or_default();
         let value = written.split_once('=').map(|(_, text)| key.value(text));
         let read = Record {
             client: 0,

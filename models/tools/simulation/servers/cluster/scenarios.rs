@@ -11,7 +11,7 @@ use clap::ValueEnum;
 use quorate_checker::action::Cut;
 use quorate_server::member::requests::{CALL_TIMEOUT, Reply};
 use quorate_server::served::MemberChange::{AddLearner, Remove};
-use quorate_server::served::{Answer, BuiltIn, Command};
+use quorate_server::served::{Answer, BuiltIn, Command, MachineStatus};
 use quorate_server::settings::profile::Writes;
 
 use super::schedule::{Setup, id};
@@ -129,8 +129,9 @@ fn removed_leader(run: &mut Simulation) -> Verdict {
     // The other member must answer the leader's poll, and fail before the change reaches it.
     let _reply = run.submit(leader, Command::Members(Remove(id(leader))));
     run.run_batch(leader);
-    let remaining = format!("{{n{}}}", 1 - leader);
-    run.reaches(leader, "voters", &remaining)?;
+    run.reaches(leader, "its removal", |it| {
+        it.voters == id(1 - leader).into()
+    })?;
     run.fail(1 - leader);
     run.wait(SECOND)?;
     run.restart(1 - leader);
@@ -145,7 +146,7 @@ fn snapshot_under_load(run: &mut Simulation) -> Verdict {
     run.latency = Duration::from_millis(25);
     run.restart(follower);
     for _ in 0..150 {
-        let commit = |run: &Simulation, node| run.status(node, "commit").parse::<u64>().ok();
+        let commit = |run: &Simulation, node| run.log_status(node).map(|(_, it)| it.reached);
         let before = commit(run, leader);
         for _ in 0..10 {
             (0..40).for_each(|key| drop(run.submit(leader, set(key, 1))));
@@ -162,7 +163,10 @@ fn snapshot_under_load(run: &mut Simulation) -> Verdict {
 
 fn leader(run: &mut Simulation) -> Result<usize, Violation> {
     run.serves()?;
-    let leader = (0..run.nodes.len()).find(|node| run.status(*node, "role") == "leader");
+    let leader = (0..run.nodes.len()).find(|node| {
+        run.log_status(*node)
+            .is_some_and(|(leadership, _)| leadership.leader == Some(id(*node)))
+    });
     leader.ok_or_else(|| Violation::Unavailable("no member leads".into()))
 }
 
@@ -223,9 +227,9 @@ fn dead_spare(run: &mut Simulation) -> Verdict {
     // for the result of its own call.
     run.restart(3);
     run.expect(3, Command::Members(AddLearner(id(3))), Answer::Busy)?;
-    run.reaches(3, "ring", "e2 settled")?;
+    run.settles_ring(3, 2)?;
     run.expect(3, Command::Members(AddLearner(id(3))), Answer::Done)?;
-    run.reaches(0, "ring", "e3 settled")?;
+    run.settles_ring(0, 3)?;
     run.serves()
 }
 
@@ -233,10 +237,10 @@ fn first_member_gone(run: &mut Simulation) -> Verdict {
     run.write_many(0, (0..100).map(|key| set(key, 1)))?;
     run.fail(0);
     run.expect(1, Command::Members(AddLearner(id(3))), Answer::Done)?;
-    run.reaches(2, "ring", "e2 settled")?;
+    run.settles_ring(2, 2)?;
     run.expect(2, Command::Members(Remove(id(0))), Answer::Done)?;
-    run.reaches(3, "ring", "e3 settled")?;
-    run.reaches(3, "keys", "100")?;
+    run.settles_ring(3, 3)?;
+    run.reaches(3, "100 keys", |it| it.keys == Some(100))?;
     run.fail(1);
     run.serves()?;
     // Without a majority nothing is decided, and the answer says so. The change is not refused,
@@ -260,7 +264,7 @@ fn prober_lost_disk(run: &mut Simulation) -> Verdict {
         run.wait(30 * SECOND)?;
         run.replace_disk(0);
         let accuses = run.run_until(120 * SECOND, &mut |run| {
-            !run.status(0, "view").contains("n1 alive")
+            run.status(0).suspected.contains(&id(1))
         })?;
         require(!accuses, "n0 suspects n1, which n2 reaches".into())?;
     }
@@ -405,10 +409,23 @@ impl Simulation {
         })
     }
 
-    /// Requires that a line of a node's `INFO` soon has this value.
-    fn reaches(&mut self, node: usize, what: &str, value: &str) -> Verdict {
-        let is_reached =
-            self.run_until(FAILOVER_MAX, &mut |run| run.status(node, what) == value)?;
-        require(is_reached, format!("n{node} does not reach {what}:{value}"))
+    /// Requires that a node soon has the ring of this epoch, with no change in progress.
+    fn settles_ring(&mut self, node: usize, epoch: u64) -> Verdict {
+        self.reaches(node, &format!("the ring of epoch {epoch}"), |status| {
+            status
+                .ring
+                .is_some_and(|ring| ring.is_settled() && ring.stage.epoch.0 == epoch)
+        })
+    }
+
+    /// Requires that a node's status soon meets a condition, which `goal` describes.
+    fn reaches(
+        &mut self,
+        node: usize,
+        goal: &str,
+        is_met: impl Fn(MachineStatus) -> bool,
+    ) -> Verdict {
+        let is_reached = self.run_until(FAILOVER_MAX, &mut |run| is_met(run.status(node)))?;
+        require(is_reached, format!("n{node} does not reach {goal}"))
     }
 }

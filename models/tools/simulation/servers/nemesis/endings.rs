@@ -7,13 +7,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use quorate_checker::action::Cut;
-use quorate_server::member::Value;
+use quorate_machine::NodeId;
+use quorate_server::member::{Status, Value};
 use quorate_server::ports::redis::remote::{Remote, display};
 use tempfile::TempDir;
 
 use super::{
     CLIENT_TIMEOUT, Failure, Members, NetworkFaults, Plan, RECOVERY_MAX, RETRY_PAUSE, Tally, ask,
-    environment, write,
+    environment, status, write,
 };
 use crate::lasting_cuts::{contacts, cuts_of, dispensable, links, members_min};
 use crate::workload::has_deletes;
@@ -63,7 +64,10 @@ pub fn outage(program: &Path, plan: &Plan, cut: usize) -> Result<(Cut, Duration)
     members
         .await_write(&all, RECOVERY_MAX)
         .map_err(Failure::Violation)?;
-    let leads = |id: &usize| members.info(*id).lines().any(|line| line == "role:leader");
+    let leads = |id: &usize| {
+        let leader = status(members.client_addresses[*id]).and_then(|it| it.leader);
+        leader == Some(NodeId(*id as u64))
+    };
     let target = all.iter().copied().find(leads).unwrap_or(dispensable.start);
     let cut = cuts_of(target, plan.members).into_iter().nth(cut);
     let cut = cut.ok_or_else(|| environment("there is no cut with this index"))?;
@@ -145,15 +149,13 @@ impl Members<'_> {
     pub(super) fn clean_up(&self, keys: &[String]) -> Result<Duration, String> {
         let began = Instant::now();
         for round in 0.. {
-            let infos: Vec<String> = (0..self.plan.members).map(|id| self.info(id)).collect();
-            let any_has = |name: &str| {
-                let lines = infos.iter().flat_map(|info| info.lines());
-                let mut counts = lines.filter_map(|line| line.strip_prefix(name));
-                counts.any(|count| count != "0")
-            };
-            let has_keys = has_deletes(self.plan.protocol.built_in()) && any_has("keys:");
-            let all_answer = infos.iter().all(|info| info.contains("uncollected:"));
-            if all_answer && !has_keys && !any_has("uncollected:") {
+            let statuses: Vec<Status> = (0..self.plan.members)
+                .filter_map(|id| status(self.client_addresses[id]))
+                .collect();
+            let has_keys = has_deletes(self.plan.protocol.built_in())
+                && statuses.iter().any(|it| it.machine.keys > Some(0));
+            let all_answer = statuses.len() == self.plan.members;
+            if all_answer && !has_keys && statuses.iter().all(|it| it.uncollected == 0) {
                 break;
             }
             if began.elapsed() > CLEANUP_MAX {
@@ -188,13 +190,12 @@ impl Members<'_> {
         }
     }
 
-    fn info(&self, id: usize) -> String {
-        display(&ask(self.client_addresses[id], &["INFO"]))
-    }
-
     /// The `INFO` of all members, with one line for each.
     pub(super) fn all_info(&self) -> String {
-        let line = |id| self.info(id).replace("\r\n", " ") + "\n";
+        let line = |id: usize| {
+            let info = display(&ask(self.client_addresses[id], &["INFO"]));
+            info.replace("\r\n", " ") + "\n"
+        };
         (0..self.plan.members).map(line).collect()
     }
 }

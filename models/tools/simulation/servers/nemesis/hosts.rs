@@ -9,11 +9,10 @@ use quorate_machine::{NodeId, NodeSet};
 use quorate_runtime::journal::FileName;
 use quorate_server::command::Registry;
 use quorate_server::operations::operator::Operator;
-use quorate_server::ports::redis::remote::display;
 use quorate_server::served::{BuiltIn, Factory, FromSettings, Visitor};
 use quorate_server::settings::Settings;
 
-use super::{Members, NetworkFaults, RECOVERY_MAX, Tally, ask};
+use super::{Members, NetworkFaults, RECOVERY_MAX, Tally, status};
 
 /// The limit of a member's file descriptors, and the number of connections in a flood.
 pub(super) const DESCRIPTORS: usize = 192;
@@ -105,8 +104,8 @@ impl Members<'_> {
     }
 
     fn reaches_all(&self, id: usize) -> bool {
-        let all = format!("reachable:{}", self.local.cluster.quorums.members());
-        display(&ask(self.client_addresses[id], &["INFO"])).contains(&all)
+        let all = self.local.cluster.quorums.members();
+        status(self.client_addresses[id]).is_some_and(|it| it.reachable == Some(all))
     }
 
     /// Replaces a member that lost its disk, following the operations guide. If the protocol cannot

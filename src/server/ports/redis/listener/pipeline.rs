@@ -375,7 +375,9 @@ impl Connection {
                 let sum = sum.and_then(|sum| sum.parse().ok());
                 Outcome::Number(sum.ok_or(Reply::Answer(Answer::Forgotten))?)
             }
-            failure @ (Reply::Answer(_) | Reply::Value(_)) => return Err(failure),
+            failure @ (Reply::Answer(_) | Reply::Status(_) | Reply::Value(_)) => {
+                return Err(failure);
+            }
         };
         Ok(Ok(vec![outcome]))
     }
