@@ -643,10 +643,13 @@ impl<M: Served> Member<M> {
         let members = self.event_loop.machine().as_members();
         // A spare (a node outside the membership) counts no votes, so it may always forget a
         // journal. It is then like a new node that never saw the old journal.
-        let is_spare = self
-            .membership()
-            .is_some_and(|it| it.is_committed && !it.nodes.contains(me));
-        if is_spare || members.is_some_and(|it| it.tolerates_empty_disk(self.state(), node)) {
+        let is_outside = |node| {
+            let membership = self.membership();
+            membership.map(|it| it.is_committed && !it.nodes.contains(node))
+        };
+        let is_spare = is_outside(me) == Some(true);
+        let is_tolerated = members.is_some_and(|it| it.tolerates_empty_disk(node));
+        if is_spare || is_tolerated && is_outside(node) != Some(false) {
             let forgotten = self.event_loop.io_mut().transport.forget(node, None);
             return done(forgotten.map_err(|error| format!("cannot write the roster: {error}")));
         }

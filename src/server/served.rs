@@ -56,7 +56,7 @@ pub use commands::{Answer, Command, MemberChange};
 pub use export::{Export, FullCopy, SalvageError, Salvaged, Transactions};
 pub use factory::{Factory, FromSettings};
 pub use health::{Applied, Health, Leadership, Limit, Progress, Stored};
-pub(crate) use members::Mark;
+pub(crate) use members::{Mark, Recovery};
 pub use members::{Members, RebuildRefusal, Rebuilder};
 pub use request_ids::{IssuedId, RememberedRequest, RequestIds, Serials};
 pub use status::{Figure, Line, MachineStatus, RingStatus};

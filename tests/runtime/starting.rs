@@ -6,13 +6,14 @@ use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;
 
 use quorate_machine::NodeId;
+use quorate_server::command::Registry;
 use quorate_server::command::local_cluster::Process;
 use quorate_server::command::loopback::free_addresses;
 use quorate_server::ports::redis::remote::Remote;
 use tempfile::TempDir;
 
 use crate::members::{Members, TIMEOUT, ask, eventually, quorate, run};
-use crate::operations::{acquainted, get, journal, put, succeeds};
+use crate::operations::{acquainted, get, journal, operate, put, succeeds};
 
 /// A member that waits to start.
 struct Waiting {
@@ -251,6 +252,48 @@ fn a_late_member_is_new_until_another_has_met_it() {
     assert_eq!(bootstrap(&members, 2, "--replacing").0, 0);
     members.serve(2, "");
     succeeds(&members, "replace 2");
+}
+
+#[test]
+fn an_empty_disk_is_permitted_only_where_the_protocol_takes_it_back() {
+    let irreplaceable = Some("restore all members");
+    for (protocol, count, id, advice) in [
+        ("commit", 3, 1, irreplaceable),
+        ("paxos_commit", 3, 1, irreplaceable),
+        // This is a `Protocol`, which is served as a user's own is.
+        ("raft_paper", 3, 1, irreplaceable),
+        ("cache", 3, 0, irreplaceable),
+        ("log", 3, 0, irreplaceable),
+        ("membership", 3, 2, irreplaceable),
+        ("gossip", 3, 1, Some("run `quorate replace 1`")),
+        ("database", 3, 1, Some("run `quorate replace 1`")),
+        ("raft", 1, 0, Some("restore a backup")),
+        ("raft", 3, 0, None),
+        ("pbft", 4, 1, None),
+        ("cache", 3, 1, None),
+        ("log", 3, 1, None),
+        ("membership", 3, 0, None),
+    ] {
+        let members = Members::prepare(protocol, count, "");
+        fs::remove_dir_all(journal(&members, id)).unwrap();
+        let (status, why) = bootstrap(&members, id, "--replacing");
+        assert_eq!(status, advice.map_or(0, |_| 2), "{protocol}: {why}");
+        assert!(advice.is_none_or(|it| why.contains(it)), "{why}");
+        assert_eq!(journal(&members, id).exists(), advice.is_none());
+        if advice == irreplaceable {
+            // No member runs, so `replace` gives this answer without asking any.
+            assert_eq!(operate(&members, &format!("replace {id}")), (status, why));
+        }
+    }
+}
+
+#[test]
+fn the_page_on_lost_disks_names_every_protocol() {
+    let page = include_str!("../../models/book/operations/lost-disk.md");
+    for protocol in Registry::built_in().profiles() {
+        let name = format!("`{}`", protocol.name);
+        assert!(page.contains(&name), "{name}");
+    }
 }
 
 #[test]

@@ -26,7 +26,7 @@ use crate::ParseError;
 use crate::caller::{CallError, Caller, Policy, ServerErrorKind};
 use crate::member::{Readiness, Status, Value};
 use crate::operations::backup::Direction;
-use crate::operations::bootstrap::{Occasion, bootstrap};
+use crate::operations::bootstrap::Occasion;
 use crate::operations::export::{Needed, export, import};
 use crate::operations::init::{self, Plan, init};
 use crate::operations::operator::{Operator, OperatorError};
@@ -185,7 +185,8 @@ enum Command {
     Bootstrap {
         #[command(flatten)]
         member: MemberArguments,
-        /// The member has lost its disk, and `replace` will follow
+        /// The member has lost its disk, and `replace` will follow; refused unless its protocol
+        /// takes it back with an empty disk
         #[arg(long)]
         replacing: bool,
     },
@@ -248,7 +249,8 @@ enum Command {
     #[command(after_help = "Example, for raft and pbft, on the member's host:\n  \
             quorate bootstrap --replacing --config n1.toml\n  quorate serve --config n1.toml\n  \
             quorate replace 1 --config n1.toml\nFor the other stores, also on its host:\n  \
-            quorate replace 1 --config n1.toml\n  quorate serve --config n1.toml")]
+            quorate replace 1 --config n1.toml\n  quorate serve --config n1.toml\n\
+            For all other protocols, see \"A lost disk\" in quorate's book.")]
     Replace {
         /// The member's id
         id: u64,
@@ -331,7 +333,7 @@ impl Command {
                 ),
                 Err(error) => fail_with(INVALID, &error),
             },
-            Self::Bootstrap { member, replacing } => run_bootstrap(member, replacing, protocols),
+            Self::Bootstrap { member, replacing } => run_bootstrap(member, replacing, registry),
             Self::Rekey {
                 directory,
                 id,
@@ -694,14 +696,14 @@ fn run_copy(member: MemberArguments, direction: Direction<'_>, registry: &Regist
     report(registry.copy(&settings, direction))
 }
 
-fn run_bootstrap(member: MemberArguments, is_replacing: bool, protocols: &[Profile]) -> ExitCode {
+fn run_bootstrap(member: MemberArguments, is_replacing: bool, registry: &Registry) -> ExitCode {
     let occasion = if is_replacing {
         Occasion::Replacing
     } else {
         Occasion::New
     };
     match member.settings() {
-        Ok(settings) => report(bootstrap(&settings, protocols, occasion)),
+        Ok(settings) => report(registry.bootstrap(&settings, occasion)),
         Err(error) => fail_with(INVALID, &error),
     }
 }

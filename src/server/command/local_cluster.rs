@@ -205,8 +205,8 @@ impl LocalCluster {
         Ok(local)
     }
 
-    /// Lets a member without a journal create one at its next start, as `quorate bootstrap
-    /// --replacing` does.
+    /// Lets a member without a journal create one at its next start, as `quorate bootstrap` does,
+    /// but without any of its checks.
     ///
     /// # Errors
     ///

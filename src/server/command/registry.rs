@@ -8,10 +8,11 @@ use quorate_machine::{NodeId, NodeSet};
 
 use super::serve::{self, Control, Ready, ServeError, ServeOptions, Serving};
 use crate::operations::backup::{self, BackupError, Direction};
+use crate::operations::bootstrap::{Occasion, bootstrap};
 use crate::operations::operator::{Operator, OperatorError};
 use crate::operations::replace;
 use crate::operations::{list_timeouts, salvage};
-use crate::served::{BuiltIn, Factory, FromSettings, Served, Visitor};
+use crate::served::{BuiltIn, Factory, FromSettings, Recovery, Served, Visitor};
 use crate::settings::profile::Profile;
 use crate::settings::{Cluster, ConfigurationError, Settings};
 
@@ -127,6 +128,17 @@ impl Registry {
         procedures.warning(&cluster, NodeId(settings.id?))
     }
 
+    /// Runs [`bootstrap()`].
+    pub(super) fn bootstrap(
+        &self,
+        settings: &Settings,
+        occasion: Occasion,
+    ) -> Result<String, OperatorError> {
+        let (procedures, cluster) = self.open(settings).map_err(invalid)?;
+        let recovery = |node| procedures.recovery(&cluster, node);
+        bootstrap(settings, &cluster, occasion, &recovery)
+    }
+
     /// Runs [`backup::copy`].
     pub(super) fn copy(
         &self,
@@ -184,6 +196,7 @@ trait Procedures: Send + Sync {
     fn serve(&self, serving: Serving<'_>) -> Result<(), ServeError>;
     fn check(&self, settings: &Settings, cluster: &Cluster) -> Result<String, ConfigurationError>;
     fn warning(&self, cluster: &Cluster, node: NodeId) -> Option<String>;
+    fn recovery(&self, cluster: &Cluster, node: NodeId) -> Recovery;
     fn copy(
         &self,
         settings: &Settings,
@@ -221,6 +234,10 @@ impl<M: Served> Procedures for Factory<M> {
 
     fn warning(&self, cluster: &Cluster, node: NodeId) -> Option<String> {
         self.machine(cluster, node).warning()
+    }
+
+    fn recovery(&self, cluster: &Cluster, node: NodeId) -> Recovery {
+        Factory::recovery(self, cluster, node)
     }
 
     fn copy(

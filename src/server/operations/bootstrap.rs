@@ -11,16 +11,16 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind};
 use std::path::Path;
 
-use quorate_machine::Durable;
+use quorate_machine::{Durable, NodeId};
 use quorate_runtime::journal::{self, JournalError, Problem};
 use quorate_runtime::{Identity, OpenedJournal, Start, files};
 
 use crate::operations::operator::OperatorError::{self, Invalid};
 use crate::operations::operator::survey;
-use crate::operations::verdict;
-use crate::settings::Settings;
+use crate::operations::{replace, verdict};
+use crate::served::Recovery;
 use crate::settings::advice::ForOperators;
-use crate::settings::profile::Profile;
+use crate::settings::{Cluster, Settings};
 
 const PERMIT: &str = "first-start";
 const PERMIT_TEXT: &str = "The next `quorate serve` creates a journal here, and removes this file. \
@@ -40,15 +40,16 @@ pub(crate) enum Occasion {
 /// # Errors
 ///
 /// If the settings are not valid, the member has a journal, or its directory cannot be written.
-/// For a new member, also if a running member has met it before, or cannot be asked.
+/// For a new member, also if a running member has met it before, or cannot be asked. For one that
+/// has lost its disk, also unless `recovery` says that it can be readmitted.
 pub(crate) fn bootstrap(
     settings: &Settings,
-    protocols: &[Profile],
+    cluster: &Cluster,
     occasion: Occasion,
+    recovery: &dyn Fn(NodeId) -> Recovery,
 ) -> Result<String, OperatorError> {
     let invalid = |error: &dyn std::error::Error| Invalid(error.to_string());
-    let cluster = settings.cluster(protocols).map_err(|it| invalid(&it))?;
-    let (node, data) = settings.id_and_data(&cluster).map_err(|it| invalid(&it))?;
+    let (node, data) = settings.id_and_data(cluster).map_err(|it| invalid(&it))?;
     let place = data.display();
     if has_journal(&data).map_err(|it| invalid(&ForOperators(&it)))? {
         return Err(Invalid(format!(
@@ -56,8 +57,10 @@ pub(crate) fn bootstrap(
         )));
     }
     let mut warning = String::new();
-    if occasion == Occasion::New {
-        let mut running = survey(&cluster, node)?.into_iter();
+    if occasion == Occasion::Replacing {
+        check_readmission(cluster, node, recovery(node))?;
+    } else {
+        let mut running = survey(cluster, node)?.into_iter();
         if running.len() == 0 && 1 < cluster.members.len() {
             warning = format!(
                 "\nWarning: no other member answered, so none has confirmed that {node} is new. If \
@@ -77,6 +80,30 @@ pub(crate) fn bootstrap(
         "{node} may create its journal in {place}: `quorate serve` does so now if it is waiting, \
          and otherwise when it starts{warning}"
     ))
+}
+
+/// Checks that a member which has lost its disk may start with an empty journal. The others reject
+/// that journal, but a member that is cut off from them does not learn of it, and answers clients
+/// as far as its protocol lets it do so alone.
+fn check_readmission(
+    cluster: &Cluster,
+    node: NodeId,
+    recovery: Recovery,
+) -> Result<(), OperatorError> {
+    match recovery {
+        Recovery::Readmit if cluster.quorums.members() == node.into() => Err(Invalid(format!(
+            "{node} was the only first member, so with an empty disk it would serve as a cluster \
+             of its own, and nothing was changed: restore a backup or, if others have joined, \
+             remove {node} and add a member with a new id"
+        ))),
+        Recovery::Readmit => Ok(()),
+        Recovery::Rebuild => Err(Invalid(format!(
+            "a member of {} never starts with an empty disk, and nothing was changed: run \
+             `quorate replace {}`, which rebuilds its journal from those of the others",
+            cluster.protocol.name, node.0
+        ))),
+        Recovery::RestoreAll => Err(replace::irreplaceable(cluster, node)),
+    }
 }
 
 /// Writes the permit for a first start into the directory `data`, which is created if need be.

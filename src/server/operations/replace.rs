@@ -13,9 +13,9 @@ use quorate_protocols::values::group::Group;
 use crate::operations::operator::OperatorError::{self, Invalid, Unavailable};
 use crate::operations::operator::{Operator, check_reach};
 use crate::random;
-use crate::served::{Factory, Mark, RebuildRefusal, Served};
-use crate::settings::Settings;
+use crate::served::{Factory, Mark, RebuildRefusal, Recovery, Served};
 use crate::settings::advice::ForOperators;
+use crate::settings::{Cluster, Settings};
 use quorate_runtime::journal::{Journal, JournalError};
 use quorate_runtime::net::Roster;
 
@@ -35,6 +35,9 @@ pub(crate) fn replace<M: Served>(
     gone: NodeSet,
 ) -> Result<String, OperatorError> {
     let cluster = operator.cluster;
+    if factory.recovery(cluster, node) == Recovery::RestoreAll {
+        return Err(irreplaceable(cluster, node));
+    }
     let Some(rebuild) = M::REBUILD else {
         return operator.readmit(node);
     };
@@ -87,6 +90,16 @@ pub(crate) fn replace<M: Served>(
         "{node} has a new journal in {}, made from those of {others}: start it, unless it is \
          waiting for that journal",
         data.display()
+    ))
+}
+
+/// The refusal for a member that can be neither readmitted nor rebuilt.
+pub(super) fn irreplaceable(cluster: &Cluster, node: NodeId) -> OperatorError {
+    Invalid(format!(
+        "{} cannot take {node} back with an empty disk, with which it would deny what it has \
+         acknowledged, and nothing was changed: keep {node} off, restore all members from \
+         backups, or begin a new cluster (see \"A lost disk\" in quorate's book)",
+        cluster.protocol.name
     ))
 }
 

@@ -7,7 +7,7 @@ use quorate_machine::NodeId;
 use quorate_runtime::Identity;
 use serde::Serialize;
 
-use super::Served;
+use super::{Recovery, Served};
 use crate::settings::profile::Profile;
 use crate::settings::{Cluster, ConfigurationError, LocalMember};
 
@@ -98,6 +98,21 @@ impl<M: Served> Factory<M> {
     /// The machine that `node` runs in the cluster, without secrets and with default timeouts.
     pub fn machine(&self, cluster: &Cluster, node: NodeId) -> M {
         (self.machine)(cluster, node)
+    }
+
+    /// The way in which `node` can return after it has lost its disk.
+    pub(crate) fn recovery(&self, cluster: &Cluster, node: NodeId) -> Recovery {
+        let machine = self.machine(cluster, node);
+        if M::REBUILD.is_some() {
+            Recovery::Rebuild
+        } else if machine
+            .as_members()
+            .is_some_and(|it| it.tolerates_empty_disk(node))
+        {
+            Recovery::Readmit
+        } else {
+            Recovery::RestoreAll
+        }
     }
 
     /// The machine as this member runs it: with its secrets and the configured timeouts.

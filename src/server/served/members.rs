@@ -26,10 +26,10 @@ pub trait Members<M: Machine> {
         0
     }
 
-    /// True if the protocol stays safe when `node` takes part with an empty disk from now on.
-    fn tolerates_empty_disk(&self, state: &State<M>, node: NodeId) -> bool {
-        self.membership(state)
-            .is_some_and(|it| it.is_committed && !it.nodes.contains(node))
+    /// True if the protocol stays safe when `node` takes part again with an empty disk. If there is
+    /// a [membership](Self::membership), the server first has the node removed from it.
+    fn tolerates_empty_disk(&self, _node: NodeId) -> bool {
+        false
     }
 
     /// The command by which a leader upgrades the state, if one is due now that all members speak
@@ -44,6 +44,17 @@ pub trait Members<M: Machine> {
     fn boots<'a>(&self, _: &'a mut M::Durable) -> Option<&'a mut u64> {
         None
     }
+}
+
+/// The way in which a member that has lost its disk can return.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Recovery {
+    /// The member starts with an empty journal, and the others admit that journal.
+    Readmit,
+    /// The member's journal is rebuilt from those of the others before it starts.
+    Rebuild,
+    /// The member returns only if all members are restored from backups.
+    RestoreAll,
 }
 
 /// A function that rebuilds a node's durable state from copies of the other members' states.

@@ -260,7 +260,7 @@ impl Health for Cache {
 }
 
 impl Members<Self> for Cache {
-    fn tolerates_empty_disk(&self, _: &State<Self>, node: NodeId) -> bool {
+    fn tolerates_empty_disk(&self, node: NodeId) -> bool {
         node != self.store
     }
 

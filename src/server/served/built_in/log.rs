@@ -169,7 +169,7 @@ impl Health for Batch {
 }
 
 impl Members<Self> for Batch {
-    fn tolerates_empty_disk(&self, _: &State<Self>, node: NodeId) -> bool {
+    fn tolerates_empty_disk(&self, node: NodeId) -> bool {
         node != self.server
     }
 

@@ -264,7 +264,7 @@ impl Members<Self> for Membership {
 
     /// Only a worker may lose its disk. Workers keep no data, and the resource uses the authority's
     /// fencing tokens to reject their stale writes.
-    fn tolerates_empty_disk(&self, _: &State<Self>, node: NodeId) -> bool {
+    fn tolerates_empty_disk(&self, node: NodeId) -> bool {
         self.is_worker(node)
     }
 

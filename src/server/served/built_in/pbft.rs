@@ -426,7 +426,7 @@ impl<K: MemberKeys> Members<Self> for Pbft<K> {
 
     /// Always true. A replica that has lost its disk may contradict its earlier statements, so it
     /// counts as one of the f faulty replicas until a checkpoint covers those statements.
-    fn tolerates_empty_disk(&self, _: &State<Self>, _: NodeId) -> bool {
+    fn tolerates_empty_disk(&self, _: NodeId) -> bool {
         true
     }
 }

@@ -425,6 +425,11 @@ impl<A: Front> Members<Self> for Server<A> {
         Some(parts.join("; "))
     }
 
+    /// Always true. A member that was removed joins as any new one does (thesis §4.2.1).
+    fn tolerates_empty_disk(&self, _: NodeId) -> bool {
+        true
+    }
+
     fn membership(&self, state: &State<Self>) -> Option<Membership> {
         let members = state.volatile.raft.members;
         Some(Membership {
