@@ -326,6 +326,7 @@ impl Simulated {
         let machine = SplitBrain {
             me: NodeId(me),
             members: NodeSet::first(members),
+            admissible: NodeSet::first(64),
             strategy: Rules::KeepMajority,
             timing: TIMING,
         };
@@ -545,6 +546,7 @@ proptest! {
         let machine = SplitBrain {
             me: NodeId(me),
             members: NodeSet::first(4),
+            admissible: NodeSet::first(64),
             strategy,
             timing: TIMING,
         };
@@ -579,6 +581,7 @@ fn a_heartbeat_is_due_before_it_is_missed() {
     let machine = SplitBrain {
         me: NodeId(0),
         members: NodeSet::first(2),
+        admissible: NodeSet::first(64),
         strategy: Rules::KeepMajority,
         timing: TIMING,
     };

@@ -150,6 +150,29 @@ fn a_participant_tells_what_has_committed_and_its_application_can_vote_no() {
 }
 
 #[test]
+fn a_call_that_names_a_node_outside_the_cluster_is_refused() {
+    let members = Members::start("split_brain", 3, "");
+    let serves = |id| call(&members, id, "MayServe").contains(r#""Serve""#);
+    eventually("a whole cluster", || (0..3).all(serves));
+    let reply = call(&members, 0, "Admit 3");
+    assert!(
+        reply.starts_with("failed with 2: quorate: REFUSED"),
+        "{reply}"
+    );
+    assert!(reply.contains("NotAdmissible"), "{reply}");
+    // No change begins while a join is unfinished, so this shows that the refusal has left none.
+    eventually("a change of the members", || {
+        call(&members, 0, "Retire 2").contains("Begun")
+    });
+
+    for protocol in ["commit", "paxos_commit"] {
+        let members = Members::start(protocol, 3, "");
+        let reply = call(&members, 0, r#"Begin {"1":{"x":"a"},"3":{"y":"b"}}"#);
+        assert!(reply.contains("NotAMember"), "{reply}");
+    }
+}
+
+#[test]
 fn call_prints_what_the_machine_said_and_does_not_repeat_a_refused_call() {
     // n0 and n1 may hold the lease.
     let members = Members::start("lease", 4, "");

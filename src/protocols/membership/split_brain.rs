@@ -95,6 +95,9 @@ pub struct SplitBrain {
     pub me: NodeId,
     /// The initial members. A node that joins later is not among them.
     pub members: NodeSet,
+    /// The nodes that may be admitted. A join cannot be withdrawn, and a member that never answers
+    /// counts as a failed one for good. So list only the nodes that the deployment can run.
+    pub admissible: NodeSet,
     /// The rule that decides which side of a partition stays active.
     pub strategy: Strategy,
     /// The heartbeat interval and the timeouts, on which safety depends.
@@ -153,7 +156,8 @@ pub enum Call {
     /// Adds a member.
     Admit {
         call_id: CallId,
-        /// The new member. Its id must be below 64, and must never have been used by a member.
+        /// The new member. It must be [admissible](SplitBrain::admissible), and its id must never
+        /// have been used by a member.
         node: NodeId,
     },
     /// Removes a member.
@@ -221,6 +225,8 @@ pub enum Answer {
     /// [static quorum](Strategy::StaticQuorum), raise the quorum first. If the cluster has a single
     /// member, give the new one a greater id, so that the existing member wins a tie.
     WouldStopService,
+    /// Nothing was done, because the node is not [admissible](SplitBrain::admissible).
+    NotAdmissible,
 }
 
 /// The status of a node. The node serves in every status except [`Status::Aside`].
@@ -417,6 +423,10 @@ impl Machine for SplitBrain {
 
     fn answered(event: &Event) -> Option<(CallId, protocol::Answer<()>)> {
         match event {
+            Event::Answered {
+                call_id,
+                answer: Answer::NotAdmissible,
+            } => Some((*call_id, protocol::Answer::Refused)),
             Event::Answered { call_id, .. } => Some((*call_id, protocol::Answer::Reply(()))),
             Event::StatusChanged(_) => None,
         }
@@ -426,10 +436,12 @@ impl Machine for SplitBrain {
 impl SplitBrain {
     /// A node with the settings of a deployment: the side with a majority stays active, and takes
     /// over about six seconds after a partition. No heartbeat may be in flight for over 200 ms.
+    /// No further node is [admissible](Self::admissible).
     pub fn new(me: NodeId, members: NodeSet) -> Self {
         Self {
             me,
             members,
+            admissible: NodeSet::EMPTY,
             strategy: Strategy::KeepMajority,
             timing: Timing {
                 heartbeat_ms: 200,

@@ -159,6 +159,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
         make(SplitBrain {
             me,
             members: bounds.members,
+            admissible: NodeSet::first(bounds.nodes),
             strategy: strategy.clone(),
             timing: bounds.timing,
         })

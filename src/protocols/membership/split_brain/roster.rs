@@ -72,9 +72,12 @@ impl SplitBrain {
         stage: Stage,
         out: &mut Outbox<Self>,
     ) -> Answer {
+        if stage == Stage::Joining && !self.admissible.contains(node) {
+            return Answer::NotAdmissible;
+        }
         let before = state.durable.stages.get(&node).copied();
         let is_next = match stage {
-            Stage::Joining => before.is_none() && node.0 < MEMBERS_MAX,
+            Stage::Joining => before.is_none(),
             Stage::Leaving => before == Some(Stage::Up),
             Stage::Up | Stage::Removed => false,
         };
