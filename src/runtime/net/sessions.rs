@@ -10,7 +10,8 @@
 //!
 //! Only one process of a member is heard at a time, namely the last one that was admitted. It ends
 //! the sessions of its predecessor at once, so a member that restarts elsewhere waits for nothing.
-//! If the predecessor still runs, it is refused for as long as its successor answers.
+//! If the predecessor still runs, it is refused for as long as its successor answers, and the
+//! addresses of both are logged.
 //!
 //! A session carries three kinds of *items*. A *message* is for the peer's machine. A *note* is a
 //! short value for the process that hosts that machine. A *report* describes the sender's journal,
@@ -58,6 +59,9 @@ const TEND_INTERVAL: Duration = Duration::from_millis(100);
 /// The interval between reports to one peer if sessions are opened on demand, in seconds. Each
 /// peer's turn is its id modulo this prime, which spreads the reports over time.
 const REPORT_SECONDS: u64 = 29;
+/// The interval at which it is logged that two processes of one member run. The one that is refused
+/// calls again several times a second.
+const DUPLICATE_LOG_INTERVAL: Duration = Duration::from_secs(60);
 /// The maximum number of packets in one call to the socket. Linux takes at most 64 KiB in one call.
 const PACKETS_PER_CALL_MAX: usize = 32;
 /// The first byte of a report. The first byte of a message is its [`Form`].
@@ -85,6 +89,8 @@ struct Peer {
     used_at: Duration,
     /// The member's last processes that a later one has replaced, the latest first.
     replaced: Vec<Process>,
+    /// The time before which two processes of the member are not logged again.
+    next_duplicate_log: Duration,
 }
 
 /// The results of the sessions, which the transport takes.
@@ -606,6 +612,7 @@ impl Sessions {
         if let Some(holder) = holder
             && self.peer(from).replaced.contains(&process)
         {
+            self.log_duplicate(holder, address);
             // If the holder has stopped meanwhile, the missing acknowledgement will show it.
             self.send_report(holder);
             self.close(handle);
@@ -639,6 +646,27 @@ impl Sessions {
             self.close(rival);
         }
         Ok(())
+    }
+
+    /// Logs that a process which was replaced has called again from `refused`, so that it has run
+    /// beside the process of the session `holder`.
+    ///
+    /// The replacement itself is not logged, because it looks the same when a member has stopped
+    /// and started elsewhere. A member whose address a NAT changes remains one process.
+    fn log_duplicate(&mut self, holder: ConnectionHandle, refused: SocketAddr) {
+        let now = self.now;
+        let peer = self.all[&holder].peer;
+        let heard = self.all[&holder].connection.remote_address();
+        let next_log = &mut self.peer(peer).next_duplicate_log;
+        if now < *next_log {
+            return;
+        }
+        *next_log = now + DUPLICATE_LOG_INTERVAL;
+        tracing::warn!(
+            node = %self.gate.identity.node, event = "duplicate_member", %peer, %heard, %refused,
+            "two processes run as {peer}: the one at {heard} is heard, and the one at {refused} is \
+             refused; stop the one that is a copy"
+        );
     }
 
     fn send_report(&mut self, handle: ConnectionHandle) {
