@@ -8,4 +8,5 @@ pub mod matrix;
 pub mod paxos_paper;
 pub mod pbft_paper;
 mod picture;
+mod seeding;
 pub mod store;

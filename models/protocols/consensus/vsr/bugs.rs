@@ -25,18 +25,14 @@ pub(super) enum Bug {
     LoneBackupChangesView,
 }
 
-impl Bug {
-    /// True if the bug acts on messages that a correct replica ignores. The world of such a bug
-    /// must not drop those messages as obsolete.
-    pub(super) fn reads_obsolete_messages(self) -> bool {
+impl Modification<Replica> for Bug {
+    fn reads_obsolete_messages(&self) -> bool {
         matches!(
             self,
             Self::NonceReused | Self::StartsViewAgain | Self::PreparesInViewChange
         )
     }
-}
 
-impl Modification<Replica> for Bug {
     fn boot(
         &self,
         correct: &dyn Fn(&mut Durable, &mut Outbox<Replica>) -> Volatile,

@@ -10,7 +10,6 @@ use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::prefix::{
     N0, N1, N2, N3, N4, PrefixStep, client_calls, crash, deliver, fire, pattern, restart,
 };
-use quorate_checker::tooling::AnyWorld;
 use quorate_checker::world::{TransitionKind, World, kind};
 use quorate_consensus::vsr::{Message, Request, Timer, ViewChanges};
 use quorate_values::kv::Operation;
@@ -182,15 +181,10 @@ pub fn protocol() -> Suite {
         move || {
             // The paper assumes at most f simultaneous failures, so a counterexample must not rely
             // on more.
-            let world = AnyWorld::from(bounds.world(name).describe(summary).with_bug(bug).within(
+            bounds.world(name).describe(summary).with_bug(bug).within(
                 "a majority of the replicas is up and has recovered",
                 has_majority,
-            ));
-            if bug.reads_obsolete_messages() {
-                world.with_obsolete()
-            } else {
-                world
-            }
+            )
         }
     };
     let under_cuts = |name, bug: Bug, summary| {

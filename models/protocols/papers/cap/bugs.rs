@@ -6,6 +6,8 @@ use quorate_machine::protocol::{Answer, Member, Numbered};
 use quorate_machine::{CallId, Input, Machine as _, NodeId, Outbox, Output, State};
 use quorate_papers::cap::{Call, Cap, Disk, Level, Memory, Message, Phase, Record, Timer};
 
+use crate::seeding::report_unknown_as_refused;
+
 type Replica = Member<Cap>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -37,6 +39,13 @@ pub(super) enum Bug {
 }
 
 impl Modification<Replica> for Bug {
+    fn reads_obsolete_messages(&self) -> bool {
+        matches!(
+            self,
+            Self::RecordsInMemory | Self::NumbersInMemory | Self::AnswersTwice | Self::NoTombstones
+        )
+    }
+
     fn boot(
         &self,
         correct: &dyn Fn(&mut Disk, &mut Outbox<Replica>) -> Memory,
@@ -85,11 +94,7 @@ impl Modification<Replica> for Bug {
             Output::SetTimer(_) | Output::CancelTimer(_) | Output::Event(_) => true,
         });
         if *self == Self::UnknownReportedAsFailed {
-            for output in &mut outputs {
-                if let Output::Event(Numbered(_, answer @ Answer::Unknown)) = output {
-                    *answer = Answer::Refused;
-                }
-            }
+            report_unknown_as_refused(&mut outputs);
         }
         if *self == Self::NoWriteBack {
             skip_write_backs(state, &mut outputs);
@@ -103,15 +108,6 @@ impl Modification<Replica> for Bug {
 }
 
 impl Bug {
-    /// True if the bug acts on messages that a correct node ignores. The world of such a bug must
-    /// not drop those messages as obsolete.
-    pub(super) fn reads_obsolete_messages(self) -> bool {
-        matches!(
-            self,
-            Self::RecordsInMemory | Self::NumbersInMemory | Self::AnswersTwice | Self::NoTombstones
-        )
-    }
-
     /// Returns true if the bug has handled the call in place of the correct code.
     fn on_call(
         self,

@@ -23,6 +23,7 @@ use quorate_checker::world::{DiskModel, World, kind};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_papers::cap::{Call, Cap, Level, Phase, Timer};
 
+use crate::seeding::violates;
 pub use abstraction::SPECIFICATION;
 use bugs::Bug;
 use during_faults::all_answer;
@@ -296,24 +297,6 @@ pub fn protocol() -> Suite {
 }
 
 // ---- Seeded bugs ----
-
-/// Expects `bug` to violate `property` in `world`.
-fn violates(
-    property: &'static str,
-    name: &'static str,
-    bug: Bug,
-    world: fn() -> Store,
-    summary: &'static str,
-) -> Check {
-    Check::violates(property, move || {
-        let world = AnyWorld::from(world().named(name).describe(summary).with_bug(bug));
-        if bug.reads_obsolete_messages() {
-            world.with_obsolete()
-        } else {
-            world
-        }
-    })
-}
 
 fn one_put() -> Store {
     consistent("", 3, &[&[put("A")]])

@@ -21,15 +21,6 @@ pub(super) enum Bug {
 }
 
 impl Bug {
-    /// True if the bug acts on messages that a correct process ignores. The world of such a bug
-    /// must not drop those messages as obsolete.
-    pub(super) fn reads_obsolete_messages(self) -> bool {
-        !matches!(
-            self,
-            Self::OwnValue | Self::LastReportWins | Self::AcceptedForgotten | Self::NeverRetries
-        )
-    }
-
     /// Changes a message, or the state that receives it, so that the correct code errs.
     fn mislead(self, state: &mut State<Process>, message: &mut Message) {
         match (self, message, &mut state.volatile.phase) {
@@ -62,6 +53,13 @@ impl Bug {
 }
 
 impl Modification<Process> for Bug {
+    fn reads_obsolete_messages(&self) -> bool {
+        !matches!(
+            self,
+            Self::OwnValue | Self::LastReportWins | Self::AcceptedForgotten | Self::NeverRetries
+        )
+    }
+
     fn boot(
         &self,
         correct: &dyn Fn(&mut Acceptor, &mut Outbox<Process>) -> Proposer,

@@ -96,12 +96,7 @@ impl Bounds {
     }
 
     fn with_bug(self, name: &str, bug: Bug, summary: &str) -> AnyWorld {
-        let world = AnyWorld::from(self.world(name).describe(summary).with_bug(bug));
-        if bug.reads_obsolete_messages() {
-            world.with_obsolete()
-        } else {
-            world
-        }
+        self.world(name).describe(summary).with_bug(bug).into()
     }
 }
 

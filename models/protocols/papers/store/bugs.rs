@@ -9,6 +9,8 @@ use quorate_papers::store::{
     Call, Disk, Key, Memory, Message, Phase, Record, Role, Round, Store, Timer,
 };
 
+use crate::seeding::report_unknown_as_refused;
+
 type Replica = Member<Store>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -40,6 +42,18 @@ pub(super) enum Bug {
 }
 
 impl Modification<Replica> for Bug {
+    fn reads_obsolete_messages(&self) -> bool {
+        matches!(
+            self,
+            Self::VoteForgotten
+                | Self::TermForgotten
+                | Self::LeadsAfterRestart
+                | Self::NoFencing
+                | Self::ArrivalWins
+                | Self::AbortByKey
+        )
+    }
+
     fn boot(
         &self,
         correct: &dyn Fn(&mut Disk, &mut Outbox<Replica>) -> Memory,
@@ -105,31 +119,13 @@ impl Modification<Replica> for Bug {
             stop_the_clock(state, &mut outputs);
         }
         if *self == Self::UnknownReportedAsFailed {
-            for output in &mut outputs {
-                if let Output::Event(Numbered(_, answer @ Answer::Unknown)) = output {
-                    *answer = Answer::Refused;
-                }
-            }
+            report_unknown_as_refused(&mut outputs);
         }
         outputs
     }
 }
 
 impl Bug {
-    /// True if the bug acts on messages that a correct node ignores. The world of such a bug must
-    /// not drop those messages as obsolete.
-    pub(super) fn reads_obsolete_messages(self) -> bool {
-        matches!(
-            self,
-            Self::VoteForgotten
-                | Self::TermForgotten
-                | Self::LeadsAfterRestart
-                | Self::NoFencing
-                | Self::ArrivalWins
-                | Self::AbortByKey
-        )
-    }
-
     /// Returns true if the bug has handled the call in place of the correct code.
     fn on_call(
         self,

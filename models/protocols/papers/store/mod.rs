@@ -18,6 +18,7 @@ use quorate_checker::tooling::AnyWorld;
 use quorate_checker::world::DiskModel;
 use quorate_papers::store::{Call, Message, Store, Term, Timer};
 
+use crate::seeding::violates;
 pub use abstraction::SPECIFICATION;
 use bugs::Bug;
 use properties::{ONE_LEADER, ONE_VALUE, SURVIVES};
@@ -438,24 +439,6 @@ fn deep_worlds() -> [Check; 7] {
 }
 
 // ---- Seeded bugs ----
-
-/// Expects `bug` to violate `property` in `world`.
-fn violates(
-    property: &'static str,
-    name: &'static str,
-    bug: Bug,
-    world: fn() -> WorldOf<Store>,
-    summary: &'static str,
-) -> Check {
-    Check::violates(property, move || {
-        let world = AnyWorld::from(world().named(name).describe(summary).with_bug(bug));
-        if bug.reads_obsolete_messages() {
-            world.with_obsolete()
-        } else {
-            world
-        }
-    })
-}
 
 fn one_put() -> WorldOf<Store> {
     ONE_TERM.world("", &[&[put("A")]])

@@ -23,12 +23,6 @@ pub(super) enum Bug {
 }
 
 impl Bug {
-    /// True if the bug acts on messages that a correct server ignores. The world of such a bug must
-    /// not drop those messages as obsolete.
-    pub(super) fn reads_obsolete_messages(self) -> bool {
-        matches!(self, Self::VoteForgotten | Self::CountsOldVotes)
-    }
-
     /// Changes a message, or the state that receives it, so that the correct code errs.
     fn mislead(self, state: &mut State<Server>, message: &mut Message) {
         let durable = &mut state.durable;
@@ -77,6 +71,10 @@ impl Bug {
 }
 
 impl Modification<Server> for Bug {
+    fn reads_obsolete_messages(&self) -> bool {
+        matches!(self, Self::VoteForgotten | Self::CountsOldVotes)
+    }
+
     fn boot(
         &self,
         correct: &dyn Fn(&mut Persistent, &mut Outbox<Server>) -> Volatile,

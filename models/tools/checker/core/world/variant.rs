@@ -66,6 +66,12 @@ pub trait Modification<M: Machine>: fmt::Debug + Send + Sync + 'static {
         true
     }
 
+    /// Whether the bug acts on messages that the correct machine ignores. A world with such a bug
+    /// does not drop messages as obsolete.
+    fn reads_obsolete_messages(&self) -> bool {
+        false
+    }
+
     /// The delay of a timer: see [`Machine::delay`]. If a machine has several modifications, the
     /// outermost one that changes the delay decides.
     fn delay(&self, correct: &M, timer: &M::Timer) -> Range<Duration> {

@@ -37,8 +37,8 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
     /// Seeds a bug into every node. Traces mark each step at which a node deviates from the
     /// correct machine.
     ///
-    /// [`World::drop_obsolete`] hides a bug that reacts to obsolete messages. Use
-    /// [`AnyWorld::with_obsolete`](crate::world::AnyWorld::with_obsolete) to keep those messages.
+    /// [`World::drop_obsolete`] hides a bug that reacts to obsolete messages, unless the bug says
+    /// that it [reads them](Modification::reads_obsolete_messages).
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -97,8 +97,12 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
         let modified = self.quiet_suffix_machines.as_deref().map(|machines| {
             erase_machines(downcast_machines(machines).cloned().map(seed).collect())
         });
-        self.vary(seed)
-            .with(|world| world.quiet_suffix_machines = modified)
+        self.vary(seed).with(|world| {
+            world.quiet_suffix_machines = modified;
+            if bug.reads_obsolete_messages() {
+                world.obsolete = None;
+            }
+        })
     }
 
     pub(super) fn vary(self, change: impl Fn(Variant<M>) -> Variant<M>) -> Self {
