@@ -58,6 +58,7 @@ COMMANDS = """GET K, GET K, SET K V, SET K V O, SET K V O O, SET K V O EXAT D, S
 # The two scripts of `incr` in django-redis. They get a key of their own, as Lua rounds numbers above 2^53.
 SCRIPTS = ["return redis.call('INCRBY', KEYS[1], ARGV[1])", """local exists = redis.call('EXISTS', KEYS[1])
     if (exists == 1) then return redis.call('INCRBY', KEYS[1], ARGV[1]) else return false end"""]
+RELEASE = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) else return 0 end"
 # Each is sent alone, and the first few also within a transaction.
 EDGES_OF_TRANSACTIONS = """MULTI x, EXEC x, DISCARD x, UNWATCH x, WATCH, MULTI, WATCH a, PING a b, ECHO, ECHO a b, GET,
     DBSIZE x, MSET a, MSET a b c, EVAL x, SCRIPT, SCRIPT EXISTS, SCAN, SELECT, AUTH, CLIENT, CONFIG""".split(",")
@@ -734,6 +735,24 @@ class Libraries(Cluster):
         lock = redis_lock.Lock(self.client, "lock")
         self.assertTrue(lock.acquire())
         self.assertRaisesRegex(redis.ResponseError, "no Lua", lock.release)
+
+    def test_clients_that_compute_the_id_of_a_script(self):
+        # Each client gets a spelling of its own, so that none finds its script loaded by another.
+        for is_transaction, padding in (False, " "), (True, "  "):
+            release = self.client.register_script(RELEASE + padding)
+            pipeline = self.client.pipeline(is_transaction).set("lock", "mine")
+            release(["lock"], ["mine"], pipeline)
+            self.assertEqual(pipeline.execute(), [True, 1])
+            self.assertEqual(self.client.script_exists(release.sha), [True])
+
+        async def with_glide():
+            addresses = [glide.NodeAddress(self.host, PORT)]
+            client = await glide.GlideClient.create(glide.GlideClientConfiguration(addresses, request_timeout=60_000))
+            await client.set("lock", "mine")
+            self.assertEqual(await client.invoke_script(glide.Script(RELEASE), ["lock"], ["mine"]), 1)
+            await client.close()
+
+        asyncio.run(with_glide())
 
     def test_libraries_of_node(self):
         self.assertEqual(self.spawn("node", Path(__file__).with_name("libraries.js"), self.host, PORT).wait(60), 0)

@@ -49,6 +49,14 @@ async function mutex(client) {
   assert.equal(await client.exists("mutex:m"), 0);
 }
 
+// ioredis sends a script's text once on each connection, and then the SHA-1 that it has computed.
+async function scriptInTransaction(client) {
+  const lua = 'if redis.call("get",KEYS[1]) == ARGV[1] then return redis.call("del",KEYS[1]) else return 0 end';
+  client.defineCommand("release", { numberOfKeys: 1, lua });
+  const replies = await client.multi().set("lock", "mine").release("lock", "yours").release("lock", "mine").exec();
+  assert.deepEqual(replies, [[null, "OK"], [null, 0], [null, 1]]);
+}
+
 async function main() {
   const url = `redis://${host}:${port}`;
   const nodeRedis = await createClient({ url }).connect();
@@ -57,6 +65,7 @@ async function main() {
     keyv(url),
     sessions(nodeRedis),
     mutex(ioredis),
+    scriptInTransaction(ioredis),
     assert.rejects(new Semaphore(ioredis, "s", 2).acquire(), /no Lua/),
     assert.rejects(new RateLimiterRedis({ storeClient: ioredis, points: 5, duration: 1 }).consume("a"), /no Lua/),
     assert.rejects(new Redlock([ioredis]).lock("r", 1000), /Exceeded 10 attempts/),

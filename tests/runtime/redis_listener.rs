@@ -1,4 +1,4 @@
-//! Redis clients: commands, passwords, injected faults, and limits.
+//! Redis clients: commands, scripts, passwords, injected faults, and limits.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -6,9 +6,12 @@ use std::net::TcpStream;
 use std::os::unix::fs::PermissionsExt as _;
 use std::thread;
 
+use quorate_server::ports::redis::remote::{Remote, display};
 use quorate_server::served::IssuedId;
 
-use crate::members::{AGREED, Members, TIMEOUT, ask, quorate, request_id, run};
+use crate::members::{
+    AGREED, LONG_DEADLINE, Members, TIMEOUT, ask, eventually, quorate, request_id, run,
+};
 
 fn stream(members: &Members) -> TcpStream {
     let stream = TcpStream::connect(members.addresses()[0]).unwrap();
@@ -230,4 +233,152 @@ fn a_request_id_says_nothing_about_the_next() {
     let first = id();
     let changed = (0..64).fold(0, |changed, _| changed | (id() ^ first));
     assert_eq!(changed, u64::MAX, "every bit varies");
+}
+
+/// The usual script that releases a lock, and its id as `sha1sum` prints it.
+const RELEASE: &str = "if redis.call('get', KEYS[1]) == ARGV[1] then \
+    return redis.call('del', KEYS[1]) else return 0 end";
+const RELEASE_ID: &str = "e9f69f2beb755be68b5e456ee2ce9aadfbc4ebf4";
+/// Another spelling of that script, which has an id of its own.
+const RESPELLED: &str = "if redis.call(\"GET\",KEYS[1])==ARGV[1] then \
+    return redis.call(\"DEL\",KEYS[1]) else return 0 end";
+const RESPELLED_ID: &str = "3c2cfd635e333cbc9f20f02833fe2ad4ad845778";
+
+/// Sends commands in one write. Returns the replies as text.
+fn pipelined(client: &mut Remote, commands: &[&[&str]]) -> Vec<String> {
+    let replies = client.ask_all(commands).unwrap();
+    replies.iter().map(display).collect()
+}
+
+#[test]
+fn the_id_of_a_script_is_its_sha1() {
+    let members = Members::start("raft", 1, LONG_DEADLINE);
+    let mut client = members.connect_patiently(members.leader());
+    let exists = format!("SCRIPT EXISTS {RELEASE_ID} {RESPELLED_ID}");
+    assert_eq!(ask(&mut client, &exists), "0\n0");
+    let loaded = pipelined(&mut client, &[&["SCRIPT", "LOAD", RELEASE]]);
+    assert_eq!(loaded, [RELEASE_ID]);
+    assert_eq!(ask(&mut client, &exists), "1\n0");
+
+    let mut other = members.connect_patiently(0);
+    for id in [RELEASE_ID, &RELEASE_ID.to_uppercase()] {
+        assert_eq!(ask(&mut other, &format!("SCRIPT EXISTS {id}")), "1");
+        assert_eq!(ask(&mut other, "SET lock mine"), "OK");
+        assert_eq!(ask(&mut other, &format!("EVALSHA {id} 1 lock yours")), "0");
+        assert_eq!(ask(&mut other, &format!("EVALSHA {id} 1 lock mine")), "1");
+    }
+
+    // ioredis sends a script's text only once on each connection, even within a transaction.
+    let transaction: [&[&str]; 5] = [
+        &["MULTI"],
+        &["MSET", "a", "mine", "b", "mine"],
+        &["EVAL", RESPELLED, "1", "a", "mine"],
+        &["EVALSHA", RESPELLED_ID, "1", "b", "mine"],
+        &["EXEC"],
+    ];
+    assert_eq!(pipelined(&mut client, &transaction)[4], "OK\n1\n1");
+
+    // A script that is refused does not get an id. This one is the SHA-1 of `return 1`.
+    let refusal = pipelined(&mut client, &[&["SCRIPT", "LOAD", "return 1"]]);
+    assert!(refusal[0].starts_with("ERR there is no Lua"), "{refusal:?}");
+    let exists = "SCRIPT EXISTS e0e1f9fabfc9d4800c877a703b823ac0578ff8db";
+    assert_eq!(ask(&mut client, exists), "0");
+}
+
+#[test]
+fn a_restarted_member_asks_for_a_script_again_unless_it_is_of_redis_py() {
+    let mut members = Members::start("raft", 1, LONG_DEADLINE);
+    let load: [&[&str]; 1] = [&["SCRIPT", "LOAD", RELEASE]];
+    pipelined(&mut members.connect_patiently(members.leader()), &load);
+    members.kill(0);
+    members.serve(0, "");
+    let mut client = members.connect_patiently(members.leader());
+    assert_eq!(ask(&mut client, "MSET a mine b mine"), "OK");
+    let release = format!("EVALSHA {RELEASE_ID} 1 a mine");
+    let refusal = ask(&mut client, &release);
+    assert!(refusal.starts_with("NOSCRIPT "), "{refusal}");
+    pipelined(&mut client, &load);
+    assert_eq!(ask(&mut client, &release), "1");
+    let of_redis_py = "EVALSHA c3f8721cbb97f72bc19e972846bd7aaf91901658 1 b mine";
+    assert_eq!(ask(&mut client, of_redis_py), "1");
+}
+
+/// `NOSCRIPT` or `EXECABORT` would tell the client that no attempt has run.
+#[test]
+fn a_repetition_at_a_member_without_the_script_gets_no_final_reply() {
+    let members = Members::start("raft", 3, LONG_DEADLINE);
+    members.leader();
+    let [mut first, mut second] = [0, 1].map(|id| members.connect_patiently(id));
+    let [setup_id, single_id, exec_id] = [(); 3].map(|()| request_id(&mut first, "any"));
+    let setup: [&[&str]; 2] = [
+        &["SCRIPT", "LOAD", RELEASE],
+        &["ONCE", &setup_id, "MSET", "a", "mine", "b", "mine"],
+    ];
+    let single: [&[&str]; 1] = [&["ONCE", &single_id, "EVALSHA", RELEASE_ID, "1", "a", "mine"]];
+    let transaction: [&[&str]; 3] = [
+        &["MULTI"],
+        &["EVALSHA", RELEASE_ID, "1", "b", "mine"],
+        &["ONCE", &exec_id, "EXEC"],
+    ];
+    let attempt =
+        |client: &mut Remote, commands: &[&[&str]]| pipelined(client, commands).pop().unwrap();
+    let final_reply = |client: &mut Remote, commands: &[&[&str]]| {
+        let mut reply = String::new();
+        eventually("a final reply", || {
+            reply = attempt(client, commands);
+            !reply.starts_with("UNKNOWN")
+        });
+        reply
+    };
+    assert_eq!(final_reply(&mut first, &setup), "OK");
+    for commands in [single.as_slice(), &transaction] {
+        assert_eq!(final_reply(&mut first, commands), "1");
+        let reply = attempt(&mut second, commands);
+        assert!(reply.starts_with("UNKNOWN this attempt had no"), "{reply}");
+    }
+    pipelined(&mut second, &setup[..1]);
+    for commands in [single.as_slice(), &transaction] {
+        assert_eq!(final_reply(&mut second, commands), "1");
+    }
+}
+
+#[test]
+fn hello_and_info_state_a_version_of_redis_beside_our_own() {
+    let members = Members::start("raft", 1, "");
+    let ours = env!("CARGO_PKG_VERSION");
+    for command in ["HELLO 2", "HELLO 3"] {
+        let hello = members.ask(0, command).replace('\n', " ");
+        assert!(hello.contains("server quorate version 7.0.0 "), "{hello}");
+        assert!(
+            hello.contains(&format!("quorate_version {ours}")),
+            "{hello}"
+        );
+    }
+    // Symfony with Predis finds the version only under this heading.
+    let section = format!("\n# Server\r\nredis_version:7.0.0\r\nquorate_version:{ours}\r\n");
+    for command in ["INFO", "INFO Server"] {
+        let info = members.ask(0, command);
+        assert!(info.contains(&section), "{info}");
+    }
+}
+
+/// The book warns of this: a request id covers a transaction only if all of it is sent again.
+#[test]
+fn the_second_half_of_a_transaction_runs_twice_if_it_is_resent_alone() {
+    let members = Members::start("raft", 1, LONG_DEADLINE);
+    let mut client = members.connect_patiently(members.leader());
+    let id = request_id(&mut client, "any");
+    let transaction: [&[&str]; 4] = [
+        &["MULTI"],
+        &["INCR", "a"],
+        &["INCR", "b"],
+        &["ONCE", &id, "EXEC"],
+    ];
+    let send_anew = |commands: &[&[&str]]| pipelined(&mut members.connect_patiently(0), commands);
+    for _ in 0..2 {
+        assert_eq!(send_anew(&transaction)[3], "1\n1");
+    }
+    let replies = send_anew(&transaction[2..]);
+    assert_eq!(replies, ["2", "ERR EXEC without MULTI"]);
+    assert_eq!(ask(&mut client, "MGET a b"), "1\n2");
 }

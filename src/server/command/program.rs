@@ -22,8 +22,8 @@ Example, with the settings of any member:
   quorate client put colour green --config n0.toml
   quorate client get colour --config n0.toml
 
-The command uses the members' addresses for Redis clients. redis-cli and Redis libraries \
-work there too:
+The command uses the members' addresses for Redis clients. redis-cli and the Redis libraries \
+that the book lists work there too:
 redis-cli -p 6379 set colour green.
 
 Exit status: 0 success; 1 no value; 2 invalid command; 3 no answer of a quorum in time.";

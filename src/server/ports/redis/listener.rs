@@ -22,7 +22,7 @@
 //! | `SESSION [token]` | returns the versions that the connection has seen; with a token, continues from those. For `causal` |
 //! | `RPUSH log item`, `LRANGE log first last` | appends to and reads the log of `log` |
 //! | `CALL Put a`, `CALL {"Put":"a"}` | makes a call of a protocol without Redis commands, and returns the reply as JSON |
-//! | `INFO` | the node's status; `INFO replication` says `role:master` at every member, for libraries |
+//! | `INFO` | the node's status, its version, and the version of Redis that it follows; `INFO replication` says `role:master` at every member, for libraries |
 //! | `INFO json` | the same [`Status`], encoded for quorate's own commands |
 //! | `AUTH password` | required first, if clients have a password. `MEMBERS`, `TRANSFER`, `EXPORT` and `CHAOS` require the operators' password |
 //! | `MULTI` | refused, and so is everything until `EXEC` or `DISCARD` |
@@ -68,7 +68,7 @@ use crate::settings::keys::Password;
 use crate::{clock, locked};
 use buffers::Buffers;
 use chores::Chores;
-use commands::{Cursors, NAMES, Plan, done, error};
+use commands::{Cursors, NAMES, Plan, Scripts, done, error};
 use link::Link;
 use patience::Patience;
 use pipeline::Pending;
@@ -97,6 +97,11 @@ const TRANSACTION_NAMES: &str = "MULTI EXEC DISCARD WATCH UNWATCH";
 const UNLISTED_NAMES: &str = "EXPORT FENCE FETCH CHAOS";
 /// The name in the metrics of anything that is not a known command.
 const UNKNOWN_LABEL: &str = "unknown";
+/// The version of Redis that `HELLO` and `INFO` state. Libraries choose their commands by it, or
+/// refuse those that are newer. It is the oldest version that has all of our commands on keys, such
+/// as `EXPIRETIME`. A later one would only invite commands that we lack.
+const REDIS_VERSION: &str = "7.0.0";
+const QUORATE_VERSION: &str = env!("CARGO_PKG_VERSION");
 /// The number of unanswered commands at which a connection stops reading ahead.
 const PLANS_MAX: usize = 512;
 
@@ -170,6 +175,7 @@ struct Shared {
     obstacle: RefCell<Option<String>>,
     queue: RefCell<queue::Queue>,
     cursors: Cursors,
+    scripts: Scripts,
     metrics: CommandMetrics,
     buffers: Rc<Buffers>,
     /// The turns of the handshakes of TLS.
@@ -202,6 +208,7 @@ impl Listener {
             obstacle: RefCell::default(),
             queue: RefCell::new(queue),
             cursors: Rc::default(),
+            scripts: Scripts::default(),
             metrics,
             buffers: Rc::new(Buffers::new(limits.shared_bytes)),
             handshakes: Semaphore::new(channel::HANDSHAKES_MAX),
@@ -717,7 +724,15 @@ impl Connection {
     }
 
     async fn info(&mut self) -> Value {
-        self.status(|status| Value::Bulk(status.to_info())).await
+        let print = |status: &Status| {
+            // Some libraries look for the version only under this heading.
+            Value::Bulk(format!(
+                "{}\r\n# Server\r\nredis_version:{REDIS_VERSION}\r\n\
+                 quorate_version:{QUORATE_VERSION}\r\n",
+                status.to_info()
+            ))
+        };
+        self.status(print).await
     }
 
     /// Asks the member for its status, adds the counts of this port, and replies with `encode`.
@@ -810,7 +825,7 @@ impl Connection {
         };
         Value::Map(std::vec![
             entry("server", Value::Bulk("quorate".into())),
-            entry("version", Value::Bulk(env!("CARGO_PKG_VERSION").into())),
+            entry("version", Value::Bulk(REDIS_VERSION.into())),
             entry("proto", Value::Number(proto)),
             entry(
                 "id",
@@ -819,6 +834,7 @@ impl Connection {
             entry("mode", Value::Bulk("standalone".into())),
             entry("role", Value::Bulk("master".into())),
             entry("modules", Value::Array(Vec::new())),
+            entry("quorate_version", Value::Bulk(QUORATE_VERSION.into())),
         ])
     }
 

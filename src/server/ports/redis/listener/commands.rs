@@ -12,6 +12,7 @@ use quorate_protocols::values::transaction::Action::{
 use quorate_protocols::values::transaction::Condition::{self, Absent, Always, Equals, Expiring};
 use quorate_protocols::values::transaction::Expiry::{self, Never};
 use quorate_protocols::values::transaction::{BYTES_MAX, Outcome, Step, Transaction, size};
+use ring::digest::{SHA1_FOR_LEGACY_USE_ONLY, digest};
 use sha2::{Digest as _, Sha256};
 
 use crate::member::Value;
@@ -30,12 +31,14 @@ const SYNTAX: &str = "ERR syntax error";
 const INVALID_TIME: &str = "ERR invalid expire time";
 const NO_LUA: &str = "ERR there is no Lua: only the few scripts for locks and counters that \
     quorate's book lists are recognised; use WATCH and MULTI, or CAS for a single key";
+pub(super) const NO_SCRIPT: &str = "NOSCRIPT No matching script. Please use EVAL.";
 pub(super) const NO_TIME: &str = "BUSY this member's clock is not confirmed by the other members: \
     see `clock` in INFO, or use another member; the command depends on time, and was not executed";
 pub(super) const OVER_QUOTA: &str = "OOM command not allowed when used memory > 'maxmemory'. \
     Nothing was changed: delete keys, or raise `quota_bytes` in the members' settings";
 const KEY_BYTES_MAX: usize = 16 << 10;
 const CURSORS_MAX: usize = 4096;
+const SCRIPTS_MAX: usize = 1024;
 
 /// The latest `SCAN` cursors that this member has handed out, each with the key at which its scan
 /// continues. The key itself cannot be the cursor, because clients expect a number.
@@ -133,6 +136,7 @@ pub(super) fn plan(
     name: &str,
     words: &[Bytes],
     cursors: &Cursors,
+    scripts: &Scripts,
 ) -> Result<Option<Plan>, &'static str> {
     let each = |action: Action| words.iter().map(move |key| (key.clone(), action.clone()));
     let put = |value: &Bytes, condition| Set {
@@ -201,17 +205,15 @@ pub(super) fn plan(
         }
         ("DBSIZE", []) => Plan::on(&Bytes::default(), [Count], plain),
         ("FLUSHDB" | "FLUSHALL", options) => flush(options)?,
-        ("EVAL", [text, words @ ..]) => script(&script_id(text), words).ok_or(NO_LUA)??,
-        ("EVALSHA", [id, words @ ..]) => script(id.text().unwrap_or_default(), words)
-            .ok_or("NOSCRIPT No matching script. Please use EVAL.")??,
-        ("SCRIPT", [what, text])
-            if upper(what) == "LOAD" && script(&script_id(text), &[]).is_some() =>
-        {
+        ("EVAL", [text, words @ ..]) => scripts.load(text)?.plan(words)?,
+        ("EVALSHA", [id, words @ ..]) => scripts.find(id).ok_or(NO_SCRIPT)?.plan(words)?,
+        ("SCRIPT", [what, text]) if upper(what) == "LOAD" => {
+            scripts.load(text)?;
             Value::Bulk(script_id(text)).into()
         }
         ("SCRIPT", [what, ids @ ..]) if upper(what) == "EXISTS" && !ids.is_empty() => {
-            let known = ids.iter().map(|id| script(id.text()?, &[]));
-            Value::Array(known.map(|it| Value::Number(it.is_some().into())).collect()).into()
+            let exists = |id: &Bytes| Value::Number(scripts.find(id).is_some().into());
+            Value::Array(ids.iter().map(exists).collect()).into()
         }
         ("SCRIPT", _) => return Err(NO_LUA),
         ("PING", [_, _, ..]) => return Err("ERR wrong number of arguments for 'ping' command"),
@@ -368,37 +370,111 @@ fn scan(cursor: &Bytes, options: &[Bytes], cursors: Cursors) -> Result<Plan, &'s
     ))
 }
 
-/// The hash by which a Lua script is recognised. It ignores spaces, case and the kind of quotes.
+/// The id of a script, which clients compute themselves: the SHA-1 of its exact text.
 fn script_id(text: &[u8]) -> String {
-    let text: String = String::from_utf8_lossy(text).split_whitespace().collect();
-    hex::encode(&Sha256::digest(text.replace('"', "'").to_lowercase())[..20])
+    hex::encode(digest(&SHA1_FOR_LEGACY_USE_ONLY, text))
 }
 
-/// The plan that does the work of the Lua script with the hash `id`, or `None` if the script is
-/// unknown. No Lua is executed: only a few scripts of common libraries are recognised.
-fn script(id: &str, words: &[Bytes]) -> Option<Result<Plan, &'static str>> {
-    match id {
-        "252a549ec28513c198ba5e92ccb3ff8edc5fb180" => {
-            Some(counter_script(words, increment_existing))
+/// The scripts that clients have sent to this member since it started, each with its id. The one
+/// that was sent last comes first.
+#[derive(Default)]
+pub(super) struct Scripts(RefCell<VecDeque<(String, Script)>>);
+
+impl Scripts {
+    /// Recognises a script, and remembers its id.
+    fn load(&self, text: &[u8]) -> Result<Script, &'static str> {
+        let script = Script::recognise(text).ok_or(NO_LUA)?;
+        let id = script_id(text);
+        let mut loaded = self.0.borrow_mut();
+        loaded.retain(|(known, _)| *known != id);
+        loaded.push_front((id, script));
+        loaded.truncate(SCRIPTS_MAX);
+        Ok(script)
+    }
+
+    /// The script with this id, which may be in upper case.
+    pub(super) fn find(&self, id: &Bytes) -> Option<Script> {
+        match id.text()?.to_ascii_lowercase().as_str() {
+            // The scripts of `lock()` in redis-py 8 and 5 need no loading. redis-py sends SCRIPT
+            // LOAD and EVALSHA on any two connections of its pool, which can lead to two members.
+            "c3f8721cbb97f72bc19e972846bd7aaf91901658" => Some(Script::Release),
+            "86adac77e1e4eac7090cbbe12386ad98a2b4124c"
+            | "1cac51482acf5858da00f6d685d68f886cd6b6b2" => Some(Script::Reacquire),
+            "f335028e570b0f7f958d558097d9857b8dd9b09b"
+            | "a4e8783852e6b949f9ef3a97212805108459a890" => Some(Script::Extend),
+            id => self
+                .0
+                .borrow()
+                .iter()
+                .find_map(|(known, script)| (known == id).then_some(*script)),
         }
-        "29ec2d6efa598dbceca215cadaef4f9cecdd74c8" => Some(counter_script(words, |key, by| {
-            Plan::on(key, [Increment(by)], plain)
-        })),
-        _ => lock_script(id, words),
     }
 }
 
-/// The plan for either of the two scripts with which django-redis implements `incr`.
-fn counter_script(
-    words: &[Bytes],
-    increment: fn(&Bytes, i64) -> Plan,
-) -> Result<Plan, &'static str> {
-    match words {
-        [keys, key, by] if keys.number() == Some(1) => Ok(Plan {
-            hides_errors: true,
-            ..increment(key, number(by)?)
-        }),
-        _ => Err(SCRIPT_ARGUMENTS),
+/// The work of a Lua script. No Lua is executed: only a few common scripts are recognised.
+#[derive(Clone, Copy)]
+pub(super) enum Script {
+    /// Deletes a lock, if the client holds it.
+    Release,
+    /// Sets the time to live of a lock, if the client holds it.
+    Reacquire,
+    /// Adds to the time to live of a lock, or replaces it, if the client holds the lock.
+    Extend,
+    Increment,
+    IncrementExisting,
+}
+
+impl Script {
+    /// Recognises a script by a hash that ignores spaces, case and the kind of quotes.
+    fn recognise(text: &[u8]) -> Option<Self> {
+        let text: String = String::from_utf8_lossy(text).split_whitespace().collect();
+        let hash = Sha256::digest(text.replace('"', "'").to_lowercase());
+        Some(match hex::encode(&hash[..20]).as_str() {
+            // The scripts of `lock()` in redis-py 8 and 5 and of `Mutex` in redis-semaphore, and
+            // the commonly used script that releases a lock.
+            "10a9d20dc7c03c1800d7637a6477bd252dd5bd8a"
+            | "f3ddee64525101b43c7b3d05e60d4b4521a6747e"
+            | "1986010738640d2d775de3a2ca81029bf73d6f67" => Self::Release,
+            "9a319f8f50de3a977c85aebe4c7a050f537d8871"
+            | "57c315f3aa4983f1986ced969f78877c6c979141"
+            | "74aa43c15cb172dfcacc1d38855c83174eaaf5b8" => Self::Reacquire,
+            "deb052b63f117b9df159f8600320474ebdd4c902"
+            | "042ff844f36774dbf43a330e5746983a509c82e0" => Self::Extend,
+            // The two scripts with which django-redis implements `incr`.
+            "29ec2d6efa598dbceca215cadaef4f9cecdd74c8" => Self::Increment,
+            "252a549ec28513c198ba5e92ccb3ff8edc5fb180" => Self::IncrementExisting,
+            _ => return None,
+        })
+    }
+
+    /// The plan for the words that follow the script or its id: the count of keys, the keys, and
+    /// the arguments.
+    fn plan(self, words: &[Bytes]) -> Result<Plan, &'static str> {
+        let (key, arguments) = match words {
+            [key_count, key, rest @ ..] if key_count.number() == Some(1) => (key, rest),
+            _ => return Err(SCRIPT_ARGUMENTS),
+        };
+        let expire = |token: &Bytes, ms: &Bytes, expiry: fn(u64) -> Expiry| {
+            let action = Expire(Equals(token.clone()), expiry(positive(ms)?.cast_unsigned()));
+            Ok(Plan::on(key, [action], plain))
+        };
+        match (self, arguments) {
+            (Self::Release, [token]) => Ok(Plan::on(key, [Delete(Equals(token.clone()))], plain)),
+            (Self::Reacquire, [token, ms]) => expire(token, ms, Expiry::In),
+            (Self::Extend, [token, ms, replaces]) if replaces.number() == Some(0) => {
+                expire(token, ms, Expiry::Extend)
+            }
+            (Self::Extend, [token, ms, _]) => expire(token, ms, Expiry::Renew),
+            (Self::Increment, [by]) => Ok(Plan {
+                hides_errors: true,
+                ..Plan::on(key, [Increment(number(by)?)], plain)
+            }),
+            (Self::IncrementExisting, [by]) => Ok(Plan {
+                hides_errors: true,
+                ..increment_existing(key, number(by)?)
+            }),
+            _ => Err(SCRIPT_ARGUMENTS),
+        }
     }
 }
 
@@ -425,37 +501,6 @@ fn increment_existing(key: &Bytes, by: i64) -> Plan {
             plain(&outcomes[1])
         }
     })
-}
-
-/// The plan for a known lock script: those of `redis.lock` in redis-py 8 and 5, those of `Mutex` in
-/// redis-semaphore, and the commonly used script that releases a lock.
-fn lock_script(id: &str, words: &[Bytes]) -> Option<Result<Plan, &'static str>> {
-    let ms = || positive(&words[3]).map(i64::cast_unsigned);
-    let arguments = match id {
-        "10a9d20dc7c03c1800d7637a6477bd252dd5bd8a"
-        | "f3ddee64525101b43c7b3d05e60d4b4521a6747e"
-        | "1986010738640d2d775de3a2ca81029bf73d6f67" => 3, // Release.
-        "9a319f8f50de3a977c85aebe4c7a050f537d8871"
-        | "57c315f3aa4983f1986ced969f78877c6c979141"
-        | "74aa43c15cb172dfcacc1d38855c83174eaaf5b8" => 4, // Reacquire.
-        "deb052b63f117b9df159f8600320474ebdd4c902" | "042ff844f36774dbf43a330e5746983a509c82e0" => {
-            5
-        } // Extend.
-        _ => return None,
-    };
-    if words.len() != arguments || words[0].number() != Some(1) {
-        return Some(Err(SCRIPT_ARGUMENTS));
-    }
-    let owns = Equals(words[2].clone());
-    let action = match &words[3..] {
-        [] => Ok(Delete(owns)),
-        [_] => ms().map(|ms| Expire(owns, Expiry::In(ms))),
-        [.., replaces] if replaces.number() == Some(0) => {
-            ms().map(|ms| Expire(owns, Expiry::Extend(ms)))
-        }
-        _ => ms().map(|ms| Expire(owns, Expiry::Renew(ms))),
-    };
-    Some(action.map(|action| Plan::on(&words[1], [action], plain)))
 }
 
 pub(super) fn plain(outcome: &Outcome) -> Value {

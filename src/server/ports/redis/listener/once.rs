@@ -8,6 +8,7 @@
 use quorate_protocols::values::bytes::Bytes;
 
 use super::commands::{self, NAMES, Plan, error, wrong_arity};
+use super::pipeline::SCRIPT_NOT_HERE;
 use super::single_keys::{TEXT_NAMES, texts};
 use super::{Connection, not_this_attempt};
 use crate::member::Value;
@@ -58,6 +59,15 @@ impl Connection {
         let is_on_keys = names.split(' ').any(|it| it == name);
         let plan = if is_exec && arguments.is_empty() {
             Some(self.pipeline.exec_once())
+        } else if name == "EVALSHA"
+            && is_on_keys
+            && !self.pipeline.is_in_transaction()
+            && let [script_id, ..] = arguments
+            && self.shared.scripts.find(script_id).is_none()
+        {
+            // NOSCRIPT would be final, but an earlier attempt may have run at a member that knew
+            // the script.
+            return not_this_attempt(SCRIPT_NOT_HERE).into();
         } else if name == "EXEC" || (is_on_keys && !self.pipeline.is_in_transaction()) {
             self.plan(&name, arguments).await
         } else {

@@ -9,7 +9,9 @@ use quorate_protocols::values::transaction::{
     Abort, Action, BYTES_MAX, Batch, Outcome, Transaction, Verdict, size, writes,
 };
 
-use super::commands::{self, NAMES, Plan, TOO_LONG, done, error, fits, integer, wrong_arity};
+use super::commands::{
+    self, NAMES, NO_SCRIPT, Plan, TOO_LONG, done, error, fits, integer, wrong_arity,
+};
 use super::queue::{Verdicts, fitting};
 use super::{Connection, not_this_attempt};
 use crate::clock;
@@ -23,6 +25,9 @@ const NO_TRANSACTIONS: &str = "ERR there are no transactions but with raft and p
 
 pub(super) const NO_ROOM: &str = "BUSY the buffers of this member's clients are full; the command \
     was not executed: try again, or raise `buffer_bytes` in the member's settings";
+/// The reason that takes the place of [`NO_SCRIPT`] under a request id.
+pub(super) const SCRIPT_NOT_HERE: &str = "BUSY this member does not know that script: send its \
+    text with EVAL, or use another member";
 /// The number of commands for which an idle connection keeps room.
 const IDLE_PLANS: usize = 16;
 
@@ -59,15 +64,21 @@ struct Open {
     bytes: usize,
     /// True if an error has occurred that makes `EXEC` discard the transaction.
     is_doomed: bool,
-    /// True if that error was a lack of room, which another attempt need not meet.
-    lacked_room: bool,
+    /// The reason for that error, if another attempt need not meet it.
+    passing_error: Option<&'static str>,
 }
 
 impl Pipeline {
     /// Returns an error reply. If a transaction is open, `EXEC` will discard it.
     pub(super) fn refuse(&mut self, why: &str) -> Value {
-        self.open.is_doomed |= self.is_in_transaction();
-        self.open.lacked_room |= self.is_in_transaction() && why == NO_ROOM;
+        if self.is_in_transaction() {
+            self.open.is_doomed = true;
+            match why {
+                NO_ROOM => self.open.passing_error = Some(NO_ROOM),
+                NO_SCRIPT => self.open.passing_error = Some(SCRIPT_NOT_HERE),
+                _ => {}
+            }
+        }
         error(why)
     }
 
@@ -138,9 +149,9 @@ impl Pipeline {
             let why = "a transaction that watches keys cannot have a request id; send EXEC without \
                 ONCE, and recognise a repetition by a marker key that it watches and sets";
             return self.abort(why).into();
-        } else if self.open.lacked_room {
+        } else if let Some(why) = self.open.passing_error {
             self.open = Open::default();
-            return not_this_attempt(NO_ROOM).into();
+            return not_this_attempt(why).into();
         }
         self.exec()
     }
@@ -198,18 +209,20 @@ impl Connection {
             }
             ("UNWATCH", [], true) => return Some(pipeline.queue(done().into(), words)),
             ("WATCH", [_, ..], false) => self.watch(words).await,
-            (_, _, is_open) => match commands::plan(name, words, &self.shared.cursors) {
-                Ok(Some(plan)) => return Some(pipeline.queue(plan, words)),
-                Err(why) if commands::is_unsupported(name) => pipeline.refuse(why),
-                Err(why) => return Some(pipeline.queue(error(why).into(), words)),
-                Ok(None) if NAMES.split(' ').any(|it| it == name) => {
-                    pipeline.refuse(&format!("ERR {}", wrong_arity(name)))
+            (_, _, is_open) => {
+                match commands::plan(name, words, &self.shared.cursors, &self.shared.scripts) {
+                    Ok(Some(plan)) => return Some(pipeline.queue(plan, words)),
+                    Err(why) if commands::is_unsupported(name) => pipeline.refuse(why),
+                    Err(why) => return Some(pipeline.queue(error(why).into(), words)),
+                    Ok(None) if NAMES.split(' ').any(|it| it == name) => {
+                        pipeline.refuse(&format!("ERR {}", wrong_arity(name)))
+                    }
+                    Ok(None) if is_open => pipeline.refuse(&format!(
+                        "ERR unknown command '{name}' in a transaction: use {NAMES}"
+                    )),
+                    Ok(None) => return None,
                 }
-                Ok(None) if is_open => pipeline.refuse(&format!(
-                    "ERR unknown command '{name}' in a transaction: use {NAMES}"
-                )),
-                Ok(None) => return None,
-            },
+            }
         };
         Some(reply.into())
     }
