@@ -13,7 +13,7 @@ use std::ops::Range;
 use quorate_server::member::Value;
 
 use crate::members::{AGREED, Members, eventually};
-use stores::{OWN, STORES, Store};
+use stores::{STORES, Store};
 
 /// Makes a write of each key, and returns the median of the bytes that one adds to the journal of
 /// the member that takes it. The median leaves out the writes that an election has disturbed.
@@ -45,7 +45,7 @@ fn bytes_per_write(members: &Members, store: &Store, keys: Range<u32>) -> u64 {
 
 #[test]
 fn a_write_adds_at_most_twice_as_much_to_a_journal_with_ten_times_the_data() {
-    for store in STORES.iter().filter(|it| it.name != OWN) {
+    for store in STORES.iter().filter(|it| !it.is_own()) {
         let name = store.name;
         let protocol = if name == "agreed" { AGREED } else { name };
         let members = Members::start(protocol, store.member_count, "");

@@ -101,12 +101,14 @@ impl Options {
 
     /// The program to measure, followed by the one to compare it with, if there is any.
     fn programs(&self, store: Store) -> Outcome<Vec<String>> {
-        if store.name == stores::OWN {
-            // No `quorate` serves this protocol, so there is nothing to compare it with.
+        // No `quorate` serves a user's protocol. If only those are named, the options name builds of
+        // this benchmark instead.
+        if store.is_own() && !self.stores.iter().all(Store::is_own) {
             return Ok(vec![env::current_exe()?.display().to_string()]);
         }
         let measured = match &self.quorate {
             Some(path) => path.clone(),
+            None if store.is_own() => env::current_exe()?.display().to_string(),
             None => program::measured(env!("CARGO_BIN_EXE_quorate"))?,
         };
         Ok([measured].into_iter().chain(self.against.clone()).collect())

@@ -1,5 +1,6 @@
-//! A user's protocol, written as the tutorial teaches: it keeps a `Map` in a `state!` struct, and
-//! does nothing for its journal. The benchmark's own executable serves it.
+//! A user's protocol and a user's state machine, written as the tutorial teaches: each keeps a
+//! `Map` in a `state!` struct, and does nothing for its journal. The benchmark's own executable
+//! serves them.
 
 use std::convert::identity;
 use std::process::ExitCode;
@@ -8,8 +9,9 @@ use quorate_machine::protocol::{Node, Protocol};
 use quorate_machine::{CallId, Map, NodeId, NodeSet, state};
 use quorate_server::command::{self, Registry};
 use quorate_server::served::own;
+use quorate_server::served::state::{self, StateMachine};
 
-use crate::stores::OWN;
+use crate::stores::{OWN, OWN_STATE};
 
 state! {
     /// Copies each write to all members, and then replies. It tolerates no fault.
@@ -61,8 +63,19 @@ impl Protocol for Mirror {
     }
 }
 
-/// Runs this process as the server's command line for the protocol.
+impl StateMachine for Durable {
+    type Command = Call;
+    /// True if the key had a value.
+    type Reply = bool;
+
+    fn apply(&mut self, Call::Put(key, value): Call) -> bool {
+        self.values.insert(key, value).is_some()
+    }
+}
+
+/// Runs this process as the server's command line for both.
 pub(crate) fn main() -> ExitCode {
-    let factory = own::protocol(OWN, 2..=64, Mirror, identity);
-    command::main("growth", &Registry::of(factory))
+    let registry = Registry::of(own::protocol(OWN, 2..=64, Mirror, identity))
+        .with(state::factory::<Durable>(OWN_STATE));
+    command::main("growth", &registry)
 }

@@ -1,7 +1,9 @@
 //! The protocols that store data, and how a client writes to each.
 
-/// The name of a user's protocol, which only the benchmark's own program serves.
+/// The name of a user's protocol.
 pub(crate) const OWN: &str = "own";
+/// The name of a user's state machine on Raft.
+pub(crate) const OWN_STATE: &str = "own_state";
 
 /// A protocol, as the benchmark runs it.
 #[derive(Clone, Copy)]
@@ -46,6 +48,7 @@ pub(crate) const STORES: &[Store] = &[
     Store::new("cap", PUT),
     Store::new("raft_paper", "CALL Set x 1"),
     Store::new(OWN, PUT),
+    Store::new(OWN_STATE, PUT),
     // The algorithms below send all that they hold, so they reach only small sizes.
     Store {
         sizes: [100, 1_000],
@@ -73,6 +76,11 @@ impl Store {
             sizes: [1_000, 100_000],
             clients_max: u32::MAX,
         }
+    }
+
+    /// True if the benchmark's own executable serves the protocol, and `quorate` does not.
+    pub(crate) fn is_own(&self) -> bool {
+        [OWN, OWN_STATE].contains(&self.name)
     }
 
     /// The words of a write. Its value has 100 bytes, and is random, because a write that changes
