@@ -37,11 +37,11 @@
 //! # Guarantees of all three collections
 //!
 //! Equality, order, hash and encoding depend on content alone, not on history or representation.
-//! The encodings are those of `Vec`, `BTreeMap` and `u64`. Each value has exactly one encoding, and
-//! the decoder refuses a map whose keys do not strictly increase. Nothing here panics on any input,
-//! as long as the `Ord` of the keys is a total order. Two values that share their memory compare
-//! equal without an inspection of their content, so it costs nothing to compare a large store that
-//! a step did not change.
+//! The encodings are those of `Vec`, `BTreeMap` and `u64`. In postcard, each value has exactly one
+//! encoding: the decoder refuses a map whose keys do not strictly increase. Nothing here panics on
+//! any input, as long as the `Ord` of the keys is a total order. Two values that share their memory
+//! compare equal without an inspection of their content, so it costs nothing to compare a large
+//! store that a step did not change.
 
 use alloc::vec::Vec;
 use core::fmt::{self, Debug, Display};

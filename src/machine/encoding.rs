@@ -1,41 +1,55 @@
-//! The encoding of a user's types, which may use any of serde's attributes.
+//! The encoding of a user's values in journals, snapshots and messages.
 //!
-//! quorate's own types are encoded with postcard, which writes values without names or types. It
-//! cannot read back what `skip_serializing_if`, `flatten`, `tag` and `untagged` write, nor a
-//! `serde_json::Value`. `MessagePack` describes itself, and can. But like every such format it
-//! writes `Some(None)` as it writes `None`. So neither format is enough alone, and [`encode`] takes
-//! the first one that gives the value back:
+//! The format is `MessagePack`, with the names of all fields and variants. So stored bytes keep
+//! their meaning when the next release of a program edits its types. An edit is either harmless, or
+//! [`decode`] fails and names what does not fit:
 //!
 //! ```
 //! use quorate_machine::encoding::{decode, encode};
 //!
 //! quorate_machine::state! {
-//!     #[serde(untagged)] enum Amount { Cents(u64), Text(String) }
-//!     struct Forgetful { #[serde(skip)] cents: u64 }
+//!     enum First { Deposit(u64), Withdraw { sum: u64, note: String } }
+//!     enum Second { Charge(u32), Withdraw { note: String, sum: u64 } }
+//!     enum Third { Withdraw { sum: u64 } }
 //! }
 //!
-//! assert_eq!(decode(&encode(&Amount::Cents(5))?), Some(Amount::Cents(5)));
-//! assert_eq!(decode(&encode(&Some(None::<u8>))?), Some(Some(None::<u8>)));
-//! assert!(encode(&Forgetful { cents: 5 }).is_err());
+//! let note = String::from("rent");
+//! let stored = encode(&First::Withdraw { sum: 30, note: note.clone() })?;
+//! assert_eq!(decode(&stored), Ok(Second::Withdraw { note, sum: 30 }));
+//! let error = decode::<Third>(&stored).unwrap_err();
+//! assert!(error.to_string().contains("`Withdraw.note`"));
 //! # Ok::<(), quorate_machine::encoding::Unencodable>(())
 //! ```
 //!
-//! Bytes that `encode` has returned are thus known to be readable, before anything stores them.
+//! The page "Editing your types" of quorate's book lists the usual edits.
+//!
+//! The types may use any of serde's attributes, such as `flatten`, `tag` and `untagged`. But
+//! [`encode`] reads its bytes back, and refuses a value that has changed on the way. That happens
+//! to a field with `#[serde(skip)]`, and to `Some(None)` and `Some(())`, which `MessagePack` writes
+//! as it writes `None`. Use an enum of your own in place of those two. A value that is nested 256
+//! levels deep is refused too.
+//!
+//! quorate's own types, such as the messages of the served Raft, use postcard instead. That format
+//! is shorter, because it stores positions in place of names.
 
 use alloc::string::{String, ToString};
 use alloc::vec::Vec;
 use core::any::type_name;
 use core::fmt;
 
-use serde::Serialize;
+use rmp_serde::decode::Error;
+use serde::de::IgnoredAny;
+use serde::{Deserialize as _, Serialize};
 
-use crate::{Durable, Value};
+use crate::Value;
 
-/// The bytes that come before `MessagePack`. An encoding in postcard may begin with them too, so
-/// they only say which format to try first.
-const DESCRIBED: &[u8] = b"\xc1qrt";
+pub mod any_shape;
+mod tree;
 
-/// The error for a value that no format gives back.
+/// The deepest nesting that is read. Deeper bytes could overflow the stack of a thread.
+const DEPTH_MAX: usize = 256;
+
+/// The error for a value that its encoding does not give back.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unencodable {
     type_name: &'static str,
@@ -50,8 +64,8 @@ impl fmt::Display for Unencodable {
             Some(error) => write!(f, "a `{name}` does not survive its encoding ({error})"),
             None => write!(
                 f,
-                "a `{name}` is decoded as another value, as happens with `#[serde(skip)]`, or \
-                 with `untagged` variants that look alike"
+                "a `{name}` is decoded as another value, as happens with `#[serde(skip)]`, with \
+                 `Some(None)` or `Some(())`, or with `untagged` variants that look alike"
             ),
         }
     }
@@ -59,135 +73,121 @@ impl fmt::Display for Unencodable {
 
 impl core::error::Error for Unencodable {}
 
+/// The error for bytes that do not fit a type, mostly because the type was edited after they were
+/// written. Its text may quote a stored key or value.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Undecodable {
+    /// The fields, variants and keys that lead to the part that does not fit, joined by dots.
+    path: String,
+    reason: String,
+}
+
+impl fmt::Display for Undecodable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.reason)?;
+        if !self.path.is_empty() {
+            write!(f, " (reading stopped at `{}`)", self.path)?;
+        }
+        Ok(())
+    }
+}
+
+impl core::error::Error for Undecodable {}
+
 /// Returns bytes from which [`decode`] makes an equal value. This decodes them, and so takes about
 /// three times as long as an encoding alone.
 ///
 /// # Errors
 ///
-/// If neither format gives the value back.
+/// If the bytes do not give the value back.
 pub fn encode<T: Value>(value: &T) -> Result<Vec<u8>, Unencodable> {
-    let gives_back = |bytes: &[u8]| decode::<T>(bytes).is_some_and(|back| back == *value);
-    if let Ok(bytes) = postcard::to_allocvec(value)
-        && gives_back(&bytes)
-    {
-        return Ok(bytes);
-    }
-    let error = match to_described(value) {
-        Ok(bytes) if gives_back(&bytes) => return Ok(bytes),
-        Ok(bytes) => from_described::<T>(&bytes[DESCRIBED.len()..]).err(),
-        Err(error) => Some(error),
+    let error = match write(value) {
+        Ok(bytes) => match read::<T>(&bytes) {
+            Ok(back) if back == *value => return Ok(bytes),
+            Ok(_) => None,
+            Err(error) => Some(error.to_string()),
+        },
+        Err(error) => Some(error.to_string()),
     };
     let type_name = type_name::<T>();
     Err(Unencodable { type_name, error })
 }
 
-/// Decodes the bytes of [`encode`]. Returns `None` if they are no value of this type, or if they
-/// hold more than the value does.
-pub fn decode<T: Value>(bytes: &[u8]) -> Option<T> {
-    if let Some(described) = bytes.strip_prefix(DESCRIBED)
-        && let Ok(value) = from_described::<T>(described)
-        // serde skips the fields that a type lacks, so a program with older types would drop data
-        // silently. The bytes themselves are not compared, since a hash map may change their order.
-        && to_described(&value).is_ok_and(|again| again.len() == bytes.len())
-    {
-        return Some(value);
-    }
-    let (value, rest) = postcard::take_from_bytes(bytes).ok()?;
-    rest.is_empty().then_some(value)
+/// Like [`encode`], without reading the bytes back. This is for bytes that are only hashed or
+/// compared. They are empty if the value has no encoding at all.
+pub fn encode_unchecked(value: &impl Serialize) -> Vec<u8> {
+    write(value).unwrap_or_default()
 }
 
-/// Returns bytes that stand for the value in a hash, but may not be readable. They are empty if the
-/// value has no encoding at all.
-pub fn for_hashing(value: &impl Serialize) -> Vec<u8> {
-    let bytes = postcard::to_allocvec(value).or_else(|_| to_described(value));
-    bytes.unwrap_or_default()
-}
-
-/// Returns bytes that stand for the fields of a durable state in a hash: their names, their order
-/// and their defaults.
+/// Decodes the bytes of [`encode`], which another release of the program may have written.
 ///
-/// A journal knows a field by its position, and does not store a field that still has its default.
-/// So a journal is labelled with these bytes, and is refused once they change.
-pub fn layout_of<D: Durable>() -> Vec<u8> {
-    to_described(&D::default()).unwrap_or_default()
+/// # Errors
+///
+/// If the bytes are no value of this type, or if the value would lose some of their data.
+pub fn decode<T: Value>(bytes: &[u8]) -> Result<T, Undecodable> {
+    let value = match read::<T>(bytes) {
+        Ok(value) => value,
+        Err(error) => return Err(locate(&error, bytes, |part| read::<T>(part).err())),
+    };
+    // serde skips the fields that a type lacks, and reads a struct from a tuple by position. To see
+    // that neither has happened, the stored bytes are compared with those of the value.
+    let gives_the_value = |other: &[u8]| read::<T>(other).is_ok_and(|it| it == value);
+    tree::check_kept(bytes, &encode_unchecked(&value), &gives_the_value)?;
+    Ok(value)
+}
+
+/// Adds to an error the place in `bytes` at which `read` has failed.
+///
+/// The decoder does not tell its position. But it reads from the front, so its position is the end
+/// of the shortest prefix on which it fails for another reason than the lack of further bytes.
+fn locate(error: &Error, bytes: &[u8], read: fn(&[u8]) -> Option<Error>) -> Undecodable {
+    let mut too_short = 0;
+    let mut long_enough = bytes.len();
+    while too_short + 1 < long_enough {
+        let middle = too_short.midpoint(long_enough);
+        match read(&bytes[..middle]) {
+            Some(Error::InvalidMarkerRead(_) | Error::InvalidDataRead(_)) => too_short = middle,
+            Some(_) | None => long_enough = middle,
+        }
+    }
+    let reason = if matches!(error, Error::TypeMismatch(_)) {
+        "the stored value has another type".into()
+    } else if matches!(error, Error::LengthMismatch(_)) {
+        "the stored value has more parts".into()
+    } else {
+        error.to_string()
+    };
+    let path = tree::path_to(bytes, too_short);
+    Undecodable { path, reason }
 }
 
 // Both directions claim to be readable by humans, because serde claims that for whatever stands in
 // a flattened, tagged or untagged type. An address or a UUID there must thus be written as text.
 
-fn to_described(value: &impl Serialize) -> Result<Vec<u8>, String> {
-    let mut bytes = DESCRIBED.to_vec();
+fn write(value: &impl Serialize) -> Result<Vec<u8>, rmp_serde::encode::Error> {
+    // Most values fit, and then need only one allocation.
+    let mut bytes = Vec::with_capacity(128);
     let serializer = rmp_serde::Serializer::new(&mut bytes);
-    let written = value.serialize(&mut serializer.with_struct_map().with_human_readable());
-    written.map_err(|error| error.to_string())?;
+    value.serialize(&mut serializer.with_struct_map().with_human_readable())?;
     Ok(bytes)
 }
 
-fn from_described<T: Value>(bytes: &[u8]) -> Result<T, String> {
-    /// The deepest nesting that is read. Deeper bytes could overflow the stack of a thread.
-    const DEPTH_MAX: usize = 256;
-    let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes).with_human_readable();
-    deserializer.set_max_depth(DEPTH_MAX);
-    T::deserialize(&mut deserializer).map_err(|error| error.to_string())
+fn read<T: Value>(bytes: &[u8]) -> Result<T, Error> {
+    if is_too_deep(bytes) {
+        return Err(Error::DepthLimitExceeded);
+    }
+    T::deserialize(&mut rmp_serde::Deserializer::from_read_ref(bytes).with_human_readable())
 }
 
-/// Lets a field of any shape stand in a type that postcard encodes, as the checker does with
-/// messages and states. The field itself is then encoded by [`encode`]. If postcard cannot read
-/// it, the checker cannot look into it: node ids there must not be declared symmetric.
-///
-/// ```
-/// quorate_machine::state! {
-///     #[serde(untagged)] enum Amount { Cents(u64), Text(String) }
-///     struct Payment { #[serde(with = "quorate_machine::encoding::any_shape")] amount: Amount }
-/// }
-/// ```
-pub mod any_shape {
-    use alloc::vec::Vec;
-
-    use serde::de::Error as _;
-    use serde::{Deserialize, Deserializer, Serialize, Serializer};
-
-    use super::{DESCRIBED, decode, encode};
-    use crate::Value;
-
-    /// A plain value stands as itself, so that the checker still sees the node ids in it.
-    #[derive(Serialize, Deserialize)]
-    enum Form<T> {
-        Plain(T),
-        Described(Vec<u8>),
-    }
-
-    /// Writes the field. A value that no format gives back is written as a plain one, so that the
-    /// test of the whole type can say where it differs.
-    ///
-    /// # Errors
-    ///
-    /// The error of the serializer.
-    pub fn serialize<T: Value, S: Serializer>(value: &T, to: S) -> Result<S::Ok, S::Error> {
-        if to.is_human_readable() {
-            return value.serialize(to);
-        }
-        let form = match encode(value) {
-            Ok(bytes) if bytes.starts_with(DESCRIBED) => Form::Described(bytes),
-            Ok(_) | Err(_) => Form::Plain(value),
-        };
-        form.serialize(to)
-    }
-
-    /// Reads the field.
-    ///
-    /// # Errors
-    ///
-    /// If the input is no value of this type.
-    pub fn deserialize<'de, T: Value, D: Deserializer<'de>>(from: D) -> Result<T, D::Error> {
-        if from.is_human_readable() {
-            return T::deserialize(from);
-        }
-        match Form::deserialize(from)? {
-            Form::Plain(value) => Ok(value),
-            Form::Described(bytes) => {
-                decode(&bytes).ok_or_else(|| D::Error::custom("a value of another type"))
-            }
-        }
-    }
+/// The decoder's own limit does not count the variants of an enum. To a pass that ignores the types,
+/// those are maps, which it does count.
+fn is_too_deep(bytes: &[u8]) -> bool {
+    let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes);
+    deserializer.set_max_depth(DEPTH_MAX);
+    // Each level takes at least one byte.
+    bytes.len() >= DEPTH_MAX
+        && matches!(
+            IgnoredAny::deserialize(&mut deserializer),
+            Err(Error::DepthLimitExceeded)
+        )
 }

@@ -140,9 +140,10 @@ impl<T> Value for T where
 /// generic parameter is written whole unless that type is spelled `Map`, `FastMap` or `Seq`, or the
 /// field is marked `#[durable(nested)]`.
 ///
-/// The names, the order and the defaults of the fields are part of a journal's format. A deployed
-/// node refuses its journal if they have changed. It does not notice every change of a field's
-/// type: raise [`Protocol::VERSION`](protocol::Protocol::VERSION) then.
+/// A deployed node stores the changes [by name](encoding), after the default from which they began.
+/// So the next release may reorder the fields, change their defaults, add one with
+/// `#[serde(default)]`, or turn a `Vec` into a `Seq`. If an edit would lose data, the node names
+/// the field and does not start.
 ///
 /// # Implementing it by hand
 ///
@@ -260,6 +261,25 @@ pub trait Machine: Clone + Debug + Eq + Hash + Send + Sync + 'static {
     fn remedy(&self, state: &State<Self>) -> Option<String> {
         let _ = state;
         None
+    }
+
+    /// Returns true for a heartbeat: a short message which shows that its sender is alive. By
+    /// default, no message is one.
+    ///
+    /// A deployed node that waits for its disk sends nothing new, so the others could mistake it
+    /// for a dead one. It therefore repeats its last heartbeat to each of them, for up to two
+    /// seconds.
+    fn is_heartbeat(message: &Self::Message) -> bool {
+        let _ = message;
+        false
+    }
+
+    /// The count of members that may be Byzantine. The default is 0.
+    ///
+    /// A deployed node stops taking part if others report that its journal has lost data. It
+    /// believes such a report only from more members than this.
+    fn byzantine_max(&self) -> usize {
+        0
     }
 
     /// The id by which an event will answer `call`. By default no event does, so nobody waits.

@@ -36,8 +36,10 @@ pub trait Protocol: Data {
     /// The state that a crash resets to its default.
     type Volatile: Data + Default;
 
-    /// The version of the formats of `Message` and `Durable`. Raise it when either type changes, so
-    /// that deployed members refuse older datagrams and journals instead of misreading them.
+    /// The version of the protocol. Deployed members of different versions do not talk to each
+    /// other, so raise it if a new release must not run beside the old one. A member keeps its
+    /// journal across versions. Values are stored and sent [by name](crate::encoding), so an edit
+    /// of a type needs no new version.
     const VERSION: u32 = 1;
 
     /// Whether the protocol uses [`Node::sign`]. If it does, a deployed node needs keys, and every
@@ -75,6 +77,20 @@ pub trait Protocol: Data {
         Duration::from_millis(100)..Duration::from_millis(120)
     }
 
+    /// Returns true for a heartbeat, which a node repeats while it waits for its disk: see
+    /// [`Machine::is_heartbeat`].
+    fn is_heartbeat(message: &Self::Message) -> bool {
+        let _ = message;
+        false
+    }
+
+    /// The count of Byzantine nodes among `members` that the protocol tolerates: see
+    /// [`Machine::byzantine_max`].
+    fn byzantine_max(&self, members: NodeSet) -> usize {
+        let _ = members;
+        0
+    }
+
     /// Returns the settings to use when the protocol is served, simulated or tested. Override this
     /// if `self` was scaled down for model checking. The default returns `self` unchanged.
     #[must_use]
@@ -103,7 +119,8 @@ impl<P: Protocol> Node<P> {
     /// inside another statement. Compiles only if [`Protocol::SIGNS`] is true.
     ///
     /// Declare a type for each kind of statement. The signature covers the names of types and
-    /// variants, so renaming one changes the format: raise [`Protocol::VERSION`] then.
+    /// variants, and the types and the order of fields. So never edit a statement of which a
+    /// journal holds a signed copy: declare a new one.
     ///
     /// ```
     /// # use quorate_machine::{NodeSet, Signed, protocol::{Node, Protocol}, state};
@@ -366,6 +383,14 @@ impl<P: Protocol> Machine for Member<P> {
 
     fn delay(&self, timer: &P::Timer) -> Range<Duration> {
         self.protocol.delay(timer)
+    }
+
+    fn is_heartbeat(message: &P::Message) -> bool {
+        P::is_heartbeat(message)
+    }
+
+    fn byzantine_max(&self) -> usize {
+        self.protocol.byzantine_max(self.members)
     }
 
     fn call_id(call: &Self::Call) -> Option<CallId> {

@@ -1,28 +1,25 @@
 //! A node that runs inside your program, on threads of its own.
 
 mod driver;
-mod framed;
 mod handle;
 
 use std::collections::BTreeMap;
 use std::io;
 use std::net::{SocketAddr, UdpSocket};
 use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use quorate_machine::encoding::layout_of;
 use quorate_machine::protocol::{Member, Protocol};
 use quorate_machine::{Durable, Machine, NodeId, NodeSet};
 
 pub use handle::{CallError, Calls, Events, EventsError, Handle};
 
 use crate::InvariantBudget;
+use crate::any_machine::AnyMachine;
 use crate::event_loop::{EventLoop, Io, Stop, catch_panic};
 use crate::journal::{Journal, JournalError, Problem, Writer};
 use crate::net::{Ed25519, MEMBERS_MAX, PublicKey, Roster, SecretKey, Transport};
 use crate::{Identity, random};
-use framed::Framed;
 
 /// Whether a node recovers its existing journal or creates a new one.
 ///
@@ -73,10 +70,6 @@ pub struct Options {
     /// The time after which a call without an answer ends as [`CallError::Unknown`]. The default
     /// is five seconds.
     pub call_timeout: Duration,
-    /// The number of members that may be Byzantine. A member rejects this node if it knows that the
-    /// node's journal has lost data. If more than this many members reject it, the node stops
-    /// taking part. The default is 0, so that one rejection is enough.
-    pub byzantine_max: usize,
 }
 
 impl Options {
@@ -97,7 +90,6 @@ impl Options {
             cluster: 0,
             listen: None,
             call_timeout: Duration::from_secs(5),
-            byzantine_max: 0,
         }
     }
 
@@ -140,8 +132,8 @@ pub enum StartError {
     /// The node is not among the members.
     #[error("{0} is not among the members: list its address")]
     NotAMember(NodeId),
-    /// A member of a [`Protocol`] has an id above 63.
-    #[error("{0} has too large an id: a protocol's members are numbered from 0 to 63")]
+    /// The members of a [`Protocol`] are not numbered from 0 without a gap, or one is above 63.
+    #[error("{0} has too large an id: number a protocol's members from 0, to at most 63")]
     IdTooLarge(NodeId),
     /// A member's address has port 0 or an unspecified IP address, or is also another member's.
     #[error("{node} cannot have the address {address}: give each member its own host and port")]
@@ -209,8 +201,10 @@ impl From<JournalError> for StartError {
 
 /// Starts a node of a [`Protocol`]. Call it with [`Handle::call`].
 ///
-/// `name` labels the datagrams and the journal, together with [`Protocol::VERSION`], the protocol's
-/// settings and the members' ids. A node refuses datagrams and journals that have another label.
+/// `name` labels the datagrams and the journal, together with the protocol's settings and the
+/// members' ids. A node refuses datagrams and journals that have another label, and the datagrams
+/// of another [`Protocol::VERSION`]. A server of the same protocol has the same labels, so it can
+/// take over the node's journal, or be another member of its cluster.
 ///
 /// A protocol that [signs](Protocol::SIGNS) does so with the keys of [`Security::Keys`]. Its
 /// signatures are valid only under the same label and [`Options::cluster`]. The keys must never
@@ -225,11 +219,9 @@ impl From<JournalError> for StartError {
 /// `#[serde(skip)]`, as Viewstamped Replication does with its timeouts.
 ///
 /// To change a setting on which the members need not agree, keep the label of the node's first
-/// start by calling [`start`] directly. Pass the name `format!("{name}/{}", P::VERSION)`, the
-/// parameters `&(first_protocol, members)`, and a [`Member`] with the changed protocol. Here
-/// `first_protocol` is the protocol with its original settings, and `members` is the
-/// [`NodeSet`] of all ids. If the protocol signs, give the member
-/// [`Ed25519::for_protocol`] with the [`Identity`] of that name and those parameters.
+/// start. Call [`start_as`] with the [`Identity::of_protocol`] of the original settings, and with a
+/// [`Member`] that has the changed ones. If the protocol signs, give that member
+/// [`Ed25519::for_protocol`] with the same identity.
 ///
 /// # Errors
 ///
@@ -239,29 +231,31 @@ pub fn start_protocol<P: Protocol>(
     protocol: P,
     options: Options,
 ) -> Result<Handle<Member<P>>, StartError> {
-    if let Some(node) = options.members.keys().find(|it| MEMBERS_MAX <= it.0) {
+    let count = MEMBERS_MAX.min(options.members.len() as u64);
+    if let Some(node) = options.members.keys().find(|it| count <= it.0) {
         return Err(StartError::IdTooLarge(*node));
     }
+    let Options { cluster, node, .. } = options;
     let members: NodeSet = options.members.keys().copied().collect();
-    let name = format!("{name}/{}", P::VERSION);
-    let parameters = (protocol.clone(), members);
-    let mut member = Member::new(protocol, options.node, members);
+    let (secret, mut public) = match options.security.clone() {
+        Security::Keys { secret, public } => (Some(secret), public),
+        Security::Trusted => (None, BTreeMap::new()),
+    };
+    let identity = Identity::of_protocol(cluster, name, &protocol, members, &public, node);
+    let mut member = Member::new(protocol, node, members);
     if P::SIGNS {
-        let Security::Keys { secret, mut public } = options.security.clone() else {
-            return Err(StartError::NeedsKeys);
-        };
-        public.retain(|node, _| options.members.contains_key(node));
-        let identity = Identity::new(options.cluster, &name, &parameters, options.node);
+        let secret = secret.ok_or(StartError::NeedsKeys)?;
+        public.retain(|id, _| members.contains(*id));
         member = member.with_signer(Ed25519::for_protocol(&identity, secret, public));
     }
-    start(&name, &parameters, member, options)
+    start_as(&identity, member, options)
 }
 
 /// Starts a node of any [`Machine`], and returns once its journal is open and its socket bound.
 ///
-/// `name` labels the datagrams and the journal: change it whenever their encoding changes, as from
-/// `counter/1` to `counter/2`. `parameters` are the settings on which all members must agree, such
-/// as their ids and the quorum sizes. A node refuses datagrams and journals that differ in either.
+/// `parameters` are the settings on which all members must agree, such as their ids and the quorum
+/// sizes. A node refuses datagrams and journals that differ in those, or in `name`. The machine has
+/// version 1: for another, call [`start_as`] with [`Identity::of_machine`].
 ///
 /// # Errors
 ///
@@ -272,20 +266,48 @@ pub fn start<M: Machine>(
     machine: M,
     options: Options,
 ) -> Result<Handle<M>, StartError> {
+    let identity = Identity::of_machine(options.cluster, name, 1, parameters, options.node);
+    start_as(&identity, machine, options)
+}
+
+/// Like [`start`], with labels of your choice. The cluster and the node are those of `options`.
+///
+/// # Errors
+///
+/// The same as for [`start`].
+pub fn start_as<M: Machine>(
+    identity: &Identity,
+    machine: M,
+    options: Options,
+) -> Result<Handle<M>, StartError> {
+    let call_timeout = options.call_timeout;
+    let machine = AnyMachine::new(machine, options.node, ());
+    Ok(Handle::spawn(
+        boot(identity, machine, options)?,
+        call_timeout,
+    )?)
+}
+
+/// The part of [`start_as`] that is the same for all machines.
+fn boot(
+    identity: &Identity,
+    machine: AnyMachine,
+    options: Options,
+) -> Result<EventLoop<AnyMachine>, StartError> {
+    let identity = Identity {
+        cluster: options.cluster,
+        node: options.node,
+        ..identity.clone()
+    };
     let address = options.validate()?;
     // The address is bound first, so that a node that is started twice by mistake creates no
     // journal.
     let socket = UdpSocket::bind(address).map_err(|error| StartError::Listen { address, error })?;
-    let identity = Identity::new(options.cluster, name, parameters, options.node);
-    // The journal holds frames, so it must not be taken for one with the machine's bare changes.
-    let label = format!("framed/{name}");
-    let layout = layout_of::<M::Durable>();
-    let of_journal = Identity::new(options.cluster, &label, &(parameters, layout), options.node);
     let OpenedJournal {
         mut journal,
         durable,
         roster,
-    } = open_journal(&options.data, &of_journal, options.start)?;
+    } = open_journal(&options.data, &identity, options.start)?;
     journal.warn_of_large_changes();
     let mut transport = Transport::new(socket, &identity, options.members)?.with_roster(roster);
     if let Security::Keys { secret, public } = options.security {
@@ -297,20 +319,11 @@ pub fn start<M: Machine>(
         flush: Box::new(Writer::start(journal, move || drop(waker.wake()))?),
         recorder: (),
     };
-    let machine = Framed {
-        machine,
-        is_heartbeat: Arc::new(Mutex::new(|_| false)),
-    };
     let seed = random()?;
     let booted = catch_panic(|| EventLoop::boot(machine, options.node, durable, io, seed));
     let mut event_loop = booted.map_err(Stop::Panic)??;
-    event_loop.is_heartbeat = |message| message.is_heartbeat;
     event_loop.set_invariant_budget(InvariantBudget::default());
-    Ok(Handle::spawn(
-        event_loop,
-        options.call_timeout,
-        options.byzantine_max,
-    )?)
+    Ok(event_loop)
 }
 
 /// The result of [`open_journal`].

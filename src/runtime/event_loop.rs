@@ -22,6 +22,7 @@ use std::time::Duration;
 use crate::InvariantBudget;
 use crate::journal::{BATCHES_IN_FLIGHT_MAX, Flush, JournalError};
 use crate::net::{Class, Received, Transport};
+use crate::peer_log::PeerLog;
 use crate::runner::{Effect, Interceptor, InvariantViolation, Runner};
 use crate::statistics::Histogram;
 use quorate_machine::{Input, Machine, NodeId, Output, Sealed, State};
@@ -155,9 +156,7 @@ impl<M: Machine, R> Io<M, R> {
 pub struct EventLoop<M: Machine, R = ()> {
     runner: Runner<M>,
     io: Io<M, R>,
-    /// Returns true for a heartbeat: a short message that is worth repeating while the disk or the
-    /// link holds back new messages. By default, no message is a heartbeat.
-    pub is_heartbeat: fn(&M::Message) -> bool,
+    peer_log: PeerLog,
     /// Returns the [revision](Class::revision) of a message. By default, every revision has it.
     pub revision_of: fn(&M::Message) -> u32,
     /// Sorted by receiver. A `BTreeMap` would be compiled again for each machine, which is slow.
@@ -201,7 +200,7 @@ impl<M: Machine, R: Observer<M>> EventLoop<M, R> {
         let mut event_loop = Self {
             runner,
             io,
-            is_heartbeat: |_| false,
+            peer_log: PeerLog::default(),
             revision_of: |_| 0,
             heartbeats: Vec::new(),
         };
@@ -251,6 +250,8 @@ impl<M: Machine, R: Observer<M>> EventLoop<M, R> {
     ) -> Result<Vec<M::Event>, Stop> {
         let mut events = self.release(now)?;
         self.repeat_heartbeats(now);
+        self.peer_log
+            .sample(now, self.runner.id(), &self.io.transport);
         let mut inputs: Vec<Input<M>> = calls.into_iter().map(Input::Call).collect();
         if self.has_room() {
             self.drain(&mut inputs, admits)?;
@@ -418,7 +419,7 @@ impl<M: Machine, R: Observer<M>> EventLoop<M, R> {
 
     fn send(&mut self, now: Duration, to: NodeId, message: M::Message) {
         let class = Class {
-            is_heartbeat: (self.is_heartbeat)(&message),
+            is_heartbeat: M::is_heartbeat(&message),
             revision: (self.revision_of)(&message),
         };
         self.io.transport.send_as(to, &message, class);

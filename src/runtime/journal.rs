@@ -271,9 +271,8 @@ impl fmt::Display for JournalError {
             ),
             Problem::OtherParameters => write!(
                 f,
-                "the journal {path} was written with other members or parameters of the protocol, \
-                 or with other fields or defaults of its durable state: set them back, for what \
-                 was acknowledged under those may be missed under these"
+                "the journal {path} was written with other members or parameters of the protocol: \
+                 set them back, for what was acknowledged under those may be missed under these"
             ),
             Problem::Damaged { offset, how } => write!(
                 f,

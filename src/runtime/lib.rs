@@ -87,15 +87,15 @@
 //! # Logs and timeouts
 //!
 //! A node logs through [`tracing`], so it is silent until your program installs a subscriber. The
-//! level `debug` may show states, which contain your data; the less verbose levels do not.
+//! level `debug` may show states, which contain your data. The less verbose levels quote only a
+//! value that does not fit its type. A node logs each member that stops answering.
 //!
 //! Each protocol defines its own timeouts: see `Protocol::delay`. [`start_protocol`] labels the
 //! journal with all of the protocol's encoded settings, and refuses a journal with another label.
 //! The documentation of [`start_protocol`] says how to change a setting later.
 //!
 //! A node that waits for its disk sends nothing new, so the other nodes may mistake it for dead. To
-//! prevent that, tell it with [`Handle::with_heartbeats`] which messages to repeat while it waits;
-//! by default it repeats none.
+//! prevent that, say with `Protocol::is_heartbeat` which messages it may repeat while it waits.
 //!
 //! # Guarantees
 //!
@@ -108,6 +108,9 @@
 //! - **Nothing is written that cannot be read.** Messages and durable states may use any of serde's
 //!   attributes, and each is [read back](quorate_machine::encoding) first. If that fails, the node
 //!   stops, and nothing of that step is stored or sent. The log names the type.
+//! - **Stored values keep their meaning**, because they are stored by name. After an edit of its
+//!   types, a node either reads its journal correctly, or names what does not fit and does not
+//!   start. The page "Editing your types" of quorate's book has the edits, and the exceptions.
 //! - **A step costs what it changes**, if the durable state keeps what grows in a `Map` or a `Seq`:
 //!   see [`Durable`](trait@quorate_machine::Durable). An invariant that walks a large state is
 //!   [only sampled](InvariantBudget).
@@ -123,12 +126,14 @@
 //!   memory.
 //! - **An unknown outcome is reported as unknown**, never as a failure.
 
+pub mod any_machine;
 mod embedded;
 mod event_loop;
 mod identity;
 mod invariant_budget;
 pub mod journal;
 pub mod net;
+mod peer_log;
 mod runner;
 mod statistics;
 
@@ -140,7 +145,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use embedded::{
     CallError, Calls, Events, EventsError, Handle, OpenedJournal, Options, Security, Start,
-    StartError, open_journal, start, start_protocol,
+    StartError, open_journal, start, start_as, start_protocol,
 };
 pub use event_loop::{EventLoop, Io, Observed, Observer, Panic, Stop, catch_panic};
 pub use identity::Identity;

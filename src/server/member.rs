@@ -9,9 +9,7 @@ use std::fmt;
 use std::ops::Bound;
 use std::time::Duration;
 
-use crate::served::{
-    Answer, Command, IssuedId, Line, MemberChange, Members, RequestIds, Served, Stored,
-};
+use crate::served::{Answer, Command, IssuedId, Line, MemberChange, RequestIds, Served, Stored};
 use changes::ChangeLog;
 use clock_guard::ClockGuard;
 use comparison::Comparison;
@@ -195,7 +193,6 @@ impl<M: Served> Member<M> {
             recorder: Watch::new(node, io.recorder),
         };
         let mut event_loop = EventLoop::boot(machine, node, durable, io, seeds.timer_delays)?;
-        event_loop.is_heartbeat = M::is_heartbeat;
         event_loop.revision_of = M::revision_of;
         let changes = ChangeLog::new(
             node,
@@ -471,11 +468,6 @@ impl<M: Served> Member<M> {
             self.changes.note_members(members);
             let fault = self.event_loop.machine().snapshot_fault(self.state());
             self.changes.note_snapshot_fault(fault);
-            let transport = &self.event_loop.io().transport;
-            if let Some(roster) = transport.roster().filter(|_| !transport.is_on_demand()) {
-                let others = transport.others().collect();
-                self.changes.note_peers(now, others, roster.reachable());
-            }
             self.changes.note_readiness(now, self.readiness());
         }
     }
@@ -512,7 +504,9 @@ impl<M: Served> Member<M> {
 
     fn answer(&mut self, clock: &dyn Fn() -> Duration, events: Vec<M::Event>) -> Result<(), Stop> {
         for event in events {
-            let Some(due) = self.requests.on_event(event, self.event_loop.state()) else {
+            let machine = self.event_loop.machine();
+            let state = self.event_loop.state();
+            let Some(due) = self.requests.on_event(machine, event, state) else {
                 continue;
             };
             if let Some(draft) = due.issue.filter(|_| due.has_value()) {
@@ -1089,8 +1083,7 @@ impl<M: Served> Hosted for Member<M> {
             .reported_membership()
             .filter(|it| own.is_some_and(|own| own.index <= it.index));
         let counts = |node: &NodeId| reported.or(own).is_none_or(|it| it.nodes.contains(*node));
-        let byzantine_max = machine.as_members().map_or(0, Members::byzantine_max);
-        if roster.rejecting().filter(counts).count() > byzantine_max {
+        if roster.rejecting().filter(counts).count() > machine.byzantine_max() {
             return Some(Exclusion::Rejected(me));
         }
         (!reported?.nodes.contains(me)).then_some(Exclusion::Removed(me))

@@ -32,7 +32,6 @@ use quorate_protocols::timeouts::Timeout;
 use crate::settings::timeouts::{self, TimeoutError};
 use crate::settings::{Cluster, ConfigurationError};
 
-mod any;
 mod built_in;
 mod calls;
 mod commands;
@@ -55,7 +54,7 @@ pub use calls::{Audit, Calls, Sessions};
 pub use commands::{Answer, Command, MemberChange};
 pub use export::{Export, FullCopy, SalvageError, Salvaged, Transactions};
 pub use factory::{Factory, FromSettings};
-pub use health::{Applied, Health, Leadership, Limit, Progress, Stored};
+pub use health::{Applied, Health, Leadership, Limit, Progress, StateChecksum, Stored};
 pub(crate) use members::{Mark, Recovery};
 pub use members::{Members, RebuildRefusal, Rebuilder};
 pub use request_ids::{IssuedId, RememberedRequest, RequestIds, Serials};
@@ -94,12 +93,6 @@ pub trait Served: Calls + Health {
             Some(conflict) => Err(TimeoutError::Conflict(conflict).into()),
             None => Ok(self),
         }
-    }
-
-    /// Returns true for a heartbeat: a short message that is worth repeating while the disk holds
-    /// back new messages.
-    fn is_heartbeat(_: &Self::Message) -> bool {
-        false
     }
 
     /// The first [revision](FromSettings::REVISION) that has this message, or 0 if all have it. The

@@ -71,7 +71,10 @@ impl<M: FromSettings> Cluster<M> {
             .events
             .iter()
             .rfind(|it| M::answered(it).is_some())?;
-        Some(M::answer(event.clone(), &mut session, members.state(1)).to(&command))
+        let answer = members
+            .machine(1)
+            .answer(event.clone(), &mut session, members.state(1));
+        Some(answer.to(&command))
     }
 
     fn writes(&mut self) -> bool {

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use quorate_machine::derived::NewValue;
 use quorate_machine::{Durable as _, MapChange, NodeId};
 use quorate_protocols::storage::register::Durable;
 use quorate_runtime::Identity;
@@ -37,7 +38,7 @@ fn changes(number: u64) -> Vec<Change> {
     let value = "v".repeat(usize::try_from(number).unwrap());
     let version = version(number, 2, &value);
     vec![
-        Change::incarnation(number),
+        Change::incarnation(NewValue { value: number }),
         Change::versions(MapChange::Insert(key, version)),
     ]
 }

@@ -36,6 +36,7 @@ mod nemesis;
 mod node;
 mod observed;
 mod operations;
+mod own_protocol;
 mod own_state;
 mod pbft;
 mod placement;

@@ -2,6 +2,7 @@
 
 mod failures;
 mod in_process;
+mod releases;
 
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -205,6 +206,19 @@ fn an_upgrade_waits_for_all_members_and_converts_the_same_state_at_each() {
     let (_directory, settings) = cluster();
     let mut old: Vec<Handle<Numbers>> = settings.iter().map(start).collect();
     let mut new: Vec<Handle<Counted>> = Vec::new();
+    let first_id = request_id(&old[0]);
+    eventually("the first reply", || {
+        block_on(old[0].call_once(first_id, &Command::Put(1))) == Ok(1)
+    });
+    // The new program encodes this command in other bytes than the old one did.
+    let assert_repeats = |member: &Handle<Counted>| {
+        let retry = NewCommand::Old(Command::Put(1));
+        eventually("the first reply again", || {
+            let reply = block_on(member.call_once(first_id, &retry));
+            assert!(!matches!(reply, Err(HandleError::Refused(_))), "{reply:?}");
+            reply == Ok(1)
+        });
+    };
     for (number, settings) in (1..).zip(&settings) {
         if let Some(upgraded) = new.last() {
             let declined = block_on(upgraded.call(&NewCommand::Puts));
@@ -215,9 +229,16 @@ fn an_upgrade_waits_for_all_members_and_converts_the_same_state_at_each() {
         new.push(start(settings));
         let count = NewCommand::Old(Command::Count);
         assert_eq!(execute(new.last().unwrap(), &count), number);
+        assert_repeats(new.last().unwrap());
     }
     assert_eq!(execute(&new[0], &NewCommand::Puts), 0);
     assert_eq!(execute(&new[1], &NewCommand::Old(Command::Put(9))), 4);
+    assert_repeats(&new[1]);
+    let other = NewCommand::Old(Command::Put(2));
+    eventually("the refusal of another command", || {
+        let reply = block_on(new[0].call_once(first_id, &other));
+        matches!(reply, Err(HandleError::Refused(_)))
+    });
     assert_eq!(execute(&new[2], &NewCommand::Puts), 1);
 
     new.clear();

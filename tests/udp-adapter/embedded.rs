@@ -15,9 +15,9 @@ use quorate_protocols::consensus::vsr::Vsr;
 use quorate_protocols::values::kv::{Operation, Reply};
 use quorate_runtime::journal::BATCHES_IN_FLIGHT_MAX;
 use quorate_runtime::{
-    CallError, EventsError, Handle, Options, Security, StartError, start, start_protocol,
+    CallError, EventsError, Handle, Identity, Options, Security, StartError, start_as,
+    start_protocol,
 };
-use serde::{Serialize, Serializer};
 use tempfile::TempDir;
 
 use crate::network::{SECOND, ms, secret, text};
@@ -357,6 +357,8 @@ fn each_wrong_option_has_its_error() {
     assert!(matches!(found, StartError::NotAMember(NodeId(2))));
     let found = error(&|it| it.members.extend([(NodeId(64), cluster.addresses[0])]));
     assert!(matches!(found, StartError::IdTooLarge(NodeId(64))));
+    let found = error(&|it| it.members.extend([(NodeId(3), cluster.addresses[0])]));
+    assert!(matches!(found, StartError::IdTooLarge(NodeId(3))));
     let found = error(&|it| it.members.extend([(NodeId(1), cluster.addresses[0])]));
     assert!(matches!(found, StartError::Address { .. }));
     let found = error(&|it| it.security = cluster.options(1).security);
@@ -431,23 +433,20 @@ state! {
     /// A protocol whose disk and handler hang on demand.
     struct Gated { timeout_ms: u64 }
     enum Demand { Write { gate: usize }, Hang { gate: usize }, Beat(u64), CountRepeats }
-    #[derive(Default)]
-    struct GatedDisk {
-        writes: u64,
-        #[serde(serialize_with = "serialize_behind_gate")]
-        gate: Option<usize>,
-    }
+    #[derive(Default)] struct GatedDisk { latest: Option<GatedWrite> }
+    struct GatedWrite { gate: usize, count: u64 }
     /// The last heartbeat that arrived, and how often it arrived again.
     #[derive(Default)] struct Heard { last: u64, repeats: u64 }
 }
 
-/// The journal's thread encodes each change, so it hangs here as it would in a flush.
-#[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
-fn serialize_behind_gate<S: Serializer>(gate: &Option<usize>, to: S) -> Result<S::Ok, S::Error> {
-    if let Some(gate) = gate {
-        drop(GATES[*gate].lock());
+/// The journal's thread drops each change before it reports the write, so it hangs here as it would
+/// in a flush.
+impl Drop for GatedWrite {
+    fn drop(&mut self) {
+        if thread::current().name() == Some("journal") {
+            drop(GATES[self.gate].lock());
+        }
     }
-    gate.serialize(to)
 }
 
 impl Protocol for Gated {
@@ -461,8 +460,8 @@ impl Protocol for Gated {
     fn on_call(&self, node: &mut Node<Self>, id: CallId, call: Demand) {
         match call {
             Demand::Write { gate } => {
-                node.durable.writes += 1;
-                node.durable.gate = Some(gate);
+                let count = node.durable.latest.as_ref().map_or(0, |it| it.count + 1);
+                node.durable.latest = Some(GatedWrite { gate, count });
             }
             Demand::Hang { gate } => drop(GATES[gate].lock()),
             Demand::Beat(number) => node.broadcast(number),
@@ -474,6 +473,10 @@ impl Protocol for Gated {
     fn on_message(&self, node: &mut Node<Self>, _: NodeId, number: u64) {
         node.volatile.repeats += u64::from(number == node.volatile.last);
         node.volatile.last = number;
+    }
+
+    fn is_heartbeat(_: &u64) -> bool {
+        true
     }
 }
 
@@ -538,7 +541,7 @@ fn a_node_repeats_its_heartbeat_while_its_disk_hangs() {
     let gate = 2;
     let cluster = Cluster::new(2);
     let start = |id| start_protocol("gated", GATED, cluster.options(id).bootstrap()).unwrap();
-    let sender = start(0).with_heartbeats(|_| true);
+    let sender = start(0);
     let receiver = start(1);
     let mut number = 0;
     // A heartbeat is repeated for two seconds only, which may pass before the nodes are connected.
@@ -565,7 +568,7 @@ fn a_changed_timeout_needs_the_label_of_the_first_start() {
 
     let members = NodeSet::first(1);
     let member = Member::new(changed, NodeId(0), members);
-    let name = format!("gated/{}", Gated::VERSION);
-    let node = start(&name, &(GATED, members), member, cluster.options(0)).unwrap();
+    let first = Identity::of_protocol(0, "gated", &GATED, members, &BTreeMap::new(), NodeId(0));
+    let node = start_as(&first, member, cluster.options(0)).unwrap();
     assert_eq!(node.call(Demand::CountRepeats), Ok(0));
 }

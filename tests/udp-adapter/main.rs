@@ -1,8 +1,9 @@
 //! Tests of the adapter, `src/runtime`: `cargo test --test adapter`.
 //!
-//! All but [`embedded`] run on the simulated sockets, clock and links of [`network`].
+//! Most of them run on the simulated sockets, clock and links of [`network`].
 
 mod delivery;
+mod edits;
 mod embedded;
 mod moving;
 mod network;

@@ -22,7 +22,6 @@ fn options(id: u8, addresses: &[SocketAddr], folder: &TempDir) -> Options {
     let security = Security::Keys { secret, public };
     let data = folder.path().join(id.to_string());
     let mut options = Options::new(NodeId(id.into()), addresses.to_vec(), data, security);
-    options.byzantine_max = 1;
     options.call_timeout = Duration::from_secs(120);
     options
 }

@@ -11,7 +11,6 @@ use std::path::PathBuf;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use quorate::machine::encoding::layout_of;
 use quorate::machine::protocol::{Member, Node, Protocol};
 use quorate::machine::{CallId, NodeId, Signed, signatures, state};
 use quorate::prelude::serde;
@@ -291,11 +290,8 @@ state! {
     /// A member that sends n1 the messages of its call, again and again.
     struct Attacker;
     struct Vote { view: u32, value: char }
-    /// Zyzzyva's message `FastTrack`, which is its seventh.
-    enum Message { A, B, C, D, E, F, FastTrack(Vec<Signed<Vote>>) }
-    /// The fields of Zyzzyva's durable state, which are part of its label.
-    #[derive(Default)]
-    struct Durable { view: u32, vote: Option<()>, certificate: Option<()>, decided: Option<()> }
+    /// One of Zyzzyva's messages.
+    enum Message { FastTrack(Vec<Signed<Vote>>) }
 }
 
 impl Protocol for Attacker {
@@ -338,10 +334,10 @@ fn a_served_member_refuses_a_certificate_with_a_wrong_signature() {
     let local = |id: u64| settings(id).local_member(&cluster).unwrap();
     let secret = |id| local(id).secret(&cluster).unwrap();
     let (members, public) = (cluster.quorums.members(), &cluster.public_keys);
-    // The label of `own::protocol`. The protocol's one setting is its second variant.
-    let name = "own/zyzzyva/1";
-    let parameters = (members, vec![1_u8], Some(public), layout_of::<Durable>());
-    let identity = Identity::new(cluster.id, name, &parameters, NodeId(0));
+    // The label of `Identity::of_protocol`. The protocol's one setting is its second variant.
+    let keys: Vec<_> = public.values().map(Some).collect();
+    let parameters = (1_u8, members, keys);
+    let identity = Identity::of_machine(cluster.id, "zyzzyva", 1, &parameters, NodeId(0));
     let votes = |value, keys: [u64; 4]| {
         let votes = members.iter().zip(keys).map(|(by, key)| {
             let signer = Ed25519::for_protocol(&identity, secret(key), public.clone());
@@ -362,7 +358,7 @@ fn a_served_member_refuses_a_certificate_with_a_wrong_signature() {
     let mut options = Options::new(NodeId(0), addresses, local(0).data, security).bootstrap();
     options.cluster = cluster.id;
     let attacker = Member::new(Attacker, NodeId(0), members);
-    let attacker = quorate::runtime::start(name, &parameters, attacker, options).unwrap();
+    let attacker = quorate::runtime::start_as(&identity, attacker, options).unwrap();
     let messages = vec![votes('x', [0, 1, 2, 0]), votes('y', [0, 1, 2, 3])];
     attacker.call(messages).unwrap();
     let _victim = zyzzyva.serve(1, "");

@@ -12,6 +12,7 @@ use core::slice;
 
 use super::erased::Element;
 use super::tree::{Erased, Tree, TreeCursor, Typed};
+use crate::derived::OldValue;
 use crate::{Durable, Value};
 use im::ordmap::DiffItem;
 use serde::de::{Error, MapAccess, Visitor};
@@ -202,8 +203,9 @@ impl<K: Element + Ord, V: Element, T: Tree<K, V>> MapOf<K, V, T> {
         differences.filter_map(|(key, value)| value.is_none().then_some(key))
     }
 
-    /// Each key whose entry differs from that in `older`, with its value here if it has one.
-    fn differences<'a>(&'a self, older: &'a Self) -> vec::IntoIter<(&'a K, Option<&'a V>)>
+    /// Returns each key whose entry differs from that in `older`, an earlier version of this map,
+    /// with its value here if it has one. Memory that both versions share is not inspected.
+    pub fn differences<'a>(&'a self, older: &'a Self) -> vec::IntoIter<(&'a K, Option<&'a V>)>
     where
         V: PartialEq,
     {
@@ -405,11 +407,16 @@ fn search<K: Borrow<Q>, V, Q: Ord + ?Sized>(entries: &[(K, V)], key: &Q) -> Resu
 
 /// One change of a [`Map`], as a journal stores it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum MapChange<K, V> {
+#[serde(bound = "")]
+pub enum MapChange<K: Value, V: Value> {
     /// The key has this value.
     Insert(K, V),
     /// The key is absent.
     Remove(K),
+    /// These are all entries. A journal has this change from the time when the field was a
+    /// `BTreeMap`.
+    #[serde(rename = "(whole)")]
+    Whole(OldValue<Map<K, V>>),
 }
 
 impl<K: Value, V: Value, T: Tree<K, V>> Durable for MapOf<K, V, T> {
@@ -429,9 +436,15 @@ impl<K: Value, V: Value, T: Tree<K, V>> Durable for MapOf<K, V, T> {
 
     fn apply(&mut self, change: Self::Change) {
         match change {
-            MapChange::Insert(key, value) => self.insert(key, value),
-            MapChange::Remove(key) => self.remove(&key),
-        };
+            MapChange::Insert(key, value) => _ = self.insert(key, value),
+            MapChange::Remove(key) => _ = self.remove(&key),
+            MapChange::Whole(OldValue(entries)) => {
+                self.clear();
+                for (key, value) in &*entries {
+                    self.insert(key.clone(), value.clone());
+                }
+            }
+        }
     }
 }
 
@@ -513,18 +526,26 @@ impl<K: Element + Ord + Serialize, V: Element + Serialize, T: Tree<K, V>> Serial
     }
 }
 
-/// Refuses keys that do not strictly increase, so that every map has one encoding.
+/// Refuses keys that do not strictly increase, so that every map has one encoding. A format with
+/// names may have them in any order, because an edit of the keys' type can change that order.
 impl<'de, K, V, T: Tree<K, V>> Deserialize<'de> for MapOf<K, V, T>
 where
     K: Element + Ord + Deserialize<'de>,
     V: Element + Deserialize<'de>,
 {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_map(MapVisitor(PhantomData))
+        let visitor = MapVisitor {
+            is_sorted: !deserializer.is_human_readable(),
+            types: PhantomData,
+        };
+        deserializer.deserialize_map(visitor)
     }
 }
 
-struct MapVisitor<K, V, T>(PhantomData<(K, V, T)>);
+struct MapVisitor<K, V, T> {
+    is_sorted: bool,
+    types: PhantomData<(K, V, T)>,
+}
 
 impl<'de, K, V, T: Tree<K, V>> Visitor<'de> for MapVisitor<K, V, T>
 where
@@ -534,18 +555,20 @@ where
     type Value = MapOf<K, V, T>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a map whose keys strictly increase")
+        f.write_str("a map")
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Self::Value, A::Error> {
         let mut map = Self::Value::new();
         while let Some(key) = access.next_key()? {
-            if map.last().is_some_and(|(last, _)| *last >= key) {
+            if self.is_sorted && map.last().is_some_and(|(last, _)| *last >= key) {
                 return Err(A::Error::custom(
                     "the keys of a map do not strictly increase",
                 ));
             }
-            map.insert(key, access.next_value()?);
+            if map.insert(key, access.next_value()?).is_some() {
+                return Err(A::Error::custom("a map has the same key twice"));
+            }
         }
         Ok(map)
     }

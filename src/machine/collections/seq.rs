@@ -5,6 +5,7 @@ use core::hash::{Hash, Hasher};
 use core::marker::PhantomData;
 
 use super::erased::{AnyElement, Element};
+use crate::derived::OldValue;
 use crate::{Durable, Value};
 use serde::de::{SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -111,13 +112,17 @@ impl<T: Element> Seq<T> {
 
 /// One change of a [`Seq`], as a journal stores it.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
-pub enum SeqChange<T> {
+#[serde(bound = "")]
+pub enum SeqChange<T: Value> {
     /// This element is added at the back.
     Push(T),
     /// Only this many elements remain, counted from the front.
     Truncate(usize),
     /// This many elements are removed from the front.
     PopFront(usize),
+    /// These are all elements. A journal has this change from the time when the field was a `Vec`.
+    #[serde(rename = "(whole)")]
+    Whole(OldValue<Seq<T>>),
 }
 
 impl<T: Value> Durable for Seq<T> {
@@ -151,6 +156,7 @@ impl<T: Value> Durable for Seq<T> {
         match change {
             SeqChange::Push(element) => self.push(element),
             SeqChange::Truncate(len) => self.truncate(len),
+            SeqChange::Whole(OldValue(elements)) => *self = *elements,
             SeqChange::PopFront(count) => {
                 for _ in 0..count.min(self.len()) {
                     self.0.pop_front();

@@ -4,7 +4,7 @@
 //! each field, and passes each change of a field to the type of that field:
 //!
 //! ```text
-//! enum Change { term(u64), log(SeqChange<Entry>) }
+//! enum Change { term(NewValue<u64>), log(SeqChange<Entry>), .. }
 //! ```
 //!
 //! A macro sees only how a type is spelled. So it leaves it to the compiler to find out whether a
@@ -82,14 +82,25 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
         // If the type lacks a trait, the compiler is to point at the field.
         let span = field.ty.span().resolved_at(Span::call_site());
         let part = quote_spanned!(span=> <#ty as #machine::derived::Field<#is_durable>>);
-        variants
-            .push(quote!(#(#[serde(#naming)])* #variant(#(#[serde(#encoding)])* #part::Change)));
+        // A field's own encoding takes the bare value, so the variant itself is the `NewValue`.
+        let (content, pattern, argument) = if encoding.is_empty() {
+            (quote!((#part::Change)), quote!((change)), quote!(change))
+        } else {
+            (
+                quote!({ #[serde(rename = "(whole)")] #(#[serde(#encoding)])* value: #ty }),
+                quote!({ value }),
+                quote!(#machine::derived::NewValue { value }),
+            )
+        };
+        variants.push(quote!(#(#[serde(#naming)])* #variant #content));
         comparisons.push(quote! {
-            for change in #part::changes_since(&self.#member, &older.#member) {
-                changes.push(__Change::#variant(change));
+            for #argument in #part::changes_since(&self.#member, &older.#member) {
+                changes.push(__Change::#variant #pattern);
             }
         });
-        arms.push(quote!(__Change::#variant(change) => #part::apply(&mut self.#member, change)));
+        arms.push(quote! {
+            __Change::#variant #pattern => #part::apply(&mut self.#member, #argument)
+        });
     }
     Ok(quote! {
         #[allow(non_camel_case_types, private_interfaces, unused_qualifications)]
@@ -101,7 +112,11 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
             #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
             #[derive(serde::Serialize, serde::Deserialize)]
             #[serde(crate = "serde", bound = "", rename = "Change")]
-            pub enum __Change #parameters #bounds { #(#variants),* }
+            pub enum __Change #parameters #bounds {
+                #(#variants,)*
+                #[serde(rename = "(whole)")]
+                __Whole(#machine::derived::OldValue<#name #arguments>),
+            }
 
             #header {
                 type Change = __Change #arguments;
@@ -113,7 +128,10 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
                 }
 
                 fn apply(&mut self, change: Self::Change) {
-                    match change { #(#arms),* }
+                    match change {
+                        #(#arms,)*
+                        __Change::__Whole(old) => *self = *old.0,
+                    }
                 }
             }
         };

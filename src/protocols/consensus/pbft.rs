@@ -216,6 +216,10 @@ impl<K: Keys> Machine for Pbft<K> {
         }
     }
 
+    fn byzantine_max(&self) -> usize {
+        self.sizes.honest - 1
+    }
+
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         match timer {
             // §4.5.2: the timeout doubles with each view that fails.

@@ -163,7 +163,9 @@ pub use state_machine::{Encoded, Previous, StateMachine};
 pub use store::{Application, KeyValues, Parts, Store};
 pub use transfer::{Outcome, Transfer};
 pub use volatile::{Leader, Progress, Role, Volatile};
-pub use whole::{Applied, EncodingError, Guard, Image, Instruction, Panicked, Unguarded, Whole};
+pub use whole::{
+    Applied, Checksum, EncodingError, Guard, Image, Instruction, Panicked, Unguarded, Whole,
+};
 
 use election::Campaign;
 use replication::AppendBody;

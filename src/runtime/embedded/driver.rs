@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use quorate_machine::{CallId, Machine};
 
-use super::framed::Framed;
+use crate::any_machine::{AnyCall, AnyEvent, AnyMachine};
 use crate::event_loop::{EventLoop, Stop, catch_panic};
 
 /// The maximum number of calls that may wait for the event loop. The same limit applies separately
@@ -18,36 +18,36 @@ pub(super) const CALLS_MAX: usize = 4096;
 const WAIT_MAX: Duration = Duration::from_millis(100);
 
 /// A request from the application to the node's thread.
-pub(super) enum Request<M: Machine> {
+pub(super) enum Request {
     /// A call that no caller waits for. Its answer, if it has one, goes only to the subscribers.
-    Submit(M::Call),
+    Submit(AnyCall),
     /// A call whose caller waits for the answer on `answer_to`.
     Call {
         id: CallId,
-        call: M::Call,
-        answer_to: flume::Sender<Outcome<M>>,
+        call: AnyCall,
+        answer_to: flume::Sender<Outcome>,
     },
-    Subscribe(Subscriber<M>),
+    Subscribe(Subscriber),
 }
 
 /// The result of a call. If the node drops the channel without sending a result, the outcome of the
 /// call is unknown.
-pub(super) enum Outcome<M: Machine> {
-    Answered(M::Event),
+pub(super) enum Outcome {
+    Answered(AnyEvent),
     Busy,
     Rejected,
 }
 
 /// The sending side of a subscription to events.
-pub(super) struct Subscriber<M: Machine> {
+pub(super) struct Subscriber {
     /// The channel that carries each event, with the number of events that the subscriber missed
     /// just before it.
-    pub(super) events: flume::Sender<(u64, M::Event)>,
+    pub(super) events: flume::Sender<(u64, AnyEvent)>,
     pub(super) missed: u64,
 }
 
-struct Waiting<M: Machine> {
-    answer_to: flume::Sender<Outcome<M>>,
+struct Waiting {
+    answer_to: flume::Sender<Outcome>,
     until: Duration,
 }
 
@@ -62,33 +62,30 @@ pub(super) struct Shared {
 }
 
 /// The state of the node's thread: the event loop, and the application's calls and subscriptions.
-pub(super) struct Driver<M: Machine> {
-    event_loop: EventLoop<Framed<M>>,
-    requests: flume::Receiver<Request<M>>,
+pub(super) struct Driver {
+    event_loop: EventLoop<AnyMachine>,
+    requests: flume::Receiver<Request>,
     shared: Arc<Shared>,
     call_timeout: Duration,
-    byzantine_max: usize,
     started: Instant,
-    waiting: BTreeMap<CallId, Waiting<M>>,
+    waiting: BTreeMap<CallId, Waiting>,
     /// The calls that are held back until the event loop has room for more unflushed writes.
-    held: Vec<M::Call>,
-    subscribers: Vec<Subscriber<M>>,
+    held: Vec<AnyCall>,
+    subscribers: Vec<Subscriber>,
 }
 
-impl<M: Machine> Driver<M> {
+impl Driver {
     pub(super) fn new(
-        event_loop: EventLoop<Framed<M>>,
-        requests: flume::Receiver<Request<M>>,
+        event_loop: EventLoop<AnyMachine>,
+        requests: flume::Receiver<Request>,
         shared: Arc<Shared>,
         call_timeout: Duration,
-        byzantine_max: usize,
     ) -> Self {
         Self {
             event_loop,
             requests,
             shared,
             call_timeout,
-            byzantine_max,
             started: Instant::now(),
             waiting: BTreeMap::new(),
             held: Vec::new(),
@@ -172,13 +169,14 @@ impl<M: Machine> Driver<M> {
         }
     }
 
-    /// Mutes the node while more than `byzantine_max` members report that its journal has lost
-    /// data. Returns true if the node is muted.
+    /// Mutes the node while more than [`Machine::byzantine_max`] members report that its journal
+    /// has lost data. Returns true if the node is muted.
     fn note_rejection(&mut self) -> bool {
         let node = self.event_loop.node_id();
+        let byzantine_max = self.event_loop.machine().byzantine_max();
         let transport = &mut self.event_loop.io_mut().transport;
         let rejecting = transport.roster().map_or(0, |it| it.rejecting().count());
-        let is_rejected = self.byzantine_max < rejecting;
+        let is_rejected = byzantine_max < rejecting;
         if is_rejected && !transport.is_rejected {
             let event = "excluded";
             tracing::error!(
@@ -192,7 +190,7 @@ impl<M: Machine> Driver<M> {
         is_rejected
     }
 
-    fn publish(&mut self, events: Vec<M::Event>) {
+    fn publish(&mut self, events: Vec<AnyEvent>) {
         for event in events {
             self.subscribers.retain(|it| !it.events.is_disconnected());
             for subscriber in &mut self.subscribers {
@@ -205,7 +203,9 @@ impl<M: Machine> Driver<M> {
                     subscriber.missed + 1
                 };
             }
-            if let Some(call) = M::answered(&event).and_then(|(id, _)| self.waiting.remove(&id)) {
+            if let Some(call) =
+                AnyMachine::<()>::answered(&event).and_then(|(id, _)| self.waiting.remove(&id))
+            {
                 drop(call.answer_to.send(Outcome::Answered(event)));
             }
         }
@@ -247,7 +247,7 @@ impl<M: Machine> Driver<M> {
     }
 }
 
-impl<M: Machine> Drop for Driver<M> {
+impl Drop for Driver {
     /// Drops the queued requests, so that their callers stop waiting. The channel itself would
     /// keep them for as long as the handle lives.
     fn drop(&mut self) {

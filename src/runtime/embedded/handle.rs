@@ -1,5 +1,6 @@
 //! The application's interface to an embedded node: calls, events, and shutdown.
 
+use std::marker::PhantomData;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::{self, JoinHandle};
@@ -7,15 +8,17 @@ use std::time::{Duration, Instant};
 use std::{fmt, io};
 
 use quorate_machine::protocol::{Answer, Member, Numbered, Protocol};
-use quorate_machine::{CallId, Machine, NodeId};
+use quorate_machine::{CallId, Machine, NodeId, Value};
 
 use super::driver::{CALLS_MAX, Driver, Outcome, Request, Shared, Subscriber};
-use super::framed::{Framed, HeartbeatTest};
+use crate::any_machine::{AnyCall, AnyEvent, AnyMachine, AnyValue};
 use crate::event_loop::{EventLoop, Stop};
-use crate::{locked, random};
+use crate::random;
 
 /// The maximum number of events that are queued for one subscriber.
 const EVENTS_MAX: usize = 4096;
+/// The stack size of the node's thread, in bytes. A served member has as much.
+const STACK_BYTES: usize = 8 << 20;
 
 /// A machine whose events answer its calls, so that [`Handle::call`] can wait for an answer.
 ///
@@ -77,10 +80,10 @@ pub enum CallError {
 /// flight are flushed.
 pub struct Handle<M: Machine> {
     node: NodeId,
-    requests: flume::Sender<Request<M>>,
+    requests: flume::Sender<Request>,
     waker: Arc<mio::Waker>,
     shared: Arc<Shared>,
-    is_heartbeat: HeartbeatTest<M>,
+    machine: PhantomData<M>,
     /// A channel that carries nothing, and closes when the node's thread ends.
     running: flume::Receiver<()>,
     call_timeout: Duration,
@@ -90,9 +93,8 @@ pub struct Handle<M: Machine> {
 
 impl<M: Machine> Handle<M> {
     pub(super) fn spawn(
-        mut event_loop: EventLoop<Framed<M>>,
+        mut event_loop: EventLoop<AnyMachine>,
         call_timeout: Duration,
-        byzantine_max: usize,
     ) -> io::Result<Self> {
         let node = event_loop.node_id();
         let waker = event_loop.io_mut().transport.waker()?;
@@ -104,42 +106,25 @@ impl<M: Machine> Handle<M> {
             // A random start keeps the ids of different nodes and restarts apart.
             next_call_id: AtomicU64::new(random()? >> 1),
         });
-        let is_heartbeat = Arc::clone(&event_loop.machine().is_heartbeat);
-        let driver = Driver::new(
-            event_loop,
-            received,
-            Arc::clone(&shared),
-            call_timeout,
-            byzantine_max,
-        );
+        let driver = Driver::new(event_loop, received, Arc::clone(&shared), call_timeout);
         let (runs, running) = flume::bounded(0);
         let run = move || {
             let _runs = runs;
             driver.run()
         };
-        let thread = thread::Builder::new().name(format!("quorate {node}"));
+        let thread = thread::Builder::new()
+            .name(format!("quorate {node}"))
+            .stack_size(STACK_BYTES);
         Ok(Self {
             node,
             requests,
             waker,
             shared,
-            is_heartbeat,
+            machine: PhantomData,
             running,
             call_timeout,
             thread: Some(thread.spawn(run)?),
         })
-    }
-
-    /// Tells the node which messages are heartbeats: short messages that show that their sender is
-    /// alive. By default, no message counts as a heartbeat.
-    ///
-    /// While the node waits for its disk, it repeats its last heartbeat to each member for up to
-    /// two seconds. Otherwise the other members would mistake a node with a slow disk for a dead
-    /// one.
-    #[must_use = "dropping the handle stops the node"]
-    pub fn with_heartbeats(self, is_heartbeat: fn(&M::Message) -> bool) -> Self {
-        *locked(&self.is_heartbeat) = is_heartbeat;
-        self
     }
 
     /// The id of the member that this handle controls.
@@ -157,7 +142,7 @@ impl<M: Machine> Handle<M> {
         if self.shared.is_backlogged.load(Ordering::Relaxed) && !self.requests.is_disconnected() {
             return Err(CallError::Busy);
         }
-        self.request(Request::Submit(call))
+        self.request(Request::Submit(erased(call)))
     }
 
     /// Subscribes to the machine's events from now on, including the events of all later calls. An
@@ -201,7 +186,7 @@ impl<M: Machine> Handle<M> {
         self.thread.take().map_or(Ok(Ok(())), JoinHandle::join)
     }
 
-    fn request(&self, request: Request<M>) -> Result<(), CallError> {
+    fn request(&self, request: Request) -> Result<(), CallError> {
         self.requests
             .try_send(request)
             .map_err(|error| match error {
@@ -236,7 +221,7 @@ impl<M: Calls> Handle<M> {
             Some(deadline) => answer.recv_deadline(deadline).ok(),
             None => answer.recv().ok(),
         };
-        reply(outcome)
+        reply::<M>(outcome)
     }
 
     /// Like [`Handle::call`], but for any async executor. Dropping the future does not undo the
@@ -247,26 +232,39 @@ impl<M: Calls> Handle<M> {
     ///
     /// The same as for [`Handle::call`].
     pub async fn call_async(&self, request: M::Request) -> Result<M::Reply, CallError> {
-        reply(self.begin(request)?.into_recv_async().await.ok())
+        reply::<M>(self.begin(request)?.into_recv_async().await.ok())
     }
 
-    fn begin(&self, request: M::Request) -> Result<flume::Receiver<Outcome<M>>, CallError> {
+    fn begin(&self, request: M::Request) -> Result<flume::Receiver<Outcome>, CallError> {
         let id = self.shared.next_call_id.fetch_add(1, Ordering::Relaxed);
         let (answer_to, answer) = flume::bounded(1);
         self.request(Request::Call {
             id,
-            call: M::call(id, request),
+            call: erased(M::call(id, request)),
             answer_to,
         })?;
         Ok(answer)
     }
 }
 
-fn reply<M: Calls>(outcome: Option<Outcome<M>>) -> Result<M::Reply, CallError> {
+/// The handle matches answers with calls by itself, so the call needs no id outside.
+fn erased(call: impl Value) -> AnyCall {
+    AnyCall {
+        id: None,
+        value: AnyValue::new(call),
+    }
+}
+
+fn typed<M: Machine>(event: AnyEvent) -> M::Event {
+    let event = event.value.and_then(|value| value.into_typed().ok());
+    event.expect("a node's events are those of its machine")
+}
+
+fn reply<M: Calls>(outcome: Option<Outcome>) -> Result<M::Reply, CallError> {
     match outcome.ok_or(CallError::Unknown)? {
         Outcome::Busy => Err(CallError::Busy),
         Outcome::Rejected => Err(CallError::Rejected),
-        Outcome::Answered(event) => match M::answer(event) {
+        Outcome::Answered(event) => match M::answer(typed::<M>(event)) {
             Answer::Reply(reply) => Ok(reply),
             Answer::Refused => Err(CallError::Refused),
             Answer::Unknown => Err(CallError::Unknown),
@@ -293,7 +291,7 @@ impl<M: Machine> fmt::Debug for Handle<M> {
 /// next events, and [`EventsError::Missed`] tells it how many.
 #[derive(Debug)]
 pub struct Events<M: Machine> {
-    receiver: flume::Receiver<(u64, M::Event)>,
+    receiver: flume::Receiver<(u64, AnyEvent)>,
     /// The event after a gap, which is returned once the gap has been reported.
     held: Option<M::Event>,
 }
@@ -346,7 +344,8 @@ impl<M: Machine> Events<M> {
         self.report_gap(next.map_err(|_| EventsError::Stopped)?)
     }
 
-    fn report_gap(&mut self, (missed, event): (u64, M::Event)) -> Result<M::Event, EventsError> {
+    fn report_gap(&mut self, (missed, event): (u64, AnyEvent)) -> Result<M::Event, EventsError> {
+        let event = typed::<M>(event);
         if missed == 0 {
             return Ok(event);
         }

@@ -43,8 +43,8 @@ impl LargeChanges {
             bytes,
             "steps keep writing large values to the journal, the latest of {bytes} bytes. If the \
              durable state has a `Vec`, a `BTreeMap` or a `BTreeSet` that grows, each change \
-             writes all of it: use a `Seq` or a `Map`, as a field of a struct, and raise the \
-             protocol's version. Each value of a `Map` is written whole, so it should not grow"
+             writes all of it: use a `Seq` or a `Map`, as a field of a struct. The journal stays \
+             readable. Each value of a `Map` is written whole, so it should not grow"
         );
         true
     }

@@ -14,7 +14,7 @@ pub enum Refusal {
     WrongMagic,
     /// Sent by a version of quorate that has no wire version or no revision of the protocol's
     /// messages in common with this one.
-    #[error("sent by another version of quorate, with no format in common: skip no release")]
+    #[error("sent by another version of quorate or of the protocol, with no format in common")]
     WrongVersion,
     /// The checksum is wrong.
     #[error("damaged")]

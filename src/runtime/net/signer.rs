@@ -43,7 +43,7 @@ impl Ed25519 {
     /// | 8 | the cluster |
     /// | 4 | the digest of the parameters |
     /// | 8 | the length of the next field |
-    /// | any | the protocol's name and version |
+    /// | any | the protocol's name |
     pub fn for_protocol(
         identity: &Identity,
         secret: SecretKey,

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use quorate_machine::{NodeId, NodeSet};
+use quorate_machine::NodeId;
 
 use super::status::Readiness;
 use crate::served::Leadership;
@@ -18,8 +18,6 @@ const STEADY_MIN: Duration = Duration::from_secs(1);
 /// The time after a member's start during which it may wait for the other members without logging a
 /// warning.
 const START_GRACE: Duration = Duration::from_secs(10);
-/// The time after a member's start during which no other member is logged as unreachable.
-const PEERS_GRACE: Duration = Duration::from_secs(3);
 
 /// The last logged state of a member.
 #[derive(Debug)]
@@ -28,7 +26,6 @@ pub(crate) struct ChangeLog {
     leadership: Option<Leadership>,
     members: Option<String>,
     has_snapshot_fault: bool,
-    unreachable: NodeSet,
     /// `None` until the member is first ready, or has been logged as not ready.
     readiness: Option<Readiness>,
     /// The time since which all samples have differed from `readiness`.
@@ -45,7 +42,6 @@ impl ChangeLog {
             leadership: None,
             members,
             has_snapshot_fault: false,
-            unreachable: NodeSet::EMPTY,
             readiness: None,
             differs_since: None,
             next_sample: Duration::ZERO,
@@ -106,22 +102,6 @@ impl ChangeLog {
             );
         }
         self.has_snapshot_fault = fault.is_some();
-    }
-
-    /// Logs which of the `others` have stopped answering, or answer again.
-    pub(crate) fn note_peers(&mut self, now: Duration, others: NodeSet, reachable: NodeSet) {
-        if now <= PEERS_GRACE {
-            return;
-        }
-        let node = self.node;
-        let unreachable = others.difference(reachable);
-        for peer in unreachable.difference(self.unreachable) {
-            tracing::warn!(%node, event = "peer_unreachable", %peer, "{peer} does not answer");
-        }
-        for peer in self.unreachable.intersection(reachable) {
-            tracing::info!(%node, event = "peer_reachable", %peer, "{peer} answers again");
-        }
-        self.unreachable = unreachable;
     }
 
     /// Logs a change of readiness once it has lasted, and schedules the next sample.

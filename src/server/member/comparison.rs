@@ -58,14 +58,23 @@ impl Comparison {
         theirs: Applied,
     ) {
         let position = theirs.position;
-        match self.own.binary_search_by_key(&position, |it| it.position) {
-            Ok(at) if self.own[at] == theirs => {
+        let agrees = match self.own.binary_search_by_key(&position, |it| it.position) {
+            Ok(at) => self.own[at].agrees_with(&theirs),
+            Err(at) => {
+                if at == self.own.len() {
+                    self.awaited.entry(from).or_insert(theirs);
+                }
+                None
+            }
+        };
+        match agrees {
+            Some(true) => {
                 self.equal.insert(from, position);
                 // The member was replaced, or has installed a snapshot.
                 self.differing
                     .retain(|node, (at, _)| *node != from || position < *at);
             }
-            Ok(_) if !self.differing.contains_key(&from) => {
+            Some(false) if !self.differing.contains_key(&from) => {
                 self.differing.insert(from, (position, now));
                 tracing::error!(
                     node = %me, event = "differs", other = %from,
@@ -73,8 +82,7 @@ impl Comparison {
                      \"Members that differ\" in quorate's book"
                 );
             }
-            Err(at) if at == self.own.len() => drop(self.awaited.entry(from).or_insert(theirs)),
-            Ok(_) | Err(_) => {}
+            Some(false) | None => {}
         }
     }
 

@@ -263,7 +263,12 @@ impl<M: Served> RequestTable<M> {
 
     /// Returns the client's answer for an event of the machine, if the event answers a call that is
     /// still waiting. `state` is the machine's current state.
-    pub(crate) fn on_event(&mut self, event: M::Event, state: &State<M>) -> Option<PendingReply> {
+    pub(crate) fn on_event(
+        &mut self,
+        machine: &M,
+        event: M::Event,
+        state: &State<M>,
+    ) -> Option<PendingReply> {
         let (call_id, outcome) = M::answered(&event)?;
         let waiting = self.waiting.remove(&call_id)?.order;
         // A closed connection has no session, and needs no answer.
@@ -271,7 +276,7 @@ impl<M: Served> RequestTable<M> {
         let answer = if outcome == protocol::Answer::Unknown && !M::TRANSLATES_UNKNOWN {
             Answer::Unknown
         } else {
-            M::fit(M::answer(event, session, state), &waiting.command)
+            M::fit(machine.answer(event, session, state), &waiting.command)
         };
         Some(PendingReply {
             call_id,

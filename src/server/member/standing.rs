@@ -12,7 +12,7 @@ use quorate_runtime::net::Roster;
 
 use super::notes::Report;
 use super::pace::{FALLEN_BEHIND, Pace};
-use crate::served::{Members, Progress, Served};
+use crate::served::{Progress, Served};
 
 /// The time between two checks of a member's pace. Each is reported.
 const INTERVAL: Duration = Duration::from_millis(100);
@@ -46,10 +46,6 @@ impl<M: Served> Facts<'_, M> {
 
     fn is_quorum(&self, members: NodeSet) -> bool {
         self.machine.is_quorum(self.state, members)
-    }
-
-    fn byzantine_max(&self) -> usize {
-        self.machine.as_members().map_or(0, Members::byzantine_max)
     }
 }
 
@@ -137,7 +133,7 @@ impl Standing {
         }
         // The highest goals may be lies, which must not make a correct member seem behind.
         goals.sort_unstable();
-        let believed = goals.into_iter().nth_back(facts.byzantine_max());
+        let believed = goals.into_iter().nth_back(facts.machine.byzantine_max());
         let goal = own.goal.max(believed.unwrap_or(0));
         // Those without whom the member could not serve, such as its leader, know the position of
         // the cluster. Any others may be behind themselves.
@@ -185,7 +181,8 @@ impl Standing {
         // A member that reaches only its leader relies on the leader's count.
         let reports = self.reports.values();
         let vouching = reports.filter(|(_, report)| facts.is_quorum(report.counted));
-        let has_quorum = facts.is_quorum(counted) || vouching.count() > facts.byzantine_max();
+        let has_quorum =
+            facts.is_quorum(counted) || vouching.count() > facts.machine.byzantine_max();
         (!has_quorum).then(|| format!("too few members answer and have caught up: only {counted}"))
     }
 

@@ -50,7 +50,12 @@ pub trait Calls: Machine {
 
     /// Translates an event that [answers](Machine::answered) a call into the client's answer, and
     /// updates the client's session.
-    fn answer(event: Self::Event, session: &mut Self::Session, state: &State<Self>) -> Answer;
+    fn answer(
+        &self,
+        event: Self::Event,
+        session: &mut Self::Session,
+        state: &State<Self>,
+    ) -> Answer;
 
     /// Converts an answer to the form in which the client of `command` expects it.
     fn fit(answer: Answer, command: &Command) -> Answer {

@@ -116,6 +116,35 @@ pub struct Applied {
     pub position: u64,
     /// A hash that is equal at all members, unless their data differs.
     pub digest: u64,
+    /// The latest hash of the state, if the digest covers only the commands.
+    pub checksum: Option<StateChecksum>,
+}
+
+/// A hash of the state of a user's state machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub struct StateChecksum {
+    /// Identifies the executable. Another release may encode an equal state in other bytes.
+    pub program: u64,
+    /// The count of commands after which the state was hashed.
+    pub command_count: u64,
+    /// The hash of the encoded state.
+    pub hash: u64,
+}
+
+impl Applied {
+    /// Compares the data of two members at one position. Returns `None` if that has to wait, since
+    /// they have hashed their states after different commands.
+    pub(crate) fn agrees_with(&self, other: &Self) -> Option<bool> {
+        if self.digest != other.digest {
+            return Some(false);
+        }
+        match self.checksum.zip(other.checksum) {
+            Some((ours, theirs)) if ours.program == theirs.program => {
+                (ours.command_count == theirs.command_count).then_some(ours.hash == theirs.hash)
+            }
+            Some(_) | None => Some(true),
+        }
+    }
 }
 
 /// A node's view of who leads.

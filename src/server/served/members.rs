@@ -21,11 +21,6 @@ pub trait Members<M: Machine> {
         None
     }
 
-    /// The number of Byzantine members that the protocol tolerates.
-    fn byzantine_max(&self) -> usize {
-        0
-    }
-
     /// True if the protocol stays safe when `node` takes part again with an empty disk. If there is
     /// a [membership](Self::membership), the server first has the node removed from it.
     fn tolerates_empty_disk(&self, _node: NodeId) -> bool {

@@ -1,22 +1,32 @@
 //! Serves any machine without glue: clients send its calls, and get its answers, as JSON.
 
-use std::marker::PhantomData;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 
 use quorate_machine::protocol::{self, Member, Numbered, Protocol};
-use quorate_machine::{CallId, Machine, NodeId, NodeSet, State, encoding};
-use quorate_runtime::Identity;
+use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
+use quorate_runtime::any_machine::{self, AnyCall, AnyEvent, AnyValue};
 use quorate_runtime::net::Ed25519;
+use quorate_runtime::{Identity, catch_panic};
 use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
-pub use super::any::AnyMachine;
-use super::any::{AnyEvent, AnyShape, Codec, Translated};
 use super::{Answer, Calls, Command, Factory, Health, Served};
 use crate::ParseError;
 use crate::settings::profile::{Data, Profile};
 use crate::settings::{Cluster, ConfigurationError, LocalMember};
+
+/// A machine of any type, as the adapter runs it, that takes calls in JSON.
+pub type AnyMachine = any_machine::AnyMachine<Json>;
+
+/// The translation of a machine's calls from JSON, and of its answers into JSON.
+#[derive(Clone, Copy, Debug)]
+pub struct Json {
+    name: &'static str,
+    call: fn(CallId, &str) -> Result<AnyValue, ParseError>,
+    /// Returns `None` for a refusal or an unknown outcome about which the machine says no more.
+    answer: fn(&AnyValue) -> Option<String>,
+}
 
 /// The reason for refusing any command but a call.
 pub(super) const NO_KEYS: &str = "this is no key-value store: use CALL";
@@ -107,44 +117,51 @@ pub fn to_json(reply: &impl quorate_machine::Value) -> String {
     serde_json::to_string(reply).unwrap_or_else(|_| json!(format!("{reply:?}")).to_string())
 }
 
+/// Like [`to_json`], without the field `call_id` of a struct or a variant. That id is the server's
+/// own, and means nothing to the client.
+fn without_call_id(event: &impl quorate_machine::Value) -> String {
+    let Ok(Value::Object(mut outer)) = serde_json::to_value(event) else {
+        return to_json(event);
+    };
+    if outer.remove("call_id").is_none()
+        && outer.len() == 1
+        && let Some(Value::Object(fields)) = outer.values_mut().next()
+    {
+        fields.remove("call_id");
+    }
+    Value::Object(outer).to_string()
+}
+
 /// The factory that serves any machine under `name`, in clusters of these sizes. `make` returns the
-/// machine of one member among all. Raise `version` whenever its messages, its durable state or the
-/// settings on which members must agree change.
+/// machine of one member among all. Members of different versions do not talk to each other, and
+/// each keeps its journal, as with [`Protocol::VERSION`].
 ///
 /// The server fills in a call's first field if that is named `call_id`, and replies with the event
 /// that [answers](Machine::answered) the call. A call without an id gets `null` once it is handled.
 pub fn machine<M: Machine>(
-    name_and_version: (&'static str, u32),
-    members: RangeInclusive<usize>,
-    make: fn(NodeId, NodeSet) -> M,
-) -> Factory<AnyMachine> {
-    machine_in(AnyShape, name_and_version, members, make)
-}
-
-/// Like [`machine`], with a choice of the encoding.
-pub(super) fn machine_in<M: Machine, C: Codec>(
-    _: C,
     (name, version): (&'static str, u32),
     members: RangeInclusive<usize>,
     make: fn(NodeId, NodeSet) -> M,
 ) -> Factory<AnyMachine> {
-    let translated = move |cluster: &Cluster, me, _| Translated {
-        machine: make(me, cluster.quorums.members()),
-        codec: PhantomData::<C>,
+    let json = Json {
+        name,
         call: |id, text| {
             let readings = readings(text)
                 .into_iter()
                 .flat_map(|it| with_call_id(id, it));
-            first_valid(readings.collect(), |it| {
-                M::call_id(it).is_none_or(|it| it == id)
-            })
+            let has_the_id = |call: &M::Call| M::call_id(call).is_none_or(|it| it == id);
+            first_valid(readings.collect(), has_the_id).map(AnyValue::new)
         },
-        answer: to_json,
+        answer: |event| event.get::<M::Event>().map(without_call_id),
     };
-    erased(
+    factory(
         Profile::new(name, members),
-        (version, Vec::new()),
-        translated,
+        Arc::new(move |cluster, node| {
+            Identity::of_machine(cluster.id, name, version, &cluster.quorums.members(), node)
+        }),
+        Arc::new(move |cluster, node, _| {
+            AnyMachine::new(make(node, cluster.quorums.members()), node, json)
+        }),
     )
 }
 
@@ -159,59 +176,45 @@ pub fn protocol<P: Protocol>(
     protocol: P,
     without_keys: fn(Member<P>) -> Member<P>,
 ) -> Factory<AnyMachine> {
-    protocol_in(AnyShape, name, members, protocol, without_keys)
-}
-
-/// Like [`protocol`](fn@protocol), with a choice of the encoding.
-pub(super) fn protocol_in<P: Protocol, C: Codec>(
-    _: C,
-    name: &'static str,
-    members: RangeInclusive<usize>,
-    protocol: P,
-    without_keys: fn(Member<P>) -> Member<P>,
-) -> Factory<AnyMachine> {
-    let settings = encoding::for_hashing(&protocol);
-    let translated = move |cluster: &Cluster, me, signer: Option<Ed25519>| {
-        let member = Member::new(protocol.clone(), me, cluster.quorums.members());
-        Translated {
-            machine: match signer {
-                Some(signer) => member.with_signer(signer),
-                None => without_keys(member),
-            },
-            codec: PhantomData::<C>,
-            call: |id, text| Ok(Numbered(id, parse(text)?)),
-            answer: |Numbered(_, answer)| match answer {
-                protocol::Answer::Reply(reply) => to_json(reply),
-                protocol::Answer::Refused | protocol::Answer::Unknown => String::new(),
-            },
-        }
+    let json = Json {
+        name,
+        call: |id, text| Ok(AnyValue::new(Numbered(id, parse::<P::Call>(text)?))),
+        answer: |event| match event.get::<<Member<P> as Machine>::Event>()? {
+            Numbered(_, protocol::Answer::Reply(reply)) => Some(to_json(reply)),
+            Numbered(_, protocol::Answer::Refused | protocol::Answer::Unknown) => None,
+        },
     };
     let profile = Profile {
         can_change_keys: !P::SIGNS,
         ..Profile::new(name, members)
     };
-    erased(profile, (P::VERSION, settings), translated)
+    let settings = protocol.clone();
+    factory(
+        profile,
+        Arc::new(move |cluster, node| {
+            let members = cluster.quorums.members();
+            let keys = &cluster.public_keys;
+            Identity::of_protocol(cluster.id, name, &settings, members, keys, node)
+        }),
+        Arc::new(move |cluster, node, signer| {
+            let member = Member::new(protocol.clone(), node, cluster.quorums.members());
+            let member = match signer {
+                Some(signer) => member.with_signer(signer),
+                None => without_keys(member),
+            };
+            AnyMachine::new(member, node, json)
+        }),
+    )
 }
 
-/// The factory of machines with this version and these encoded settings. They get a signer if the
-/// profile says that keys cannot change.
-fn erased<M: Machine, C: Codec>(
+/// The factory of the machines of `make`. They get a signer if the profile says that keys cannot
+/// change.
+fn factory(
     profile: Profile,
-    (version, settings): (u32, Vec<u8>),
-    make: impl Fn(&Cluster, NodeId, Option<Ed25519>) -> Translated<M, C> + Send + Sync + 'static,
+    identity: Arc<dyn Fn(&Cluster, NodeId) -> Identity + Send + Sync>,
+    make: Arc<dyn Fn(&Cluster, NodeId, Option<Ed25519>) -> AnyMachine + Send + Sync>,
 ) -> Factory<AnyMachine> {
     let signs = !profile.can_change_keys;
-    let layout = encoding::layout_of::<M::Durable>();
-    let identity = Arc::new(move |cluster: &Cluster, node| {
-        let keys = signs.then_some(&cluster.public_keys);
-        let parameters = (cluster.quorums.members(), &settings, keys, &layout);
-        let label = format!("own/{}/{version}", profile.name);
-        Identity::new(cluster.id, &label, &parameters, node)
-    });
-    let make = Arc::new(move |cluster: &Cluster, node, signer| AnyMachine {
-        name: profile.name,
-        handlers: Arc::new(make(cluster, node, signer)),
-    });
     let without_keys = Arc::clone(&make);
     Factory {
         profile: Profile {
@@ -269,7 +272,7 @@ impl Calls for AnyMachine {
     type Session = ();
 
     fn name(&self) -> &'static str {
-        self.name
+        self.front.name
     }
 
     fn session(_: u64) {}
@@ -284,32 +287,30 @@ impl Calls for AnyMachine {
         let Command::Call(text) = command else {
             return Err(Answer::Refused(NO_KEYS.into()));
         };
-        let call = self.handlers.parse(id, &text);
-        Ok(Numbered(
-            id,
-            call.map_err(|error| Answer::Refused(error.to_string()))?,
-        ))
+        match catch_panic(|| (self.front.call)(id, &text)) {
+            Ok(Ok(value)) => Ok(AnyCall {
+                id: Some(id),
+                value,
+            }),
+            Ok(Err(error)) => Err(Answer::Refused(error.to_string())),
+            Err(panic) => Err(Answer::Refused(format!("reading it panicked: {panic}"))),
+        }
     }
 
-    fn answer(event: AnyEvent, (): &mut (), _: &State<Self>) -> Answer {
-        let Some((id, outcome, json)) = event.1 else {
+    fn answer(&self, event: AnyEvent, (): &mut (), _: &State<Self>) -> Answer {
+        let Some((_, outcome)) = Self::answered(&event) else {
             return Answer::Unknown;
         };
-        if json.is_none() && outcome == protocol::Answer::Reply(()) {
-            return Answer::ReplyLost;
-        }
-        let json = json.unwrap_or_default();
-        // The id means nothing to the client.
-        let field = format!("\"call_id\":{id}");
-        let json = json
-            .replacen(&format!("{field},"), "", 1)
-            .replacen(&field, "", 1);
-        match outcome {
-            protocol::Answer::Reply(()) => Answer::Value(Some(json)),
-            protocol::Answer::Refused if json.is_empty() => Answer::RefusedHere,
-            protocol::Answer::Refused => Answer::Refused(json),
-            protocol::Answer::Unknown if json.is_empty() => Answer::GivenUp("Unknown".into()),
-            protocol::Answer::Unknown => Answer::GivenUp(json),
+        let json = match &event.value {
+            Some(event) => catch_panic(|| (self.front.answer)(event)).ok().flatten(),
+            None => Some(Value::Null.to_string()),
+        };
+        match (outcome, json) {
+            (protocol::Answer::Reply(()), Some(json)) => Answer::Value(Some(json)),
+            (protocol::Answer::Reply(()), None) => Answer::ReplyLost,
+            (protocol::Answer::Refused, Some(json)) => Answer::Refused(json),
+            (protocol::Answer::Refused, None) => Answer::RefusedHere,
+            (protocol::Answer::Unknown, json) => Answer::GivenUp(json.unwrap_or("Unknown".into())),
         }
     }
 }

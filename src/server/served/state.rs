@@ -1,6 +1,10 @@
 //! Serves a [`StateMachine`] of your own, on the Raft that serves the keyspace.
 
-use std::sync::Arc;
+use std::any::type_name;
+use std::env;
+use std::fs::File;
+use std::io::{BufRead as _, BufReader};
+use std::sync::{Arc, LazyLock};
 
 use quorate_machine::encoding::Unencodable;
 pub use quorate_protocols::consensus::raft::StateMachine;
@@ -10,12 +14,14 @@ use quorate_protocols::consensus::raft::{
 };
 use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::keyspace::Keyspace;
-use quorate_protocols::values::kv::{Operation, Reply};
+use quorate_protocols::values::kv::{Digest, Operation, Reply};
 use quorate_runtime::{Identity, Panic, catch_panic};
 
 use super::built_in::raft::{Front, PROFILE};
 use super::own::{NO_KEYS, parse, to_json};
-use super::{Answer, Command, Factory, FromSettings, Line, MachineStatus, imported, key_value};
+use super::{
+    Answer, Command, Factory, FromSettings, Line, MachineStatus, StateChecksum, imported, key_value,
+};
 use crate::settings::profile::{Data, Profile};
 
 /// The application that executes `S` in a server.
@@ -31,6 +37,18 @@ impl Guard for Catching {
     }
 }
 
+/// A checksum of this process's executable, or `None` if that cannot be read.
+static EXECUTABLE: LazyLock<Option<u32>> = LazyLock::new(|| {
+    let mut file = BufReader::new(File::open(env::current_exe().ok()?).ok()?);
+    let mut checksum = crc32fast::Hasher::new();
+    while let block @ [_, ..] = file.fill_buf().ok()? {
+        checksum.update(block);
+        let length = block.len();
+        file.consume(length);
+    }
+    Some(checksum.finalize())
+});
+
 /// The factory that serves the state machine `S` under `name`, with all operations of `raft`.
 pub fn factory<S: StateMachine>(name: &'static str) -> Factory<Server<Whole<S>>> {
     let profile = Profile {
@@ -39,7 +57,10 @@ pub fn factory<S: StateMachine>(name: &'static str) -> Factory<Server<Whole<S>>>
         ..PROFILE
     };
     let identity = move |cluster: &_, node| {
-        let label = format!("{}/{name}", Server::<Whole<S>>::VERSION);
+        // A member that starts needs its identity. Later, the file may hold the next release.
+        LazyLock::force(&EXECUTABLE);
+        // Journals that hold commands by position, and not by name, have no `named` in their label.
+        let label = format!("{}/named/{name}", Server::<Whole<S>>::VERSION);
         let parameters = Server::<Whole<S>>::cluster_parameters(cluster);
         Identity {
             // Two members connect if they have a version in common, and learn the latest one.
@@ -134,6 +155,7 @@ impl<S: StateMachine> Front for Whole<S> {
     fn answer(reply: Applied<S>) -> Answer {
         match reply {
             Applied::Reply(reply) => Answer::Encoded(bytes_of(&reply)),
+            Applied::Kept(_, reply) => Self::answer(*reply),
             Applied::ReplyLost => Answer::ReplyLost,
             Applied::ReadFailed(why) => Answer::Refused(why),
             Applied::Done => Answer::Done,
@@ -162,6 +184,20 @@ impl<S: StateMachine> Front for Whole<S> {
 
     fn snapshot_fault(&self) -> Option<&str> {
         self.snapshot_fault()
+    }
+
+    fn checksum(&self) -> Option<StateChecksum> {
+        // Tests run several releases in one executable.
+        let program = Digest::of(&((*EXECUTABLE)?, type_name::<S>())).0;
+        let raft::Checksum {
+            command_count,
+            hash,
+        } = self.checksum()?;
+        Some(StateChecksum {
+            program,
+            command_count,
+            hash,
+        })
     }
 
     fn has_panicked(&self) -> bool {

@@ -259,8 +259,9 @@ fn a_served_protocol_may_have_types_of_any_shape() {
         message: carried(message),
     };
     let mut disk = empty();
-    let stepped = step(&n1, boot(&n1, empty()).state, received);
-    let written = stepped.sealed.persist(|changes| {
+    let mut booted = boot(&n1, empty());
+    booted.sealed.join(step(&n1, booted.state, received).sealed);
+    let written = booted.sealed.persist(|changes| {
         changes.iter().for_each(|it| disk.apply(carried(it)));
         Ok::<(), ()>(())
     });
@@ -271,6 +272,6 @@ fn a_served_protocol_may_have_types_of_any_shape() {
         panic!("{outputs:?}");
     };
     let both = own::to_json(&vec![note(1), note(2)]);
-    let answer = AnyMachine::answer(event, &mut (), &state);
+    let answer = n1.answer(event, &mut (), &state);
     assert_eq!(answer, Answer::Value(Some(both)));
 }

@@ -224,7 +224,8 @@ impl Rule {
                  and move global variables into the state."
             }
             Self::Encodable => {
-                "Datagrams and journals lose a field that has serde's `skip`, so remove that. The \
+                "Datagrams and journals lose a field that has serde's `skip`, so remove that. They \
+                 also store `Some(None)` and `Some(())` as `None`, so use an enum instead. The \
                  checker itself uses postcard, which cannot read `skip_serializing_if`, \
                  `flatten`, `tag` and `untagged`. Remove those too, or put their type into a \
                  field with `#[serde(with = \"quorate::machine::encoding::any_shape\")]`."

@@ -31,7 +31,6 @@ use super::{
 };
 pub use poll::Poll;
 use quorate_values::keyspace::Keyspace;
-use quorate_values::kv::Seen;
 use quorate_values::timeouts::spread;
 
 /// A call of a [`Server`]. Membership changes and transfers are not forwarded.
@@ -231,6 +230,10 @@ impl<A: Application> Machine for Server<A> {
         }
     }
 
+    fn is_heartbeat(message: &Message<A>) -> bool {
+        message.is_heartbeat()
+    }
+
     fn delay(&self, timer: &Timer) -> Range<Duration> {
         let up_to_a_thirtieth_more = |ms: u32| {
             let shortest = Duration::from_millis(ms.into());
@@ -407,15 +410,9 @@ impl<A: Application> Server<A> {
             ..
         } = &call
         {
-            let sessions = &state.volatile.raft.store.sessions;
+            let store = &state.volatile.raft.store;
             let digest = || A::digest(operation);
-            let known = match sessions.look_up(&request_id.client, *request_id, digest, u64::MAX) {
-                Seen::Fresh => None,
-                Seen::Done(reply) => Some(reply.clone()),
-                Seen::Conflict => Some(A::CONFLICT),
-                Seen::Forgotten => Some(A::FORGOTTEN),
-            };
-            if let Some(reply) = known {
+            if let Some(reply) = store.reply_if_known(*request_id, operation, digest, u64::MAX) {
                 return self.answer(&mut state.volatile, origin, call_id, reply, out);
             }
         }

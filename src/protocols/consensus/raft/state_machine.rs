@@ -26,7 +26,7 @@ use core::hash::{Hash, Hasher};
 use core::marker::PhantomData;
 
 use quorate_machine::Data;
-use quorate_machine::encoding::{self, Unencodable, decode, encode};
+use quorate_machine::encoding::{self, Undecodable, Unencodable, decode, encode};
 use quorate_values::bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
@@ -41,8 +41,10 @@ pub trait StateMachine: Data + Default {
     /// The reply to a command.
     type Reply: Data;
 
-    /// The version of the three types and of the two methods, from 1 on. Raise it when any
-    /// of them changes, and keep the old state machine as [`StateMachine::PREVIOUS`].
+    /// The version of the state machine, from 1 on. Raise it when a command gets another effect,
+    /// or when stored data no longer fits the types. Keep the old state machine as
+    /// [`StateMachine::PREVIOUS`] then. Values are stored [by name](encoding), so a new variant or
+    /// a new order of fields needs no new version.
     const VERSION: u32 = 1;
     /// The version from which a running cluster can be upgraded to this one. It can be removed once
     /// every member reports this `state_version`, and no backup of the older one is needed.
@@ -66,7 +68,7 @@ pub trait StateMachine: Data + Default {
 /// The version before the state machine `S`, with the conversions between the two.
 pub struct Previous<S: StateMachine> {
     oldest: fn() -> u32,
-    load: fn(u32, Option<&[u8]>) -> Option<Arc<dyn AnyState>>,
+    load: fn(u32, Option<&[u8]>) -> Loaded,
     convert: fn(&dyn AnyState) -> Option<S>,
     upgrade: fn(&dyn AnyState, u32) -> Option<Arc<dyn AnyState>>,
     add_forms: fn(&S::Command, &mut Vec<(u32, Bytes)>),
@@ -157,16 +159,16 @@ pub(super) fn oldest<S: StateMachine>() -> u32 {
     S::PREVIOUS.map_or(S::VERSION, |previous| (previous.oldest)())
 }
 
+/// A state, or the reason why its bytes do not fit its version.
+pub(super) type Loaded = Option<Result<Arc<dyn AnyState>, Undecodable>>;
+
 /// Decodes a state of this version. Without bytes, returns the initial one.
-pub(super) fn load<S: StateMachine>(
-    version: u32,
-    bytes: Option<&[u8]>,
-) -> Option<Arc<dyn AnyState>> {
+pub(super) fn load<S: StateMachine>(version: u32, bytes: Option<&[u8]>) -> Loaded {
     if version != S::VERSION {
         return (S::PREVIOUS?.load)(version, bytes);
     }
-    let state = bytes.map_or_else(|| Some(S::default()), decode)?;
-    Some(Arc::new(state))
+    let state = bytes.map_or_else(|| Ok(S::default()), decode);
+    Some(state.map(|state| Arc::new(state) as _))
 }
 
 /// Converts a state to a later version.
@@ -198,7 +200,7 @@ fn add_forms<S: StateMachine>(
 
 fn reply<S: StateMachine>(version: u32, bytes: &[u8]) -> Option<S::Reply> {
     if version == S::VERSION {
-        decode(bytes)
+        decode(bytes).ok()
     } else {
         (S::PREVIOUS?.reply)(version, bytes)
     }
@@ -210,14 +212,19 @@ fn reply<S: StateMachine>(version: u32, bytes: &[u8]) -> Option<S::Reply> {
 pub struct Encoded<T> {
     /// Each version with its encoding, the latest first.
     pub(super) forms: Vec<(u32, Bytes)>,
+    /// In a command that may be the first of a cluster, the initial state of each of its versions.
+    pub(super) initial_states: Vec<(u32, Bytes)>,
     #[serde(skip)]
     value: PhantomData<T>,
 }
 
 impl<T> Encoded<T> {
     pub(super) fn new(forms: Vec<(u32, Bytes)>) -> Self {
-        let value = PhantomData;
-        Self { forms, value }
+        Self {
+            forms,
+            initial_states: Vec::new(),
+            value: PhantomData,
+        }
     }
 
     /// Encodes a command for each version of `S` that can express it.
@@ -255,9 +262,23 @@ impl<T: Data> Encoded<T> {
         Ok(Self::new([(version, Bytes::from(&encode(value)?))].into()))
     }
 
+    /// True if this command and `first` are equal values, whichever releases have encoded them.
+    /// Returns `None` if this program cannot decode both in one version.
+    pub(super) fn equals<S: StateMachine<Command = T>>(&self, first: &Self) -> Option<bool> {
+        let mut shared = self.forms.iter().filter_map(|(version, ours)| {
+            let theirs = first.form(*version)?;
+            load::<S>(*version, None)?.ok()?.are_equal(ours, theirs)
+        });
+        shared.next().or_else(|| {
+            // The program no longer has the version of `first`. Its names may still fit.
+            let ours = self.latest()?;
+            (first.latest()? == ours).then_some(true)
+        })
+    }
+
     /// Decodes the latest form, which must be of the version that `T` belongs to.
     fn latest(&self) -> Option<T> {
-        decode(&self.forms.first()?.1)
+        decode(&self.forms.first()?.1).ok()
     }
 }
 
@@ -283,15 +304,16 @@ impl<R: Data> AnyReply for R {
     }
 }
 
-/// A state of any version, whose commands are bytes. Its methods return `None` for a command that
-/// cannot be decoded.
+/// A state of any version, whose commands are bytes.
 pub(super) trait AnyState: Any + Debug + Send + Sync {
     fn version(&self) -> u32;
-    fn apply(&mut self, command: &[u8]) -> Option<Box<dyn AnyReply>>;
-    /// Also returns `None` for a command that is no read.
+    fn apply(&mut self, command: &[u8]) -> Result<Box<dyn AnyReply>, Undecodable>;
+    /// Returns `None` for a command that is no read, or cannot be decoded.
     fn read(&self, command: &[u8]) -> Option<Box<dyn AnyReply>>;
+    /// Compares two commands. Returns `None` if one cannot be decoded.
+    fn are_equal(&self, one: &[u8], other: &[u8]) -> Option<bool>;
     fn encode(&self) -> Result<Vec<u8>, Unencodable>;
-    fn for_hashing(&self) -> Vec<u8>;
+    fn encode_unchecked(&self) -> Vec<u8>;
     fn copy(&self) -> Arc<dyn AnyState>;
     fn compare(&self, other: &dyn AnyState) -> Ordering;
     fn hash_into(&self, hasher: &mut dyn Hasher);
@@ -302,20 +324,24 @@ impl<S: StateMachine> AnyState for S {
         S::VERSION
     }
 
-    fn apply(&mut self, command: &[u8]) -> Option<Box<dyn AnyReply>> {
-        Some(Box::new(StateMachine::apply(self, decode(command)?)))
+    fn apply(&mut self, command: &[u8]) -> Result<Box<dyn AnyReply>, Undecodable> {
+        Ok(Box::new(StateMachine::apply(self, decode(command)?)))
     }
 
     fn read(&self, command: &[u8]) -> Option<Box<dyn AnyReply>> {
-        Some(Box::new(StateMachine::read(self, &decode(command)?)?))
+        Some(Box::new(StateMachine::read(self, &decode(command).ok()?)?))
+    }
+
+    fn are_equal(&self, one: &[u8], other: &[u8]) -> Option<bool> {
+        Some(decode::<S::Command>(one).ok()? == decode(other).ok()?)
     }
 
     fn encode(&self) -> Result<Vec<u8>, Unencodable> {
         encode(self)
     }
 
-    fn for_hashing(&self) -> Vec<u8> {
-        encoding::for_hashing(self)
+    fn encode_unchecked(&self) -> Vec<u8> {
+        encoding::encode_unchecked(self)
     }
 
     fn copy(&self) -> Arc<dyn AnyState> {

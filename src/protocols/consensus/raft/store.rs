@@ -77,10 +77,25 @@ pub trait Application: Value + Default {
         None
     }
 
-    /// A hash of the state for [`Store::digest`], or 0 if none is due. It is called after each
-    /// operation. Without it, the digest covers the operations and their replies.
-    fn checksum(&mut self) -> u64 {
-        0
+    /// The form in which a session keeps the reply to `operation`, for [`Application::repeat`].
+    fn kept(_operation: &Self::Operation, reply: &Self::Reply) -> Self::Reply {
+        reply.clone()
+    }
+
+    /// The reply to an operation whose request id already has this record: the first reply if the
+    /// operation is a retry, and otherwise [`Application::CONFLICT`].
+    fn repeat(operation: &Self::Operation, record: &Record<Self::Reply>) -> Self::Reply {
+        if record.digest == Self::digest(operation) {
+            record.reply.clone()
+        } else {
+            Self::CONFLICT
+        }
+    }
+
+    /// The [`Store::digest`] after one more command of `client`.
+    fn next_digest(before: Digest, client: u64, record: &Record<Self::Reply>) -> Digest {
+        // Snapshots hold digests, so the formula must not change, not even by its last byte.
+        Digest::of(&(before, client, record, 0_u8))
     }
 
     /// Returns false if a snapshot of the present state could not be read back. The member then
@@ -226,9 +241,8 @@ pub struct Store<A: Application = KeyValues, V: Value = A> {
     pub values: V,
     /// The last command of each client (§8; thesis §6.3), with its index.
     pub sessions: Records<u64, A::Reply>,
-    /// A running hash of all executed commands, with their indices, their replies and the
-    /// [checksums](Application::checksum) of the state. Raft does not use it. Deployed members
-    /// compare it, to notice that a broken assumption has made them differ.
+    /// A [running hash](Application::next_digest) of all executed commands. Raft does not use it.
+    /// Deployed members compare it, to notice that a broken assumption has made them differ.
     pub digest: Digest,
 }
 
@@ -292,26 +306,38 @@ impl<A: Application> Store<A> {
         operation: &A::Operation,
         clients_max: u32,
     ) -> A::Reply {
-        let client = request_id.client;
         let digest = A::digest(operation);
-        match self
-            .sessions
-            .look_up(&client, request_id, || digest, index.0)
-        {
-            Seen::Done(reply) => reply.clone(),
-            Seen::Conflict => A::CONFLICT,
-            Seen::Forgotten => A::FORGOTTEN,
-            Seen::Fresh => {
-                let reply = self.values.execute(operation);
-                let record = Record {
-                    serial: request_id.serial,
-                    digest,
-                    reply: reply.clone(),
-                    moment: index.0,
-                };
-                self.digest = Digest::of(&(self.digest, client, &record, self.values.checksum()));
-                A::remember(self, client, record, clients_max as usize);
-                reply
+        if let Some(reply) = self.reply_if_known(request_id, operation, || digest, index.0) {
+            return reply;
+        }
+        let reply = self.values.execute(operation);
+        let record = Record {
+            serial: request_id.serial,
+            digest,
+            reply: A::kept(operation, &reply),
+            moment: index.0,
+        };
+        self.digest = A::next_digest(self.digest, request_id.client, &record);
+        A::remember(self, request_id.client, record, clients_max as usize);
+        reply
+    }
+
+    /// The reply to an operation that must not be executed at the index `now`, because its request
+    /// id was used before, or may have been.
+    pub(super) fn reply_if_known(
+        &self,
+        request_id: RequestId,
+        operation: &A::Operation,
+        digest: impl FnOnce() -> Digest,
+        now: u64,
+    ) -> Option<A::Reply> {
+        let client = &request_id.client;
+        match self.sessions.look_up(client, request_id, digest, now) {
+            Seen::Fresh => None,
+            Seen::Forgotten => Some(A::FORGOTTEN),
+            Seen::Done(_) | Seen::Conflict => {
+                let record = self.sessions.get(client);
+                Some(record.map_or(A::FORGOTTEN, |record| A::repeat(operation, record)))
             }
         }
     }

@@ -10,7 +10,13 @@
 //! | the encoding of a reply | the command has taken effect, and its client is told so |
 //! | the encoding of the state | no snapshot is taken, so the log is kept |
 //! | `apply`, or the conversion of the state | the member stops: the state may be half changed |
+//! | the decoding of a logged command or of a snapshot | the member stops, and names what does not fit |
+//!
+//! Two releases of a program may encode one value differently, for example after a new field. So
+//! nothing that members must agree on depends on bytes that each of them makes for itself. Only the
+//! bytes in the log are the same at all.
 
+use alloc::boxed::Box;
 use alloc::format;
 use alloc::string::{String, ToString};
 use alloc::sync::Arc;
@@ -24,19 +30,21 @@ use core::marker::PhantomData;
 use serde::ser::Error as _;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use super::state_machine::{AnyReply, AnyState, load, oldest, upgrade};
+use super::state_machine::{AnyReply, AnyState, Loaded, load, oldest, upgrade};
 use super::{Application, Encoded, Parts, Piece, StateMachine, Store};
 use quorate_machine::encoding::Unencodable;
 use quorate_machine::{Erased, Map};
 use quorate_values::bytes::Bytes;
-use quorate_values::kv::Digest;
+use quorate_values::kv::{Digest, Record};
 use quorate_values::ring::murmur3;
 
 /// The size of one part of an encoded state, in bytes. A part fits in a datagram.
 const PART_BYTES: usize = 1024;
 /// The number of bytes of the state that are hashed for each command, on average. A state of a
-/// megabyte is hashed after every thousandth command.
+/// megabyte is hashed after about every thousandth command.
 const HASHED_BYTES: usize = 1024;
+/// The longest command that a session keeps beside its reply, in bytes.
+const KEPT_COMMAND_BYTES_MAX: usize = 1024;
 
 /// The way in which a [`Whole`] runs the code of its state machine. Only a crate with `std` can
 /// catch a panic, so the server brings a guard of its own.
@@ -60,7 +68,7 @@ pub struct Panicked {
 /// The reason why a state or a reply has no encoding that could be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum EncodingError {
-    /// No format gives the value back.
+    /// The encoding does not give the value back.
     #[error(transparent)]
     Unencodable(#[from] Unencodable),
     /// The user's implementation of `Serialize` or `Deserialize` has panicked.
@@ -82,11 +90,31 @@ impl Guard for Unguarded {
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Whole<S, G = Unguarded> {
     content: Content,
-    /// The number of operations that pass before the state is hashed again.
-    unhashed: u64,
+    /// The count of commands that the state has been given.
+    command_count: u64,
+    hashing: Hashing,
     /// The failure of this member's last attempt at a snapshot. So no snapshot has one.
     snapshot_fault: Option<SnapshotFault>,
     types: PhantomData<(S, G)>,
+}
+
+/// A hash of a state. Members compare it, because an `apply` that is not deterministic need not
+/// show in any other way. Only the hashes of one program are comparable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Checksum {
+    /// The count of commands after which the state was hashed.
+    pub command_count: u64,
+    /// The hash of the encoded state.
+    pub hash: u64,
+}
+
+/// The progress of this process in hashing the state. It is no part of the state, so no snapshot
+/// has it, and all values of this type count as equal.
+#[derive(Clone, Copy, Default)]
+struct Hashing {
+    latest: Option<Checksum>,
+    /// The count of commands at which the next hash is due.
+    due: u64,
 }
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -109,7 +137,11 @@ enum Content {
     },
     Live(Shared),
     /// The log or a snapshot holds data of this version, which this program cannot decode.
-    Unknown(u32),
+    Unknown {
+        version: u32,
+        /// The part that does not fit, if the program has that version.
+        misfit: Option<String>,
+    },
     /// The state machine of this version has panicked, with this message.
     Panicked {
         version: u32,
@@ -124,7 +156,9 @@ struct Shared(Arc<dyn AnyState>);
 /// Names one part of an exported state.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Image {
-    /// The version of the state.
+    /// The version of the state. Exports from before states were stored by name call this field
+    /// `version`, and so are refused.
+    #[serde(rename = "state_version")]
     pub version: u32,
     /// A hash of the whole state, so that the parts of two exports are never joined.
     pub hash: u64,
@@ -170,6 +204,8 @@ pub enum Applied<S: StateMachine> {
     /// The command was executed, but its reply cannot be encoded. The reason is left out, because
     /// members compare their replies, and its text differs between builds.
     ReplyLost,
+    /// A reply as a session keeps it, with the command that got it. No client gets this.
+    Kept(Encoded<S::Command>, Box<Self>),
 }
 
 impl<S: StateMachine, G: Guard> Whole<S, G> {
@@ -188,18 +224,32 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
         match &self.content {
             Content::Empty { version: 0, .. } => oldest::<S>(),
             Content::Empty { version, .. }
-            | Content::Unknown(version)
+            | Content::Unknown { version, .. }
             | Content::Panicked { version, .. } => *version,
             Content::Live(state) => state.0.version(),
         }
     }
 
-    /// Drops the forms of a command that are older than the state. Returns false if the command has
-    /// no form for the state's version, and so has to wait for an upgrade.
+    /// Prepares a command for the log. Returns false if it has no form for the state's version, and
+    /// so has to wait for an upgrade.
+    ///
+    /// A command that may be the first one takes the initial state with it. Until the first
+    /// snapshot, a restart executes the log from there, and the next release may have another
+    /// `Default`.
     pub fn admits(&self, command: &mut Encoded<S::Command>) -> bool {
-        let version = self.current_version();
-        command.forms.retain(|(of, _)| version <= *of);
-        command.form(version).is_some()
+        if let Content::Empty { .. } = self.content {
+            let initial_states = command.forms.iter().filter_map(|(version, _)| {
+                let bytes = G::run(|| load::<S>(*version, None)?.ok()?.encode().ok());
+                Some((*version, Bytes::from(&bytes.ok()??)))
+            });
+            command.initial_states = initial_states.collect();
+        }
+        command.form(self.current_version()).is_some()
+    }
+
+    /// The latest hash of the state that this process has taken.
+    pub fn checksum(&self) -> Option<Checksum> {
+        self.hashing.latest
     }
 
     /// The reply of [`StateMachine::read`] in this state, if it has one.
@@ -208,7 +258,7 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
         let form = command.form(version)?;
         let reply = G::run(|| match self.state() {
             Some(state) => state.read(form),
-            None => load::<S>(version, None)?.read(form),
+            None => load::<S>(version, None)?.ok()?.read(form),
         });
         Some(match reply {
             Ok(reply) => Self::replied(version, &*reply?)
@@ -267,16 +317,48 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
     fn state(&self) -> Option<&dyn AnyState> {
         match &self.content {
             Content::Live(state) => Some(&*state.0),
-            Content::Empty { .. } | Content::Unknown(_) | Content::Panicked { .. } => None,
+            Content::Empty { .. } | Content::Unknown { .. } | Content::Panicked { .. } => None,
         }
     }
 
-    /// The content that `make` gives, which returns `None` for data that it cannot decode.
-    fn content_of(version: u32, make: impl FnOnce() -> Option<Arc<dyn AnyState>>) -> Content {
-        match G::run(make) {
-            Ok(Some(state)) => Content::Live(Shared(state)),
-            Ok(None) => Content::Unknown(version),
+    /// The content that `make` gives, which returns `None` for a version that this program lacks.
+    fn content_of(version: u32, make: impl FnOnce() -> Loaded) -> Content {
+        match G::run(make).map(Option::transpose) {
+            Ok(Ok(Some(state))) => Content::Live(Shared(state)),
+            Ok(Ok(None)) => Content::Unknown {
+                version,
+                misfit: None,
+            },
+            Ok(Err(error)) => Content::Unknown {
+                version,
+                misfit: Some(format!("its state does not fit: {error}")),
+            },
             Err(Panicked { message }) => Content::Panicked { version, message },
+        }
+    }
+
+    /// Counts a command, and hashes the state if that is due.
+    fn hash_if_due(&mut self) {
+        self.command_count += 1;
+        let command_count = self.command_count;
+        if command_count < self.hashing.due {
+            return;
+        }
+        let state = self.state();
+        let bytes = state.and_then(|it| G::run(|| it.encode_unchecked()).ok());
+        let bytes = bytes.unwrap_or_default();
+        // With multiples of a power of two, members hash after the same commands, wherever each of
+        // them has begun.
+        let interval = (bytes.len() / HASHED_BYTES + 1).next_power_of_two() as u64;
+        self.hashing = Hashing {
+            latest: Some(Checksum {
+                command_count,
+                hash: murmur3(&bytes).0,
+            }),
+            due: (command_count + 1).next_multiple_of(interval),
+        };
+        if let Some(fault) = &mut self.snapshot_fault {
+            fault.may_retry = true;
         }
     }
 
@@ -299,20 +381,27 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
             if let Some(reply @ Applied::Reply(_)) = self.try_read(command) {
                 return reply;
             }
-            self.content = Self::content_of(version, || load::<S>(version, None));
+            let initial = command.initial_states.iter().find(|(of, _)| *of == version);
+            let initial = initial.map(|(_, bytes)| &**bytes);
+            self.content = Self::content_of(version, || load::<S>(version, initial));
         }
         if let Content::Live(Shared(state)) = &mut self.content {
             let reply = G::run(|| {
                 if Arc::get_mut(state).is_none() {
                     *state = state.copy();
                 }
-                Arc::get_mut(state)?.apply(form)
+                let state = Arc::get_mut(state).expect("nobody shares a new copy");
+                state.apply(form)
             });
             self.content = match reply {
-                Ok(Some(reply)) => {
+                Ok(Ok(reply)) => {
+                    self.hash_if_due();
                     return Self::replied(version, &*reply).unwrap_or(Applied::ReplyLost);
                 }
-                Ok(None) => Content::Unknown(version),
+                Ok(Err(error)) => Content::Unknown {
+                    version,
+                    misfit: Some(format!("a command does not fit: {error}")),
+                },
                 Err(Panicked { message }) => Content::Panicked { version, message },
             };
         }
@@ -324,10 +413,10 @@ impl<S: StateMachine, G: Guard> Whole<S, G> {
         match &mut self.content {
             Content::Empty { version, .. } => *version = to.max(*version),
             Content::Live(Shared(state)) if state.version() < to => {
-                self.content = Self::content_of(to, || upgrade::<S>(&**state, to));
+                self.content = Self::content_of(to, || upgrade::<S>(&**state, to).map(Ok));
                 self.snapshot_fault = None;
             }
-            Content::Live(_) | Content::Unknown(_) | Content::Panicked { .. } => {}
+            Content::Live(_) | Content::Unknown { .. } | Content::Panicked { .. } => {}
         }
     }
 
@@ -396,8 +485,11 @@ impl<S: StateMachine, G: Guard> Application for Whole<S, G> {
     /// Encodes the whole store and cuts the bytes into parts. The sessions are included, because a
     /// reply that is stored in a session may be larger than a message.
     fn split(store: &Store<Self>) -> Store<Self, Parts<Self>> {
-        // Only a store that `prepare_snapshot` has refused has no encoding. It gets no parts.
-        let bytes = postcard::to_allocvec(store).unwrap_or_default();
+        // Only a store that `prepare_snapshot` has refused has no encoding. `join` refuses that.
+        let mut bytes = postcard::to_allocvec(store).unwrap_or_default();
+        // A new leader continues the transfer that the old one has begun. If the two run different
+        // releases, their bytes may differ, and the hash shows that. The transfer then restarts.
+        bytes.extend(murmur3(&bytes).0.to_le_bytes());
         let values = (0..)
             .zip(bytes.chunks(PART_BYTES).map(Bytes::from))
             .collect();
@@ -409,17 +501,64 @@ impl<S: StateMachine, G: Guard> Application for Whole<S, G> {
 
     fn join(parts: &Store<Self, Parts<Self>>) -> Option<Store<Self>> {
         let bytes = concatenate(parts.values.values());
-        let (store, rest) = postcard::take_from_bytes(&bytes).ok()?;
+        let (bytes, hash) = bytes.split_last_chunk()?;
+        if murmur3(bytes).0 != u64::from_le_bytes(*hash) {
+            return None;
+        }
+        let (store, rest) = postcard::take_from_bytes(bytes).ok()?;
         rest.is_empty().then_some(store)
     }
 
-    /// A command's digest is that of its latest form without the version. So a retry is recognised
-    /// after an upgrade, unless the encoding of the command has changed.
+    /// A command's digest is that of its latest form, without the version.
     fn digest(instruction: &Instruction<S>) -> Digest {
         match instruction {
-            Instruction::Command(command) => Digest::of(&command.forms.first().map(|it| &it.1)),
+            Instruction::Command(command) => form_digests(command).next().unwrap_or(Digest(0)),
             Instruction::Upgrade(_) | Instruction::Import(..) => Digest::of(&(2_u8, instruction)),
         }
+    }
+
+    fn kept(instruction: &Instruction<S>, reply: &Applied<S>) -> Applied<S> {
+        if let Instruction::Command(command) = instruction
+            && encoded_bytes(&command.forms) <= KEPT_COMMAND_BYTES_MAX
+        {
+            Applied::Kept(Encoded::new(command.forms.clone()), Box::new(reply.clone()))
+        } else {
+            reply.clone()
+        }
+    }
+
+    /// A retry may come through another release, which encodes the command in other bytes. So the
+    /// commands are compared as values. If that is impossible, the outcome is reported as unknown.
+    /// A conflict would tell the client that its command was not executed, and to send it again.
+    fn repeat(instruction: &Instruction<S>, record: &Record<Applied<S>>) -> Applied<S> {
+        let (first, reply) = if let Applied::Kept(first, reply) = &record.reply {
+            (Some(first), &**reply)
+        } else {
+            (None, &record.reply)
+        };
+        let is_retry = match instruction {
+            Instruction::Command(command)
+                if form_digests(command).any(|it| it == record.digest) =>
+            {
+                Some(true)
+            }
+            Instruction::Command(command) => {
+                first.and_then(|first| G::run(|| command.equals::<S>(first)).ok()?)
+            }
+            Instruction::Upgrade(_) | Instruction::Import(..) => {
+                Some(Self::digest(instruction) == record.digest)
+            }
+        };
+        match is_retry {
+            Some(true) => reply.clone(),
+            Some(false) => Self::CONFLICT,
+            None => Self::FORGOTTEN,
+        }
+    }
+
+    /// Leaves out the reply, whose bytes depend on the release. The state has its own [`Checksum`].
+    fn next_digest(before: Digest, client: u64, record: &Record<Applied<S>>) -> Digest {
+        Digest::of(&(before, client, record.serial, record.digest, record.moment))
     }
 
     fn operation_bytes(instruction: &Instruction<S>) -> usize {
@@ -428,21 +567,6 @@ impl<S: StateMachine, G: Guard> Application for Whole<S, G> {
 
     fn piece_bytes(piece: &Piece<Self>) -> usize {
         encoded_bytes(piece)
-    }
-
-    /// An `apply` that is not deterministic need not show in any reply, so the state is hashed too.
-    fn checksum(&mut self) -> u64 {
-        if let Some(rest) = self.unhashed.checked_sub(1) {
-            self.unhashed = rest;
-            return 0;
-        }
-        let bytes = self.state().and_then(|it| G::run(|| it.for_hashing()).ok());
-        let bytes = bytes.unwrap_or_default();
-        self.unhashed = (bytes.len() / HASHED_BYTES) as u64;
-        if let Some(fault) = &mut self.snapshot_fault {
-            fault.may_retry = true;
-        }
-        murmur3(&bytes).0
     }
 
     fn prepare_snapshot(&mut self) -> bool {
@@ -460,9 +584,9 @@ impl<S: StateMachine, G: Guard> Application for Whole<S, G> {
     }
 
     fn failure(&self) -> Option<String> {
-        let version = match &self.content {
+        let (version, misfit) = match &self.content {
             Content::Empty { .. } | Content::Live(_) => return None,
-            Content::Unknown(version) => *version,
+            Content::Unknown { version, misfit } => (*version, misfit),
             Content::Panicked { version, message } => {
                 return Some(format!(
                     "the state machine of version {version} panicked ({message}), and nothing was \
@@ -470,13 +594,15 @@ impl<S: StateMachine, G: Guard> Application for Whole<S, G> {
                 ));
             }
         };
-        let advice = if S::VERSION < version {
-            "the cluster was upgraded, so start the new program"
-        } else if load::<S>(version, None).is_none() {
-            "keep the state machine of that version as `PREVIOUS`"
-        } else {
-            "its types have changed, so put them back, and make the change in a new state machine \
-             with a higher `VERSION` and the old one as `PREVIOUS`"
+        let advice = match misfit {
+            Some(misfit) => format!(
+                "{misfit}. Run a program whose types fit: see \"Editing your types\" in quorate's \
+                 book"
+            ),
+            None if S::VERSION < version => {
+                "the cluster was upgraded, so start the new program".into()
+            }
+            None => "keep the state machine of that version as `PREVIOUS`".into(),
         };
         Some(format!(
             "the cluster has data of version {version}, which this program of version {} cannot \
@@ -484,6 +610,11 @@ impl<S: StateMachine, G: Guard> Application for Whole<S, G> {
             S::VERSION
         ))
     }
+}
+
+/// The digests of the forms of a command, the latest first.
+fn form_digests<T>(command: &Encoded<T>) -> impl Iterator<Item = Digest> {
+    command.forms.iter().map(|(_, bytes)| Digest::of(bytes))
 }
 
 fn encoded_bytes(value: &impl Serialize) -> usize {
@@ -498,7 +629,8 @@ impl<S, G> Default for Whole<S, G> {
                 version: 0,
                 imported: Map::new(),
             },
-            unhashed: 0,
+            command_count: 0,
+            hashing: Hashing::default(),
             snapshot_fault: None,
             types: PhantomData,
         }
@@ -521,11 +653,11 @@ impl<S: StateMachine, G: Guard> Serialize for Whole<S, G> {
                 let bytes = self.encoded_state().map_err(T::Error::custom)?;
                 Stored::Live(state.version(), Bytes::from(&bytes))
             }
-            Content::Unknown(version) | Content::Panicked { version, .. } => {
+            Content::Unknown { version, .. } | Content::Panicked { version, .. } => {
                 Stored::Unknown(*version)
             }
         };
-        (stored, self.unhashed).serialize(serializer)
+        (stored, self.command_count).serialize(serializer)
     }
 }
 
@@ -533,17 +665,20 @@ impl<S: StateMachine, G: Guard> Serialize for Whole<S, G> {
 /// may replace it.
 impl<'de, S: StateMachine, G: Guard> Deserialize<'de> for Whole<S, G> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        let (stored, unhashed) = Deserialize::deserialize(deserializer)?;
+        let (stored, command_count) = Deserialize::deserialize(deserializer)?;
         let content = match stored {
             Stored::Empty(version, imported) => Content::Empty { version, imported },
             Stored::Live(version, bytes) => {
                 Self::content_of(version, || load::<S>(version, Some(&bytes)))
             }
-            Stored::Unknown(version) => Content::Unknown(version),
+            Stored::Unknown(version) => Content::Unknown {
+                version,
+                misfit: None,
+            },
         };
         Ok(Self {
             content,
-            unhashed,
+            command_count,
             ..Self::default()
         })
     }
@@ -554,7 +689,7 @@ impl<S, G> Debug for Whole<S, G> {
         match &self.content {
             Content::Live(state) => state.fmt(f),
             Content::Empty { imported, .. } if imported.is_empty() => f.write_str("Empty"),
-            Content::Empty { .. } | Content::Unknown(_) | Content::Panicked { .. } => {
+            Content::Empty { .. } | Content::Unknown { .. } | Content::Panicked { .. } => {
                 self.content.fmt(f)
             }
         }
@@ -606,4 +741,28 @@ impl Hash for Shared {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
         self.0.hash_into(hasher);
     }
+}
+
+impl Ord for Hashing {
+    fn cmp(&self, _: &Self) -> Ordering {
+        Ordering::Equal
+    }
+}
+
+impl PartialOrd for Hashing {
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
+
+impl PartialEq for Hashing {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for Hashing {}
+
+impl Hash for Hashing {
+    fn hash<H: Hasher>(&self, _: &mut H) {}
 }

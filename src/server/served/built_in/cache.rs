@@ -205,7 +205,7 @@ impl Calls for Cache {
         Ok(call)
     }
 
-    fn answer(event: Event, client: &mut Client, _: &State<Self>) -> Answer {
+    fn answer(&self, event: Event, client: &mut Client, _: &State<Self>) -> Answer {
         match event {
             Event::Got { value, age, .. } => match (client.age_tick_ms, age) {
                 (None, _) => Answer::Value(value),

@@ -84,7 +84,7 @@ impl Calls for Causal {
         key_value::call(self, call_id, command, token.clone())
     }
 
-    fn answer(event: Event, session: &mut Vector, _: &State<Self>) -> Answer {
+    fn answer(&self, event: Event, session: &mut Vector, _: &State<Self>) -> Answer {
         if let Some(token) = event.token() {
             session.merge(token);
         }

@@ -276,7 +276,7 @@ impl Calls for Rebalance {
         Ok(Call::Change { call_id, proposal })
     }
 
-    fn answer(event: Event, _: &mut Client, state: &State<Self>) -> Answer {
+    fn answer(&self, event: Event, _: &mut Client, state: &State<Self>) -> Answer {
         match event {
             Event::Database(event) => answer(event),
             // The decision only announces or aborts the change. `INFO` shows when an announced

@@ -94,7 +94,7 @@ impl Calls for Gossip {
         key_value::call(self, call_id, command, Overwrites::Local)
     }
 
-    fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {
+    fn answer(&self, event: Event, (): &mut (), _: &State<Self>) -> Answer {
         match event {
             Event::Done { .. } => Answer::Done,
             Event::Got { values, .. } => Answer::Siblings(values),

@@ -121,7 +121,7 @@ impl Calls for Batch {
         }
     }
 
-    fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {
+    fn answer(&self, event: Event, (): &mut (), _: &State<Self>) -> Answer {
         let too_long =
             || Answer::Refused(std::format!("an item has at most {ITEM_BYTES_MAX} bytes"));
         match event {

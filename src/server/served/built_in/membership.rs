@@ -16,7 +16,7 @@ use crate::served::{
 use crate::settings::Cluster;
 use crate::settings::profile::{Profile, Suggestion};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
-use quorate_protocols::membership::lease::{self, Epoch, Outcome, VALUE_BYTES_MAX};
+use quorate_protocols::membership::lease::{self, Outcome, VALUE_BYTES_MAX};
 use quorate_protocols::membership::singleton::{self, Role};
 use quorate_protocols::membership::swim::{RELAYS_MAX, Status};
 use quorate_protocols::membership::{Call, Event, Membership};
@@ -101,7 +101,7 @@ impl Calls for Membership {
         }
     }
 
-    fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {
+    fn answer(&self, event: Event, (): &mut (), _: &State<Self>) -> Answer {
         let Event::Singleton(singleton::Event::Lease(lease::Event::Done { outcome, .. })) = event
         else {
             return Answer::Unknown;

@@ -239,7 +239,7 @@ impl<K: MemberKeys> Calls for Pbft<K> {
         })
     }
 
-    fn answer(event: Event, _: &mut Serials, _: &State<Self>) -> Answer {
+    fn answer(&self, event: Event, _: &mut Serials, _: &State<Self>) -> Answer {
         let Event::Refused { refusal, .. } = event else {
             let reply = event.into_reply();
             return reply.map_or(Answer::Unknown, key_value::answer);
@@ -420,10 +420,6 @@ impl<K: MemberKeys> RequestIds<Self> for Pbft<K> {
 }
 
 impl<K: MemberKeys> Members<Self> for Pbft<K> {
-    fn byzantine_max(&self) -> usize {
-        self.sizes.honest - 1
-    }
-
     /// Always true. A replica that has lost its disk may contradict its earlier statements, so it
     /// counts as one of the f faulty replicas until a checkpoint covers those statements.
     fn tolerates_empty_disk(&self, _: NodeId) -> bool {

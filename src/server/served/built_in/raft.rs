@@ -9,12 +9,12 @@ use crate::served::request_ids::{self, Serials, remembered};
 use crate::served::{
     Answer, Applied, Audit, Calls, Command, FromSettings, FullCopy, Health, IssuedId, Leadership,
     Line, MachineStatus, Members, Progress, RememberedRequest, RequestIds, SalvageError, Salvaged,
-    Served, Stored, Transactions,
+    Served, StateChecksum, Stored, Transactions,
 };
 use crate::settings::Cluster;
 use crate::settings::profile::{Data, Deduplication, MemberChanges, Profile, Replication};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
-use quorate_protocols::consensus::raft::server::{Call, Event, Message, Server};
+use quorate_protocols::consensus::raft::server::{Call, Event, Server};
 use quorate_protocols::consensus::raft::{
     self, Application, EncodingError, Index, Outcome, Refusal, Role, Snapshots, Store,
 };
@@ -75,6 +75,11 @@ pub trait Front: Application<Query = <Self as Application>::Operation> {
 
     /// See [`Health::snapshot_fault`].
     fn snapshot_fault(&self) -> Option<&str> {
+        None
+    }
+
+    /// See [`Applied::checksum`].
+    fn checksum(&self) -> Option<StateChecksum> {
         None
     }
 
@@ -183,10 +188,6 @@ impl<A: Front> Served for Server<A> {
             .or_else(|| self.timeouts.conflict())
     }
 
-    fn is_heartbeat(message: &Message<A>) -> bool {
-        message.is_heartbeat()
-    }
-
     fn as_request_ids(&self) -> Option<&dyn RequestIds<Self>> {
         Some(self)
     }
@@ -237,7 +238,7 @@ impl<A: Front> Calls for Server<A> {
         Ok(Call::new(call_id, operation, request_id))
     }
 
-    fn answer(event: Event<A>, _: &mut Serials, state: &State<Self>) -> Answer {
+    fn answer(&self, event: Event<A>, _: &mut Serials, state: &State<Self>) -> Answer {
         if let Event::Refused { refusal, .. } = event {
             return answer_refusal(refusal, state);
         }
@@ -309,6 +310,7 @@ impl<A: Front> Health for Server<A> {
         Some(Applied {
             position: state.volatile.raft.commit.0,
             digest: state.volatile.raft.store.digest.0,
+            checksum: state.volatile.raft.store.values.checksum(),
         })
     }
 
@@ -359,7 +361,7 @@ impl<A: Front> Health for Server<A> {
                     .push(Line::number(&format!("lag_{node}"), lag));
             }
         }
-        state.volatile.store.values.add_status(&mut status);
+        state.volatile.raft.store.values.add_status(&mut status);
         status
     }
 

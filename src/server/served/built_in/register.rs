@@ -72,7 +72,7 @@ impl Calls for Register {
         key_value::call(self, call_id, command, ())
     }
 
-    fn answer(event: Event, (): &mut (), _: &State<Self>) -> Answer {
+    fn answer(&self, event: Event, (): &mut (), _: &State<Self>) -> Answer {
         let Event::Refused { refusal, .. } = event else {
             let reply = event.into_reply();
             return reply.map_or(Answer::Unknown, key_value::answer);

@@ -173,14 +173,15 @@ impl At<'_> {
 
 impl Values {
     /// Inspects a value that a step produced. If an earlier value has the same hash, the two must
-    /// be equal; with `is_thorough`, their encodings must be equal too.
-    fn inspect(&mut self, at: At<'_>, what: &str, value: &AnyValue, is_thorough: bool) {
+    /// be equal; with `is_thorough`, their encodings must be equal too. Returns true if the value
+    /// is new.
+    fn inspect(&mut self, at: At<'_>, what: &str, value: &AnyValue, is_thorough: bool) -> bool {
         let hash = fingerprint(value);
         if let Some(known) = self.by_hash.get(&hash) {
             if known != value || is_thorough && known.encoding() != value.encoding() {
                 at.fail_to_distinguish("`Hash`", known, value);
             }
-            return;
+            return false;
         }
         if let Err(evidence) = value.round_trip() {
             at.fail_to_encode(what, &evidence);
@@ -190,6 +191,7 @@ impl Values {
             at.fail_to_distinguish("`Ord`", &known, value);
         }
         self.by_hash.insert(hash, value.clone());
+        true
     }
 }
 
@@ -273,8 +275,15 @@ impl<'w> Inspector<'w> {
             effect.after = self.inspect_node(at, &effect.after);
         }
         for sent in &effect.sent {
-            self.messages
+            let is_new = self
+                .messages
                 .inspect(at, "a message", &sent.message, is_thorough);
+            if is_new
+                && let Some(encoding) = self.world.named_encoding
+                && let Err(error) = (encoding.of_message)(&sent.message)
+            {
+                at.fail_to_encode("a message", &format!("{:?}: {error}", sent.message));
+            }
         }
         for timer in &effect.timers {
             self.timers.inspect(at, "a timer", timer, is_thorough);
@@ -364,6 +373,12 @@ impl<'w> Inspector<'w> {
         if self.durable_states.insert(durable) {
             if let Err(evidence) = node.round_trip_durable() {
                 at.fail_to_encode("the durable state", &evidence);
+            }
+            if let Some(encoding) = self.world.named_encoding
+                && let Err(error) = (encoding.of_durable_state)(node)
+            {
+                let [durable, _] = node.parts();
+                at.fail_to_encode("the durable state", &format!("{durable:?}: {error}"));
             }
             // The runtime compacts a journal into the changes since the empty disk, so replaying
             // those must work too.

@@ -10,12 +10,14 @@ use std::time::Duration;
 use quorate_linearizability::{
     Event, History, Limits, Operation, OperationId, Report, Verdict, check_function,
 };
+use quorate_machine::encoding::encode;
 use quorate_machine::protocol::{Answer, Member, Numbered, Protocol};
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, Value};
 
 use crate::reductions::permutation::Permutation;
 use crate::world::World;
 use crate::world::action::Cut;
+use crate::world::erased::NamedEncoding;
 use crate::world::explanation::explain;
 use crate::world::ghost::Ghost;
 use crate::world::node::{AnyMachine, downcast_machines, erase_machines};
@@ -378,8 +380,18 @@ impl<P: Protocol> WorldOf<P> {
     pub fn of(name: &str, count: usize, protocol: P) -> Self {
         let description = format!("{count} nodes of {protocol:?}");
         let first = Member::new(protocol, NodeId(0), NodeSet::EMPTY);
+        let named_encoding = NamedEncoding {
+            of_message: |message| encode(message.typed::<P::Message>()).map(drop),
+            of_durable_state: |node| match node.typed::<Variant<Member<P>>>().durable() {
+                Some(durable) => encode(durable).map(drop),
+                None => Ok(()),
+            },
+        };
         Self::of_peers(name, count, &first)
-            .with(|world| world.faults.has_signatures = P::SIGNS)
+            .with(|world| {
+                world.faults.has_signatures = P::SIGNS;
+                world.named_encoding = Some(named_encoding);
+            })
             .describe(&description)
     }
 }

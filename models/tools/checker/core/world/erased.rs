@@ -7,6 +7,7 @@ use std::fmt;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
+use quorate_machine::encoding::Unencodable;
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::reductions::permutation::Permutation;
@@ -22,7 +23,7 @@ use crate::world::explanation::notes::Notes;
 use crate::world::ghost::AnyGhost;
 use crate::world::memo::Memo;
 use crate::world::new_clients::Menu;
-use crate::world::node::AnyMachine;
+use crate::world::node::{AnyMachine, AnyNode};
 use crate::world::picture::Draw;
 use crate::world::prefix::AnyStep;
 use crate::world::property::{Condition, Kind, Plan, Property, Scope};
@@ -41,6 +42,14 @@ pub const INVARIANTS: &str = "local invariants hold";
 
 /// Given the machines of a world, makes those of a cluster with so many nodes.
 pub(super) type Resize = fn(&[Arc<dyn AnyMachine>], usize) -> Vec<Arc<dyn AnyMachine>>;
+
+/// Tests that values survive [the encoding](quorate_machine::encoding) of a deployed protocol. It
+/// refuses a few values that postcard gives back, such as `Some(None)`.
+#[derive(Clone, Copy)]
+pub(crate) struct NamedEncoding {
+    pub(crate) of_message: fn(&AnyValue) -> Result<(), Unencodable>,
+    pub(crate) of_durable_state: fn(&AnyNode) -> Result<(), Unencodable>,
+}
 
 /// A [`World`] with the types of its machine and its ghost erased.
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
@@ -71,6 +80,8 @@ pub struct AnyWorld {
     pub(super) lifted: Option<Arc<Self>>,
     /// Makes the machines of a larger cluster, if the world knows how to.
     pub(super) resize: Option<Resize>,
+    /// The tests of the encoding with names, if the nodes are deployed with that.
+    pub(crate) named_encoding: Option<NamedEncoding>,
     /// The network, and the faults that may happen.
     pub faults: Faults,
     pub(crate) ghost: AnyGhost,
@@ -169,6 +180,7 @@ impl Clone for AnyWorld {
             menu: self.menu.clone(),
             lifted: self.lifted.clone(),
             resize: self.resize,
+            named_encoding: self.named_encoding,
             faults: self.faults.clone(),
             ghost: self.ghost.clone(),
             properties: self.properties.clone(),
@@ -232,6 +244,7 @@ impl AnyWorld {
             menu: None,
             lifted: None,
             resize: None,
+            named_encoding: None,
             faults: Faults::NONE,
             ghost,
             properties: Vec::new(),
