@@ -142,18 +142,14 @@ pub enum Change {
     SessionsCleared,
 }
 
-/// Returns the changes between two versions of a map: first the changed entries, then the removed
-/// ones.
+/// Returns the changes between two versions of a map.
 fn differences<K: Element + Ord, V: Element + PartialEq, T: Tree<K, V>>(
     new: &MapOf<K, V, T>,
     old: &MapOf<K, V, T>,
     change: impl Fn(K, Option<V>) -> Change,
 ) -> Vec<Change> {
-    let changed = new.changed_since(old);
-    let changed = changed.map(|(key, value)| (key, Some(value.clone())));
-    let removed = new.removed_since(old).map(|key| (key, None));
-    let both = changed.chain(removed);
-    both.map(|(key, value)| change(key.clone(), value))
+    new.differences(old)
+        .map(|(key, value)| change(key.clone(), value.cloned()))
         .collect()
 }
 

@@ -350,18 +350,15 @@ impl Service {
     /// Returns the keys that were written or removed since `old`. Memory that both states share is
     /// not inspected.
     fn keys_changed_since<'a>(&'a self, old: &'a Self) -> impl Iterator<Item = Key> {
-        let rows = self.values.rows();
-        let values = rows
-            .changed_since(old.values.rows())
-            .map(|(name, _)| name)
-            .chain(rows.removed_since(old.values.rows()))
-            .map(|name| Key::Value(name.clone()));
+        let values = self
+            .values
+            .rows()
+            .differences(old.values.rows())
+            .map(|(name, _)| Key::Value(name.clone()));
         let sessions = self
             .sessions
-            .changed_since(&old.sessions)
-            .map(|(client, _)| client)
-            .chain(self.sessions.removed_since(&old.sessions))
-            .map(|client| Key::Session(*client));
+            .differences(&old.sessions)
+            .map(|(client, _)| Key::Session(*client));
         values.chain(sessions)
     }
 

@@ -56,11 +56,9 @@ impl Database {
         let cells = &after.table.cells;
         let promises = &after.promises;
         let changed = cells
-            .changed_since(&before.table.cells)
+            .differences(&before.table.cells)
             .map(|(key, _)| key)
-            .chain(cells.removed_since(&before.table.cells))
-            .chain(promises.changed_since(&before.promises).map(|(key, _)| key))
-            .chain(promises.removed_since(&before.promises));
+            .chain(promises.differences(&before.promises).map(|(key, _)| key));
         for key in changed {
             if self.promises == Promises::Freed {
                 match promises.get(key).and_then(Promise::open_ballot) {

@@ -148,6 +148,15 @@ impl<C: Element + Ord, R: Element + Ord> Records<C, R> {
         self.of.changed_since(&older.of)
     }
 
+    /// Returns each client whose record differs from that in `older`, with its record here if it
+    /// has one.
+    pub fn differences<'a>(
+        &'a self,
+        older: &'a Self,
+    ) -> impl Iterator<Item = (&'a C, Option<&'a Record<R>>)> {
+        self.of.differences(&older.of)
+    }
+
     /// Returns the clients whose records have expired since `older`, an earlier version of these
     /// records.
     pub fn removed_since<'a>(&'a self, older: &'a Self) -> impl Iterator<Item = &'a C> {
