@@ -38,8 +38,9 @@
 //! messages may be lost, repeated and reordered.
 //!
 //! **Leaves out.** Changes of the members (§6), snapshots (§7), and the sessions, no-op entries and
-//! fast reads of §8. The log only grows, and a leader sends a follower all that it lacks in every
-//! request. Without pre-votes, one server that can send but hears nothing may stop the cluster.
+//! fast reads of §8. The log only grows, and a leader repeats an entry in every request until the
+//! follower has acknowledged it. Without pre-votes, one server that can send but hears nothing may
+//! stop the cluster.
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
@@ -56,6 +57,10 @@ pub type Term = u64;
 pub type Index = usize;
 /// The replicated state machine: variables with one-letter names, as in Figure 1.
 pub type Variables = BTreeMap<char, u64>;
+
+/// The most entries in one request. Without a limit, a follower that lags would get ever longer
+/// requests, one for each call, and so fall further behind.
+pub const ENTRIES_MAX: usize = 128;
 
 type Server = Node<Raft>;
 
@@ -372,11 +377,12 @@ fn replicate(server: &mut Server) {
 /// Leaders: send the entries from nextIndex on. That index is at most one past the end of the log.
 fn send_entries(server: &mut Server, follower: NodeId, next_index: Index) {
     let prev_log_index = next_index - 1;
+    let unacknowledged = server.durable.log.suffix(prev_log_index);
     let request = Message::AppendEntries {
         term: server.durable.current_term,
         prev_log_index,
         prev_log_term: server.durable.term_at(prev_log_index).unwrap_or(0),
-        entries: server.durable.log.suffix(prev_log_index).cloned().collect(),
+        entries: unacknowledged.take(ENTRIES_MAX).cloned().collect(),
         leader_commit: server.volatile.commit_index,
     };
     server.send(follower, request);
@@ -474,8 +480,10 @@ fn on_append_entries(
         }
     }
     // 5. If leaderCommit > commitIndex, set commitIndex = min(leaderCommit, last new entry).
-    if leader_commit > server.volatile.commit_index {
-        server.volatile.commit_index = leader_commit.min(last_new_index);
+    //    A request may end before commitIndex, which must not decrease then.
+    let known_committed = leader_commit.min(last_new_index);
+    if known_committed > server.volatile.commit_index {
+        server.volatile.commit_index = known_committed;
         apply_committed(server);
     }
     answer_entries(server, leader, true, last_new_index);

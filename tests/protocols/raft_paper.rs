@@ -1,11 +1,12 @@
-//! Raft as in its paper: the contract of every machine, whatever arrives.
+//! Raft as in its paper: the contract of every machine, whatever arrives, and logs that are longer
+//! than those of the worlds.
 
 use proptest::collection::vec;
 use proptest::prelude::*;
 use quorate_checker::contract;
 use quorate_machine::protocol::{Member, Numbered};
-use quorate_machine::{NodeId, NodeSet};
-use quorate_papers::raft::{Command, Entry, Index, Message, Raft, Term, Timer};
+use quorate_machine::{Input, NodeId, NodeSet, Output, boot, step};
+use quorate_papers::raft::{Command, ENTRIES_MAX, Entry, Index, Message, Raft, Term, Timer};
 
 use crate::harness::{any_move, any_of, call_id, node};
 
@@ -65,4 +66,55 @@ proptest! {
     ) {
         contract::check(&Member::new(Raft, NodeId(id), NodeSet::first(count)), moves);
     }
+}
+
+#[test]
+fn a_long_log_travels_in_bounded_requests_and_an_old_one_lowers_no_commit_index() {
+    let [leader, follower] = [0, 1].map(|id| Member::new(Raft, NodeId(id), NodeSet::first(2)));
+    let mut states = [&leader, &follower].map(|it| boot(it, <_>::default()).state);
+    // Takes a step of one server, and returns the message that it sends to the other.
+    let mut run = |at: usize, input| {
+        let stepped = step([&leader, &follower][at], states[at].clone(), input);
+        states[at] = stepped.state;
+        let outputs = stepped.sealed.persist(|_| Ok::<(), ()>(())).unwrap();
+        let sent = outputs.into_iter().find_map(|output| match output {
+            Output::Send { message, .. } => Some(message),
+            Output::SetTimer(_) | Output::CancelTimer(_) | Output::Event(_) => None,
+        });
+        (sent, states[at].volatile.commit_index)
+    };
+    let from = |id, message: Option<Message>| Input::Message {
+        from: NodeId(id),
+        message: message.unwrap(),
+    };
+    let (request_vote, _) = run(0, Input::Timer(Timer::Election));
+    let (vote, _) = run(1, from(0, request_vote));
+    run(0, from(1, vote));
+    let length = 3 * ENTRIES_MAX;
+    for id in 0..length as u64 {
+        run(0, Input::Call(Numbered(id, Command::Set('x', id))));
+    }
+    let mut requests = Vec::new();
+    let mut commit_index = 0;
+    for _ in 0..4 {
+        let (request, _) = run(0, Input::Timer(Timer::Heartbeat));
+        let result;
+        (result, commit_index) = run(1, from(0, request.clone()));
+        run(0, from(1, result));
+        requests.extend(request);
+    }
+    assert_eq!(commit_index, length);
+
+    // A leader that has stepped back sends the first entries again, with a later commit index.
+    let mut first = requests.remove(0);
+    if let Message::AppendEntries {
+        entries,
+        leader_commit,
+        ..
+    } = &mut first
+    {
+        assert_eq!(entries.len(), ENTRIES_MAX);
+        *leader_commit = length + 1;
+    }
+    assert_eq!(run(1, from(0, Some(first))).1, length);
 }
