@@ -56,7 +56,13 @@ fn describe(value: &Value<'_>, place: &str, parts: &mut BTreeSet<String>) -> Str
         Value::Map(pairs) => list(pairs.iter().flat_map(|it| [&it.0, &it.1]).collect()),
         Value::Option(it) => format!("Option{}", list(it.as_deref().into_iter().collect())),
         Value::Tuple(values) => describe_tuple(values, place, parts),
-        Value::Struct(it) => describe_data(&it.data, &it.name, place, parts),
+        Value::Struct(it) => match &it.data {
+            // Many fields share this wrapper, which takes no bytes. Each needs samples of its own.
+            Data::Struct { fields } if it.name == "NewValue" => {
+                describe(&fields[0].1, place, parts)
+            }
+            data => describe_data(data, &it.name, place, parts),
+        },
         Value::Enum(it) => {
             let name = format!("{}::{}", it.name, it.variant);
             parts.insert(format!("{place} is {name}"));
