@@ -364,6 +364,15 @@ fn hello_and_info_state_a_version_of_redis_beside_our_own() {
 
 /// The book warns of this: a request id covers a transaction only if all of it is sent again.
 #[test]
+fn a_scan_may_begin_with_an_empty_cursor() {
+    let members = Members::start("raft", 1, LONG_DEADLINE);
+    eventually("a write", || members.ask(0, "SET colour green") == "OK");
+    let replies = pipelined(&mut members.connect(0), &[&["SCAN", ""], &["SCAN", "0"]]);
+    assert!(replies[0].contains("colour"), "{replies:?}");
+    assert_eq!(replies[0], replies[1]);
+}
+
+#[test]
 fn the_second_half_of_a_transaction_runs_twice_if_it_is_resent_alone() {
     let members = Members::start("raft", 1, LONG_DEADLINE);
     let mut client = members.connect_patiently(members.leader());

@@ -332,7 +332,8 @@ fn flush(options: &[Bytes]) -> Result<Plan, &'static str> {
 }
 
 fn scan(cursor: &Bytes, options: &[Bytes], cursors: Cursors) -> Result<Plan, &'static str> {
-    let cursor = cursor.number();
+    // Symfony Cache begins with an empty cursor if it uses Predis, and Redis reads that as 0.
+    let cursor = cursor.number().or(cursor.is_empty().then_some(0));
     let known = cursors
         .borrow()
         .iter()
