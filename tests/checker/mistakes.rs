@@ -139,6 +139,27 @@ fn a_durable_field_that_serde_skips_is_named() {
     assert_breaks(copier::<Skipped, u8, u8>(), Rule::Encodable, &phrases);
 }
 
+type Single = Option<u8>;
+type Nested = Option<Single>;
+
+sample!(Nested, number => (number > 0).then_some(None));
+sample!(Single, number => (number > 0).then_some(0));
+
+/// The checker's own encoding gives this value back, but that of a deployed node does not.
+#[test]
+fn some_none_is_refused_in_a_durable_state_and_in_a_message() {
+    let in_state = copier::<Nested, u8, u8>();
+    assert_breaks(
+        in_state,
+        Rule::Encodable,
+        &["the durable state", "`Some(None)`"],
+    );
+    let in_message = copier::<u8, Nested, u8>();
+    assert_breaks(in_message, Rule::Encodable, &["a message", "`Some(None)`"]);
+    let twin = check_of(copier::<Single, Single, u8>());
+    assert_eq!(run(&twin, 1).unwrap().mismatch, None);
+}
+
 #[test]
 fn a_flattened_durable_field_cannot_be_encoded() {
     let phrases = ["n0 starts", "Flattened { inner:", "cannot be encoded"];
