@@ -179,8 +179,8 @@ fn read<T: Value>(bytes: &[u8]) -> Result<T, Error> {
     T::deserialize(&mut rmp_serde::Deserializer::from_read_ref(bytes).with_human_readable())
 }
 
-/// The decoder's own limit does not count the variants of an enum. To a pass that ignores the types,
-/// those are maps, which it does count.
+/// The decoder's own limit does not count the variants of an enum. To a pass that ignores the
+/// types, those are maps, which it does count.
 fn is_too_deep(bytes: &[u8]) -> bool {
     let mut deserializer = rmp_serde::Deserializer::from_read_ref(bytes);
     deserializer.set_max_depth(DEPTH_MAX);

@@ -786,7 +786,7 @@ impl<M: Served> Member<M> {
                 .map(|it| self.standing.may_stop(&it)),
             uncollected: stored.iter().map(Stored::uncollected).sum(),
             details: self.details(),
-            counts: metrics::counts(transport, flush.statistics(), &stored),
+            counts: metrics::counts(transport, flush.statistics().as_ref(), &stored),
         }
     }
 
@@ -853,10 +853,7 @@ impl<M: Served> Member<M> {
                 return Ok(None);
             }
             RequestKind::Disconnected => {
-                self.held.retain(|held| held.order.connection != connection);
-                self.requests.disconnect(connection);
-                self.exports.remove(&connection);
-                self.fetches.remove(&connection);
+                self.disconnect(connection);
                 return Ok(None);
             }
             RequestKind::RequestId(draft, key) => match self.issue(draft) {
@@ -897,6 +894,14 @@ impl<M: Served> Member<M> {
         // The receiver may be gone.
         let _ = reply_to.try_send(Reply::Value(value));
         Ok(None)
+    }
+
+    /// Frees all that the member keeps for a connection.
+    fn disconnect(&mut self, connection: u64) {
+        self.held.retain(|held| held.order.connection != connection);
+        self.requests.disconnect(connection);
+        self.exports.remove(&connection);
+        self.fetches.remove(&connection);
     }
 
     /// Completes a request id.

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use quorate_machine::encoding::{decode, encode, encode_unchecked};
 use quorate_machine::{
-    Data, Durable, Input, Machine, Map, Never, NodeId, Outbox, Output, Seq, Signature, Signed,
-    State, Step, Value, boot, state, step,
+    Data, Durable, Input, Machine, Map, Never, NodeId, Outbox, Output, Seq, Signed, State, Step,
+    Value, boot, state, step,
 };
 use quorate_protocols::consensus::raft::{
     Application as _, Applied, Command, Encoded, Index, Instruction, Previous, RequestId,
@@ -261,7 +261,8 @@ lines! {
             #[derive(Default)] enum New { Cash, #[default] Card }
         } = T { kind: New::Cash, sum: 1 };
     }
-    smaller_changes: "Turn a `Vec` into a `Seq` or a `BTreeMap` into a `Map`, or give a struct a `Default`" {
+    smaller_changes: "Turn a `Vec` into a `Seq` or a `BTreeMap` into a `Map`, or give a \
+        struct a `Default`" {
         old {
             #[derive(Default)] struct T { log: Vec<u8>, map: BTreeMap<u8, u8>, limits: Whole }
             #[derive(Default)] #[repr(C)] struct Whole { low: u8, high: Option<u8> }
@@ -272,16 +273,19 @@ lines! {
             limits: Limits { low: 1, high: Some(2) },
         };
     }
-    larger_changes: "Turn a `Seq` into a `Vec` or a `Map` into a `BTreeMap`, or take the `Default` from a struct" {
+    larger_changes: "Turn a `Seq` into a `Vec` or a `Map` into a `BTreeMap`, or take the \
+        `Default` from a struct" {
         old { #[derive(Default)] struct T { limits: Limits } } =
             T { limits: Limits { low: 1, high: Some(2) } };
         new {
             #[derive(Default)] struct T { limits: Whole }
-            #[derive(Default)] #[repr(C)] struct Whole { #[serde(default)] low: u8, high: Option<u8> }
+            #[derive(Default)] #[repr(C)]
+            struct Whole { #[serde(default)] low: u8, high: Option<u8> }
         } = T { limits: Whole { low: 1, high: Some(2) } };
         names "`limits.low`";
     }
-    unused_removed: "Remove a variant that was never stored, or a field that was always 0, `false`, `None` or empty" {
+    unused_removed: "Remove a variant that was never stored, or a field that was always 0, \
+        `false`, `None` or empty" {
         old { #[derive(Default)] struct T { kind: Kind, note: String, sum: u8 } } =
             T { sum: 1, ..T::default() };
         new {
@@ -328,7 +332,7 @@ lines! {
     }
     statement_edited: "Add or reorder the fields of a signed statement" {
         old { #[derive(Default)] struct T { vote: Option<Signed<Limits>> } } = T {
-            vote: Some(Signed { by: NodeId(1), value: <_>::default(), signature: Signature(vec![1]) }),
+            vote: Some(Signed { by: NodeId(1), value: <_>::default(), signature: <_>::default() }),
         };
         new {
             #[derive(Default)] struct T { vote: Option<Signed<New>> }

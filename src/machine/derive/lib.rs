@@ -15,7 +15,8 @@ use quote::{ToTokens as _, format_ident, quote, quote_spanned};
 use syn::punctuated::Punctuated;
 use syn::spanned::Spanned as _;
 use syn::{
-    Attribute, Data, DeriveInput, Field, Fields, Ident, Meta, Path, Token, Type, parse_quote,
+    Attribute, Data, DeriveInput, Field, Fields, Generics, Ident, Meta, Path, Token, Type,
+    parse_quote,
 };
 
 /// serde's attributes with which a struct is not stored as the sum of its fields.
@@ -48,12 +49,7 @@ pub fn derive_durable(input: proc_macro::TokenStream) -> proc_macro::TokenStream
 fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
     let machine = path_of_framework(&input.attrs)?;
     let name = &input.ident;
-    let mut generics = input.generics.clone();
-    for parameter in input.generics.type_params() {
-        let parameter = &parameter.ident;
-        let bounds = &mut generics.make_where_clause().predicates;
-        bounds.push(parse_quote!(#parameter: #machine::Value));
-    }
+    let generics = bounded_by_value(&input.generics, &machine);
     let (parameters, arguments, bounds) = generics.split_for_impl();
     let predicates = bounds.into_iter().flat_map(|it| &it.predicates);
     // `state!` also declares messages, which have no default. A false bound is an error, but with
@@ -76,22 +72,12 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
             .clone()
             .unwrap_or_else(|| format_ident!("_{}", member));
         let ty = replace_self(field.ty.to_token_stream(), &quote!(#name #arguments));
-        let encoding = serde_attributes(&field.attrs, &ENCODING);
         let naming = serde_attributes(&field.attrs, &NAMING);
         let is_durable = is_durable(field, &ty, input, &machine)?;
         // If the type lacks a trait, the compiler is to point at the field.
         let span = field.ty.span().resolved_at(Span::call_site());
         let part = quote_spanned!(span=> <#ty as #machine::derived::Field<#is_durable>>);
-        // A field's own encoding takes the bare value, so the variant itself is the `NewValue`.
-        let (content, pattern, argument) = if encoding.is_empty() {
-            (quote!((#part::Change)), quote!((change)), quote!(change))
-        } else {
-            (
-                quote!({ #[serde(rename = "(whole)")] #(#[serde(#encoding)])* value: #ty }),
-                quote!({ value }),
-                quote!(#machine::derived::NewValue { value }),
-            )
-        };
+        let (content, pattern, argument) = variant_of(field, &ty, &part, &machine);
         variants.push(quote!(#(#[serde(#naming)])* #variant #content));
         comparisons.push(quote! {
             for #argument in #part::changes_since(&self.#member, &older.#member) {
@@ -136,6 +122,37 @@ fn expand(input: &DeriveInput) -> syn::Result<TokenStream> {
             }
         };
     })
+}
+
+/// These generics, with the bound `Value` on each type.
+fn bounded_by_value(generics: &Generics, machine: &Path) -> Generics {
+    let mut bounded = generics.clone();
+    for parameter in generics.type_params() {
+        let parameter = &parameter.ident;
+        let bounds = &mut bounded.make_where_clause().predicates;
+        bounds.push(parse_quote!(#parameter: #machine::Value));
+    }
+    bounded
+}
+
+/// Returns three forms of the variant that holds the changes of a field: the declaration of its
+/// data, a pattern for that data, and the field's own change in terms of that pattern.
+fn variant_of(
+    field: &Field,
+    ty: &TokenStream,
+    part: &TokenStream,
+    machine: &Path,
+) -> (TokenStream, TokenStream, TokenStream) {
+    let encoding = serde_attributes(&field.attrs, &ENCODING);
+    if encoding.is_empty() {
+        return (quote!((#part::Change)), quote!((change)), quote!(change));
+    }
+    // A field's own encoding takes the bare value, so the variant itself is the `NewValue`.
+    (
+        quote!({ #[serde(rename = "(whole)")] #(#[serde(#encoding)])* value: #ty }),
+        quote!({ value }),
+        quote!(#machine::derived::NewValue { value }),
+    )
 }
 
 /// A constant that is true if the field yields its own changes, and false if it is written whole.

@@ -393,7 +393,7 @@ fn add_journal(families: &mut Families, journal: &JournalStatistics) {
 /// The counts that a member's status repeats from its metrics.
 pub(super) fn counts(
     transport: &Transport,
-    journal: Option<JournalStatistics>,
+    journal: Option<&JournalStatistics>,
     stored: &[Stored],
 ) -> Vec<Line> {
     let counters = &transport.counters;

@@ -101,8 +101,8 @@ impl Options {
 
     /// The program to measure, followed by the one to compare it with, if there is any.
     fn programs(&self, store: Store) -> Outcome<Vec<String>> {
-        // No `quorate` serves a user's protocol. If only those are named, the options name builds of
-        // this benchmark instead.
+        // No `quorate` serves a user's protocol. If only those are named, the options name builds
+        // of this benchmark instead.
         if store.is_own() && !self.stores.iter().all(Store::is_own) {
             return Ok(vec![env::current_exe()?.display().to_string()]);
         }
