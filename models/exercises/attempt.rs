@@ -133,6 +133,7 @@ impl Attempt {
              #[path = {file}] pub mod {module};\n\
              #[path = {model}] mod model;\n\
              #[path = {picture}] mod picture;\n\
+             #[path = {seeding}] mod seeding;\n\
              #[path = {examiner}] mod examiner;\n\
              fn main() -> std::process::ExitCode {{\n\
              examiner::main(&model::protocol(), &{worlds:?}, {keeps_obsolete}, {property:?})\n\
@@ -141,6 +142,7 @@ impl Attempt {
             module = exercise.paper.module,
             model = literal(root().join(exercise.paper.model).join("mod.rs")),
             picture = literal(root().join("models/protocols/papers/picture.rs")),
+            seeding = literal(root().join("models/protocols/papers/seeding.rs")),
             examiner = literal(root().join("models/exercises/examiner.rs")),
             worlds = exercise.worlds,
             keeps_obsolete = exercise.keeps_obsolete,

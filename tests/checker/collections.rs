@@ -524,7 +524,7 @@ proptest! {
     }
 
     #[test]
-    fn a_map_is_decoded_only_from_strictly_increasing_keys(
+    fn a_map_is_decoded_only_from_distinct_keys_which_in_postcard_must_increase(
         entries in vec((0_u8..30, any::<u8>()), 0..25),
         sorted in any::<bool>(),
     ) {
@@ -538,7 +538,10 @@ proptest! {
         prop_assert_eq!(decode::<Map<u8, u8>>(&bytes).is_some(), increasing);
         let fields: Vec<String> = entries.iter().map(|(k, v)| format!("\"{k}\":{v}")).collect();
         let text = format!("{{{}}}", fields.join(","));
-        prop_assert_eq!(serde_json::from_str::<Map<u8, u8>>(&text).is_ok(), increasing);
+        // In a format with names, an edit of the keys' type may have changed their order.
+        let expected: BTreeMap<u8, u8> = entries.iter().copied().collect();
+        let expected = (expected.len() == entries.len()).then(|| Map::from_iter(expected));
+        prop_assert_eq!(serde_json::from_str::<Map<u8, u8>>(&text).ok(), expected);
     }
 }
 

@@ -165,7 +165,7 @@ impl<'a> Comparison<'a> {
             return Ok(());
         }
         let Some((stored_node, again_node)) = self.open(stored).zip(self.open(again)) else {
-            return Err(misfit("too many edits at once: make them in two releases"));
+            return Err(misfit("the stored value has too many differences"));
         };
         match (stored_node, again_node) {
             (Node::Map(stored), Node::Map(_)) if is_signed(&stored) => Err(misfit(

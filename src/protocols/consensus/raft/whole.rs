@@ -584,9 +584,18 @@ impl<S: StateMachine, G: Guard> Application for Whole<S, G> {
     }
 
     fn failure(&self) -> Option<String> {
-        let (version, misfit) = match &self.content {
+        let version = match &self.content {
             Content::Empty { .. } | Content::Live(_) => return None,
-            Content::Unknown { version, misfit } => (*version, misfit),
+            Content::Unknown {
+                misfit: Some(misfit),
+                ..
+            } => {
+                return Some(format!(
+                    "this program cannot read the cluster's data, and nothing was lost: {misfit}. \
+                     Run a program whose types fit: see \"Editing your types\" in quorate's book"
+                ));
+            }
+            Content::Unknown { version, .. } => *version,
             Content::Panicked { version, message } => {
                 return Some(format!(
                     "the state machine of version {version} panicked ({message}), and nothing was \
@@ -594,15 +603,10 @@ impl<S: StateMachine, G: Guard> Application for Whole<S, G> {
                 ));
             }
         };
-        let advice = match misfit {
-            Some(misfit) => format!(
-                "{misfit}. Run a program whose types fit: see \"Editing your types\" in quorate's \
-                 book"
-            ),
-            None if S::VERSION < version => {
-                "the cluster was upgraded, so start the new program".into()
-            }
-            None => "keep the state machine of that version as `PREVIOUS`".into(),
+        let advice = if S::VERSION < version {
+            "the cluster was upgraded, so start the new program"
+        } else {
+            "keep the state machine of that version as `PREVIOUS`"
         };
         Some(format!(
             "the cluster has data of version {version}, which this program of version {} cannot \
