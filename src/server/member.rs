@@ -51,7 +51,7 @@ mod watch;
 pub use chaos::Chaos;
 pub(crate) use hosted::Hosted;
 pub use metrics::{CommandMetrics, summary};
-pub use status::{Memory, Readiness, Status};
+pub use status::{Memory, Readiness, Status, StatusError};
 pub use value::Value;
 pub use watch::{TypeCounts, Watch};
 

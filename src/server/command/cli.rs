@@ -844,7 +844,8 @@ fn run_status(arguments: StatusArguments, protocols: &[Profile]) -> ExitCode {
                 .and_then(|mut remote| remote.ask(&Status::COMMAND))
                 .map_err(|error| error.to_string()),
         };
-        let line = match reply.and_then(Status::from_reply) {
+        let decode = |reply| Status::from_reply(reply).map_err(|error| error.to_string());
+        let line = match reply.and_then(decode) {
             Err(why) => {
                 status = ExitCode::from(UNAVAILABLE);
                 why

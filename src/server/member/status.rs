@@ -83,6 +83,20 @@ pub struct Memory {
     pub quota: u64,
 }
 
+/// The reason why a member's reply gives no [`Status`].
+#[derive(Debug, thiserror::Error)]
+pub enum StatusError {
+    /// The member has replied with this error.
+    #[error("{0}")]
+    Refused(String),
+    /// The reply is of another kind than a status is.
+    #[error("its reply is no status")]
+    OtherReply,
+    /// The reply is not the JSON of a status, as happens with a member of an earlier build.
+    #[error("its status cannot be read ({0}): use its version of quorate")]
+    Unreadable(serde_json::Error),
+}
+
 impl Readiness {
     /// The reason why clients should use another member now, if there is one.
     pub fn obstacle(&self) -> Option<&str> {
@@ -101,17 +115,15 @@ impl Status {
     ///
     /// # Errors
     ///
-    /// The member's own error, or the reason why its reply is no status.
-    pub fn from_reply(reply: Value) -> Result<Self, String> {
+    /// If the reply is an error, or is no status that this program can read.
+    pub fn from_reply(reply: Value) -> Result<Self, StatusError> {
         if let Value::Error(why) = reply {
-            return Err(why);
+            return Err(StatusError::Refused(why));
         }
         let Value::Bulk(json) = reply else {
-            return Err("its reply is no status".into());
+            return Err(StatusError::OtherReply);
         };
-        serde_json::from_str(&json).map_err(|error| {
-            format!("its status cannot be read ({error}): use its version of quorate")
-        })
+        serde_json::from_str(&json).map_err(StatusError::Unreadable)
     }
 
     /// Encodes the reply to [`Status::COMMAND`].

@@ -107,7 +107,11 @@ fn status_unless_down(cluster: &Cluster, node: NodeId) -> Result<Option<Status>,
         Remote::open(cluster, &credentials, node, SURVEY_TIMEOUT)?.ask(&Status::COMMAND)
     });
     let why = match reply {
-        Ok(Ok(reply)) => return Status::from_reply(reply).map(Some),
+        Ok(Ok(reply)) => {
+            return Status::from_reply(reply)
+                .map(Some)
+                .map_err(|error| error.to_string());
+        }
         Ok(Err(RemoteError::Unreachable(_, error) | RemoteError::Lost(error)))
             if matches!(error.kind(), ErrorKind::TimedOut | ErrorKind::WouldBlock) =>
         {
@@ -354,7 +358,9 @@ impl<'a> Operator<'a> {
     /// The bytes that the quota still allows, or `None` if the protocol has no quota.
     pub(crate) fn free_quota(&mut self) -> Result<Option<u64>, OperatorError> {
         let reply = self.retry("reading the quota", |it| it.at_any(&Status::COMMAND))?;
-        let memory = Status::from_reply(reply).map_err(Invalid)?.memory;
+        let memory = Status::from_reply(reply)
+            .map_err(|error| Invalid(error.to_string()))?
+            .memory;
         Ok(memory.map(|it| it.quota.saturating_sub(it.used)))
     }
 
