@@ -4,6 +4,7 @@
 
 mod causality;
 mod collections;
+mod damage;
 mod derived_journal;
 mod empty_values;
 mod engine;

@@ -154,3 +154,57 @@ fn a_size_that_a_world_cannot_have_is_refused() {
     assert!(refusal(&two_phase(2), Some(9), None).contains("`World::of`"));
     assert!(refusal(&two_phase(2), None, Some(2)).contains("choose one round"));
 }
+
+state! {
+    /// n0 leads until its timer fires, and then nobody does.
+    struct Resigns;
+    struct Tired;
+}
+
+impl Protocol for Resigns {
+    type Call = ();
+    type Reply = ();
+    type Message = ();
+    type Timer = Tired;
+    type Durable = ();
+    /// The number of calls so far, or `None` once the node has resigned.
+    type Volatile = Option<u8>;
+
+    fn on_start(&self, node: &mut Node<Self>) {
+        node.volatile = Some(0);
+        node.set_timer(Tired);
+    }
+
+    fn on_call(&self, node: &mut Node<Self>, id: CallId, (): ()) {
+        node.volatile = node.volatile.map(|calls| calls.saturating_add(1));
+        node.reply(id, ());
+    }
+
+    fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
+
+    fn on_timer(&self, node: &mut Node<Self>, _: Tired) {
+        node.volatile = None;
+    }
+}
+
+/// A world without timeouts, whose goal is that the node leads, and has had fewer than so many
+/// `calls`.
+fn without_timeouts(calls: u8) -> WorldOf<Resigns> {
+    World::of("resigns", 1, Resigns)
+        .client([()])
+        .timers_fire_if("no timer fires", |_, _| false)
+        .never(kind!(fire Tired))
+        .recovers("it leads", Duration::from_secs(1), move |world| {
+            let mut running = world.running();
+            running.all(|(_, node)| node.volatile.is_some_and(|it| it < calls))
+        })
+}
+
+#[test]
+fn a_goal_is_judged_beyond_the_scripts_but_not_after_a_timeout_that_the_world_excludes() {
+    let correct = simulate(&without_timeouts(u8::MAX), &Sampling::of(0..200)).unwrap();
+    assert_eq!(correct.refuted, None);
+    assert!(times(&correct, "fire Tired") > 0, "safety is still tested");
+    let wrong = simulate(&without_timeouts(5), &Sampling::of(0..200)).unwrap();
+    assert_eq!(wrong.refuted, Some("it leads"));
+}

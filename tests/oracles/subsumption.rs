@@ -15,7 +15,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use libtest_mimic::{Failed, Trial};
-use quorate_checker::check::{Check, Depth, Expected, Suite};
+use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
 use quorate_checker::engine::{
     Options, Stop, Subsumption, Verdict, Workers, ignore_progress, search_with,
 };
@@ -41,6 +41,15 @@ fn names(list: &str) -> BTreeSet<&str> {
     list.lines().filter(|line| !line.starts_with('#')).collect()
 }
 
+/// An upper bound on the transitions of a world without its symmetry, if its pinned counts tell.
+fn unreduced_transitions_max(check: &Check) -> Option<usize> {
+    let Expected::Holds(Size::States { generated, .. }) = check.expected else {
+        return None;
+    };
+    let world = check.world();
+    (!world.is_fused()).then(|| generated.saturating_mul(world.permutations()))
+}
+
 pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let transitions_max = if is_deep() {
         DEEP_TRANSITIONS_MAX
@@ -56,7 +65,7 @@ pub(super) fn tests(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
             let listed = format!("{}/{}", protocol.name, check.name());
             let is_costly = costly_bugs.remove(listed.as_str());
             let has_obstacle = obstacles.remove(listed.as_str());
-            let transitions = check.transitions_for_stateright();
+            let transitions = unreduced_transitions_max(check);
             let is_small = transitions.is_some_and(|count| count <= transitions_max);
             let is_bug = matches!(check.expected, Expected::Violates { .. });
             let is_wanted = check.depth == Depth::Default && (is_deep() || !is_costly);

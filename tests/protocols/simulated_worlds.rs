@@ -25,6 +25,7 @@ mod state_machine;
 /// The seeds of each world. So few runs cannot fail for what has never happened in them, which is
 /// why other tests require that they catch seeded bugs and meet Byzantine nodes.
 const SEEDS: Range<u64> = 0..10;
+const SEEDS_WITH_ANOTHER_NODE: Range<u64> = 0..4;
 
 state! {
     /// A user's state. `Clear` is a seeded bug: it writes, and yet is answered as a read.
@@ -81,17 +82,20 @@ fn protocols_without_subject() -> Vec<Suite> {
 }
 
 /// Describes what is wrong with the runs of a world, if anything is.
-fn mistake(protocol: &Suite, check: &Check) -> Option<String> {
+fn mistake(protocol: &Suite, check: &Check, sampling: Sampling) -> Option<String> {
     // The searches of these worlds test the rules for machines.
     let sampling = Sampling {
         inspected: 0,
-        ..Sampling::of(SEEDS)
+        ..sampling
     };
     let mistake = match check.simulate(protocol.name, &sampling) {
         Ok(report) => format!("{}\n{}", report.mismatch?, report.trace.unwrap_or_default()),
         Err(error) => error.to_string(),
     };
-    let command = format!("cargo model simulate {} {}", protocol.name, check.name());
+    let mut command = format!("cargo model simulate {} {}", protocol.name, check.name());
+    if let Some(nodes) = sampling.size.nodes {
+        command += &format!(" --nodes {nodes}");
+    }
     Some(format!("{command}: {mistake}"))
 }
 
@@ -100,22 +104,53 @@ fn every_protocol_keeps_its_promises_in_random_runs() {
     let mut mistakes = Vec::new();
     for protocol in protocols_without_subject() {
         for check in protocol.worlds_to_simulate(Enlargement::default()) {
-            mistakes.extend(mistake(&protocol, check));
+            mistakes.extend(mistake(&protocol, check, Sampling::of(SEEDS)));
         }
     }
     assert!(mistakes.is_empty(), "{}", mistakes.join("\n\n"));
 }
 
-/// A subject has its own simulation, but that lacks the properties of its worlds.
+/// Most worlds have three nodes, or four if one is Byzantine. Those are the sizes at which a wrong
+/// formula for a quorum is most often right, so each protocol also runs with one node more.
 #[test]
-#[ignore = "long: `cargo test-long` runs it"]
-fn the_first_world_of_each_subject_keeps_its_promises_in_random_runs() {
-    let registry = quorate_models::unpinned_registry();
-    for protocol in registry.iter().filter(|it| has_subject(it)) {
-        if let Some(mistake) = mistake(protocol, &protocol.worlds[0]) {
-            panic!("{mistake}");
+fn every_protocol_that_can_grow_keeps_its_promises_with_another_node() {
+    let mut grown = Vec::new();
+    let mut mistakes = Vec::new();
+    for protocol in protocols_without_subject() {
+        let first = &protocol.worlds[0];
+        let mut sampling = Sampling::of(SEEDS_WITH_ANOTHER_NODE);
+        sampling.size.nodes = Some(first.world().len() + 1);
+        if first.world().enlarged(sampling.size).is_ok() {
+            grown.push(protocol.name);
+            mistakes.extend(mistake(&protocol, first, sampling));
         }
     }
+    assert!(mistakes.is_empty(), "{}", mistakes.join("\n\n"));
+    for name in [
+        "paxos_paper",
+        "raft_paper",
+        "pbft_paper",
+        "vsr",
+        "cap",
+        "store",
+    ] {
+        assert!(grown.contains(&name), "{name} can no longer grow");
+    }
+}
+
+/// A simulation can be asked for any world, also for one of a subject, or one that the rule for a
+/// whole protocol leaves out.
+#[test]
+#[ignore = "long: `cargo test-long` runs it"]
+fn every_world_keeps_its_promises_in_a_random_run() {
+    let mut mistakes = Vec::new();
+    for protocol in quorate_models::unpinned_registry() {
+        // Each world takes another seed, since neighbouring worlds are much alike.
+        for (seed, check) in (0..).zip(&protocol.worlds) {
+            mistakes.extend(mistake(&protocol, check, Sampling::of(seed..seed + 1)));
+        }
+    }
+    assert!(mistakes.is_empty(), "{}", mistakes.join("\n\n"));
 }
 
 fn enlarged(check: &Check) -> Enlarged {

@@ -55,6 +55,9 @@ pub struct Counterexample {
     /// The file, line and column of the panic with which the run ends, if it ends with one.
     #[serde(skip)]
     pub panic_location: Option<String>,
+    /// The encoded messages that Byzantine nodes have made up in a random run. A replay needs them.
+    #[serde(skip)]
+    pub forgeries: Vec<Vec<u8>>,
 }
 
 /// One of the values that together make a property false.

@@ -139,7 +139,38 @@ pub fn page(run: &Counterexample) -> String {
         let clause = witness.clause(str::to_owned) + &step.unwrap_or_default();
         page.line("  - ", &format!("n{} {clause}", witness.node));
     }
+    add_forgeries(&mut page, &run.forgeries);
     page.0.trim_end().to_owned() + "\n"
+}
+
+/// The heading of the last part of a page, if the run has [forgeries](Counterexample::forgeries).
+const FORGERIES: &str = "The messages of the Byzantine nodes, encoded for a replay:";
+
+fn add_forgeries(page: &mut Page, forgeries: &[Vec<u8>]) {
+    if forgeries.is_empty() {
+        return;
+    }
+    page.paragraph(FORGERIES);
+    page.0.pop();
+    let in_hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    for message in forgeries {
+        let words: Vec<String> = message.chunks(8).map(in_hex).collect();
+        page.line("  - ", &words.join(" "));
+    }
+}
+
+/// The [forgeries](Counterexample::forgeries) of a [`page`]. One that is not in hexadecimal is left
+/// out.
+pub fn forgeries(page: &str) -> Vec<Vec<u8>> {
+    let decode = |message: &str| {
+        let digits: Vec<char> = message.chars().filter(|it| !it.is_whitespace()).collect();
+        digits
+            .chunks(2)
+            .map(|pair| u8::from_str_radix(&String::from_iter(pair), 16).ok())
+            .collect::<Option<Vec<u8>>>()
+    };
+    let (_, list) = page.split_once(FORGERIES).unwrap_or_default();
+    list.split('-').skip(1).filter_map(decode).collect()
 }
 
 fn add_step<'a>(page: &mut Page, run: &Counterexample, step: &'a Step, nodes: &mut Nodes<'a>) {

@@ -26,9 +26,6 @@ const AHEAD: u64 = 2_000;
 const BEHIND: u64 = 0;
 const TOLERANCE: u64 = 100;
 const A_LITTLE_AHEAD: u64 = REAL_TIME + TOLERANCE * 9 / 10;
-/// The error that a stamp has here although the clocks are right. The member adds its uptime to its
-/// readings, and allows for rounding.
-const PRECISION: u64 = TOLERANCE / 10;
 const OBSERVED: NodeId = NodeId(0);
 
 /// A member as the server runs it, without its log. A call sets the member's clock.
@@ -55,8 +52,11 @@ struct Volatile {
 
 impl Volatile {
     fn has_right_stamp(&self) -> bool {
+        // The member adds the age of a reading to it, although the real time stands still here.
+        // It also allows 1 for rounding.
+        let precision = self.uptime + 1;
         self.stamp
-            .is_some_and(|stamp| stamp.abs_diff(REAL_TIME) <= PRECISION)
+            .is_some_and(|stamp| stamp.abs_diff(REAL_TIME) <= precision)
     }
 }
 

@@ -532,8 +532,6 @@ fn request_worlds() -> Vec<Check> {
     vec![
         Check::holds(|| {
             clients("one-client", &replying(sum(5)), &[&[Increment, Get]])
-                // The deadline has no room for both calls after a view change.
-                .only_within_bounds(EXECUTED)
                 .describe("1 view, a write and a read; a backup sends false replies")
         }),
         Check::holds(|| {

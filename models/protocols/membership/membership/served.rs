@@ -91,8 +91,6 @@ fn healthy(name: &str, bounds: Bounds, make: Make<'_, Membership>) -> Model {
                     && nodes.all(|(_, node)| node.volatile.singleton.lease.requests == 0)
             })
         })
-        // Beyond the bounds, a probe can be lost before the quiet suffix, and that is a fault.
-        .only_within_bounds(STABLE)
 }
 
 /// The steps that lead to a state in which the first worker has the lease, and the second believes

@@ -56,6 +56,15 @@ pub(super) fn messages(me: NodeId, bounds: Bounds, operations: &[Operation]) -> 
         )
 }
 
+/// As [`messages`], in a world with correct clients. A write by `me` would be its right as a
+/// client, but no history would record it, and so the replies of the others would seem wrong.
+pub(super) fn messages_of_reader(me: NodeId, bounds: Bounds) -> Domains<Message> {
+    messages(me, bounds, &[Operation::Read])
+        .never_signs(&format!("as a client, {me} only reads"), |it: &Request| {
+            it.operation != Operation::Read
+        })
+}
+
 /// Leaves out the certificates that are incomplete or mixed, which multiply the new views.
 pub(super) fn with_complete_certificates(messages: Domains<Message>) -> Domains<Message> {
     messages.lengths::<BTreeSet<Signed<Prepare>>>(2..=2).only(

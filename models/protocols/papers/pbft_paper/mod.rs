@@ -1,6 +1,6 @@
 //! Worlds, properties and seeded bugs of [`quorate_papers::pbft`].
 //!
-//! Every world has four replicas, and each step of a correct one must refine `pbft.spec`, the
+//! Every world has four replicas, unless a simulation adds some, and each step of a correct one must refine `pbft.spec`, the
 //! specification of the served PBFT. The checker derives the messages of a Byzantine replica from
 //! the message type (`byzantine.rs`). `bounds.rs` limits views, sequence numbers and schedules.
 //! Most worlds with a view change begin after a fixed run that makes the view change matter.
@@ -10,7 +10,7 @@ use std::convert::identity;
 use quorate_checker::check::Suite;
 use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, client_calls, deliver, fire, pattern};
 use quorate_checker::prelude::*;
-use quorate_papers::pbft::Operation::{Add, Read};
+use quorate_papers::pbft::Operation::Add;
 use quorate_papers::pbft::{
     Assignment, Certificate, Digest, Message, PrePrepare, Prepare, Reply, Request, Timer,
     ViewChange,
@@ -26,7 +26,7 @@ mod properties;
 pub use abstraction::SPECIFICATION;
 use bounds::{Bounds, Timeouts, Votes};
 use bugs::Bug;
-use byzantine::{messages, with_complete_certificates};
+use byzantine::{messages, messages_of_reader, with_complete_certificates};
 pub use properties::{AGREEMENT, SERVES};
 use properties::{
     Model, answering, carrying_over, equivocating, filling_a_gap, replicas, serving, tolerating,
@@ -203,7 +203,7 @@ fn crash() -> Model {
 
 fn byzantine_backup() -> Model {
     answering(replicas("byzantine-backup", ONE_VIEW))
-        .byzantine_from(N3, messages(N3, ONE_VIEW, &[Read]))
+        .byzantine_from(N3, messages_of_reader(N3, ONE_VIEW))
         .client_at(N1, [Add(1)])
         .describe("1 view, 1 call; a Byzantine backup sends any votes, and a false reply")
 }
@@ -213,7 +213,7 @@ fn ordered_twice() -> Model {
         last_sequence: 2,
         ..ONE_VIEW
     };
-    let messages = messages(N0, bounds, &[Read]).only(
+    let messages = messages_of_reader(N0, bounds).only(
         "n0 orders only the request of n1",
         |it: &Signed<Request>| it.by == N1,
     );
@@ -312,7 +312,7 @@ fn second_primary(narrow: fn(Domains<Message>) -> Domains<Message>) -> Model {
         let mut view_changes = new_view.value.view_changes.iter();
         to == N2 || view_changes.all(|it| it.by != N1)
     };
-    let messages = with_complete_certificates(messages(N1, TWO_VIEWS, &[Read]))
+    let messages = with_complete_certificates(messages_of_reader(N1, TWO_VIEWS))
         .only("n1 shows no prepare of n3", |it: &Signed<Prepare>| {
             it.by != N3
         })
@@ -347,7 +347,7 @@ fn forged_new_view() -> Model {
 
 fn forged_certificates(narrow: fn(Domains<Message>) -> Domains<Message>) -> Model {
     carrying_over(answering(replicas("forged-certificates", TWO_VIEWS)))
-        .byzantine_from(N3, narrow(messages(N3, TWO_VIEWS, &[Read])))
+        .byzantine_from(N3, narrow(messages_of_reader(N3, TWO_VIEWS)))
         .client_at(N0, [Add(1)])
         .begins_after(
             "n0 alone executes a call that prepares at n0, n1 and n2, and those three time out",

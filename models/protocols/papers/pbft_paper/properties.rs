@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_checker::prelude::*;
 use quorate_checker::state::NodeState;
-use quorate_checker::world::calls::CallHistory;
+use quorate_checker::world::calls::RETURNS_ONCE;
 use quorate_machine::protocol::{Answer, Numbered};
 use quorate_papers::pbft::{Digest, Durable, Operation, Pbft, Phase, Timer};
 
@@ -21,18 +21,16 @@ type Nodes<'a> = [&'a NodeState<MachineOf<Pbft>>];
 
 /// Four replicas within `bounds`, which must agree and refine the specification.
 pub(super) fn replicas(name: &str, bounds: Bounds) -> Model {
-    let whole: Vec<_> = World::of(name, 4, Pbft).machines().cloned().collect();
-    let bounded = whole
-        .iter()
-        .map(|it| it.clone().bounded(&bounds.describe(), bounds))
-        .collect();
     let late = match bounds.timeouts {
         Timeouts::AtWill => "all retransmissions",
         Timeouts::OfProtocol => "retransmissions of view changes",
     };
-    World::new(name, bounded, CallHistory::default())
+    World::of(name, 4, Pbft)
+        // In some worlds the only client is Byzantine. The others get these from `answering`.
+        .except(RETURNS)
+        .except(RETURNS_ONCE)
         .picture(super::picture::draw)
-        .quiet_suffix_machines(whole)
+        .restricted_by(&bounds.describe(), bounds)
         .simulated_from_boot()
         .random_calls(|draw| {
             draw.dice

@@ -51,7 +51,8 @@ pub(super) fn of_file(
     let ((protocol, check), replayed) = saved::open(registry, file)?;
     saved::warn_of_changes(&replayed);
     let run = &replayed.run;
-    let world = check.world().copy_named(&run.world)?;
+    let copy = check.world().copy_named(&run.world)?;
+    let world = copy.with_forgeries_of(&replayed.path);
     let property = run.property.as_ref().map(|it| it.name.as_str());
     let session = Session::new(&run.protocol, world, &replayed.path, property);
     let playground = Playground::new(protocol, Some(check), traces, address.ip());

@@ -84,6 +84,7 @@ pub fn describe(
             .map(|ghost| format!("{ghost:?}"))
             .unwrap_or_default(),
         panic_location: failed.and_then(|it| it.location.clone()),
+        forgeries: world.encode_forgeries(path),
         quiet_suffix: log
             .as_ref()
             .map(|log| describe_quiet_suffix(&mut describer, log)),

@@ -128,7 +128,8 @@ pub fn replay(protocol: &str, world: &AnyWorld, saved: &str) -> Result<Replayed,
         return Err(ReplayError::Miscounted { steps });
     }
     world.validate()?;
-    let world = &guarded(|| world.copy_named(name))??;
+    let copy = guarded(|| world.copy_named(name))??;
+    let world = &copy.with_encoded_forgeries(&text::forgeries(saved));
     // In the Explorer, the run of a seeded bug can also violate a property that was set aside.
     let is_named = |it: &&Property| {
         head.contains(&with_single_spaces(&format!("\"{}\" is violated", it.name)))

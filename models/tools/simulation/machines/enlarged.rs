@@ -49,6 +49,8 @@ use crate::tally::{Tally, kind_of};
 const INPUTS_PER_NODE_MAX: usize = 600;
 /// The number of random forgeries among which one that changes its receiver is sought.
 const FORGERIES_TRIED: usize = 30;
+/// In one run in this many, the Byzantine nodes run no machine.
+const RUNS_PER_LISTED_ATTACK: u64 = 5;
 /// A time that no run reaches.
 const HOUR: Duration = Duration::from_secs(3_600);
 
@@ -75,13 +77,13 @@ impl Enlarged {
     /// If the world is not valid, if its specification is not proved, or if it cannot have that
     /// size.
     pub fn new(world: &AnyWorld, size: Enlargement) -> Result<Self, CheckError> {
-        world.validate()?;
-        // Both copies must share one record of the specification's actions that were taken.
-        let world = world.for_check()?;
-        let enlarged = world.enlarged(size)?;
+        // The oracle is made last, so that it never sees a step of the original, smaller world.
+        let enlarged = world.enlarged(size)?.for_check()?;
         let with_scripts = || world.enlarged_with_scripts(size);
+        let scripted = enlarged.replaces_scripts().then(with_scripts).transpose()?;
         Ok(Self {
-            scripted: enlarged.replaces_scripts().then(with_scripts).transpose()?,
+            // Both copies share one record of the specification's actions that were taken.
+            scripted: scripted.map(|it| it.with_oracle_of(&enlarged)),
             world: enlarged,
             down_max: world.fault_budget().crashes as usize,
         })
@@ -105,9 +107,21 @@ impl Enlarged {
         look: impl FnOnce(&Run) -> T,
     ) -> T {
         if self.is_walk(seed) {
-            look(&walk::walk(Run::new(self.world_of(seed).clone()), seed))
+            look(&walk::walk(self.begin(seed), seed))
         } else {
             look(&self.drive(seed, is_kept).lock().run)
+        }
+    }
+
+    /// The run of a seed, before its first step. In some runs the Byzantine nodes send only what
+    /// the world lists for them, so that the others must get on without their help.
+    fn begin(&self, seed: u64) -> Run {
+        let world = self.world_of(seed).clone();
+        let mut dice = Dice::of_run(fingerprint(&("attacker", seed)));
+        if dice.one_in(RUNS_PER_LISTED_ATTACK) {
+            Run::new(world)
+        } else {
+            Run::attacked(world, dice)
         }
     }
 
@@ -222,6 +236,9 @@ struct Stage {
     /// The divisor of all delays. Unlike the limit, it keeps their proportions, so that each side
     /// of a split has the time to elect a leader, and can keep it.
     haste: u32,
+    /// True if the timers that the world excludes never fire, so that its own progress properties
+    /// can be checked until the end of the run.
+    keeps_exclusions: bool,
     inputs_left: usize,
 }
 
@@ -258,6 +275,9 @@ impl Stage {
             out.send(sent.to, self.ticket(sent));
         }
         for timer in outputs.timers {
+            if self.keeps_exclusions && self.run.world().excludes(&timer) {
+                continue;
+            }
             let next = self.timers.len();
             let number = *self.timer_numbers.entry(timer.clone()).or_insert(next);
             if number == next {
@@ -278,9 +298,13 @@ impl Stage {
     /// Checks progress, unless timers were shortened. A timeout that doubles could then have grown
     /// far beyond what the length of the run permits, and beyond any promised time.
     fn check_progress(&mut self) {
-        if self.delay_max == HOUR && self.haste == 1 {
+        if self.has_real_delays() {
             self.run.check_progress();
         }
+    }
+
+    fn has_real_delays(&self) -> bool {
+        self.delay_max == HOUR && self.haste == 1
     }
 
     /// One of the possible actions that are wanted, if there is any.
@@ -360,10 +384,14 @@ impl Machine for Actor {
         let mut stage = self.stage.lock();
         let is_first = !std::mem::replace(has_booted, true);
         // The node may be up in the world: in the initial state, or if it could not crash there.
-        let in_flight = stage.run.state().network.iter();
-        let sent = in_flight.filter(|it| is_first && it.from == self.me);
+        let mut sent = if is_first {
+            stage.run.first_messages()
+        } else {
+            Vec::new()
+        };
+        sent.retain(|it| it.from == self.me);
         let outputs = Outputs {
-            sent: sent.cloned().collect(),
+            sent,
             timers: stage.run.timers(self.me),
         };
         stage.emit(outputs, out);
@@ -383,7 +411,9 @@ impl Machine for Actor {
     fn on_message(&self, _: &mut State<Self>, _: NodeId, ticket: Ticket, out: &mut Outbox<Self>) {
         let mut stage = self.stage.lock();
         let sent = ticket.sent.expect("no ticket is decoded");
-        if !is_ordered(&stage.run) {
+        // A Byzantine node keeps no order.
+        let byzantine = stage.run.world().faults.byzantine;
+        if !is_ordered(&stage.run) || byzantine.contains(sent.from) || byzantine.contains(sent.to) {
             return stage.take_if_possible(Move::Deliver(sent), out);
         }
         // On an ordered link, only the oldest message can arrive.
@@ -438,11 +468,11 @@ struct Driver {
 
 impl Driver {
     fn new(plan: &Enlarged, seed: u64, dice: &mut Dice) -> Self {
-        let world = plan.world_of(seed).clone();
+        let world = plan.world_of(seed);
         let nodes = NodeSet::first(world.len());
         let is_split_run = world.draws_calls() && dice.below(5) < 3;
         let mut stage = Stage {
-            run: Run::new(world),
+            run: plan.begin(seed),
             seed,
             dice: dice.fork(),
             tickets: 0,
@@ -452,6 +482,7 @@ impl Driver {
             chosen: Vec::new(),
             delay_max: dice.any_of(&[ms(40), ms(300), HOUR, HOUR]),
             haste: 1,
+            keeps_exclusions: false,
             inputs_left: INPUTS_PER_NODE_MAX * nodes.len(),
         };
         if is_split_run {
@@ -459,6 +490,7 @@ impl Driver {
             stage.delay_max = HOUR;
             stage.haste = dice.any_of(&[1, 2, 4, 4, 8]);
         }
+        stage.keeps_exclusions = stage.has_real_delays() && fingerprint(&seed).is_multiple_of(2);
         let stage = SharedStage(Arc::new(Mutex::new(stage)));
         let mut simulation = Simulation::new([], FAST, seed);
         simulation.jitter = ms(dice.any_of(&[1, 5, 50, 200]));

@@ -16,7 +16,7 @@ use quorate_checker::value::fingerprint;
 use quorate_checker::variant::{Modification, Variant};
 use quorate_checker::world::{World, kind};
 use quorate_consensus::pbft::{
-    Call, Message, OPERATION_BYTES_MAX, Request, Signed, View, Watermarks,
+    Call, Message, OPERATION_BYTES_MAX, Request, Signed, Timer, View, Watermarks,
 };
 use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
 
@@ -168,25 +168,23 @@ fn sending(
         .refines(past.oracle())
         .quiet_suffix_machines(whole().chain(clients).collect())
         .fires_only_in_quiet_suffix("all timers", |_| true)
+        .never(kind!(fire Timer::Suspect))
         .never(kind!(deliver Message::Read));
-    with_served_safety(world, &replicas[0])
-        .recovers_with(
-            NOT_DEPOSED,
-            Duration::from_secs(1),
-            |now| is_undisturbed(&now.nodes().collect::<Vec<_>>()),
-            |suffix| {
-                suffix
-                    .without_messages()
-                    .without_history()
-                    .despite(1, N3.into())
-                    // The goal includes the view, so there is no further value to watch.
-                    .then_keeps(Duration::from_secs(5), |_| ())
-                    // The client sends its requests again, after their execution.
-                    .then_reaches(OUTSIDER.into(), call(0, 1, get("x")), is_undisturbed)
-            },
-        )
-        // Beyond the bounds, a timer may fire early, and then a replica leaves its view.
-        .only_within_bounds(NOT_DEPOSED)
+    with_served_safety(world, &replicas[0]).recovers_with(
+        NOT_DEPOSED,
+        Duration::from_secs(1),
+        |now| is_undisturbed(&now.nodes().collect::<Vec<_>>()),
+        |suffix| {
+            suffix
+                .without_messages()
+                .without_history()
+                .despite(1, N3.into())
+                // The goal includes the view, so there is no further value to watch.
+                .then_keeps(Duration::from_secs(5), |_| ())
+                // The client sends its requests again, after their execution.
+                .then_reaches(OUTSIDER.into(), call(0, 1, get("x")), is_undisturbed)
+        },
+    )
 }
 
 /// A request in which the client has chosen all fields except the signature.

@@ -158,7 +158,7 @@ impl AnyWorld {
             return Err(format!(
                 "can only have its {} nodes: build another world for another number. Nodes are \
                  added only to a world of `World::of` or `Cluster::new` that is no channel, and \
-                 has neither `.begins_after(..)` nor `.quiet_suffix_machines(..)`",
+                 that has `.simulated_from_boot()` if it has `.begins_after(..)`",
                 self.len()
             ));
         } else if !(self.len()..=64).contains(&nodes) {
@@ -173,9 +173,7 @@ impl AnyWorld {
         let mut world = self.clone();
         world.use_sampled_machines(nodes);
         if nodes != self.len() {
-            if let Some(resize) = self.resize {
-                world.machines = resize(&self.machines, nodes);
-            }
+            world.build_machines(nodes);
             world.summary = format!("{}, enlarged to {nodes} nodes", self.summary);
             let attack = world.extend_attack(added, new_byzantine);
             attack.map_err(|why| format!("cannot have {nodes} nodes, since {why}"))?;
@@ -191,9 +189,22 @@ impl AnyWorld {
     fn can_grow(&self) -> bool {
         let makes_machines = match &self.sampled {
             Some(sampled) => sampled.can_grow,
-            None => self.resize.is_some() && self.quiet_suffix_machines.is_none(),
+            None => self.resize.is_some(),
         };
         makes_machines && self.prefix.is_empty()
+    }
+
+    /// Builds the machines of a cluster with so many `nodes` anew, from the protocol's settings.
+    /// They have the world's seeded bugs, and none of its bounds.
+    fn build_machines(&mut self, nodes: usize) {
+        let Some(resize) = self.resize else {
+            return;
+        };
+        let without_bounds = self.quiet_suffix_machines.take();
+        self.machines = resize(without_bounds.as_ref().unwrap_or(&self.machines), nodes);
+        if without_bounds.is_some() {
+            self.drop_bounds_of_settings();
+        }
     }
 
     /// The number of Byzantine nodes among so many `nodes`. A protocol that tolerates f of them

@@ -418,6 +418,11 @@ impl AnyWorld {
         &self.summary
     }
 
+    /// True if the nodes run a `Protocol`, and not a bare `Machine`.
+    pub(crate) fn is_of_protocol(&self) -> bool {
+        self.named_encoding.is_some()
+    }
+
     /// The number of nodes.
     pub fn len(&self) -> usize {
         self.machines.len()

@@ -154,6 +154,13 @@ impl AnyWorld {
         if self.plans().any(|plan| plan.cut.is_some()) {
             progress += ", also under some lasting cuts";
         }
+        let excluded = self.excluded_timers();
+        if self.is_enlarged && !excluded.is_empty() {
+            progress += &format!(
+                "; the world's own goals only from states that are reached without {}",
+                excluded.join(" or ")
+            );
+        }
         let mut unchecked = Vec::new();
         if self.withholds_steps() {
             unchecked.push("the messages in flight".to_owned());
@@ -209,7 +216,14 @@ impl AnyWorld {
                 Some(count) => counted(count, "listed message", "listed messages"),
                 None => "the messages that the world's forger offers".to_owned(),
             };
-            parts.push(format!("Byzantine {} with {choice}", faults.byzantine));
+            let damaged = match self.tampering() {
+                Some(_) => " and damaged copies of real messages",
+                None => "",
+            };
+            parts.push(format!(
+                "Byzantine {} with {choice}{damaged}",
+                faults.byzantine
+            ));
         }
         if faults.crashes == 0 {
             parts.push("no crash".to_owned());

@@ -3,9 +3,15 @@
 //! `shape` finds out once how the type is composed, through its `Deserialize`. For each set of
 //! messages that a Byzantine node has received, `values` then builds all values of that type from
 //! the bottom up, within the bounds in `domains`.
+//!
+//! A random run goes beyond those bounds: `tampering` says which messages are possible there, and
+//! `damage` makes them from real ones.
 
+pub(super) mod damage;
 mod domains;
 mod shape;
+pub(super) mod tampering;
+mod tree;
 mod values;
 
 use std::collections::VecDeque;
@@ -22,9 +28,10 @@ use crate::world::calls::{MachineOf, WorldOf};
 use crate::world::state::Envelope;
 use crate::world::symbolic::Symbolic;
 pub use domains::Domains;
-use domains::decode;
 use shape::Shape;
-use values::{Builder, collect_signed};
+use tampering::Tampering;
+use tree::{decode, each_signed};
+use values::Builder;
 
 /// The number of results that a forger keeps, which is enough for one of each worker.
 const RECENT_MAX: usize = 64;
@@ -42,7 +49,11 @@ impl<P: Protocol> WorldOf<P> {
     /// since no handler sees them. The verdict names all bounds.
     ///
     /// Several Byzantine nodes share their keys, but not what they have received. An attack in
-    /// which one of them uses a signature that was sent only to another is missed.
+    /// which one of them uses a signature that was sent only to another is missed by a search.
+    ///
+    /// In a simulation they also run the correct protocol, and send its messages with defects: a
+    /// field is changed, or a part is dropped, repeated or swapped, and the result is signed anew.
+    /// Of `domains`, only [`Domains::never_signs`] applies to those messages.
     ///
     /// The check ends with an error that names the type if a domain is missing or unused, or if a
     /// type has more than 50,000 values.
@@ -66,6 +77,8 @@ impl<P: Protocol> WorldOf<P> {
     pub fn byzantine_from(self, nodes: impl Into<NodeSet>, domains: Domains<P::Message>) -> Self {
         let nodes = nodes.into();
         let all = NodeSet::first(self.len());
+        let mut tampering = Tampering::of::<P::Message>();
+        tampering.unsigned.clone_from(&domains.bounds.unsigned);
         let given = domains.clone();
         let again = Arc::new(move |nodes, all| {
             let forger = Derived::new(nodes, all, given.clone())?;
@@ -84,7 +97,10 @@ impl<P: Protocol> WorldOf<P> {
                 let premise = forger.premise();
                 self.rests_on(&premise)
                     .byzantine(nodes, forger)
-                    .with(|world| world.faults.derivation = Some(Derivation { premise, again }))
+                    .with(|world| {
+                        world.faults.derivation = Some(Derivation { premise, again });
+                        world.faults.tampering = Some(tampering);
+                    })
             }
             Err(mistake) => self.with(|world| world.note_mistake(mistake)),
         }
@@ -131,7 +147,11 @@ impl<M: Value> Derived<M> {
         let received: Vec<Content> = seen.iter().map(content).collect();
         let mut signed = Vec::new();
         for message in &received {
-            collect_signed(message, &mut signed);
+            each_signed(message, &mut |_, value| {
+                if !signed.contains(&value) {
+                    signed.push(value);
+                }
+            });
         }
         // A correct node that has altered a signed value passes on a signature that is of no use.
         signed.retain(|value| is_genuine(&Symbolic(NodeId(0)), value));

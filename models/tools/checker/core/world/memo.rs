@@ -79,6 +79,8 @@ pub(crate) struct Memo {
     /// message obsolete.
     obsolete: Table<bool>,
     ghosts: Table<AnyGhost>,
+    /// The signatures in each message that a Byzantine node has received.
+    signatures: Table<Vec<u64>>,
 }
 
 impl Default for Memo {
@@ -88,6 +90,7 @@ impl Default for Memo {
             effects: RwLock::default(),
             obsolete: RwLock::default(),
             ghosts: RwLock::default(),
+            signatures: RwLock::default(),
         }
     }
 }
@@ -175,6 +178,19 @@ impl Memo {
         let place = (end as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15);
         let key = (node.fingerprint() ^ place, envelope.fingerprint());
         recall(&self.obsolete, key, compute, |is_obsolete| *is_obsolete)
+    }
+
+    /// True if `signature` is among the cached result of `signatures` for a message.
+    pub(crate) fn has_signature(
+        &self,
+        envelope: &Shared<AnyEnvelope>,
+        signature: u64,
+        signatures: impl FnOnce() -> Vec<u64>,
+    ) -> bool {
+        let key = (envelope.fingerprint(), 0);
+        recall(&self.signatures, key, signatures, |it| {
+            it.contains(&signature)
+        })
     }
 
     pub(crate) fn on_call(

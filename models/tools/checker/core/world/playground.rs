@@ -165,11 +165,15 @@ impl AnyWorld {
     /// Puts the machines of the quiet suffixes in place of the world's own, if that is possible.
     pub(super) fn use_whole_machines(&mut self) {
         if let Some(machines) = self.whole_machines() {
-            let world = self.changing();
-            world.machines = machines;
-            let lifted = &world.bounds_of_settings;
-            world.declared_bounds.retain(|it| !lifted.contains(it));
+            self.changing().machines = machines;
+            self.drop_bounds_of_settings();
         }
+    }
+
+    /// Ceases to name the bounds that the machines of the quiet suffixes do not have.
+    pub(super) fn drop_bounds_of_settings(&mut self) {
+        let lifted = &self.bounds_of_settings;
+        self.declared_bounds.retain(|it| !lifted.contains(it));
     }
 
     fn allow_faults_at_will(&mut self) {

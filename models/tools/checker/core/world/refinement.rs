@@ -346,8 +346,8 @@ pub(crate) trait AnyOracle: Send + Sync {
 /// An oracle of `M` in a world of the wrapper `W`.
 struct Typed<W, M: Machine> {
     oracle: Arc<dyn Oracle<M>>,
-    /// The hashes of the states of nodes in which a crash was checked and accepted.
-    crashes: Mutex<HashSet<(NodeId, u64), FixedState>>,
+    /// The nodes, sizes of clusters and hashes of states for which a crash was accepted.
+    crashes: Mutex<HashSet<(NodeId, usize, u64), FixedState>>,
     wrapper: PhantomData<fn(W)>,
 }
 
@@ -408,7 +408,7 @@ impl<W: Contains<M>, M: Machine> AnyOracle for Typed<W, M> {
         let events = effect.events.iter().map(AnyValue::typed);
         // Many steps lead to the same state, and a crash in that state needs only one verdict.
         let crashes = || self.crashes.lock().unwrap_or_else(PoisonError::into_inner);
-        let state = (node, effect.after.fingerprint());
+        let state = (node, world.len(), effect.after.fingerprint());
         let may_crash = !crashes().contains(&state);
         let step = Step {
             machine: machine.machine(),
@@ -469,6 +469,15 @@ impl AnyWorld {
             *oracle = own;
         }
         Ok(world)
+    }
+
+    /// Lets this world use the oracle of `other`, so that the steps of both are judged together.
+    /// Both must have the same nodes, or their steps would disagree on what a quorum is.
+    #[must_use]
+    pub fn with_oracle_of(mut self, other: &Self) -> Self {
+        assert_eq!(self.len(), other.len(), "an oracle serves one size");
+        self.changing().tie.clone_from(&other.tie);
+        self
     }
 
     /// The conclusions from all steps that a world from [`AnyWorld::for_check`] has computed.

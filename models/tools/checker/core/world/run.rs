@@ -5,6 +5,7 @@
 //! many nodes, that would cost more than the run itself. A [`Run`] computes only the steps that it
 //! takes.
 
+mod attacker;
 mod shrinking;
 
 use std::cell::LazyCell;
@@ -18,6 +19,7 @@ use crate::world::action::Action;
 use crate::world::choices::CHOICES_MAX;
 use crate::world::dice::Dice;
 use crate::world::property::{Condition, Kind, Property, Scope};
+use crate::world::run::attacker::{Attacker, Intercepted};
 pub use crate::world::run::shrinking::{Shrunk, shrink};
 use crate::world::state::{AnyEnvelope, AnyNode, WorldState};
 use crate::world::value::{AnyValue, Shared};
@@ -35,6 +37,10 @@ pub struct Run {
     pub reached: Vec<&'static str>,
     /// True once a handler has tossed coins in [`Run::take_at_random`].
     has_coins: bool,
+    /// True once a timer has fired that the world [excludes](AnyWorld::excludes).
+    has_excluded_timeout: bool,
+    /// The machines of the Byzantine nodes, if they run any: see [`Run::attacked`].
+    attacker: Option<Attacker>,
 }
 
 /// The messages that a node sends in a step, and the timers that it sets.
@@ -65,9 +71,30 @@ impl Run {
             violated: None,
             reached: Vec::new(),
             has_coins: false,
+            has_excluded_timeout: false,
+            attacker: None,
         };
         run.evaluate(true);
         run
+    }
+
+    /// Begins a random run in which the Byzantine nodes of a `Protocol` run the correct machine,
+    /// and [damage its messages](attacker). To whoever chooses the steps, they then look like other
+    /// nodes: they have timers, and messages are delivered to them and from them. Those steps must
+    /// be taken with [`Run::take_at_random`].
+    pub fn attacked(world: AnyWorld, dice: Dice) -> Self {
+        let attacker = world.tampering().map(|_| Attacker::new(&world, dice));
+        Self {
+            attacker,
+            ..Self::new(world)
+        }
+    }
+
+    /// The messages that are under way before the first step.
+    pub fn first_messages(&self) -> Vec<Shared<AnyEnvelope>> {
+        let of_attacker = self.attacker.iter().flat_map(|it| &it.sent_at_boot);
+        let all = self.state.network.iter().chain(of_attacker);
+        all.cloned().collect()
     }
 
     /// Goes on from another state of the world, even one that violates a property. The path begins
@@ -95,13 +122,17 @@ impl Run {
             let mut keep = |action| actions.extend(is_wanted(&action).then_some(action));
             self.world.offer(&self.state, &mut keep);
             self.world.offer_breaks(&self.state, &mut keep);
+            for (node, timer) in self.attacker.iter().flat_map(Attacker::timers) {
+                keep(Action::Fire { node, timer });
+            }
         }
         actions
     }
 
     /// True if the run has not ended, and the action is possible with some outcomes of its coins.
     pub fn is_possible(&self, action: &Action) -> bool {
-        self.violated.is_none() && self.world.is_offered(&self.state, action)
+        let is_of_attacker = self.attacker.iter().any(|it| it.is_concerned(action));
+        self.violated.is_none() && (is_of_attacker || self.world.is_offered(&self.state, action))
     }
 
     /// The ways to make the [drawn](super::drawn) call with this `number` now: one for each node
@@ -155,8 +186,10 @@ impl Run {
 
     /// The timers that are set at a node.
     pub fn timers(&self, node: NodeId) -> Vec<AnyValue> {
-        let node = self.state.node(node);
-        node.map(AnyNode::timers).unwrap_or_default()
+        let of_attacker = self.attacker.iter().flat_map(Attacker::timers);
+        let mut timers = self.state.node(node).map_or(Vec::new(), AnyNode::timers);
+        timers.extend(of_attacker.filter_map(|(id, timer)| (id == node).then_some(timer)));
+        timers
     }
 
     /// The range of delays of a node's timer.
@@ -183,6 +216,14 @@ impl Run {
     /// As [`Run::take`], but `dice` toss each coin when the handler asks for it. So the handler
     /// need not run once for each outcome.
     pub fn take_at_random(&mut self, action: Action, dice: &mut Dice) -> Outputs {
+        let intercepted = match &mut self.attacker {
+            Some(attacker) => attacker.intercept(&self.world, &self.state, action),
+            None => Intercepted::Step(action),
+        };
+        let action = match intercepted {
+            Intercepted::Step(action) => action,
+            Intercepted::Outside(outputs) => return outputs,
+        };
         if !self.has_coins {
             let effect = self.world.effect(&self.state, &action);
             self.has_coins = effect.is_some_and(|(_, effect)| !effect.choices.is_empty());
@@ -207,6 +248,9 @@ impl Run {
         if let Some(last) = last {
             let outcomes = effect.as_ref().map(|(_, effect)| effect.outcomes());
             let plain = action.plain().clone();
+            if let Action::Fire { timer, .. } = &plain {
+                self.has_excluded_timeout |= self.world.excludes(timer);
+            }
             self.path
                 .push(plain.choosing(&outcomes.unwrap_or_default()));
             self.evaluate(last.environment != self.state.environment);
@@ -239,10 +283,17 @@ impl Run {
     }
 
     /// Checks the `recovers` properties in the present state. Each takes a whole quiet suffix.
+    ///
+    /// The author of a world has chosen its goals and deadlines for the runs without the timeouts
+    /// that it [excludes](AnyWorld::excludes). After such a timeout, only the built-in promises
+    /// are still checked.
     pub fn check_progress(&mut self) {
-        let properties = self.world.properties().iter();
-        let mut progress = properties.filter(|it| matches!(it.kind, Kind::Recovers { .. }));
+        let is_promised = |it: &&Property| {
+            matches!(it.kind, Kind::Recovers { .. })
+                && (!self.has_excluded_timeout || self.world.is_built_in(it.name))
+        };
         if self.violated.is_none() {
+            let mut progress = self.world.properties().iter().filter(is_promised);
             self.violated = progress.find_map(|it| self.world.violated_by(it, &self.state));
         }
     }

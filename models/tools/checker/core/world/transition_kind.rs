@@ -90,6 +90,10 @@ impl TransitionKind {
     pub const fn name(self) -> &'static str {
         self.0
     }
+
+    pub(crate) fn is_timer(self) -> bool {
+        self.0.starts_with("fire")
+    }
 }
 
 /// The name of an action in the coverage, such as `deliver Vote`. If `value` has no name, as with a

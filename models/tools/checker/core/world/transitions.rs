@@ -516,7 +516,10 @@ impl AnyWorld {
     pub(crate) fn is_offered(&self, last: &WorldState, action: &Action) -> bool {
         let mut is_offered = false;
         let mut compare = |other| is_offered |= other == *action;
-        if matches!(action, Action::Forge(_)) {
+        if let Action::Forge(forged) = action {
+            if self.can_forge(last, forged) {
+                return true;
+            }
             self.offer_forgeries(last, &mut compare);
         } else if let Action::Deliver(sent) = action {
             // A long run has many messages in flight, so they are not all offered.
@@ -612,13 +615,17 @@ impl AnyWorld {
 
     /// True if a message that is in flight can arrive now.
     fn can_arrive(&self, last: &WorldState, envelope: &AnyEnvelope) -> bool {
-        let cut = last.environment.adversary.cut;
-        let cut = cut.and_then(|cut| self.faults.cuts.get(cut));
-        let arrives = cut.is_none_or(|cut| !cut.blocks(envelope.from, envelope.to));
         // A notice comes from the receiver's own end of the connection, so no cut blocks it.
-        (arrives || envelope.notice.is_some())
+        (!self.is_cut_off(last, envelope) || envelope.notice.is_some())
             && Self::is_next(last, envelope)
             && last.node(envelope.to).is_some_and(AnyNode::is_up)
+    }
+
+    /// True if a cut is in force that blocks the message.
+    pub(crate) fn is_cut_off(&self, last: &WorldState, envelope: &AnyEnvelope) -> bool {
+        let cut = last.environment.adversary.cut;
+        cut.and_then(|cut| self.faults.cuts.get(cut))
+            .is_some_and(|cut| cut.blocks(envelope.from, envelope.to))
     }
 
     /// Offers the resets and the broken connections of ordered links.
@@ -663,17 +670,16 @@ impl AnyWorld {
         if !last.environment.is_running() {
             return;
         }
-        let cut = last.environment.adversary.cut;
-        let cut = cut.and_then(|cut| self.faults.cuts.get(cut));
         for from in self.faults.byzantine {
             let envelopes = last.network.iter().map(|envelope| &**envelope);
             let seen: Vec<_> = envelopes.filter(|envelope| envelope.to == from).collect();
             for envelope in self.forge(from, &seen) {
-                if cut.is_none_or(|cut| !cut.blocks(from, envelope.to)) {
+                if !self.is_cut_off(last, &envelope) {
                     visit(Action::Forge(envelope));
                 }
             }
         }
+        self.listed_forgeries(last).into_iter().for_each(visit);
     }
 }
 

@@ -73,7 +73,7 @@ pub(super) fn walk(run: Run, seed: u64) -> Run {
             timer: dice.any_of(&[3, 10, 25]),
             attack: dice.any_of(&[3, 15]),
         },
-        under_way: run.state().network.to_vec(),
+        under_way: run.first_messages(),
         run,
         seed,
         dice,

@@ -11,9 +11,9 @@ use crate::world::ghost::{AnyGhost, Ghost};
 use crate::world::prefix::PrefixStep;
 use crate::world::property::Condition;
 use crate::world::state::{Snapshot, WorldState};
-use crate::world::transition_kind::TransitionKind;
+use crate::world::transition_kind::{TransitionKind, kind_of};
 use crate::world::value::AnyValue;
-use crate::world::variant::Variant;
+use crate::world::variant::{Modification, Variant};
 use crate::world::{AnyWorld, World};
 
 /// # Bounds
@@ -40,6 +40,18 @@ impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
             may_fire,
         };
         self.vary(|machine| machine.within(bound.clone()))
+    }
+
+    /// Makes the world finite by a [`Modification`] of every node, for a bound that must do more
+    /// than hold timers back. Quiet suffixes and random runs use the machines as they were before
+    /// this call. `words` states the bound as a clause, for the verdict.
+    #[must_use]
+    pub fn restricted_by(self, words: &str, bound: impl Modification<M> + Clone) -> Self {
+        self.with(|world| {
+            let unrestricted = &mut world.quiet_suffix_machines;
+            unrestricted.get_or_insert_with(|| world.machines.clone());
+        })
+        .vary(|machine| machine.bounded(words, bound.clone()))
     }
 }
 
@@ -130,6 +142,11 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     ///
     /// Name a call, a message or a timer with [`kind!`](crate::world::kind), and a fault with a
     /// constant such as [`TransitionKind::CRASH`].
+    ///
+    /// A world in which some timer never fires is a world about the runs without that timeout, and
+    /// its goals and deadlines were chosen for those. So a random run, which lifts the bounds,
+    /// checks the world's own progress properties only until such a timer has fired, and some runs
+    /// hold those timers back. Safety, and that every call returns, are checked in any case.
     ///
     /// A [search by subsumption](crate::subsumption) may overlook a step of this kind if the step
     /// only sends messages that other steps also send.
@@ -300,6 +317,18 @@ impl AnyWorld {
         self.late
             .as_ref()
             .is_none_or(|late| !(late.contains)(timer))
+    }
+
+    /// True if the world declares that timers of this kind [never](World::never) fire.
+    pub fn excludes(&self, timer: &AnyValue) -> bool {
+        let is_kind = |never: &TransitionKind| never.name() == kind_of("fire", timer);
+        self.never.iter().filter(|it| it.is_timer()).any(is_kind)
+    }
+
+    /// The kinds of timers that the world [excludes](Self::excludes), each in quotes.
+    pub(crate) fn excluded_timers(&self) -> Vec<String> {
+        let timers = self.never.iter().filter(|it| it.is_timer());
+        timers.map(|it| format!("{:?}", it.name())).collect()
     }
 
     /// True if the world has a boundary: see [`World::within`].

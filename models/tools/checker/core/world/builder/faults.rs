@@ -7,6 +7,7 @@ use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::rules::watchdog::{Code, Running};
 use crate::world::action::Cut;
+use crate::world::forger::tampering::Tampering;
 use crate::world::ghost::Ghost;
 use crate::world::network::Network;
 use crate::world::state::{AnyEnvelope, Envelope};
@@ -159,6 +160,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// that `messages` lists every possible message. If the forged messages depend on what the node
     /// has received, use [`World::byzantine_from`] or [`World::byzantine`].
     ///
+    /// In a simulation of a `Protocol`, these nodes also run the correct protocol, and send its
+    /// messages and the listed ones with a defect in any field.
+    ///
     /// ```
     /// # use quorate_checker::prelude::*;
     /// # fn example<P: Protocol<Message = bool>>(world: WorldOf<P>) -> WorldOf<P> {
@@ -178,8 +182,13 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
             messages: messages.into_iter().collect(),
         };
         let count = forger.messages.len();
-        self.byzantine(nodes, forger)
-            .with(|world| world.faults.listed_forgeries = Some(count))
+        self.byzantine(nodes, forger).with(|world| {
+            world.faults.listed_forgeries = Some(count);
+            // Any other machine may model signatures in a way of its own, which damage would break.
+            if world.is_of_protocol() {
+                world.faults.tampering = Some(Tampering::of::<M::Message>());
+            }
+        })
     }
 }
 
@@ -271,6 +280,8 @@ pub struct Faults {
     pub(crate) derivation: Option<Derivation>,
     /// The number of messages that [`World::byzantine_any_of`] was given.
     pub(crate) listed_forgeries: Option<usize>,
+    /// The means to damage messages in a random run, if the forger permits that.
+    pub(crate) tampering: Option<Tampering>,
     /// True if the nodes sign with symbolic keys.
     pub(crate) has_signatures: bool,
 }
@@ -290,6 +301,7 @@ impl Faults {
         forge: None,
         derivation: None,
         listed_forgeries: None,
+        tampering: None,
         has_signatures: false,
     };
 }

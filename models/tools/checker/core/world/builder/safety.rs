@@ -113,8 +113,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// of calls descend, leave the property out too. So also exempt one that counts the scripted
     /// calls, or names their ids.
     ///
-    /// A `recovers` property is still checked from each state of the search. Exempt one whose goal
-    /// or deadline assumes a bound, such as that no timer fires early.
+    /// A `recovers` property is still checked from each state of the search. One that assumes that
+    /// some timer does not fire needs no exemption: see [`World::never`].
     #[must_use]
     pub fn only_within_bounds(self, name: &'static str) -> Self {
         self.with(|world| {

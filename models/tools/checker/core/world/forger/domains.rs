@@ -8,6 +8,8 @@ use std::sync::Arc;
 use quorate_machine::{NodeId, NodeSet, Signature, Value};
 
 use super::shape::{Form, Samples, Shape, TypeName, short};
+use super::tampering::IsUnsigned;
+use super::tree::{STATEMENT, decode, decode_exactly};
 use crate::reductions::permutation::{Content, content};
 
 /// The largest world in which a `NodeSet` ranges over all sets of nodes by default.
@@ -26,7 +28,8 @@ const ALL_SETS_NODES_MAX: usize = 8;
 /// | `Signed<T>` | each `T` signed once by each Byzantine node, and those that were received |
 ///
 /// Types are built from the inside out, so where nested certificates give too many messages, narrow
-/// the innermost type first. **A value that is left out is an attack that is not checked.**
+/// the innermost type first. **A value that is left out is an attack that no search checks.**
+/// Random runs also damage real messages, and so go beyond these values.
 #[derive(Clone)]
 pub struct Domains<M> {
     pub(super) bounds: Bounds,
@@ -102,6 +105,25 @@ impl<M: Value> Domains<M> {
         self
     }
 
+    /// Assumes that the Byzantine nodes sign no statement of the type `T` for which `is_excluded`
+    /// is true. `words` states the assumption for the verdict.
+    ///
+    /// The other methods only bound a search, and a random run goes beyond them. This one binds
+    /// random runs too. Use it for a statement that a node has every right to sign, but that your
+    /// properties do not expect, such as a write by a client whose calls no history records.
+    #[must_use]
+    pub fn never_signs<T: Value>(
+        mut self,
+        words: &str,
+        is_excluded: impl Fn(&T) -> bool + Send + Sync + 'static,
+    ) -> Self {
+        let is_unsigned = move |it: &Content| decode_exactly(it).is_some_and(|it| is_excluded(&it));
+        self.bounds.unsigned.push(Arc::new(is_unsigned));
+        self.bounds.assumed.push(type_name::<T>());
+        self.bounds.words.push(words.to_owned());
+        self
+    }
+
     /// Sends a message only to the receivers for which `sends` is true. `words` states the
     /// condition for the verdict.
     #[must_use]
@@ -138,11 +160,6 @@ impl<M: Value> Domains<M> {
     }
 }
 
-/// Converts a tree back into a value.
-pub(super) fn decode<T: Value>(value: &Content) -> Option<T> {
-    postcard::from_bytes(&postcard::to_stdvec(value).ok()?).ok()
-}
-
 /// The listed values of one type.
 #[derive(Clone)]
 pub(super) struct Listed {
@@ -161,6 +178,9 @@ pub(super) struct Bounds {
     /// The number of a node's signatures of one statement, beyond the first.
     pub(super) further_signatures: u8,
     pub(super) filters: Vec<(TypeName, Arc<dyn Fn(&Content) -> bool + Send + Sync>)>,
+    /// The conditions of [`Domains::never_signs`], and the types that they are about.
+    pub(super) unsigned: Vec<IsUnsigned>,
+    assumed: Vec<TypeName>,
     /// The bounds as the verdict names them.
     pub(super) words: Vec<String>,
 }
@@ -170,7 +190,7 @@ impl Bounds {
         let values: BTreeSet<T> = values.into_iter().collect();
         let listed = Listed {
             values: values.iter().map(content).collect(),
-            is_of_type: |value| decode::<T>(value).is_some_and(|it| content(&it) == *value),
+            is_of_type: |value| decode_exactly::<T>(value).is_some(),
             words: format!("a `{}` is one of {values:?}", short(type_name::<T>())),
         };
         self.listed.insert(type_name::<T>(), listed);
@@ -199,6 +219,16 @@ impl Bounds {
         named
             .into_iter()
             .try_for_each(|name| find(name).map(drop))?;
+        let is_signed = |name: TypeName| {
+            let mut signed = parts.iter().filter(|part| part.form == Form::Signed);
+            signed.any(|part| part.parts[STATEMENT].name == name)
+        };
+        if let Some(name) = self.assumed.iter().find(|name| !is_signed(name)) {
+            return Err(format!(
+                "no message has a `Signed<{}>`: give `.never_signs` the type of a statement",
+                short(name)
+            ));
+        }
         for &name in self.lengths.keys().chain(&self.one_per_signer) {
             let part = find(name)?;
             let has_signers = part.parts.last().is_some_and(|it| it.form == Form::Signed);

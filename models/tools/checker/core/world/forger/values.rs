@@ -5,13 +5,14 @@ use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use quorate_machine::NodeSet;
 use quorate_machine::signatures::sign;
-use quorate_machine::{NodeId, NodeSet};
 use serde_content::{Data, Enum, Struct};
 
 use super::domains::Bounds;
 use super::shape::{Form, Layout, SIGNED_FIELDS, Shape, TypeName};
-use crate::reductions::permutation::{Content, content, node_id};
+use super::tree::{author, parts_of};
+use crate::reductions::permutation::{Content, content};
 use crate::world::symbolic::{Symbolic, in_form};
 
 /// The most values that are built of one type or variant, before its conditions are applied.
@@ -20,48 +21,6 @@ const VALUES_MAX: usize = 50_000;
 /// The values of one type, without duplicates. Trees compare as a derived `Ord` does, so sets and
 /// maps that are built in this order have the encoding that their signatures must cover.
 type Values = Rc<[Content]>;
-
-/// The parts of a value, in order.
-fn parts_of(value: &Content) -> Vec<&Content> {
-    let data = match value {
-        Content::Struct(value) => &value.data,
-        Content::Enum(value) => &value.data,
-        Content::Seq(parts) | Content::Tuple(parts) => return parts.iter().collect(),
-        Content::Map(entries) => return entries.iter().flat_map(|(key, it)| [key, it]).collect(),
-        Content::Option(part) => return part.as_deref().into_iter().collect(),
-        Content::Unit
-        | Content::Bool(_)
-        | Content::Number(_)
-        | Content::Char(_)
-        | Content::String(_)
-        | Content::Bytes(_) => return Vec::new(),
-    };
-    match data {
-        Data::Unit => Vec::new(),
-        Data::NewType { value } => vec![value],
-        Data::Tuple { values } => values.iter().collect(),
-        Data::Struct { fields } => fields.iter().map(|(_, value)| value).collect(),
-    }
-}
-
-/// The author of `value`, if that is a `Signed`.
-fn author(value: &Content) -> Option<NodeId> {
-    if matches!(value, Content::Struct(it) if it.name == "Signed") {
-        node_id(parts_of(value).first()?)
-    } else {
-        None
-    }
-}
-
-/// Adds every `Signed` in `value` to `found`, including those inside another.
-pub(super) fn collect_signed<'a>(value: &'a Content, found: &mut Vec<&'a Content>) {
-    if author(value).is_some() && !found.contains(&value) {
-        found.push(value);
-    }
-    for part in parts_of(value) {
-        collect_signed(part, found);
-    }
-}
 
 /// Puts a value of this form together. A map's parts alternate between keys and values.
 fn assemble(form: Form, mut parts: Vec<Content>) -> Content {
@@ -206,6 +165,9 @@ impl<'a> Builder<'a> {
         let mut signed: Vec<Content> = received.map(|&it| it.clone()).collect();
         for by in self.byzantine {
             for statement in statements {
+                if self.bounds.unsigned.iter().any(|it| it(statement)) {
+                    continue;
+                }
                 let signature = sign(&Symbolic(by), statement);
                 for form in 0..=self.bounds.further_signatures {
                     let signature = content(&in_form(signature.clone(), form));

@@ -83,7 +83,8 @@ impl Run {
                 world.draw_call(seed, number);
             }
         }
-        let path = steps.into_iter().map(|step| step.action).collect();
+        let path: Vec<Action> = steps.into_iter().map(|step| step.action).collect();
+        let world = world.with_forgeries_of(&path);
         Shrunk { world, path }
     }
 
