@@ -1,7 +1,7 @@
 //! stateright verifies each algorithm of the textbook chapter where its point is.
 //!
 //! The chapter's page names those worlds, each in one line with seeded bugs that go wrong in it.
-//! `cargo test` runs every world that the page names.
+//! It has a line for each row of the README's table. `cargo test` runs every world that it names.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -11,10 +11,11 @@ use libtest_mimic::{Failed, Trial};
 use quorate_checker::check::{Check, Suite};
 use quorate_models::counts::name;
 
-use super::catchers::require_break;
+use super::graft::Bug;
 use super::progress::trial;
 use super::root;
-use super::second_opinion::is_verified;
+use super::rows::ROWS;
+use super::transitions::Transitions;
 
 pub(super) const PAGE: &str = "models/book/protocols/chapter.md";
 
@@ -44,10 +45,15 @@ pub(super) fn test(registry: &Arc<Vec<Suite>>) -> Trial {
 /// Requires that stateright verifies each cited world, and that the bugs beside it fail in it.
 fn worlds_can_go_wrong(registry: &[Suite]) -> Result<(), Failed> {
     let page = read();
+    let transitions = Transitions::read()?;
     for protocol in registry {
-        for world in cited(&page, protocol, &protocol.worlds) {
+        let worlds = cited(&page, protocol, &protocol.worlds);
+        if worlds.is_empty() && ROWS.iter().any(|row| row.protocol == protocol.name) {
+            return Err(format!("{PAGE} cites no world of {}", protocol.name).into());
+        }
+        for world in worlds {
             let name = name(protocol.name, world);
-            if !is_verified(world) {
+            if !transitions.is_verified(protocol, world) {
                 return Err(
                     format!("{PAGE} cites {name}, which stateright does not verify").into(),
                 );
@@ -63,6 +69,16 @@ fn worlds_can_go_wrong(registry: &[Suite]) -> Result<(), Failed> {
         }
     }
     Ok(())
+}
+
+/// Fails unless the seeded bug breaks its property in this world.
+fn require_break(protocol: &Suite, bug: &Check, world: &Check) -> Result<(), Failed> {
+    if Bug::new(protocol, bug)?.breaks(world) {
+        return Ok(());
+    }
+    let bug = name(protocol.name, bug);
+    let world = name(protocol.name, world);
+    Err(format!("{bug} no longer fails in {world}, so that world may have become too weak").into())
 }
 
 /// The words of a text, where a name such as `raft/late-vote` is one word.

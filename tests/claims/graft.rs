@@ -5,12 +5,13 @@
 //! steps are possible, and takes those in which the bug does nothing. Where the bug acts, the bug's
 //! machine takes the step, provided that it would take just the target's step without the bug.
 //!
-//! The search follows the bug's stored trace as closely as the target allows, and soon gives up. So
-//! it may miss a violation, but one that it finds is a run. It never finds these:
+//! A bug that is a setting, such as a small quorum, cannot be switched off. Its machines take every
+//! step that the target offers, except the timeouts that the target's own machines hold back.
 //!
-//! - the violation of a progress property, which happens in a quiet suffix;
-//! - a bug that is a setting or a fault, such as a small quorum or a lying disk, instead of a
-//!   [`Modification`](quorate_checker::variant::Modification).
+//! The search follows the bug's stored trace as closely as the target allows, and soon gives up. So
+//! it may miss a violation, but one that it finds is a run. It never finds the violation of a
+//! progress property, which happens in a quiet suffix, nor a bug that is a fault, such as a lying
+//! disk.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, HashSet};
@@ -71,6 +72,8 @@ struct Graft {
     /// A copy of `buggy` that is stepped only while the bug is switched off. One world cannot serve
     /// for both, since it caches the result of each step.
     mended: AnyWorld,
+    /// True if the bug is in the settings of its machines, so that it cannot be switched off.
+    is_setting: bool,
 }
 
 /// A step that the search has yet to take. It takes the greatest one first.
@@ -98,6 +101,10 @@ impl Graft {
         if !bug.unbooted().nodes.iter().any(|it| empty.contains(it)) {
             return None;
         }
+        let is_setting = !bug.has_seeded_code();
+        if is_setting && !bug.has_nodes_like(&target) {
+            return None;
+        }
         let mut buggy = bug.clone().with_obsolete();
         buggy.scripts.clone_from(&target.scripts);
         buggy.faults.clone_from(&target.faults);
@@ -107,6 +114,7 @@ impl Graft {
             target,
             buggy,
             mended,
+            is_setting,
         })
     }
 
@@ -118,7 +126,12 @@ impl Graft {
             Some((after, effect.sent.clone(), effect.events.clone()))
         };
         let mended = as_correct(|| step(&self.mended));
-        let next = if step(&self.buggy) == mended {
+        let next = if self.is_setting {
+            if matches!(action.plain(), Action::Fire { .. }) {
+                self.target.apply(state, action)?;
+            }
+            self.buggy.apply(state, action)?
+        } else if step(&self.buggy) == mended {
             let mut next = self.target.apply(state, action)?;
             // A machine with a seeded bug tests no local invariant, and so the target must not.
             // A refused step stays, since it may follow from what the bug has done before.

@@ -6,8 +6,9 @@
 //!   file in `traces/` must be such a trace.
 //! - The reductions that the worlds use must pass their soundness checks, and an audit in each
 //!   world.
-//! - stateright must verify the small worlds and confirm the seeded bugs: see [`second_opinion`].
-//! - A seeded bug must break its property in the world that is recorded for it: see [`catchers`].
+//! - The correct code must pass the trace of each seeded bug: see [`twins`].
+//! - stateright must verify each world that it can exhaust, and confirm the seeded bugs: see
+//!   [`second_opinion`].
 //! - Each pair of features of served Raft must share a world: see [`served`].
 //! - A world must recover, also after one more failure, or the book must say why not.
 //! - Each specification must be proved, and worlds must refine it: see [`proofs`].
@@ -16,14 +17,13 @@
 //!
 //! A run shows its [`progress`], and if it passes, it ends with a [`summary`] of what it has shown.
 //!
-//! With `BLESS=1` in the environment, the tests write their counts, traces, catchers and tables
-//! instead of comparing them. Read the difference before you commit it.
+//! With `BLESS=1` in the environment, the tests write their counts, traces and tables instead of
+//! comparing them. Read the difference before you commit it.
 //!
 //! A plain `cargo test` runs the checks that [`selection`] chooses. The others are ignored tests,
 //! as are the soundness checks and the audits, and `cargo test-long` runs those. `BLESS=1` searches
 //! the checks of both commands. `DEEP=1` runs everything, and the worlds that take minutes each.
 
-mod catchers;
 mod chapter;
 mod counts;
 mod cuts;
@@ -36,9 +36,10 @@ mod rows;
 mod second_opinion;
 mod selection;
 mod served;
-mod sizes;
 mod summary;
 mod tables;
+mod transitions;
+mod twins;
 
 use std::collections::BTreeSet;
 use std::env;
@@ -56,41 +57,38 @@ use quorate_checker::tooling::record;
 use quorate_checker::trace::{self, Source};
 use similar::TextDiff;
 
-use catchers::Catchers;
 use progress::trial;
-use selection::Selection;
+use transitions::Transitions;
 
 fn main() -> ExitCode {
     trace::set_program("cargo model");
     let arguments = Arguments::from_args();
-    let catchers = match counts::read().and_then(|_| Catchers::read()) {
-        Ok(catchers) => catchers,
+    let transitions = match counts::read().and_then(|_| Transitions::read()) {
+        Ok(transitions) => transitions,
         Err(error) => {
             eprintln!("error: {error}");
             return ExitCode::FAILURE;
         }
     };
     let registry = Arc::new(suites());
-    let select = |protocol| Selection::new(protocol, &catchers);
-    let selections: Vec<Selection> = registry.iter().map(select).collect();
+    let searched: Vec<_> = registry.iter().map(selection::searched).collect();
     let mut tests = served::tests();
     tests.extend(proofs::tests(&registry));
     tests.extend(mistakes::tests());
-    for (at, selection) in selections.iter().enumerate() {
-        tests.extend(tests_of(&registry, at, &selection.searched));
+    for (at, searched) in searched.iter().enumerate() {
+        tests.extend(tests_of(&registry, at, searched));
     }
     if is_set("BLESS") {
         return bless(&arguments, tests);
     }
     // The following tests read the stored traces, so they cannot run while `BLESS` writes those.
-    tests.extend(catchers::tests(&registry));
-    let searches = catchers::searches(&registry).into_iter();
-    tests.extend(searches.map(|search| long_if(true, search)));
-    let repeated: Vec<_> = selections.into_iter().map(|it| it.repeated).collect();
+    tests.extend(twins::tests(&registry));
+    let measurements = transitions::measurements(&registry).into_iter();
+    tests.extend(measurements.map(|measurement| long_if(true, measurement)));
     let first = [
         documents(&registry),
         vec![chapter::test(&registry)],
-        second_opinion::tests(&registry, &repeated),
+        second_opinion::tests(&registry, &searched, &transitions),
     ];
     let tests: Vec<Trial> = first.into_iter().flatten().chain(tests).collect();
     let (tests, left_out) = without_ignored(&arguments, tests);
@@ -116,20 +114,20 @@ fn long_if(is_long: bool, test: Trial) -> Trial {
     test.with_ignored_flag(is_long && !is_set("DEEP"))
 }
 
-/// Runs the checks, and then writes the catchers and the documents from what those have written.
+/// Runs the checks, and then writes the other generated files from what those have written.
 fn bless(arguments: &Arguments, checks: Vec<Trial>) -> ExitCode {
     let (checks, _) = without_ignored(arguments, checks);
     let checked = libtest_mimic::run(arguments, checks);
     let table = counts::read().expect("the checks have written a valid table");
     let repinned = Arc::new(suites().into_iter().map(|it| table.pin(it)).collect());
-    let caught = libtest_mimic::run(arguments, catchers::searches(&repinned));
+    let measured = libtest_mimic::run(arguments, transitions::measurements(&repinned));
     // Any count may appear in several tables, so all of them are written, whatever the filter.
     let all = Arguments {
         filter: None,
         ..arguments.clone()
     };
     let written = libtest_mimic::run(&all, documents(&repinned));
-    if checked.has_failed() || caught.has_failed() {
+    if checked.has_failed() || measured.has_failed() {
         return ExitCode::FAILURE;
     }
     written.exit_code()
@@ -176,8 +174,8 @@ fn compare(path: &Path, expected: &str) -> Result<(), Failed> {
     Err(format!("{path} differs; if it should, BLESS=1 writes it.\n{difference}").into())
 }
 
-/// The ending of the name of a search for a seeded bug whose trace `cargo test` replays. By this
-/// ending, `.ci/run` leaves these searches to its stage `seeded-bugs`.
+/// The ending of the name of a search whose result is stored, such as the trace of a seeded bug. By
+/// this ending, `.ci/run` leaves these searches to its stage `seeded-bugs`.
 const SEARCHED_AGAIN: &str = " searched again";
 
 /// The tests of one protocol. `searched` has the checks that a plain `cargo test` searches.
@@ -280,8 +278,13 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     ));
     let shared = Arc::clone(registry);
     tests.push(trial(
-        "documents::every seeded bug of safety has been looked for in the worlds",
-        move || catchers::match_the_bugs(&shared),
+        "documents::every world has been measured for stateright",
+        move || transitions::match_the_worlds(&shared),
+    ));
+    let shared = Arc::clone(registry);
+    tests.push(trial(
+        "documents::the list of larger worlds names only worlds",
+        move || selection::larger_worlds_exist(&shared),
     ));
     let shared = Arc::clone(registry);
     tests.push(trial(
@@ -325,7 +328,8 @@ fn documents(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
 fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
     let shared = Arc::clone(registry);
     let mut tests = vec![trial(format!("documents::{COUNTS_PAGE}"), move || {
-        between(&root().join(COUNTS_PAGE), &tables::summary(&shared))
+        let table = tables::summary(&shared, &Transitions::read()?);
+        between(&root().join(COUNTS_PAGE), &table)
     })];
     for (at, protocol) in registry.iter().enumerate() {
         if overview::quotes_promises(protocol.name) {
@@ -343,7 +347,7 @@ fn pages_of_protocols(registry: &Arc<Vec<Suite>>) -> Vec<Trial> {
             let folder = root().join("tests/traces").join(protocol.name);
             compare(
                 &folder.join("README.md"),
-                &tables::page(protocol, &Catchers::read()?),
+                &tables::page(protocol, &Transitions::read()?),
             )
         }));
     }

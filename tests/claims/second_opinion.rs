@@ -1,7 +1,8 @@
 //! `cargo test stateright`: stateright's own search verifies the safety properties.
 //!
-//! - Each small world is searched by stateright with all its `always` and `sometimes` properties.
-//!   The verdict, the states and the transitions must equal those of quorate's engine.
+//! - Each world within a [limit of transitions](super::transitions) is searched by stateright with
+//!   all its `always` and `sometimes` properties. All must hold, and the number of transitions
+//!   must equal that of quorate's engine.
 //! - Each seeded bug that violates an `always` property, deep or not, is found by stateright's
 //!   search if that is quick. Otherwise stateright replays the kept trace, and evaluates the
 //!   property.
@@ -11,49 +12,46 @@ use std::fs;
 use std::sync::Arc;
 
 use libtest_mimic::{Failed, Trial};
-use quorate_checker::check::{Check, Depth, Engine, Expected, Suite};
+use quorate_checker::check::{Check, Expected, Suite};
+use quorate_checker::engine::{Verdict, ignore_progress};
 use quorate_checker::property::Kind;
-use quorate_checker::stored;
+use quorate_checker::tooling::guarded;
 use quorate_checker::world::FaultBudget;
+use quorate_checker::{reference, stored};
 
 use super::progress::trial;
-use super::{long_if, trace_of};
+use super::transitions::Transitions;
+use super::{long_if, selection, trace_of};
 
-/// The size of a world that is small enough. With the next constant, it is chosen so that these
-/// tests take about 90 CPU seconds.
-const TRANSITIONS_MAX: usize = 200_000;
 /// The transitions that stateright spends on finding a seeded bug by its own search.
 const TRANSITIONS_PER_BUG_MAX: usize = 10_000;
 
-/// True for a world that stateright verifies: a small one, or one that brute force can count.
-pub(super) fn is_verified(check: &Check) -> bool {
-    let transitions = check.transitions_for_stateright();
-    let is_small = transitions.is_some_and(|count| count <= TRANSITIONS_MAX);
-    check.depth == Depth::Default && (is_small || check.is_cross_checked)
-}
-
-/// `repeated` has, for each protocol, the checks that stateright repeats in a plain `cargo test`.
-pub(super) fn tests(registry: &Arc<Vec<Suite>>, repeated: &[BTreeSet<String>]) -> Vec<Trial> {
+/// `searched` has, for each protocol, the checks that a plain `cargo test` searches.
+pub(super) fn tests(
+    registry: &Arc<Vec<Suite>>,
+    searched: &[BTreeSet<String>],
+    transitions: &Transitions,
+) -> Vec<Trial> {
     let shared = Arc::clone(registry);
-    let plain = repeated.to_vec();
     let name = "stateright::every protocol and every kind of fault is among the verified worlds";
-    let mut tests = vec![trial(name, move || covers_everything(&shared, &plain))];
+    let mut tests = vec![trial(name, move || covers_everything(&shared))];
     for (at, protocol) in registry.iter().enumerate() {
         for (place, check) in protocol.checks().enumerate() {
-            let test = if is_verified(check) {
-                verify
-            } else if violates_safety(check) {
-                confirm
-            } else {
+            let count = transitions.of(protocol, check);
+            if count.is_none() && !violates_safety(check) {
                 continue;
-            };
+            }
             let name = format!("stateright::{}::{}", protocol.name, check.name());
             let shared = Arc::clone(registry);
             let test = trial(name, move || {
                 let protocol = &shared[at];
-                test(protocol, protocol.checks().nth(place).ok_or("a check")?)
+                let check = protocol.checks().nth(place).ok_or("a check")?;
+                match count {
+                    Some(count) => verify(check, count),
+                    None => confirm(protocol, check),
+                }
             });
-            tests.push(long_if(!repeated[at].contains(&check.name()), test));
+            tests.push(long_if(!searched[at].contains(&check.name()), test));
         }
     }
     tests
@@ -70,13 +68,24 @@ pub(super) fn violates_safety(check: &Check) -> bool {
             .all(|property| property.kind == Kind::Always)
 }
 
-fn verify(protocol: &Suite, check: &Check) -> Result<(), Failed> {
-    let report = check.verify_safety_by_stateright(protocol.name)?;
-    if let Some(mismatch) = report.mismatch {
-        return Err(format!("{mismatch}\n{}", report.trace.unwrap_or_default()).into());
+/// `transitions` is the engine's count for the same search. The engine's verdict on the world is a
+/// test of its own, which also prints a counterexample.
+fn verify(check: &Check, transitions: usize) -> Result<(), Failed> {
+    let world = check.world().without_progress();
+    let unreduced = world.without_symmetry().without_fusion();
+    // A change of the code may have made the world much larger, or endless.
+    let limit = Some(2 * transitions + TRANSITIONS_PER_BUG_MAX);
+    let found = guarded(|| reference::search(unreduced, 1, limit, &mut ignore_progress))?;
+    match found.verdict {
+        Verdict::Refuted { property } => Err(format!("stateright refutes {property:?}").into()),
+        Verdict::Exhausted if found.generated == transitions => Ok(()),
+        Verdict::Exhausted | Verdict::Bounded { .. } | Verdict::Sampled { .. } => Err(format!(
+            "stateright's verdict is {} after {} transitions, but the engine has counted \
+             {transitions}; if the world has changed, BLESS=1 counts them again",
+            found.verdict, found.generated
+        )
+        .into()),
     }
-    assert_eq!(report.engine, Engine::Stateright);
-    Ok(())
 }
 
 fn confirm(protocol: &Suite, check: &Check) -> Result<(), Failed> {
@@ -92,14 +101,15 @@ fn confirm(protocol: &Suite, check: &Check) -> Result<(), Failed> {
 
 /// Only the worlds of a plain `cargo test` count. Raft does not tolerate Byzantine members, so
 /// there stateright confirms the violation instead.
-fn covers_everything(registry: &[Suite], repeated: &[BTreeSet<String>]) -> Result<(), Failed> {
+fn covers_everything(registry: &[Suite]) -> Result<(), Failed> {
+    let transitions = Transitions::read()?;
     let mut missing = Vec::new();
-    for (protocol, repeated) in registry.iter().zip(repeated) {
-        if protocol.worlds.is_empty() {
-            continue;
-        }
-        let is_repeated = |it: &&Check| is_verified(it) && repeated.contains(&it.name());
-        let verified = protocol.worlds.iter().filter(is_repeated);
+    for protocol in registry.iter().filter(|it| !it.worlds.is_empty()) {
+        let searched = selection::searched(protocol);
+        let verified = protocol
+            .worlds
+            .iter()
+            .filter(|it| transitions.is_verified(protocol, it) && searched.contains(&it.name()));
         let faults: Vec<FaultBudget> = verified.map(|it| it.world().fault_budget()).collect();
         let mut require = |is_there: bool, what: &str| {
             missing.extend((!is_there).then(|| format!("{} lacks {what}", protocol.name)));

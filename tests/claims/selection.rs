@@ -1,41 +1,101 @@
 //! The rule that divides the checks between `cargo test` and `cargo test-long`.
 //!
-//! A world *shows* a property only if a seeded bug breaks that property in it. `cargo test` runs
+//! `cargo test` runs
 //!
-//! - the [catcher](super::catchers) of each seeded bug, unless it is very large;
-//! - for each property that none of those shows, the smallest world that has it;
+//! - every small world, since those are nearly free;
 //! - the worlds that the chapter's page cites: see [`chapter`];
-//! - every [small](super::sizes) world, since those are nearly free.
+//! - the larger worlds in `larger_worlds.txt`;
+//! - for each property that none of those has, the smallest world that has it.
 //!
 //! It searches for a seeded bug if the book cites it. Of the other seeded bugs, it replays the
-//! stored trace.
+//! stored trace. stateright repeats whatever `cargo test` searches, if it can: see
+//! [`second_opinion`](super::second_opinion).
 //!
-//! Nobody keeps a list, so a new seeded bug brings into `cargo test` a world that would notice it.
 //! The book states this rule in `internals/tests.md`.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fs;
 
-use quorate_checker::check::{Check, Expected, Suite};
+use libtest_mimic::Failed;
+use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
 use quorate_checker::property::Kind;
+use quorate_models::counts::name;
 
-use super::catchers::Catchers;
 use super::chapter::{self, words};
 use super::root;
-use super::sizes::by_size;
 
 /// The files that cite the mistakes of the chapter, and the published bugs of real systems.
 const CITING: [&str; 2] = [chapter::PAGE, "models/tools/drawing/atlas/real_bugs.toml"];
 
-/// The part of a protocol's checks that a plain `cargo test` runs.
-pub(super) struct Selection {
-    /// The names of the worlds and seeded bugs that the engine searches.
-    pub(super) searched: BTreeSet<String>,
-    /// The names of those that stateright repeats, if it can. Of the worlds, these are one for each
-    /// safety property, and those of the chapter.
-    pub(super) repeated: BTreeSet<String>,
-    /// The properties that a seeded bug breaks in one of the searched worlds.
-    pub(super) shown: BTreeSet<&'static str>,
+fn larger_worlds() -> impl Iterator<Item = &'static str> {
+    let lines = include_str!("larger_worlds.txt").lines();
+    lines.filter(|line| !line.starts_with('#'))
+}
+
+/// The names of a protocol's worlds and seeded bugs that a plain `cargo test` searches.
+pub(super) fn searched(protocol: &Suite) -> BTreeSet<String> {
+    let mut searched = chapter::worlds(protocol);
+    searched.extend(bugs(protocol));
+    // A check without counts is new, and its author wants to see it run.
+    let new = protocol.checks().filter(|check| check.counts().is_none());
+    searched.extend(new.map(Check::name));
+
+    let worlds = by_size(protocol);
+    let mut covered = BTreeSet::new();
+    for &(check, size) in &worlds {
+        let full_name = name(protocol.name, check);
+        let is_listed = larger_worlds().any(|listed| listed == full_name);
+        if is_listed || is_small(check, size) || searched.contains(&check.name()) {
+            searched.insert(check.name());
+            covered.extend(promises(check));
+        }
+    }
+    for (check, _) in worlds {
+        let promises = promises(check);
+        if !promises.is_subset(&covered) {
+            searched.insert(check.name());
+            covered.extend(promises);
+        }
+    }
+    searched
+}
+
+/// Requires that each name in `larger_worlds.txt` is that of a world.
+pub(super) fn larger_worlds_exist(registry: &[Suite]) -> Result<(), Failed> {
+    let mut names = BTreeSet::new();
+    for protocol in registry {
+        names.extend(protocol.worlds.iter().map(|it| name(protocol.name, it)));
+    }
+    match larger_worlds().find(|listed| !names.contains(*listed)) {
+        Some(unknown) => {
+            Err(format!("larger_worlds.txt lists {unknown}, which is no world").into())
+        }
+        None => Ok(()),
+    }
+}
+
+/// The worlds of a protocol that are not deep, from the smallest to the largest.
+fn by_size(protocol: &Suite) -> Vec<(&Check, Size)> {
+    let mut worlds = Vec::new();
+    for check in &protocol.worlds {
+        if let (Depth::Default, Expected::Holds(size)) = (check.depth, check.expected) {
+            worlds.push((check, size));
+        }
+    }
+    worlds.sort_by_key(|(_, size)| size.states());
+    worlds
+}
+
+/// True if the world is nearly free. A state costs more if each step is compared with a
+/// specification. It costs the most if the world is also searched by subsumption, where it stands
+/// for many states.
+fn is_small(check: &Check, size: Size) -> bool {
+    let states_max = match size {
+        _ if check.world().refined_specification().is_none() => 40_000,
+        Size::States { .. } => 20_000,
+        Size::Subsumed(_) => 50,
+    };
+    size.states() <= states_max
 }
 
 /// A property of one machine. The settings of `quorate serve` make another machine, so the worlds
@@ -46,76 +106,19 @@ struct Promise {
     is_served: bool,
 }
 
-impl Promise {
-    fn new(property: &'static str, world: &str) -> Self {
-        let is_served = world.starts_with("served");
-        Self {
-            property,
+fn promises(check: &Check) -> BTreeSet<Promise> {
+    let world = check.world();
+    let is_served = world.name().starts_with("served");
+    world
+        .properties()
+        .iter()
+        // A `sometimes` property promises nothing. It shows that its world is not vacuous.
+        .filter(|it| it.kind != Kind::Sometimes)
+        .map(|it| Promise {
+            property: it.name,
             is_served,
-        }
-    }
-}
-
-impl Selection {
-    pub(super) fn new(protocol: &Suite, catchers: &Catchers) -> Self {
-        let worlds = by_size(protocol);
-        let mut repeated = chapter::worlds(protocol);
-        repeated.extend(bugs(protocol));
-        // A check without counts is new, and its author wants to see it run.
-        let new = protocol.checks().filter(|check| check.counts().is_none());
-        repeated.extend(new.map(Check::name));
-
-        let mut searched = BTreeSet::new();
-        let mut covered = BTreeSet::new();
-        let broken = broken_by_catcher(protocol, catchers);
-        for world in worlds.iter().filter(|it| it.is_affordable()) {
-            let name = world.check.name();
-            for property in broken.get(name.as_str()).into_iter().flatten() {
-                searched.insert(name.clone());
-                if covered.insert(Promise::new(property, &name)) {
-                    repeated.insert(name.clone());
-                }
-            }
-        }
-        let shown = covered.iter().map(|it| it.property).collect();
-
-        for world in &worlds {
-            let name = world.check.name();
-            for property in world.check.world().properties() {
-                // A `sometimes` property promises nothing. It shows that its world is not vacuous.
-                let is_promise = property.kind != Kind::Sometimes;
-                if is_promise && covered.insert(Promise::new(property.name, &name)) {
-                    searched.insert(name.clone());
-                    repeated.extend((property.kind == Kind::Always).then(|| name.clone()));
-                }
-            }
-            if world.is_small() {
-                searched.insert(name);
-            }
-        }
-        searched.extend(repeated.iter().cloned());
-        Self {
-            searched,
-            repeated,
-            shown,
-        }
-    }
-}
-
-/// For each catcher, the properties that its seeded bugs break.
-fn broken_by_catcher<'a>(
-    protocol: &Suite,
-    catchers: &'a Catchers,
-) -> BTreeMap<&'a str, Vec<&'static str>> {
-    let mut broken: BTreeMap<_, Vec<_>> = BTreeMap::new();
-    for bug in &protocol.bugs {
-        if let Expected::Violates { property, .. } = bug.expected
-            && let Some(catcher) = catchers.of(protocol, bug)
-        {
-            broken.entry(catcher).or_default().push(property);
-        }
-    }
-    broken
+        })
+        .collect()
 }
 
 /// The seeded bugs that the book cites, and those that a replay cannot show.

@@ -1,6 +1,6 @@
 //! The tables of the documents, as the registry and the record of deep runs give them.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use quorate_checker::check::{Check, Depth, Expected, Size, Suite};
@@ -8,11 +8,9 @@ use quorate_checker::engine::Subsumed;
 use quorate_checker::property::Kind;
 use quorate_checker::tooling::record::Run;
 use quorate_checker::tooling::{AnyWorld, thousands};
-use quorate_checker::world::{INVARIANTS, NO_PANIC};
 
-use super::catchers::Catchers;
-use super::second_opinion::{is_verified, violates_safety};
-use super::selection::Selection;
+use super::second_opinion::violates_safety;
+use super::transitions::Transitions;
 use super::{MATRIX, root};
 
 /// The figures of the checks that `cargo test` and `cargo test-long` run. No deep check is among
@@ -28,9 +26,13 @@ struct Figures {
 }
 
 impl Figures {
-    fn of<'a>(checks: impl Iterator<Item = &'a Check>) -> Self {
+    fn of<'a>(protocols: impl IntoIterator<Item = &'a Suite>, transitions: &Transitions) -> Self {
         let mut figures = Self::default();
-        for check in checks.filter(|check| check.depth == Depth::Default) {
+        let checks = protocols
+            .into_iter()
+            .flat_map(|protocol| protocol.checks().map(move |check| (protocol, check)))
+            .filter(|(_, check)| check.depth == Depth::Default);
+        for (protocol, check) in checks {
             match check.expected {
                 Expected::Holds(size) => {
                     if check.is_scenario() {
@@ -39,7 +41,8 @@ impl Figures {
                         figures.worlds += 1;
                     }
                     figures.subsumed_worlds += usize::from(matches!(size, Size::Subsumed(_)));
-                    figures.verified_worlds += usize::from(is_verified(check));
+                    figures.verified_worlds +=
+                        usize::from(transitions.is_verified(protocol, check));
                 }
                 Expected::Violates { .. } => {
                     figures.bugs += 1;
@@ -65,7 +68,7 @@ impl Figures {
 }
 
 /// The numbers of worlds and seeded bugs of each protocol.
-pub(super) fn summary(registry: &[Suite]) -> String {
+pub(super) fn summary(registry: &[Suite], transitions: &Transitions) -> String {
     let mut text = String::from(
         "| protocol | | worlds | scenarios | searched by subsumption | verified by stateright \
          | seeded bugs | bugs that stateright confirms |\n\
@@ -74,11 +77,11 @@ pub(super) fn summary(registry: &[Suite]) -> String {
     let protocols = || registry.iter().filter(|it| !it.worlds.is_empty());
     for protocol in protocols() {
         let Suite { name, summary, .. } = protocol;
-        let cells = Figures::of(protocol.checks()).cells();
+        let cells = Figures::of([protocol], transitions).cells();
         let link = format!("[`{name}`](../../../tests/traces/{name}/README.md)");
         let _ = writeln!(text, "| {link} | {summary} | {cells} |");
     }
-    let all = Figures::of(protocols().flat_map(Suite::checks));
+    let all = Figures::of(protocols(), transitions);
     text + &format!("| all | | {} |\n", all.cells())
 }
 
@@ -175,22 +178,21 @@ fn bounds(world: &AnyWorld) -> String {
 const DEEP: &str = "[deep](../../deep/README.md)";
 
 /// The properties, the worlds and the seeded bugs of a protocol.
-pub(super) fn page(protocol: &Suite, catchers: &Catchers) -> String {
+pub(super) fn page(protocol: &Suite, transitions: &Transitions) -> String {
     let mut text = format!("# {}\n\n{}.\n", protocol.name, protocol.summary);
     if !protocol.worlds.is_empty() {
         text += &properties(protocol);
-        text += &worlds(protocol);
-        text += &unshown(protocol, &Selection::new(protocol, catchers));
+        text += &worlds(protocol, transitions);
     }
     text += if protocol.name == MATRIX {
         "\n## Refuted cells\n\nIn each, the correct store lacks a guarantee; the trace is a \
         shortest one. stateright confirms those that violate a safety property.\n\n| cell "
     } else {
         "\n## Seeded bugs\n\nEach violates a property; the trace is a shortest one. \
-        stateright confirms those that violate a safety property. The *catcher* of such a bug is \
-        the smallest of the worlds in which it was found to break that property too.\n\n| bug "
+        stateright confirms those that violate a safety property. If a bug is a change of the \
+        code, the correct code must pass the same steps.\n\n| bug "
     };
-    text += "| | violates | steps | stateright | catcher |\n|---|---|---|---:|---|---|\n";
+    text += "| | violates | steps | stateright |\n|---|---|---|---:|---|\n";
     for bug in &protocol.bugs {
         if let Expected::Violates { property, steps } = bug.expected {
             let name = bug.name();
@@ -201,38 +203,13 @@ pub(super) fn page(protocol: &Suite, catchers: &Catchers) -> String {
             };
             let steps = steps.map(|steps| steps.to_string()).unwrap_or_default();
             let mark = if violates_safety(bug) { "confirms" } else { "" };
-            let catcher = catchers.of(protocol, bug);
-            let catcher = catcher.map(|it| format!("`{it}`")).unwrap_or_default();
             let _ = writeln!(
                 text,
-                "| [`{name}`]({name}.txt){deep} | {summary} | *{property}* | {steps} | {mark} \
-                 | {catcher} |"
+                "| [`{name}`]({name}.txt){deep} | {summary} | *{property}* | {steps} | {mark} |"
             );
         }
     }
     text
-}
-
-/// The safety properties that no seeded bug is known to break in a world of `cargo test`.
-fn unshown(protocol: &Suite, selection: &Selection) -> String {
-    let mut names = BTreeSet::new();
-    for world in protocol.worlds.iter().map(Check::world) {
-        let safety = world.properties().iter();
-        let safety = safety.filter(|it| it.kind == Kind::Always);
-        names.extend(safety.map(|it| it.name));
-    }
-    // Every world has these two, and they are about the code rather than the protocol.
-    names.retain(|name| ![NO_PANIC, INVARIANTS].contains(name));
-    let unshown = names.difference(&selection.shown);
-    let unshown: Vec<String> = unshown.map(|name| format!("- *{name}*\n")).collect();
-    if unshown.is_empty() {
-        return String::new();
-    }
-    format!(
-        "\nNo seeded bug is known to break these safety properties in a world of `cargo test`, so \
-         a green run says less about them:\n\n{}",
-        unshown.concat()
-    )
 }
 
 /// The path of a file in the folder of a protocol's model, from the root of the repository, if the
@@ -285,7 +262,7 @@ fn properties(protocol: &Suite) -> String {
     text
 }
 
-fn worlds(protocol: &Suite) -> String {
+fn worlds(protocol: &Suite, transitions: &Transitions) -> String {
     let mut text = "\n## Worlds\n\n[`cargo test` or `cargo test-long`]\
         (../../../models/book/internals/tests.md#what-cargo-test-runs) exhausts each of these with \
         quorate's own engine, unless it is deep: it visits every state, or the maximal states of a \
@@ -300,7 +277,8 @@ fn worlds(protocol: &Suite) -> String {
                 Depth::Default => searched(size),
                 Depth::Deep => DEEP.to_owned(),
             };
-            let mark = if is_verified(check) { "verifies" } else { "" };
+            let is_verified = transitions.is_verified(protocol, check);
+            let mark = if is_verified { "verifies" } else { "" };
             let world = check.world();
             let name = world.name();
             let summary = bounds(&world);

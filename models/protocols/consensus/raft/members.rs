@@ -217,6 +217,7 @@ fn rejoining(name: &str, make: Make<'_, Raft>) -> Model {
     changing(name, cluster, &[&changes], &|raft| {
         make(raft).bounded("a crash empties the disk", ReplacedDisk)
     })
+    .outside_specification("a member's disk is replaced by an empty one")
     .contacts(NodeSet::first(1))
     .begins_after(
         "n0 leads and appends the removal of n1, which restarts with an empty disk",
@@ -296,7 +297,6 @@ fn corner_cases() -> Vec<Check> {
         }),
         Check::holds(|| {
             rejoining("replaced-disk", &Variant::correct)
-                .outside_specification("a member's disk is replaced by an empty one")
                 .except(TWO_LEADERS)
                 .except(OVERWRITTEN)
                 .except(INDIRECTLY)

@@ -472,6 +472,8 @@ fn bugs() -> Vec<Check> {
                 )
                 .disk(DiskModel::Lying)
                 .outside_specification("a disk loses what it acknowledged")
+                // Correct code, too, reuses an incarnation that the disk has lost.
+                .except(FRESH)
         }),
         Check::violates(FRESH, || {
             buggy(

@@ -3,7 +3,7 @@
 
 use quorate_checker_core::tooling::{AnyWorld, guarded};
 
-use super::{Check, Compared, Engine, Expected, Report, Settings, Size};
+use super::{Check, Compared, Engine, Expected, Report, Settings};
 use crate::engine::{Subsumption, Verdict, Watch, ignore_progress};
 use crate::error::CheckError;
 use crate::reference::{self, Found};
@@ -26,17 +26,6 @@ fn unreduced(world: AnyWorld) -> AnyWorld {
 }
 
 impl Check {
-    /// An upper bound on the number of transitions that stateright takes in this world, which it
-    /// searches without symmetry. Returns `None` if the world fuses steps, or if the check does not
-    /// record the counts of a search of all states.
-    pub fn transitions_for_stateright(&self) -> Option<usize> {
-        let Expected::Holds(Size::States { generated, .. }) = self.expected else {
-            return None;
-        };
-        let world = self.world();
-        (!world.is_fused()).then(|| generated.saturating_mul(world.permutations()))
-    }
-
     /// Uses stateright to verify every `always` and `sometimes` property, on one thread. The report
     /// has a mismatch if stateright's verdict or counts differ from the engine's, or from those
     /// that the check expects.
