@@ -24,7 +24,8 @@ struct Arguments {
     /// Discard your edits, and write the copy anew.
     #[arg(long, requires = "number", conflicts_with = "step")]
     reset: bool,
-    /// The folder of your copies [default: target/exercises, which `cargo clean` deletes]
+    /// The folder of your copies [default: the variable `QUORATE_EXERCISES`, or else
+    /// target/exercises, which `cargo clean` deletes]
     #[arg(long, value_name = "DIR")]
     folder: Option<PathBuf>,
     /// The address on which `explore` listens [default: 127.0.0.1:3000]
@@ -75,8 +76,12 @@ fn run(arguments: Arguments) -> Result<ExitCode, Error> {
     Ok(ExitCode::SUCCESS)
 }
 
-/// The folder `target/exercises`. This program is in `target/debug`, wherever `target` is.
+/// The folder that `QUORATE_EXERCISES` names, or else `target/exercises`.
 fn default_folder() -> Result<PathBuf, Error> {
+    if let Some(folder) = env::var_os("QUORATE_EXERCISES").filter(|it| !it.is_empty()) {
+        return Ok(folder.into());
+    }
+    // This program is in `target/debug`, wherever `target` is.
     let mut folder = env::current_exe().map_err(Error::at("this program"))?;
     folder.pop();
     folder.set_file_name("exercises");
