@@ -1,5 +1,5 @@
-//! Runs the example programs as real processes. `tutorial.rs` runs the commands that the pages of
-//! the tutorial show after a prompt.
+//! Runs the example programs as real processes. The commands that the tutorial shows are not
+//! repeated here, since quorate's `tests/pages` runs them from its pages.
 
 use std::collections::BTreeSet;
 use std::env;
@@ -149,12 +149,9 @@ fn the_list_of_commands_that_need_the_feature_deploy_is_exact() {
 }
 
 #[test]
-fn the_chain_is_exhausted() {
+fn a_property_that_holds_has_no_trace() {
     let chain = Shell::new(CHAIN);
-    chain.expect("simulate --nodes 9 --seeds 50", 0, "SAMPLED: no violation");
-    chain.expect("trace", 0, "\"all calls return\" is reached");
     chain.expect("trace --property linearizable", 2, "there is no trace");
-    chain.expect("check --engine stateright", 0, "39,816 states");
 }
 
 #[test]
@@ -203,9 +200,8 @@ fn a_lease_that_never_expires_is_found_with_its_schedule() {
 }
 
 #[test]
-fn the_election_is_proved() {
+fn the_help_of_a_program_with_proofs_has_the_command_prove() {
     let election = Shell::new(ELECTION);
-    election.expect("prove", 0, "PROVED for any size: one_leader");
     election.expect("help prove", 0, "--smtlib");
 }
 
@@ -266,9 +262,8 @@ fn the_chain_serves_and_keeps_its_value_when_all_members_are_killed() {
 }
 
 #[test]
-fn zyzzyva_keeps_agreement_once_it_is_mended() {
+fn the_other_worlds_of_zyzzyva_are_exhausted() {
     let zyzzyva = Shell::new(ZYZZYVA);
-    zyzzyva.expect("check mended", 0, "14,326 states");
     zyzzyva.expect("check first-view", 0, "3,901 states");
     zyzzyva.expect("check zyzzyva", 0, "743 states");
 }

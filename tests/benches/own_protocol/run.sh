@@ -19,6 +19,8 @@ build() {
     mkdir "$folder/ours"
     cd "$folder/ours"
     export CARGO_BUILD_TARGET_DIR=$folder/target
+    # The tutorial expects the build in the copy's own folder `target`.
+    ln -s ../target target
     cp -r "$root"/models/examples/{Cargo.*,*.rs,*.spec,*.proof,tests} .
     sed -i.old 's|path = "../.."|version = "*"|' Cargo.toml
     echo '[patch.crates-io]' >>Cargo.toml
@@ -35,7 +37,7 @@ build() {
     measure "quorate: search, safety alone" states ../target/debug/lock check --no-subsumption
     cp "$root/models/examples/lock.rs" .
 
-    # The tests get both variants of the tutorial's programs. Only these two are compiled twice.
+    # The tests get both variants of two programs. Only these two are compiled twice.
     cargo build -q --bin chain --bin lock
     mkdir ../without-deploy
     cp ../target/debug/{chain,lock} ../without-deploy
@@ -47,8 +49,8 @@ build() {
 }
 
 run_tests() {
-    TUTORIAL=$root/models/book/tutorial WITHOUT_DEPLOY=$folder/without-deploy \
-        cargo test --features all-tests -- --include-ignored
+    WITHOUT_DEPLOY=$folder/without-deploy cargo test --features all-tests -- --include-ignored
+    "$root/tests/pages/run.py" copy .
 }
 
 compare() {

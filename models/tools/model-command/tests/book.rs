@@ -1,11 +1,7 @@
-//! The pictures and the outputs in the book, against the commands that print them.
-
-#[path = "../../../examples/tests/tutorial/quoted.rs"]
-mod quoted;
+//! The pictures in the book, against the commands that draw them.
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
 use quorate_models::{ROOT, unpinned_registry};
 
@@ -52,38 +48,4 @@ fn each_protocol_has_a_picture_of_a_good_run_and_of_a_bug() {
         "`BLESS=1 cargo test --test atlas picture` draws {stale:#?}"
     );
     assert!(unused.is_empty(), "no page shows {:#?}", unused.keys());
-}
-
-/// The other quoted commands are those of the examples, whose own tests run them.
-#[test]
-#[ignore = "compiles the tour"]
-fn commands_of_cargo_print_what_the_book_quotes() {
-    let mut commands = 0;
-    for (path, page) in files(&Path::new(ROOT).join("models/book"), "md") {
-        let all = quoted::commands_of(&page).into_iter();
-        for quoted in all.filter(|it| it.command.starts_with("cargo ")) {
-            let mut cargo = Command::new(env!("CARGO"));
-            cargo
-                .args(quoted.command.split(' ').skip(1))
-                .current_dir(ROOT);
-            // The variables that cargo sets for a test would make build scripts run again.
-            for (name, _) in std::env::vars() {
-                let is_of_package =
-                    ["CARGO_PKG_", "CARGO_MANIFEST_"].map(|it| name.starts_with(it));
-                if is_of_package.contains(&true) {
-                    cargo.env_remove(name);
-                }
-            }
-            let output = cargo.output().unwrap();
-            let printed = String::from_utf8_lossy(&output.stdout);
-            assert!(
-                output.status.success() && quoted::is_excerpt(&quoted.output, &printed),
-                "{path:?}: $ {}\n{printed}{}",
-                quoted.command,
-                String::from_utf8_lossy(&output.stderr)
-            );
-            commands += 1;
-        }
-    }
-    assert!(commands >= 4);
 }
