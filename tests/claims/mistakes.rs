@@ -161,6 +161,13 @@ const MISTAKES: &[Mistake] = &[
         wrong: "",
         run: "",
     },
+    // Of two writes with one time, a node keeps the first to arrive.
+    Mistake {
+        specification: "gossip",
+        right: "O < origin(w) & past",
+        wrong: "O != origin(w) & past",
+        run: "write, write",
+    },
     // A proof says on which side each digest goes.
     Mistake {
         specification: "merkle",

@@ -125,6 +125,9 @@ impl Abstraction for OneKey {
     }
 
     fn relation(&self, name: &str, arguments: &[Value]) -> Option<bool> {
+        if name == "last_writer_wins" {
+            return Some(self.conflicts == Conflicts::LastWriterWins);
+        }
         let write = self.writes.get(arguments.first()?)?;
         match name {
             "tombstone" => Some(write.value.is_none()),

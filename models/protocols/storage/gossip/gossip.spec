@@ -1,20 +1,21 @@
 # Gossip with tombstones, for any number of nodes and writes: nothing that was overwritten or
-# deleted returns, although tombstones are freed. Demers et al., "Epidemic Algorithms for Replicated
-# Database Maintenance", 1987, with the acknowledgements of Golding, "Weak-Consistency Group
-# Communication and Membership", 1992.
+# deleted returns, although tombstones are freed, and the order in which writes arrive does not
+# decide which is the last. Demers et al., "Epidemic Algorithms for Replicated Database
+# Maintenance", 1987, with the acknowledgements of Golding, "Weak-Consistency Group Communication
+# and Membership", 1992.
 #
 # An action is taken by one node, n, and touches only the local state of n. A fact stays true
 # forever, and any node may learn it at any time or never. So the network may lose, repeat and
 # reorder messages. A variable in upper case means "for all". This is one key of the store. All
 # local state is on disk, so a crash changes nothing.
 
-sort node
+ordered sort node
 sort write
 sort value
 ordered sort time
 
-# A write overwrites the writes of each node up to some time. If the last writer wins, these are
-# all with a smaller timestamp. With siblings, they are those that its client had read.
+# A write overwrites the writes of each node up to some time. With siblings, these are the writes
+# that its client had read.
 immutable function origin(write): node
 immutable function time(write): time
 immutable function past(write, node): time
@@ -22,6 +23,12 @@ immutable function value(write): value
 immutable relation tombstone(write)           # the write is a delete
 immutable relation requested(write)           # a client has made this put or delete
 definition overwrites(v: write, w: write) = time(w) <= past(v, origin(w))
+
+# If the last writer wins, a write overwrites all that have an earlier time. Concurrent writes can
+# have the same time, and then that of the higher node wins.
+immutable relation last_writer_wins
+definition overwrites_all_earlier(w: write) = forall O.
+    O < origin(w) & past(w, O) = time(w) | origin(w) <= O & next(past(w, O), time(w))
 
 local relation holds(node, write)             # the versions of the key
 local function seen(node, node): time         # the digest, which all keys share
@@ -46,6 +53,7 @@ action write(n: node, w: write) {
     require requested(w) & origin(w) = n
     require seen(n, O) < time(w) & (holds(n, V) -> time(V) < time(w))
     require past(w, O) <= time(w) & !overwrites(w, w) & inherits(n, w)
+    require last_writer_wins -> overwrites_all_earlier(w)
     holds(n, V) := V = w | holds(n, V) & !overwrites(w, V)
     seen(n, n) := time(w);  emit written(w)
 }
@@ -124,3 +132,18 @@ safety [values_stay] is_due(N, W) -> holds(N, W)
 # A get returns each such value, only what a client has put, and nothing that its node has seen
 # overwritten or deleted.
 safety [gets_are_true] !misread
+
+# A write that arrives after one that overwrites it is not stored, and changes nothing. So a node
+# counts as having received each write that it has stored, and all that those overwrite.
+ghost relation received(node, write)
+ghost relation last(node, write)              # the write that the node has stored last
+definition is_settled_by(v, w: write) = v = w | overwrites(w, v)
+before write { received(n, V) := received(n, V) | is_settled_by(V, w);  last(n, V) := V = w }
+before store { received(n, V) := received(n, V) | is_settled_by(V, w);  last(n, V) := V = w }
+#
+# If the last writer wins, a node holds at most one version, and two nodes that have received the
+# same writes, in any order, hold the same value. It is enough that each has received the write that
+# the other has stored last. A tombstone is no value: one node may free it before the other does.
+safety [one_version] last_writer_wins & holds(N, V) & holds(N, W) -> V = W
+safety [same_writes_same_value] last_writer_wins & holds(N, V) & !tombstone(V) & last(M, W)
+    & received(M, V) & received(N, W) -> holds(M, V)
