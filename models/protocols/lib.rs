@@ -115,6 +115,7 @@ pub fn specifications() -> Vec<BuiltIn> {
         of(&two_phase_commit::SPECIFICATION, &["commit"]),
         of(&paxos_paper::SPECIFICATION, &["paxos_paper"]),
         of(&paxos_commit::SPECIFICATION, &["paxos_commit"]),
+        of(&database::QUORUMS, &["database", "rebalance"]),
         of(&database::SPECIFICATION, &["database", "rebalance"]),
         of(&rebalance::RING_CHANGE, &["database", "rebalance"]),
         of(&raft::abstraction::FIXED_VOTERS, &["raft_paper", "raft"]),

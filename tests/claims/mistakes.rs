@@ -51,6 +51,13 @@ const MISTAKES: &[Mistake] = &[
         wrong: "open(n, p)",
         run: "",
     },
+    // A read counts its quorum among the replicas that it believes to be up, so one may do.
+    Mistake {
+        specification: "quorums",
+        right: "enough(l) M. answer(M, o, v, u)",
+        wrong: "exists M. answer(M, o, v, u)",
+        run: "",
+    },
     // A replica accepts a ballot below the one that it has promised.
     Mistake {
         specification: "database",

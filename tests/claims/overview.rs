@@ -24,10 +24,11 @@ const SHARED_PAGES: [(&str, &str); 5] = [
 ];
 
 /// The limits of a specification that the names of its promises do not show.
-const LIMITS: [(&str, &str); 4] = [
+const LIMITS: [(&str, &str); 5] = [
     ("split-brain", "under its timing"),
     ("raft", "with fixed voters"),
     ("raft-reads", "with fixed voters"),
+    ("quorums", "with strict quorums and fixed replicas"),
     (
         "database",
         "for a key that only transactions write, with fixed replicas",

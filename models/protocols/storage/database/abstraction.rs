@@ -2,9 +2,9 @@
 //!
 //! Each key is one instance of the specification. `instances.rs` finds the keys of a step.
 //!
-//! A cluster without agreement has no transactions, but collects tombstones by the same rules. So
-//! it is checked too, and the version of a plain write is taken as if it had been chosen. The
-//! safety properties of the specification say nothing about such a cluster.
+//! A cluster in which the last write wins has no transactions, and refines `quorums.spec` instead.
+//! The two specifications have the same names for cells and for the collection of tombstones, so
+//! `quorums.rs` takes the meaning of those from this file.
 
 use std::collections::BTreeSet;
 use std::hash::{Hash, Hasher};
@@ -17,21 +17,22 @@ use quorate_prover::{
     pair, specification,
 };
 use quorate_storage::database::{
-    Accepted, Call, Cell, Collection, Command, Database, Durable, Event, Key, Level, Lineage,
-    Message, OperationId, Phase, Read, Repair, Stamp, Task, Transaction, Version, Volatile,
+    Accepted, Call, Cell, Command, Database, Durable, Event, Key, Level, Lineage, Message,
+    OperationId, Phase, Stamp, Transaction, Version,
 };
 use quorate_values::clock::HybridTime;
 use quorate_values::kv::{Digest, Reply};
 
 pub(crate) mod instances;
+pub(crate) mod quorums;
 
 use instances::{Ended, active};
 
 /// Paxos for one key, with the collection of its tombstones.
 pub static SPECIFICATION: Specification = specification!("database");
 
-/// The oracle for the steps of a [`Database`], or of the `Rebalance` that is served. It checks a
-/// node only until that node learns of a change of the ring.
+/// The oracle for the steps of a [`Database`], or of the `Rebalance` that is served, with agreed
+/// writes. It checks a node only until that node learns of a change of the ring.
 pub fn refinement<M: HasDatabase>() -> Refinement<KeyAbstraction<M>> {
     Refinement::new(&SPECIFICATION, instances::of_step).among_other_worlds()
 }
@@ -144,24 +145,34 @@ fn record_answer(client: u64, serial: u64, digest: Digest, reply: &Reply) -> Val
     hashed(&(client, serial, digest, reply))
 }
 
-/// A plain write has no lineage, and every version of a transaction has one.
-fn is_plain(version: &Version) -> bool {
-    version.lineage.is_none()
+/// The content of a version, apart from the stamp that names it.
+fn content(value: Option<&String>, lineage: Option<&Lineage>) -> Value {
+    hashed(&(value, lineage))
 }
 
 fn add_content(version: Option<&Version>, view: &mut View<'_>) {
-    if let Some(version) = version.filter(|it| !is_plain(it)) {
-        view.fact("holds", (stamp(version.stamp), hashed(version)));
+    if let Some(version) = version {
+        let content = content(version.value.as_ref(), version.lineage.as_deref());
+        view.fact("holds", (stamp(version.stamp), content));
     }
 }
 
-/// Adds a version that travels. That it is as of its own stamp goes without saying.
+/// Adds a version that travels. That it is as of its own stamp goes without saying. The version of
+/// a transaction, which has a lineage, then still claims to be chosen.
 fn add_as_of(version: Option<&Version>, as_of: Option<Stamp>, view: &mut View<'_>) {
     if let Some(version) = version {
         let as_of = as_of.filter(|it| *it > version.stamp);
-        view.fact("as_of", (stamp(version.stamp), stamp(as_of)));
+        if as_of.is_some() || version.lineage.is_some() {
+            view.fact("as_of", (stamp(version.stamp), stamp(as_of)));
+        }
     }
     add_content(version, view);
+}
+
+/// The latest stamp that a node may have issued, or 0 if it has issued none.
+fn clock(writer: NodeId, durable: &Durable) -> Value {
+    let time = durable.time;
+    stamp((time != HybridTime::default()).then_some(Stamp { time, writer }))
 }
 
 fn add_proposal(ballot: Stamp, version: Option<&Version>, view: &mut View<'_>) {
@@ -251,22 +262,12 @@ impl OneKey {
     }
 
     fn state(&self, state: &StateRef<'_, Database>, view: &mut View<'_>) {
-        for version in self.versions.iter().filter(|it| is_plain(it)) {
-            view.fact("as_of", (stamp(version.stamp), stamp(None)));
-        }
         self.add_replica(state.durable, view);
-        if let Some(volatile) = state.volatile {
-            self.add_reads(volatile, view);
-            if let Some(collection) = volatile.collections.get(&self.replicas) {
-                self.add_collection(collection, view);
-            }
-        }
+        self.add_collection(state, view);
         if let Some((operation, transaction)) = active(state, self.name.as_deref()) {
             return add_transaction(operation, transaction, view);
         }
-        let (time, writer) = (state.durable.time, self.me);
-        let issued = (time != HybridTime::default()).then_some(Stamp { time, writer });
-        view.local("spent", stamp(issued));
+        view.local("spent", clock(self.me, state.durable));
         view.local("call", latest_call(state));
     }
 
@@ -292,23 +293,11 @@ impl OneKey {
         }
     }
 
-    /// Adds the versions that plain reads have found, and may write back.
-    fn add_reads(&self, volatile: &Volatile, view: &mut View<'_>) {
-        for pending in volatile.pending.values() {
-            if let Task::Read(Read {
-                key, cell, as_of, ..
-            })
-            | Task::Repair(Repair {
-                key, cell, as_of, ..
-            }) = &pending.task
-                && self.is(key)
-            {
-                add_as_of(cell.version(), *as_of, view);
-            }
-        }
-    }
-
-    fn add_collection(&self, collection: &Collection, view: &mut View<'_>) {
+    fn add_collection(&self, state: &StateRef<'_, Database>, view: &mut View<'_>) {
+        let collections = state.volatile.map(|it| &it.collections);
+        let Some(collection) = collections.and_then(|it| it.get(&self.replicas)) else {
+            return;
+        };
         if collection.missing.is_empty() {
             return; // The collection has ended, and only its backlog is left.
         }
@@ -643,15 +632,14 @@ impl OneKey {
 impl<M: HasDatabase> Abstraction for KeyAbstraction<M> {
     type Machine = M;
 
-    /// A step knows only the versions that occur in it, and takes the plain ones for granted in
-    /// both of its states. The steps after a change of the ring are passed over.
+    /// A step knows only the versions that occur in it. The steps after a change of the ring are
+    /// passed over.
     const TRUSTED: &'static [Trusted] = &[
         Trusted::Name("yields"),
         Trusted::Name("names"),
         Trusted::Name("admits"),
         Trusted::Name("horizon"),
         Trusted::Name("says"),
-        Trusted::States,
         Trusted::UncheckedSteps,
     ];
 

@@ -25,6 +25,8 @@ mod request_ids;
 pub(crate) mod script;
 pub(crate) mod transactions;
 
+use abstraction::quorums;
+pub use abstraction::quorums::QUORUMS;
 pub use abstraction::{HasDatabase, KeyAbstraction, SPECIFICATION, refinement};
 use bugs::{Bug, CoordinatorNotRepaired};
 pub(crate) use history::History;
@@ -351,9 +353,19 @@ fn clients<G: Ghost<Variant<Database>>>(
     ghost: G,
     make: Make<'_, Database>,
 ) -> Model<G> {
-    let world = World::new(name, cluster.variants(make), ghost)
-        .picture(picture::draw)
-        .refines(refinement::<Database>());
+    let world = World::new(name, cluster.variants(make), ghost).picture(picture::draw);
+    let world = match (cluster.conflicts, cluster.quorum_mode) {
+        (Conflicts::Agreement, _) => world.refines(refinement::<Database>()),
+        (Conflicts::LastWriterWins, QuorumMode::Strict) => {
+            world.refines(quorums::refinement::<Database>())
+        }
+        (Conflicts::LastWriterWins, QuorumMode::Sloppy) => {
+            world.outside_specification("a hint counts towards the quorum of a write")
+        }
+        (Conflicts::Siblings, _) => {
+            world.outside_specification("concurrent writes stay as siblings, and have no stamps")
+        }
+    };
     let scripts = (0..).map(NodeId).zip(scripts(ops, cluster));
     let world = scripts.fold(world, |world, (own, script)| match cluster.contacts {
         Contacts::Any => world.client(script),

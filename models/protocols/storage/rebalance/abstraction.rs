@@ -1,28 +1,44 @@
-//! Ties the served machine to `database.spec`, which applies as long as the ring has not changed.
-//! [`ring_change`](super::ring_change) takes over from there.
+//! Ties the served machine to `database.spec` or to `quorums.spec`, which apply as long as the ring
+//! has not changed. [`ring_change`](super::ring_change) takes over from there.
 
-use quorate_checker::refinement::{StateRef, Step};
-use quorate_prover::Refinement;
-use quorate_storage::database::{self, Database};
+use std::sync::Arc;
+
+use quorate_checker::refinement::{Oracle, StateRef, Step};
+use quorate_prover::{Abstraction, Refinement, Specification};
+use quorate_storage::database::{self, Conflicts, Database};
 use quorate_storage::rebalance::{Call, Durable, Event, Message, Rebalance};
 
-use crate::database::abstraction::instances;
-use crate::database::{HasDatabase, KeyAbstraction, SPECIFICATION};
+use crate::database::abstraction::{instances, quorums};
+use crate::database::{HasDatabase, KeyAbstraction, QUORUMS, SPECIFICATION};
 
-/// The oracle for the steps of the served database. It checks a node only until that node learns of
-/// a change of the ring.
+/// The oracle for the steps of the served database with agreed writes. It checks a node only until
+/// that node learns of a change of the ring.
 pub fn refinement() -> Refinement<KeyAbstraction<Rebalance>> {
     crate::database::refinement()
 }
 
-/// The same oracle, for a world that fills the disks at the first boot. It takes for granted that
-/// earlier calls could have left those disks.
-pub(super) fn refinement_after_first_boot() -> Refinement<KeyAbstraction<Rebalance>> {
-    Refinement::new(&SPECIFICATION, |step: &Step<'_, Rebalance>| {
-        match step.before.durable.database.incarnation {
-            0 => Vec::new(),
-            _ => instances::of_step(step),
-        }
+/// The oracle for a world that fills the disks at the first boot. It takes for granted that earlier
+/// calls could have left those disks.
+pub(super) fn refinement_after_first_boot(conflicts: Conflicts) -> Arc<dyn Oracle<Rebalance>> {
+    if conflicts == Conflicts::Agreement {
+        Arc::new(after_first_boot(&SPECIFICATION, instances::of_step))
+    } else {
+        Arc::new(after_first_boot(&QUORUMS, quorums::of_step))
+    }
+}
+
+fn after_first_boot<A: Abstraction<Machine = Rebalance>>(
+    specification: &'static Specification,
+    instances: fn(&Step<'_, Rebalance>) -> Vec<A>,
+) -> Refinement<A> {
+    Refinement::new(specification, move |step: &Step<'_, Rebalance>| match step
+        .before
+        .durable
+        .database
+        .incarnation
+    {
+        0 => Vec::new(),
+        _ => instances(step),
     })
     .among_other_worlds()
 }

@@ -98,7 +98,7 @@ fn world(
         world = world.client_at(contacts, calls.map(|(call, id)| numbered(id, call)));
     }
     world = match deployment.spares {
-        0 => world.refines(refinement_after_first_boot()),
+        0 => world.refines(refinement_after_first_boot(deployment.conflicts)),
         _ => logged(world.refines(ring_change::refinement(vec![KEY.into()])))
             .always(observed(IN_ORDER), |seen| {
                 !seen.ghost.violations.of(IN_ORDER)

@@ -17,6 +17,7 @@ use quorate_values::merkle::keyed::Shape;
 
 use super::bugs::Bug as Seeded;
 use super::{Regression, refinement, ring_change};
+use crate::database::abstraction::quorums;
 use crate::prelude::*;
 use crate::workload::ordered::{Access, Level, Observed, Order, Rule};
 use crate::workload::{self, KeyValues, WeakStore};
@@ -162,7 +163,9 @@ impl Subject for SimulatedLastWriteWins {
     }
 
     fn oracle(&self) -> Option<Arc<dyn Oracle<Rebalance>>> {
-        Some(Arc::new(ring_change::refinement(workload::keys())))
+        Some(Arc::new(
+            quorums::refinement().and(ring_change::refinement(workload::keys())),
+        ))
     }
 
     fn call(&self, attempt: Attempt<'_, Self>) -> Call {

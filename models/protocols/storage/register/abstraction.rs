@@ -234,7 +234,8 @@ fn value_of(value: Option<&str>) -> Value {
     hashed(&value)
 }
 
-fn id_of(coordinator: NodeId, operation: Operation) -> Value {
+/// The value of an operation. Those of one coordinator grow in the order in which they begin.
+pub(crate) fn id_of(coordinator: NodeId, operation: Operation) -> Value {
     let first = operation.incarnation * IDS_PER_BOOT + 1;
     pair(coordinator.0, first + operation.number)
 }
@@ -248,12 +249,24 @@ fn id_of_own(me: NodeId, state: &StateRef<'_, Register>, number: u64) -> Value {
 }
 
 /// The last id that the node has used up. A crash uses up all ids of its incarnation.
-fn latest(me: NodeId, state: &StateRef<'_, Register>) -> Value {
-    match state.volatile {
-        Some(volatile) => id_of_own(me, state, volatile.next) - 1,
-        None if state.durable.incarnation == 0 => 0,
-        None => id_of_own(me, state, IDS_PER_BOOT) - 1,
+/// `next` is the number of its next operation, or `None` if it is down.
+pub(crate) fn last_used_id(me: NodeId, incarnation: u64, next: Option<u64>) -> Value {
+    if incarnation == 0 && next.is_none() {
+        return 0;
     }
+    let number = next.unwrap_or(IDS_PER_BOOT);
+    id_of(
+        me,
+        Operation {
+            incarnation,
+            number,
+        },
+    ) - 1
+}
+
+fn latest(me: NodeId, state: &StateRef<'_, Register>) -> Value {
+    let next = state.volatile.map(|it| it.next);
+    last_used_id(me, state.durable.incarnation, next)
 }
 
 /// The operation to which the step replies: the one that stops being pending, or else the one that

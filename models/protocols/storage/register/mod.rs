@@ -8,7 +8,7 @@ use quorate_storage::register::{
     Call, Event, Message, Reads, Register, Tag, Timeouts, Timer, Version,
 };
 
-mod abstraction;
+pub(crate) mod abstraction;
 mod bugs;
 mod history;
 mod obsolete;

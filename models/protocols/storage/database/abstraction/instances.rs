@@ -130,7 +130,7 @@ fn keeps_commands(step: &Step<'_, Database>) -> bool {
 }
 
 /// The keys in which two maps differ.
-fn differences<'a, K: Element + Ord, V: Element + PartialEq>(
+pub(super) fn differences<'a, K: Element + Ord, V: Element + PartialEq>(
     before: &'a Map<K, V>,
     after: &'a Map<K, V>,
 ) -> impl Iterator<Item = &'a K> {
@@ -175,7 +175,7 @@ pub(crate) fn concerned<'a>(step: &Step<'a, Database>) -> (BTreeSet<&'a Key>, BT
 }
 
 impl OneKey {
-    fn unnamed(me: NodeId, replicas: NodeSet) -> Self {
+    pub(super) fn unnamed(me: NodeId, replicas: NodeSet) -> Self {
         Self {
             me,
             name: None,
@@ -223,7 +223,7 @@ pub(super) fn active<'a>(
     })
 }
 
-fn operation_id(state: &StateRef<'_, Database>, number: u64) -> OperationId {
+pub(super) fn operation_id(state: &StateRef<'_, Database>, number: u64) -> OperationId {
     OperationId {
         incarnation: state.durable.incarnation,
         number,
@@ -322,7 +322,7 @@ fn command_of(call: &Call) -> Option<Command> {
     })
 }
 
-/// The key of a read or a transaction. A write has only plain versions, which need no proof.
+/// The key of a read or a transaction. A write may have several.
 fn key_of(task: &Task) -> Option<&Key> {
     match task {
         Task::Read(Read { key, .. }) | Task::Repair(Repair { key, .. }) => Some(key),
@@ -385,12 +385,6 @@ fn versions_in_message<'a>(
         (Message::Propose { version, .. }, true) => [version.as_ref(), None],
         (Message::Commit { version, .. }, true) => [Some(version), None],
         (
-            Message::Data {
-                operation, cell, ..
-            },
-            _,
-        ) if is_ours(operation) => [cell.version(), None],
-        (
             Message::Promised {
                 operation,
                 accepted,
@@ -424,12 +418,8 @@ fn versions_in_state<'a>(
     versions.push(asked.and_then(Cell::version));
     let tasks = volatile.pending.values().map(|it| &it.task);
     for task in tasks.filter(|task| key_of(task) == Some(name)) {
-        match task {
-            Task::Read(Read { cell, .. }) | Task::Repair(Repair { cell, .. }) => {
-                versions.push(cell.version());
-            }
-            Task::Transact(transaction) => versions.extend(versions_in_phase(&transaction.phase)),
-            Task::Write(_) => {}
+        if let Task::Transact(transaction) = task {
+            versions.extend(versions_in_phase(&transaction.phase));
         }
     }
     versions
