@@ -22,8 +22,9 @@
 //!   *Logical Physical Clocks*, OPODIS 2014, for stamps; RIFL ([`quorate_values::kv::Records`]) for
 //!   request ids.
 //! - **Guarantees.** If R + W > N, a read returns nothing older, by stamp, than any write that
-//!   returned before the read began. With agreement, every key is linearizable. Deleted keys stay
-//!   deleted, and replicas converge once faults end.
+//!   returned before the read began. For strict quorums, that is proved of the specification
+//!   `models/protocols/storage/database/quorums.spec`. With agreement, every key is linearizable.
+//!   Deleted keys stay deleted, and replicas converge once faults end.
 //! - **Assumes.** Nodes crash and restart, and their disks keep what they acknowledged. Nothing is
 //!   assumed about the network, the failure detector or clocks.
 //! - **Leaves out.** Ring changes, which [`crate::rebalance`] adds; digest reads; speculative
