@@ -242,8 +242,10 @@ fn operations(step: &Step<'_, Database>, name: &Key) -> Vec<(NodeId, OperationId
         return Vec::new();
     };
     let is_own = |operation: &OperationId| {
-        let pending = step.before.volatile.map(|it| &it.pending);
-        let pending = pending.and_then(|it| it.get(&operation.number));
+        let pending = step
+            .before
+            .volatile
+            .and_then(|it| it.pending.get(&operation.number));
         // A replica of one key of a batch says nothing of the others.
         operation.incarnation == step.before.durable.incarnation
             && step.machine.placement.replicas(name).contains(from)
