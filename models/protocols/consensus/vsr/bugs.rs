@@ -14,6 +14,7 @@ pub(super) enum Bug {
     KeepsStaleVotes,
     DiskLost,
     NonceReused,
+    KeepsOwnLog,
     LongestLogWins,
     StartsViewAgain,
     PreparesInViewChange,
@@ -55,9 +56,15 @@ impl Modification<Replica> for Bug {
         &self,
         correct: &Replica,
         state: &mut State<Replica>,
-        input: Input<Replica>,
+        mut input: Input<Replica>,
         out: &mut Outbox<Replica>,
     ) -> Option<Input<Replica>> {
+        if let (Self::KeepsOwnLog, Input::Message { from, message }) = (self, &mut input)
+            && let Message::DoViewChange { log, .. } = message
+            && *from != correct.id
+        {
+            *log = state.volatile.log.clone();
+        }
         if let (Self::DeafPrimaryStays, Input::Timer(Timer::Resend))
         | (Self::LoneBackupChangesView, Input::Timer(Timer::Timeout)) = (self, &input)
         {

@@ -108,6 +108,10 @@ pub fn protocol() -> Suite {
         heartbeats: false,
         ..normal
     };
+    let one_view = Bounds {
+        last_view: 1,
+        ..ONE_CALL
+    };
     let two_views = Bounds {
         last_view: 2,
         ..ONE_CALL
@@ -196,6 +200,7 @@ pub fn protocol() -> Suite {
             paper corrected",
         worlds: vec![
             holds("normal", normal),
+            holds("view-change", one_view),
             subsumed("two-view-changes", two_views),
             subsumed(
                 "restart-and-transfer",
@@ -332,6 +337,15 @@ pub fn protocol() -> Suite {
                         ..two_crashes
                     },
                     "all recoveries have the same nonce",
+                ),
+            ),
+            Check::violates(
+                SURVIVE,
+                buggy(
+                    "keeps-own-log",
+                    Bug::KeepsOwnLog,
+                    one_view,
+                    "a new primary ignores the logs of the other replicas",
                 ),
             ),
             Check::violates(

@@ -322,6 +322,11 @@ fn worlds() -> Vec<Check> {
                 .named("three-cut")
                 .describe("three nodes that push, the first isolated once; a client puts there")
         }),
+        Check::holds(|| {
+            correct(TWO, &[&[Put("A")], &[Put("B")]], 0)
+                .named("two-writers")
+                .describe("two nodes that push; two clients put at any of them")
+        }),
         Check::holds_by_subsumption(|| {
             correct(THREE, &[&[Put("A")], &[Put("B")]], 0)
                 .contacts(TWO_NODES)

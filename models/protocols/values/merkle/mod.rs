@@ -273,6 +273,10 @@ fn worlds() -> Vec<Check> {
         })
         .cross_checked(),
         Check::holds(|| {
+            forking("fork", 2, 2, CORRECT)
+                .describe("a log that shows each of two clients any list of at most two entries")
+        }),
+        Check::holds(|| {
             forking("fork-long", 3, 2, CORRECT)
                 .describe("a log that shows each of two clients any list of at most three entries")
         })
