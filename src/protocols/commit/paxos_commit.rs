@@ -82,6 +82,7 @@ use quorate_values::timeouts::spread;
 
 mod acceptor;
 mod leader;
+pub mod unchecked;
 
 pub use acceptor::{Acceptance, Ballot, Values};
 pub use leader::{Leading, Phase};

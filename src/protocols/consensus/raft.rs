@@ -141,6 +141,7 @@ mod snapshot;
 mod state_machine;
 mod store;
 mod transfer;
+pub mod unchecked;
 mod volatile;
 mod whole;
 

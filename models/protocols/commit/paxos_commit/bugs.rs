@@ -8,7 +8,7 @@
 
 use quorate_checker::variant::Modification;
 use quorate_commit::paxos_commit::{
-    Ballot, Durable, Leading, Message, PaxosCommit, Phase, Timer, Values, Volatile,
+    Ballot, Durable, Leading, Message, PaxosCommit, Phase, Timer, Values, Volatile, unchecked,
 };
 use quorate_commit::two_phase_commit::{Branch, Event, Outcome, Transaction, Vote};
 use quorate_machine::{Input, Machine as _, Map, NodeId, NodeSet, Outbox, Output, State};
@@ -138,7 +138,8 @@ impl Modification<PaxosCommit> for Bug {
                     !is_sent(output, |sent| matches!(sent, Message::Phase1a { .. }))
                 });
                 if let Some(leading) = state.volatile.leading.get_mut(&transaction) {
-                    leading.phase_2(Values::default().or_aborted(leading.participants));
+                    let aborted = Values::default().or_aborted(leading.participants);
+                    unchecked::begin_phase_2(leading, aborted);
                 }
                 // Firing the timer makes the leader send the request of its new phase.
                 let mut out = Outbox::default();
@@ -261,7 +262,7 @@ impl Bug {
                 let mut others = correct.acceptors.members();
                 others.remove(from);
                 if let Some(other) = others.iter().next() {
-                    leading.accepted(other, *values);
+                    unchecked::record_acceptance(leading, other, *values);
                 }
             }
             Self::CountsEarlierBallots => *ballot = leading.ballot,

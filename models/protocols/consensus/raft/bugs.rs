@@ -9,7 +9,7 @@ use quorate_checker::check::Check;
 use quorate_checker::variant::Modification;
 use quorate_consensus::raft::{
     Call, Durable, Event, Index, Leader, Leadership, Message, Position, Progress, Raft, Reply,
-    Role, Term, Timer, Volatile,
+    Role, Term, Timer, Volatile, unchecked,
 };
 use quorate_machine::{Input, Machine as _, NodeId, NodeSet, Outbox, Output, State};
 
@@ -380,7 +380,7 @@ pub(super) fn leader_mut(state: &mut State<Raft>) -> Option<&mut Leader> {
 /// Changes the progress of each follower, if the node is a leader.
 pub(super) fn change_progress(state: &mut State<Raft>, change: impl Fn(&mut Progress)) {
     if let Some(leader) = leader_mut(state) {
-        leader.change_progress(change);
+        unchecked::change_progress(leader, change);
     }
 }
 
@@ -621,7 +621,7 @@ impl Bug {
                 correct.on_message(state, from, message, out);
                 let log = &state.durable.log;
                 if term == state.durable.term && log.contains(previous) {
-                    correct.commit(state, commit.min(log.last().index), out);
+                    unchecked::commit(correct, state, commit.min(log.last().index), out);
                 }
                 return None;
             }
@@ -644,7 +644,7 @@ impl Bug {
                     let copies = leader.progress.values();
                     let copies = copies.filter(|progress| last <= progress.matching).count() + 1;
                     if is_half(copies) {
-                        correct.commit(state, last, out);
+                        unchecked::commit(correct, state, last, out);
                     }
                 }
                 _ => {}
@@ -675,6 +675,6 @@ fn count_all_terms(correct: &Raft, state: &mut State<Raft>, out: &mut Outbox<Raf
     if let Some(position) = log.position(index) {
         let term = state.durable.term;
         out.emit(Event::Decided { term, position });
-        correct.commit(state, index, out);
+        unchecked::commit(correct, state, index, out);
     }
 }

@@ -8,7 +8,7 @@ use quorate_checker::variant::{Make, Modification, Variant};
 use quorate_checker::world::{TransitionKind, kind};
 use quorate_consensus::raft::{
     Call, Command, Durable, Elections, Entry, Event, FirstEntry, Leadership, MemberChange,
-    MemberChanges, Membership, Message, Raft, Reads, Reply, Role, Timer, Volatile,
+    MemberChanges, Membership, Message, Raft, Reads, Reply, Role, Timer, Volatile, unchecked,
 };
 use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
 
@@ -488,7 +488,7 @@ impl Modification<Raft> for Bug {
                     let position = state.durable.log.last();
                     out.emit(Event::Proposed { position });
                 } else {
-                    correct.propose(state, command, out);
+                    unchecked::propose(correct, state, command, out);
                 }
                 None
             }
@@ -531,7 +531,7 @@ impl Modification<Raft> for Bug {
                 if members.is_joint() && state.volatile.commit > before.volatile.commit {
                     members.outgoing = NodeSet::EMPTY;
                     let mut out = Outbox::default();
-                    correct.propose(state, Command::Members(members), &mut out);
+                    unchecked::propose(correct, state, Command::Members(members), &mut out);
                     outputs.extend(out.drain());
                 }
             }
@@ -613,7 +613,7 @@ fn count_own_copy(correct: &Raft, state: &mut State<Raft>, out: &mut Outbox<Raft
         && voters.majority() <= copies.count() + 1
         && state.volatile.commit < last
     {
-        correct.commit(state, last, out);
+        unchecked::commit(correct, state, last, out);
     }
 }
 

@@ -108,14 +108,14 @@ impl Leading {
     }
 
     /// Begins phase 2 with this proposal.
-    pub fn phase_2(&mut self, values: Values) {
+    pub(super) fn phase_2(&mut self, values: Values) {
         let accepted = Map::default();
         self.phase = Phase::Two { values, accepted };
     }
 
     /// Records that the acceptor `from` has accepted the values `found`. Does nothing outside phase
     /// 2.
-    pub fn accepted(&mut self, from: NodeId, found: Values) {
+    pub(super) fn accepted(&mut self, from: NodeId, found: Values) {
         match &mut self.phase {
             Phase::Two { accepted, .. } => {
                 // In ballot 0 answers may arrive out of order, and an older one must not remove a

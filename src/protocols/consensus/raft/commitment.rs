@@ -45,7 +45,7 @@ impl<A: Application> Raft<A> {
     ///
     /// Figure 2, all servers: if `commitIndex` is above `lastApplied`, increment `lastApplied` and
     /// apply that entry to the state machine (§5.3). Here the two indices advance together.
-    pub fn commit(&self, state: &mut State<Self>, until: Index, out: &mut Outbox<Self>) {
+    pub(super) fn commit(&self, state: &mut State<Self>, until: Index, out: &mut Outbox<Self>) {
         while state.volatile.commit < until {
             let index = state.volatile.commit.next();
             let Some(entry) = state.durable.log.get(index).cloned() else {

@@ -39,7 +39,12 @@ impl<A: Application> Raft<A> {
 
     /// Appends an entry for which no call waits, and replicates it. Does nothing unless this node
     /// is the leader. The caller ensures that the command is permitted.
-    pub fn propose(&self, state: &mut State<Self>, command: Command<A>, out: &mut Outbox<Self>) {
+    pub(super) fn propose(
+        &self,
+        state: &mut State<Self>,
+        command: Command<A>,
+        out: &mut Outbox<Self>,
+    ) {
         if let Some(mut leading) = self.leading(state) {
             leading.append(command, out);
             self.replicate(state, out);

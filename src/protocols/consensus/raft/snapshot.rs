@@ -515,7 +515,7 @@ impl<A: Application> Raft<A> {
 
     /// Figure 13, steps 7 and 8: replaces the log and the store by a snapshot. The caller ensures
     /// that the snapshot is committed and later than this node's state.
-    pub fn install(&self, state: &mut State<Self>, snapshot: Snapshot<A>, out: &mut Outbox<Self>) {
+    fn install(&self, state: &mut State<Self>, snapshot: Snapshot<A>, out: &mut Outbox<Self>) {
         let position = snapshot.position;
         state.durable.log.compact(position);
         state.volatile.commit = position.index;

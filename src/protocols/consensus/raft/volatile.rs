@@ -127,7 +127,7 @@ impl<A: Application> Progress<A> {
 
 impl<A: Application> Leader<A> {
     /// Applies `change` to the progress of each follower.
-    pub fn change_progress(&mut self, mut change: impl FnMut(&mut Progress<A>)) {
+    pub(super) fn change_progress(&mut self, mut change: impl FnMut(&mut Progress<A>)) {
         for follower in self.progress.keys().copied().collect::<NodeSet>() {
             self.progress.get_mut(&follower).map(&mut change);
         }

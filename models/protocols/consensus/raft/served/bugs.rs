@@ -6,7 +6,7 @@
 use quorate_checker::check::Check;
 use quorate_checker::variant::Modification;
 use quorate_consensus::raft::server::{Call, Event, Message, Server, Timer};
-use quorate_consensus::raft::{self, Leadership, MemberChange, Reply, Role};
+use quorate_consensus::raft::{self, Leadership, MemberChange, Reply, Role, unchecked};
 use quorate_machine::{Input, Map, NodeSet, Outbox, Output, State};
 
 use super::super::properties::A_LEADER_COMMITS;
@@ -407,7 +407,7 @@ impl Modification<Server> for Bug {
         if *self == Self::RecordsNoBytes
             && let Role::Leader(leader) = &mut state.volatile.raft.role
         {
-            leader.change_progress(|progress| {
+            unchecked::change_progress(leader, |progress| {
                 for message in &mut progress.in_flight {
                     message.bytes = 0;
                 }
