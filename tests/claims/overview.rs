@@ -11,7 +11,7 @@ use quorate_prover::Specification;
 use quorate_prover::cli::BuiltIn;
 
 use super::root;
-use super::rows::ROWS;
+use super::rows::{ROWS, Row};
 use super::tables::file_of_model;
 
 /// The specifications that the book shows on the page of another.
@@ -43,8 +43,8 @@ const PARTS: [(&str, &str); 2] = [
 
 /// The protocols without a specification, each with the reason. A specification knows only safety.
 const UNPROVED: [(&str, &str); 2] = [
-    ("detector", "none: its promises are about time"),
-    ("backoff", "none: its promise is about progress"),
+    ("detector", "nothing: its promises are about time"),
+    ("backoff", "nothing: its promise is about progress"),
 ];
 
 /// The protocols that are parts of others, or are put together from others. They have no row.
@@ -86,13 +86,12 @@ const FROM_PROOFS: Folders = Folders {
     protocols: "../protocols/",
 };
 
-/// A link to the page of a specification, or else to its promises on the page of `protocol`.
-fn link(specification: &Specification, protocol: &str, folders: &Folders) -> String {
-    let target = match own_page(specification) {
+/// The address of a specification's page, or else of its promises on the page of `protocol`.
+fn address(specification: &Specification, protocol: &str, folders: &Folders) -> String {
+    match own_page(specification) {
         Some(page) => format!("{}{page}", folders.proofs),
         None => format!("{}{protocol}.md#what-is-proved", folders.protocols),
-    };
-    format!("[`{}`]({target})", specification.name())
+    }
 }
 
 /// The specifications that a protocol refines.
@@ -170,8 +169,9 @@ pub(super) fn proved() -> Result<String, String> {
             });
         let _ = writeln!(
             text,
-            "| {} | {} | {} |",
-            link(built_in.specification, built_in.protocols[0], &FROM_PROOFS),
+            "| [`{}`]({}) | {} | {} |",
+            built_in.specification.name(),
+            address(built_in.specification, built_in.protocols[0], &FROM_PROOFS),
             promises(built_in.specification)?,
             protocols.collect::<Vec<_>>().join(", ")
         );
@@ -179,18 +179,20 @@ pub(super) fn proved() -> Result<String, String> {
     Ok(text)
 }
 
-/// The README's cell with a link to each specification that a protocol refines.
-fn proved_of(protocol: &str) -> String {
-    let refined = refined_by(protocol);
-    if refined.is_empty() {
-        let reason = look_up(&UNPROVED, protocol);
-        return reason.unwrap_or("none").to_owned();
+/// The README's cell with the theorems of a row, each as a link to its specification.
+fn theorems(row: &Row) -> Result<String, String> {
+    let protocol = row.protocol;
+    if row.proved.is_empty() {
+        return look_up(&UNPROVED, protocol)
+            .map(str::to_owned)
+            .ok_or(format!("the README's row of {protocol} needs a theorem"));
     }
-    let links = refined
-        .iter()
-        .map(|it| link(it.specification, protocol, &FROM_README));
-    let part = look_up(&PARTS, protocol).map_or(String::new(), |part| format!(", {part}"));
-    links.collect::<Vec<_>>().join(", ") + &part
+    let mut links = Vec::new();
+    for theorem in row.proved {
+        let address = address(theorem.specification()?, protocol, &FROM_README);
+        links.push(format!("[{}]({address})", theorem.words));
+    }
+    Ok(links.join("; "))
 }
 
 /// The file that implements a protocol, relative to the root of the repository.
@@ -230,7 +232,8 @@ fn count_of_worlds(protocol: &Suite) -> String {
     }
 }
 
-/// The README's table: for each protocol its links, its promise, its specifications and its worlds.
+/// The README's table: for each protocol its links, what is proved, what is only checked, and its
+/// worlds.
 pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
     for protocol in registry.iter().filter(|it| !it.worlds.is_empty()) {
         let mut listed = ROWS.iter().map(|row| row.protocol).chain(SERVING);
@@ -239,7 +242,8 @@ pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
         }
     }
     let mut text = String::from(
-        "| | protocol | promise | specification | checked in | one of the cases |\n\
+        "| | protocol | proved of its specification | only checked | checked in \
+         | one of the cases |\n\
          |---|---|---|---|---|---|\n",
     );
     for section in ROWS.chunk_by(|row, next| row.section == next.section) {
@@ -264,8 +268,8 @@ pub(super) fn protocols(registry: &[Suite]) -> Result<String, String> {
                  [{worlds}](tests/traces/{name}/README.md) | {} |",
                 if place == 0 { row.section } else { "" },
                 source.display(),
-                row.promise,
-                proved_of(name),
+                theorems(row)?,
+                row.checked.words,
                 row.special
             );
         }
