@@ -1,10 +1,10 @@
 //! The algorithms of four papers, each in one file, with the paper's own names, and the CAP store
 //! and the strong store of the textbook's chapter.
 //!
-//! These are the middle one of three layers. Above Paxos, Raft, PBFT, the strong store and the
-//! consistent mode of the CAP store are their specifications, which are proved for any size;
-//! epidemics have none. Below them all are the served protocols of `quorate-protocols`, with every
-//! extension.
+//! These are the middle one of three layers. Above them are their specifications, whose `safety`
+//! lines are proved for any size. All other guarantees are only checked, and the available mode of
+//! the CAP store has no specification. Below them are the served protocols of `quorate-protocols`,
+//! with every extension.
 //!
 //! A file here has no options and no extensions, but it is no sketch: it is checked like the served
 //! protocol, and it runs over UDP.

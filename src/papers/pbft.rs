@@ -41,9 +41,10 @@
 //!
 //! # Three layers
 //!
-//! The specification, `models/protocols/consensus/pbft/pbft.spec`, is proved for any size. Both
-//! this file and the served protocol, `src/protocols/consensus/pbft.rs`, are checked to refine it.
-//! The served protocol adds checkpoints, state transfer, batches and a key-value store.
+//! The specification, `models/protocols/consensus/pbft/pbft.spec`, is proved to keep *Agreement*
+//! for any size. The other guarantees are only checked. Both this file and the served protocol,
+//! `src/protocols/consensus/pbft.rs`, are checked to refine the specification. The served protocol
+//! adds checkpoints, state transfer, batches and a key-value store.
 //!
 //! # The paper's notation
 //!

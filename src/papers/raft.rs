@@ -22,7 +22,8 @@
 //! The file has the four boxes of Figure 2, with their titles and their names: the state, the rules
 //! for servers, and the two RPCs. It is the middle one of three layers:
 //!
-//! 1. `models/protocols/consensus/raft/raft.spec` is the specification, proved safe for any size.
+//! 1. `models/protocols/consensus/raft/raft.spec` is the specification. It is proved, for any size,
+//!    that all servers apply the same log. Linearizability and progress are only checked.
 //! 2. This file is the paper's algorithm, checked to refine that specification.
 //! 3. `src/protocols/consensus/raft.rs` is the served Raft, with every extension. It is checked to
 //!    refine the same specification.

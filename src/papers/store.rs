@@ -38,8 +38,9 @@
 //! of an earlier term gets no answer.
 //!
 //! **Guarantees.** The store is *linearizable*, and it serves while a majority is up and no message
-//! is lost. It refines `store.spec`, which is proved for any size. `cargo papers check store`
-//! checks all three claims in small clusters.
+//! is lost. It refines `store.spec`. `cargo papers check store` checks all three claims in small
+//! clusters. The specification is proved, for any size, to lose no chosen write and to give current
+//! replies. That falls short of linearizability, since it lets a call take effect twice.
 //!
 //! **Assumes.** The nodes are fixed, none lies, and a disk keeps what it has acknowledged. A record
 //! fits in a message. Nodes may crash, and messages may be lost, repeated and reordered.

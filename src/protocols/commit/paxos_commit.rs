@@ -66,7 +66,7 @@
 //! This file has the coordinator and the participant, `acceptor.rs` has the acceptor, and
 //! `leader.rs` has the leader. There, [`Leading::promised`] chooses what to propose, and
 //! [`Leading::outcome`] decides. `models/book/proofs/paxos-commit.md` explains the specification,
-//! which is proved for any size.
+//! of which it is proved for any size that all commit or none does. Progress is only checked.
 
 use core::ops::Range;
 use core::time::Duration;

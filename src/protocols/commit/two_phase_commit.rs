@@ -62,8 +62,8 @@
 //! | a node restarts | [`Commit::boot`] |
 //!
 //! A participant's votes, locks and values are in `branches.rs`, which Paxos Commit uses too.
-//! `models/book/proofs/two-phase-commit.md` explains the specification, which is proved for any
-//! size.
+//! `models/book/proofs/two-phase-commit.md` explains the specification, of which it is proved for
+//! any size that all commit or none does. Locks and progress are only checked.
 
 use alloc::string::String;
 use alloc::vec::Vec;

@@ -17,7 +17,8 @@
 //!
 //! # Three layers
 //!
-//! 1. `models/protocols/consensus/pbft/pbft.spec` is the specification. It is proved for any size.
+//! 1. `models/protocols/consensus/pbft/pbft.spec` is the specification. It is proved, for any size,
+//!    that correct replicas agree. Linearizability and progress are only checked.
 //! 2. `src/papers/pbft.rs` is the paper's algorithm in one file, without checkpoints or extensions.
 //! 3. This module is the PBFT that is served: the paper's algorithm with checkpoints, batches,
 //!    retransmission and state transfer. Its steps are checked against the specification.

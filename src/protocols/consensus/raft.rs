@@ -21,7 +21,8 @@
 //!
 //! # Three layers
 //!
-//! 1. `models/protocols/consensus/raft/raft.spec` is the specification. It is proved for any size.
+//! 1. `models/protocols/consensus/raft/raft.spec` is the specification. It is proved, for any size,
+//!    that all members apply the same log. Linearizability and progress are only checked.
 //! 2. `src/papers/raft.rs` is the paper's algorithm in one file, without extensions.
 //! 3. This module is the Raft that is served: the paper's algorithm with the thesis's extensions.
 //!    Its steps are checked against the specification.
