@@ -36,7 +36,7 @@ use crate::logic::System;
 use crate::meter::Meter;
 use crate::remarks::Remark;
 use crate::report::{Cause, Counterexample, Failure, GuardReport, Report, Run};
-use crate::runs::{self, Evidence};
+use crate::runs::{self, Evidence, Refutation};
 use crate::source::Source;
 use grounding::Clauses;
 use lowering::Theory;
@@ -101,20 +101,22 @@ impl<'a> Prover<'a> {
     /// run that breaks a promise.
     pub(crate) fn prove_up_to_failure(mut self) -> Report {
         self.needs = Some(Needs::default());
-        self.prove_or(|first| vec![first.clone()])
+        self.prove_or(|first| Refutation {
+            broken: vec![first.clone()],
+            gave_up: None,
+        })
     }
 
     /// If an obligation fails, `explain` may return the failures to report in place of all others.
-    fn prove_or(mut self, explain: impl Fn(&Failure) -> Vec<Failure>) -> Report {
+    fn prove_or(mut self, explain: impl Fn(&Failure) -> Refutation) -> Report {
         let source = self.source;
         let system = self.system;
+        let mut report = self.try_induction(explain);
         // A small cluster shows that the axioms are satisfiable. Without one, the solver has to
-        // show that, and no run can explain a failure.
-        let mut report = if runs::has_cluster(system) {
-            self.try_induction(explain)
-        } else {
-            self.induction_alone()
-        };
+        // show that.
+        if !runs::has_cluster(system) {
+            report.failures.splice(..0, self.try_axioms());
+        }
         if !report.failures.is_empty() {
             return report;
         }
@@ -174,18 +176,18 @@ impl<'a> Prover<'a> {
     }
 
     pub(crate) fn induction_alone(&mut self) -> Report {
-        let mut report = self.try_induction(|_| Vec::new());
+        let mut report = self.try_induction(|_| Refutation::default());
         // Contradictory axioms would make every obligation contradictory too, and so "proved".
         report.failures.splice(..0, self.try_axioms());
         report
     }
 
-    /// Tries the obligations, and calls `explain` at the first that fails. If that returns
-    /// failures, they are all that is reported, since the other obligations could take long to no
-    /// purpose.
-    fn try_induction(&mut self, explain: impl Fn(&Failure) -> Vec<Failure>) -> Report {
+    /// Tries the obligations, and calls `explain` at the first that fails. If that finds
+    /// something broken, no other obligation is reported, since they could take long to no purpose.
+    fn try_induction(&mut self, explain: impl Fn(&Failure) -> Refutation) -> Report {
         let obligations = obligations::all(self.system, &mut self.theory);
         let mut failures = Vec::new();
+        let mut gave_up = None;
         // The invariants are proved by one joint induction, in which each may assume the others
         // before the step. So none is reported as proved unless all are.
         for obligation in &obligations {
@@ -199,7 +201,10 @@ impl<'a> Prover<'a> {
                 Err(failure) => *failure,
             };
             if failures.is_empty() {
-                failures = explain(&failure);
+                Refutation {
+                    broken: failures,
+                    gave_up,
+                } = explain(&failure);
                 if !failures.is_empty() {
                     break;
                 }
@@ -208,6 +213,7 @@ impl<'a> Prover<'a> {
         }
         // An invariant that joins several by `&` has an obligation for each, but fails only once.
         failures.dedup_by(|later, first| later.headline() == first.headline());
+        failures.extend(gave_up);
         let safety = self.system.invariants.iter().filter(|it| it.is_safety);
         Report {
             safety: safety.map(|it| it.formula.name.clone()).collect(),

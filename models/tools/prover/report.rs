@@ -38,7 +38,7 @@ impl fmt::Display for Verdict {
 }
 
 /// The result of trying all proof obligations of a specification. Prints as the verdict, a list of
-/// the failures, the remarks, and the first failure in full.
+/// the failures, the remarks, the first failure in full, and why a search for runs gave up.
 #[derive(Clone, Debug)]
 pub struct Report {
     /// The names of the safety properties.
@@ -88,8 +88,16 @@ pub enum Cause {
         /// The part of the text that it concerns, and what to do.
         advice: String,
     },
-    /// The prover reached one of its limits. The text says what to try.
+    /// The prover reached one of its limits on an obligation or on the axioms. The text says what
+    /// to try.
     GaveUp(String),
+    /// The search for runs reached one of its limits, so a run that it has not found may exist.
+    RunsGaveUp {
+        /// The question that is left open, in one clause.
+        headline: String,
+        /// The limit, and what to try.
+        advice: String,
+    },
 }
 
 impl Report {
@@ -138,22 +146,18 @@ impl Failure {
             Cause::FalseInvariant(_) => Verdict::FalseInvariant,
             Cause::Counterexample(_) => Verdict::NotProved,
             Cause::Contradiction | Cause::Vacuous { .. } => Verdict::Vacuous,
-            Cause::GaveUp(_) => Verdict::GaveUp,
+            Cause::GaveUp(_) | Cause::RunsGaveUp { .. } => Verdict::GaveUp,
         }
     }
 
     /// True if an obligation is false or undecided, so that other invariants might help.
     pub fn is_about_induction(&self) -> bool {
         let is_open = matches!(self.cause, Cause::Counterexample(_) | Cause::GaveUp(_));
-        is_open
-            && !matches!(
-                (&*self.step, &*self.formula),
-                ("axioms", "satisfiable") | ("runs", "possible")
-            )
+        is_open && (&*self.step, &*self.formula) != ("axioms", "satisfiable")
     }
 
     pub(crate) fn is_undecided(&self) -> bool {
-        matches!(self.cause, Cause::GaveUp(_))
+        self.verdict() == Verdict::GaveUp
     }
 
     /// The failure in one clause.
@@ -169,11 +173,12 @@ impl Failure {
                 1 => format!("a run of one step breaks `{formula}`"),
                 count => format!("a run of {count} steps breaks `{formula}`"),
             },
-            Cause::Vacuous { headline, .. } => headline.clone(),
+            Cause::Vacuous { headline, .. } | Cause::RunsGaveUp { headline, .. } => {
+                headline.clone()
+            }
             Cause::Counterexample(_) => format!("`{step}` breaks `{formula}`"),
             Cause::Contradiction => "the axioms contradict each other".into(),
             Cause::GaveUp(_) if step == "axioms" => "undecided: whether the axioms can hold".into(),
-            Cause::GaveUp(_) if step == "runs" => "undecided: whether anything can happen".into(),
             Cause::GaveUp(_) => format!("undecided: `{formula}` for `{step}`"),
         }
     }
@@ -196,7 +201,9 @@ impl fmt::Display for Failure {
                 "No cluster with a quorum of each kind satisfies all axioms, so a proof would say \
                  nothing. Remove axioms until this message goes away.",
             ),
-            Cause::Vacuous { advice, .. } | Cause::GaveUp(advice) => f.write_str(advice),
+            Cause::Vacuous { advice, .. }
+            | Cause::RunsGaveUp { advice, .. }
+            | Cause::GaveUp(advice) => f.write_str(advice),
         }
     }
 }
@@ -214,14 +221,23 @@ impl fmt::Display for Report {
             return self.write_remarks(f);
         };
         write!(f, "{}", self.verdict())?;
+        let is_of_runs = |it: &&Failure| matches!(it.cause, Cause::RunsGaveUp { .. });
+        let open_search = self.failures.iter().find(is_of_runs);
         if self.verdict() == Verdict::NotProved {
-            write!(f, ": not inductive, and no run was found")?;
+            f.write_str(match open_search {
+                Some(_) => ": not inductive, and the search for a run gave up",
+                None => ": not inductive, and no run was found",
+            })?;
         }
         for failure in &self.failures {
             write!(f, "\n  - {}", failure.headline())?;
         }
         self.write_remarks(f)?;
-        write!(f, "\n\n{first}")
+        write!(f, "\n\n{first}")?;
+        match open_search {
+            Some(failure) if !is_of_runs(&first) => write!(f, "\n\n{failure}"),
+            Some(_) | None => Ok(()),
+        }
     }
 }
 

@@ -36,7 +36,7 @@ use crate::remarks::{Quote, Remark};
 use crate::report::{Cause, Failure, Run};
 use crate::source::Source;
 use goals::{Alarm, Alternative, Goal};
-use search::{Purpose, Search, Shape};
+use search::{GaveUp, Purpose, Search, Shape};
 
 const fn shape(nodes: usize, values: usize, numbers: usize, is_realistic: bool) -> Shape {
     Shape {
@@ -71,9 +71,11 @@ const FOR_BUGS: [Shape; 6] = [
 ];
 
 /// Instances in which random runs would get lost. They are tried last, if the proof has written
-/// runs.
-const FOR_WRITTEN_RUNS: [Shape; 3] = [
+/// runs. No size is left out, because the solver is fastest in the smallest instance that a run
+/// fits into: a single spare number can make it take ten times as long.
+const FOR_WRITTEN_RUNS: [Shape; 4] = [
     shape(3, 2, 5, true),
+    shape(3, 2, 6, true),
     shape(3, 2, 7, true),
     shape(2, 7, 7, true),
 ];
@@ -81,8 +83,56 @@ const FOR_WRITTEN_RUNS: [Shape; 3] = [
 /// The work in each instance for the goals that no verdict depends on: see [`Search::work_max`].
 const FURTHER_WORK: usize = 15_000_000;
 
-const TOO_LARGE: &str = "Even a small cluster has too many moves or atoms. Split the actions and \
-    the\npromises that have the most variables.";
+impl GaveUp {
+    /// Names the limit, and says what to try.
+    fn advice(self, system: &System) -> String {
+        match self {
+            Self::NoCluster => {
+                "No small cluster was found that satisfies the axioms and has nodes of each kind,\n\
+                 such as honest and faulty ones. Weaken the axioms that demand more nodes: the \
+                 proof\nthen covers more clusters."
+                    .into()
+            }
+            Self::AllTooLarge => {
+                "Even a small cluster has too many moves or atoms. Split the actions and the\n\
+                 promises that have the most variables."
+                    .into()
+            }
+            Self::SomeTooLarge => {
+                "A `run` may need a larger cluster than could be tried, because that has too many \
+                 moves\nor atoms. Split the actions and the promises that have the most variables."
+                    .into()
+            }
+            Self::TooHard { run } => format!(
+                "The solver reached its limit on the run `{}`, so it may have missed what that run \
+                 shows.\nDrop the steps that are not needed, or end the run earlier: random runs \
+                 go on from its end.",
+                system.runs[run].name
+            ),
+        }
+    }
+
+    /// The failure of a search for runs that has met this limit.
+    fn failure(self, system: &System, question: &str) -> Failure {
+        let cause = Cause::RunsGaveUp {
+            headline: format!("undecided: {question}"),
+            advice: self.advice(system),
+        };
+        Failure::new("runs", "possible", cause)
+    }
+}
+
+/// The cause of a failure that rests on a run which a search has not found. Such a failure tells
+/// something about the specification only if the search has not given up.
+fn not_found(system: &System, gave_up: Option<GaveUp>, headline: String, advice: String) -> Cause {
+    match gave_up {
+        None => Cause::Vacuous { headline, advice },
+        Some(limit) => Cause::RunsGaveUp {
+            headline: format!("undecided: {headline}, but the search gave up"),
+            advice: format!("{}\n\n{advice}", limit.advice(system)),
+        },
+    }
+}
 
 fn shapes(system: &System, first: &[Shape]) -> Vec<Shape> {
     let last = FOR_WRITTEN_RUNS.iter().filter(|_| !system.runs.is_empty());
@@ -94,8 +144,17 @@ pub(crate) fn has_cluster(system: &System) -> bool {
     axioms::least(system, axioms::Cluster::Any).is_some()
 }
 
+/// The result of a search for runs that break a promise or another invariant.
+#[derive(Clone, Debug, Default)]
+pub struct Refutation {
+    /// A failure for each promise that a run breaks or, if there is none, for each such invariant.
+    pub broken: Vec<Failure>,
+    /// The limit that the search has met, unless it has broken a promise all the same.
+    pub gave_up: Option<Failure>,
+}
+
 /// Looks for runs that break a promise or, failing that, another invariant.
-pub(crate) fn refute(source: &Source, system: &System) -> Vec<Failure> {
+pub(crate) fn refute(source: &Source, system: &System) -> Refutation {
     let mut search = Search::new(system, Purpose::Refutation);
     // The other goals draw the runs to where something happens. So does a false invariant, which is
     // often the first half of a broken promise.
@@ -104,10 +163,13 @@ pub(crate) fn refute(source: &Source, system: &System) -> Vec<Failure> {
     search.add_goals(Goal::premises(system, &[]));
     let others = (0..system.invariants.len()).filter(|it| !system.invariants[*it].is_safety);
     search.add_goals(others.map(Goal::Broken));
-    search.explore(&shapes(system, &FOR_BUGS), &|it| {
-        broken_promises(system).any(|goal| it.has_reached(&goal))
-    });
-    broken(source, system, &mut search)
+    let is_unsafe = |it: &Search<'_>| broken_promises(system).any(|goal| it.has_reached(&goal));
+    search.explore(&shapes(system, &FOR_BUGS), &is_unsafe);
+    let limit = search.gave_up().filter(|_| !is_unsafe(&search));
+    Refutation {
+        broken: broken(source, system, &mut search),
+        gave_up: limit.map(|it| it.failure(system, "whether a run breaks a promise")),
+    }
 }
 
 fn broken_promises(system: &System) -> impl Iterator<Item = Goal> {
@@ -340,20 +402,8 @@ impl<'a> Evidence<'a> {
 
     /// A failure for each run that is missing.
     pub(crate) fn failures(&mut self) -> Vec<Failure> {
-        if self.search.models.is_empty() {
-            let advice = match self.search.least {
-                Some(_) => TOO_LARGE,
-                None => {
-                    "No cluster of two to seven nodes was found that satisfies the axioms and has\n\
-                         nodes of each kind, such as honest and faulty ones. Weaken the axioms\n\
-                         that demand more nodes: the proof then covers more clusters."
-                }
-            };
-            return vec![Failure::new(
-                "runs",
-                "possible",
-                Cause::GaveUp(advice.into()),
-            )];
+        if let Some(limit @ (GaveUp::NoCluster | GaveUp::AllTooLarge)) = self.search.gave_up() {
+            return vec![limit.failure(self.system, "whether anything can happen")];
         }
         let mut failures = broken(self.source, self.system, &mut self.search);
         for (run, possible) in self.system.runs.iter().zip(&self.search.possible_steps) {
@@ -372,29 +422,27 @@ impl<'a> Evidence<'a> {
         let (action, span) = run.steps.get(possible)?;
         let name = &run.name;
         let action = &self.system.actions[*action].name;
-        let cause = Cause::Vacuous {
-            headline: format!("the run `{name}` stops before `{action}`"),
-            advice: format!(
-                "No small cluster was found in which step {} of `{name}`, `{action}` ({}),\ncan \
-                 follow the steps before it. Add the steps that its guards need, and as many votes \
-                 as\na quorum of three nodes has.",
-                possible + 1,
-                self.source.place(*span)
-            ),
-        };
+        let headline = format!("the run `{name}` stops before `{action}`");
+        let advice = format!(
+            "No small cluster was found in which step {} of `{name}`, `{action}` ({}),\ncan \
+             follow the steps before it. Add the steps that its guards need, and as many votes \
+             as\na quorum of three nodes has.",
+            possible + 1,
+            self.source.place(*span)
+        );
+        let cause = not_found(self.system, self.search.gave_up(), headline, advice);
         Some(Failure::new(action, name, cause))
     }
 
     fn missing_run(&self, action: usize) -> Failure {
         let name = &self.system.actions[action].name;
-        let cause = Cause::Vacuous {
-            headline: format!("no run was found that takes `{name}`"),
-            advice: format!(
-                "{}\nIf the specification is right, the run is too deep or too large for a random \
-                 search.\nName its steps in the proof: `run [NAME] ACTION, ACTION, ..`.",
-                self.blocking_guard(action)
-            ),
-        };
+        let headline = format!("no run was found that takes `{name}`");
+        let advice = format!(
+            "{}\nIf the specification is right, the run is too deep or too large for a random \
+             search.\nName its steps in the proof: `run [NAME] ACTION, ACTION, ..`.",
+            self.blocking_guard(action)
+        );
+        let cause = not_found(self.system, self.search.gave_up(), headline, advice);
         Failure::new(name, "possible", cause)
     }
 

@@ -22,6 +22,7 @@ pub use crate::logic::{
     NODE, SortId, Symbol, SymbolId, System, Term, Update, VariableId, Vocabulary,
 };
 pub use crate::meter::Meter;
+pub use crate::runs::Refutation;
 pub use crate::runs::circuit::{LANES, Lanes};
 pub use crate::runs::instance::{TooLarge, rows};
 pub use random_runs::{Block, RandomRuns};
@@ -78,7 +79,7 @@ pub fn try_invariant(
 
 /// Looks for runs that break a promise or, failing that, another invariant, as
 /// [`Specification::prove`] does if the induction fails.
-pub fn refute(specification: &Specification, system: &System) -> Vec<Failure> {
+pub fn refute(specification: &Specification, system: &System) -> Refutation {
     runs::refute(&specification.source, system)
 }
 
@@ -97,7 +98,7 @@ impl<'a> AllowedSizes<'a> {
 
     /// A size for each sort, as near to the wanted one as the axioms allow.
     pub fn near(&self, wanted: &[usize]) -> Vec<usize> {
-        axioms::fit(self.system, &self.least, wanted, Cluster::Any)
+        axioms::fit(self.system, &self.least, wanted, Cluster::Any).sizes
     }
 }
 

@@ -104,7 +104,13 @@ impl<'a> Inquiry<'a> {
                 Ok(finding) => return Ok(finding),
                 Err(stop) => stop,
             };
-            if let Some(failures) = self.runs_that_refute(&stop) {
+            if let Some(mut failures) = self.runs_that_refute(&stop) {
+                if !failures
+                    .iter()
+                    .any(|it| matches!(it.cause, Cause::Unsafe(_)))
+                {
+                    failures.extend(self.search.refutation().gave_up.clone());
+                }
                 return Ok(Report { failures, ..first }.into());
             }
             let latest = self.remains()?;
@@ -132,7 +138,7 @@ impl<'a> Inquiry<'a> {
     /// The runs that break a given invariant, if any are known.
     fn runs_that_refute(&self, stop: &Stop) -> Option<Vec<Failure>> {
         // The prover's runs are the easier to believe, since their clusters are realistic.
-        match (self.search.refutation(), stop) {
+        match (self.search.refutation().broken.as_slice(), stop) {
             ([], Stop::Refuted(own)) => Some(own.clone()),
             ([], _) => None,
             (failures, _) => Some(failures.to_vec()),
@@ -173,6 +179,8 @@ impl<'a> Inquiry<'a> {
         if finding.report.verdict() == Verdict::GaveUp {
             finding.report = first;
         }
+        let open_search = self.search.refutation().gave_up.clone();
+        finding.report.failures.extend(open_search);
         finding.unfinished = Some(Unfinished { reason, guesses });
         Ok(finding)
     }

@@ -111,9 +111,12 @@ pub fn search(
             reason: "no cluster that the axioms allow is small enough for it",
             guesses: Vec::new(),
         };
+        let mut report = first;
+        let open_search = toolkit::refute(specification, &system).gave_up;
+        report.failures.extend(open_search);
         return Ok(Finding {
             unfinished: Some(unfinished),
-            ..first.into()
+            ..report.into()
         });
     };
     let budget = Budget::new(specification.name(), options);

@@ -8,8 +8,10 @@
 use std::cell::OnceCell;
 
 use fastrand::Rng;
-use quorate_prover::toolkit::{self, Block, Formula, RandomRuns, Step, System, TooLarge};
-use quorate_prover::{Failure, Specification};
+use quorate_prover::Specification;
+use quorate_prover::toolkit::{
+    self, Block, Formula, RandomRuns, Refutation, Step, System, TooLarge,
+};
 
 use crate::budget::Budget;
 use crate::candidates::{CandidateId, Candidates};
@@ -58,7 +60,7 @@ pub(crate) struct Search<'a> {
     uses_reserve: bool,
     /// The number of candidates at the last restart.
     inherited: usize,
-    refutation: OnceCell<Vec<Failure>>,
+    refutation: OnceCell<Refutation>,
 }
 
 impl<'a> Search<'a> {
@@ -88,8 +90,8 @@ impl<'a> Search<'a> {
 
     /// Shows the progress, and fails if the search has to end.
     pub(crate) fn tick(&self) -> Result<(), Stop> {
-        if self.budget.is_slow() && !self.refutation().is_empty() {
-            return Err(Stop::Refuted(self.refutation().to_vec()));
+        if self.budget.is_slow() && !self.refutation().broken.is_empty() {
+            return Err(Stop::Refuted(self.refutation().broken.clone()));
         }
         if self.budget.is_spent() {
             return Err(Stop::OutOfWork);
@@ -112,7 +114,7 @@ impl<'a> Search<'a> {
     /// The prover's own runs that break a given invariant. They have more nodes than the samples,
     /// and follow the `run` lines of a proof. They take seconds, so a quick search goes without
     /// them.
-    pub(crate) fn refutation(&self) -> &[Failure] {
+    pub(crate) fn refutation(&self) -> &Refutation {
         let refute = || toolkit::refute(self.specification, self.system);
         self.refutation.get_or_init(refute)
     }

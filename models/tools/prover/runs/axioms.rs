@@ -94,13 +94,16 @@ impl Axioms {
     }
 
     /// Literals which make a cluster like a real one, as far as the axioms allow: it has nodes of
-    /// several kinds, and no node is a quorum by itself.
-    pub(crate) fn realistic(&mut self, instance: &mut Instance<'_>, rng: &mut Rng) -> Vec<Lit> {
+    /// several kinds, and no node is a quorum by itself. Returns `None` if the solver gives up.
+    pub(crate) fn realistic(
+        &mut self,
+        instance: &mut Instance<'_>,
+        rng: &mut Rng,
+    ) -> Option<Vec<Lit>> {
         let mut wishes = self.mixtures(instance);
         rng.shuffle(&mut wishes);
         wishes.extend(self.majorities(instance));
-        self.sat.solve_granting(&mut wishes);
-        wishes
+        self.sat.solve_granting(&mut wishes).then_some(wishes)
     }
 
     /// Draws the truth of the immutable atoms and of the quorums. All other atoms are false.
@@ -126,7 +129,7 @@ impl Axioms {
         }
         wishes.sort_by_key(|wish| wish.rank);
         let mut literals = if is_realistic {
-            self.realistic(instance, rng)
+            self.realistic(instance, rng)?
         } else {
             self.mixtures(instance)
         };
@@ -236,20 +239,29 @@ pub(crate) enum Cluster {
     Varied,
 }
 
-fn allows(system: &System, sizes: &[usize], cluster: Cluster) -> bool {
-    let Ok(mut instance) = Instance::new(system, sizes) else {
-        return false;
-    };
-    let Ok(mut axioms) = Axioms::new(&mut instance) else {
-        return false;
-    };
+/// Whether the axioms allow these sizes, or `None` if the instance is too large or too hard.
+fn decide(system: &System, sizes: &[usize], cluster: Cluster) -> Option<bool> {
+    let mut instance = Instance::new(system, sizes).ok()?;
+    let mut axioms = Axioms::new(&mut instance).ok()?;
     let mixtures = match cluster {
         Cluster::Any => Vec::new(),
-        Cluster::Varied if sizes[NODE] == 1 => return false,
+        Cluster::Varied if sizes[NODE] == 1 => return Some(false),
         Cluster::Varied => axioms.mixtures(&mut instance),
     };
-    let mut is_possible = |assumed: &[Lit]| axioms.sat.solve(assumed) == Some(true);
-    is_possible(&[]) && mixtures.iter().all(|it| is_possible(&[*it]))
+    if !axioms.sat.solve(&[])? {
+        return Some(false);
+    }
+    for mixture in mixtures {
+        if !axioms.sat.solve(&[mixture])? {
+            return Some(false);
+        }
+    }
+    Some(true)
+}
+
+/// True if the axioms are known to allow these sizes.
+fn allows(system: &System, sizes: &[usize], cluster: Cluster) -> bool {
+    decide(system, sizes, cluster) == Some(true)
 }
 
 /// Small sizes that the axioms allow, if some are found.
@@ -282,18 +294,25 @@ pub(crate) fn least(system: &System, cluster: Cluster) -> Option<Vec<usize>> {
     Some(least)
 }
 
+/// Sizes that the axioms allow, as near as possible to the wanted ones.
+pub(crate) struct Fit {
+    pub sizes: Vec<usize>,
+    /// True if the wanted sizes were given up although the axioms may allow them.
+    pub has_given_up: bool,
+}
+
 /// Grows the sorts from `least`, which the axioms must allow, until each has the `wanted` size or
 /// can grow no more.
-pub(crate) fn fit(
-    system: &System,
-    least: &[usize],
-    wanted: &[usize],
-    cluster: Cluster,
-) -> Vec<usize> {
+pub(crate) fn fit(system: &System, least: &[usize], wanted: &[usize], cluster: Cluster) -> Fit {
     let is_allowed = |sizes: &Vec<usize>| allows(system, sizes, cluster);
     let ideal: Vec<usize> = least.iter().zip(wanted).map(|(a, b)| *a.max(b)).collect();
-    if is_allowed(&ideal) {
-        return ideal;
+    let is_ideal_allowed = decide(system, &ideal, cluster);
+    let has_given_up = is_ideal_allowed.is_none();
+    if is_ideal_allowed == Some(true) {
+        return Fit {
+            sizes: ideal,
+            has_given_up,
+        };
     }
     let mut sizes = least.to_vec();
     loop {
@@ -301,7 +320,12 @@ pub(crate) fn fit(
         let mut candidates = small.flat_map(|sort| enlargements(system, &sizes, sort));
         match candidates.find(is_allowed) {
             Some(larger) => sizes = larger,
-            None => return sizes,
+            None => {
+                return Fit {
+                    sizes,
+                    has_given_up,
+                };
+            }
         }
     }
 }

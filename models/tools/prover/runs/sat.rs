@@ -150,7 +150,7 @@ impl Sat {
     }
 
     /// Finds a solution that grants many wishes, above all the first ones, and leaves only those in
-    /// `wishes`. Returns false if there is no solution.
+    /// `wishes`. Returns false if there is no solution, or if that is too hard to tell.
     pub(crate) fn solve_granting(&mut self, wishes: &mut Vec<Lit>) -> bool {
         while let Some(is_solved) = self.solve(wishes) {
             if is_solved {

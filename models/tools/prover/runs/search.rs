@@ -10,7 +10,7 @@ use super::goals::Goal;
 use super::instance::{Instance, TooLarge};
 use super::simulation::{self, Simulation};
 use super::transitions::{Trace, Transitions};
-use super::written::Unrolling;
+use super::written::{TooHard, Unrolling};
 use crate::logic::{NODE, System};
 
 /// The most batches of runs in one instance.
@@ -86,16 +86,34 @@ impl Purpose {
     }
 }
 
+/// A limit that has kept a search from looking where it was meant to. A goal that such a search
+/// has not reached may be easy to reach.
+#[derive(Clone, Copy)]
+pub(crate) enum GaveUp {
+    /// No cluster was found that satisfies the axioms, so no run was tried.
+    NoCluster,
+    /// Every instance was too large, so no run was tried.
+    AllTooLarge,
+    /// Some instance was too large, and a written run may need it.
+    SomeTooLarge,
+    /// The solver has left a question open about the written run with this index.
+    TooHard { run: usize },
+}
+
 pub(crate) struct Search<'a> {
     system: &'a System,
     /// The smallest sizes that serve the purpose, if any were found.
-    pub least: Option<Vec<usize>>,
+    least: Option<Vec<usize>>,
     purpose: Purpose,
     rng: Rng,
     pub goals: Vec<Goal>,
     found: Vec<Option<Found>>,
     /// For each `run` line of the proof, the most of its steps that some instance can take in turn.
     pub possible_steps: Vec<usize>,
+    /// The index of the first written run on which the solver has given up.
+    hard_run: Option<usize>,
+    /// True if some shape was too large to be tried in full.
+    has_skipped_a_shape: bool,
     pub models: Vec<Model<'a>>,
     /// The shape of each model.
     shapes: Vec<Shape>,
@@ -113,6 +131,8 @@ impl<'a> Search<'a> {
             goals: Vec::new(),
             found: Vec::new(),
             possible_steps: vec![0; system.runs.len()],
+            hard_run: None,
+            has_skipped_a_shape: false,
             models: Vec::new(),
             shapes: Vec::new(),
             work_max: WORK_MAX,
@@ -127,6 +147,22 @@ impl<'a> Search<'a> {
     pub(crate) fn has_reached(&self, goal: &Goal) -> bool {
         let mut goals = self.goals.iter().zip(&self.found);
         goals.any(|(known, found)| known == goal && found.is_some())
+    }
+
+    /// The limit that the search has met, if any. Random runs are only a sample in any case, so
+    /// neither their end nor an instance that only they would have used counts as one.
+    pub(crate) fn gave_up(&self) -> Option<GaveUp> {
+        if self.least.is_none() {
+            Some(GaveUp::NoCluster)
+        } else if self.models.is_empty() {
+            Some(GaveUp::AllTooLarge)
+        } else if let Some(run) = self.hard_run {
+            Some(GaveUp::TooHard { run })
+        } else if self.has_skipped_a_shape && !self.system.runs.is_empty() {
+            Some(GaveUp::SomeTooLarge)
+        } else {
+            None
+        }
     }
 
     /// The shape in which each goal was reached, as far as they were.
@@ -153,7 +189,7 @@ impl<'a> Search<'a> {
             if is_done(self) {
                 return;
             }
-            let Ok(Some((model, axioms))) = self.prepare(*shape) else {
+            let Some((model, axioms)) = self.prepare(*shape) else {
                 continue;
             };
             let goals = model.goals.len();
@@ -167,11 +203,9 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Returns `None` if the axioms allow no such instance.
-    fn prepare(&self, shape: Shape) -> Result<Option<(Model<'a>, Axioms)>, TooLarge> {
-        let Some(least) = &self.least else {
-            return Ok(None);
-        };
+    /// Returns `None` if the axioms allow no instance, or if this one is too large.
+    fn prepare(&mut self, shape: Shape) -> Option<(Model<'a>, Axioms)> {
+        let least = self.least.as_ref()?;
         let sorts = self.system.vocabulary.sorts.iter().enumerate();
         let wanted = sorts.map(|(id, sort)| {
             let size = if sort.is_ordered {
@@ -187,8 +221,10 @@ impl<'a> Search<'a> {
             }
         });
         let wanted: Vec<usize> = wanted.collect();
-        let sizes = axioms::fit(self.system, least, &wanted, self.purpose.cluster());
-        Model::new(self.system, &sizes, &self.goals).map(Some)
+        let fit = axioms::fit(self.system, least, &wanted, self.purpose.cluster());
+        let prepared = Model::new(self.system, &fit.sizes, &self.goals).ok();
+        self.has_skipped_a_shape |= fit.has_given_up || prepared.is_none();
+        prepared
     }
 
     /// Lets the random runs go on from those that an earlier instance of the same sizes has found.
@@ -204,37 +240,57 @@ impl<'a> Search<'a> {
         }
     }
 
-    /// Looks for each written run in the latest instance, and for the goals that it can end in.
     fn follow_written_runs(&mut self, simulation: &mut Simulation) {
-        let latest = self.models.len() - 1;
-        let model = &mut self.models[latest];
-        for (run, possible_steps) in self.system.runs.iter().zip(&mut self.possible_steps) {
-            let Ok(mut axioms) = Axioms::new(&mut model.instance) else {
-                return;
-            };
-            if self.purpose == Purpose::Evidence {
-                for literal in axioms.realistic(&mut model.instance, &mut self.rng) {
-                    axioms.sat.add_clause([literal]);
-                }
-            }
-            let mut runs = Unrolling::new(axioms.sat, &model.instance.circuit, &model.transitions);
-            let (steps, mut next) = runs.follow(run.steps.iter().map(|(action, _)| *action));
-            *possible_steps = steps.max(*possible_steps);
-            // Each run after the first reaches a further goal.
-            for _ in 0..=self.goals.len() {
-                let Some(trace) = next else {
-                    break;
-                };
-                // The solver is not believed. Only what the run does when it is replayed counts.
-                let state = replay(model, latest, &trace, &mut self.found);
-                simulation.add_origin(trace, state);
-                let goals = self.goals.iter().zip(&self.found).zip(&model.goals);
-                let open = goals.filter(|((goal, found), _)| {
-                    found.is_none() && self.purpose.includes(self.system, goal)
-                });
-                next = runs.ending_in_any(open.map(|(_, is_reached)| *is_reached));
+        for run in 0..self.system.runs.len() {
+            if let Err(TooHard) = self.follow_written_run(run, simulation) {
+                self.hard_run.get_or_insert(run);
             }
         }
+    }
+
+    /// Looks for the written run with this index in the latest instance, and for the goals that it
+    /// can end in.
+    fn follow_written_run(
+        &mut self,
+        run: usize,
+        simulation: &mut Simulation,
+    ) -> Result<(), TooHard> {
+        let latest = self.models.len() - 1;
+        let model = &mut self.models[latest];
+        let Ok(mut axioms) = Axioms::new(&mut model.instance) else {
+            self.has_skipped_a_shape = true;
+            return Ok(());
+        };
+        if self.purpose == Purpose::Evidence {
+            let realistic = axioms.realistic(&mut model.instance, &mut self.rng);
+            for literal in realistic.ok_or(TooHard)? {
+                axioms.sat.add_clause([literal]);
+            }
+        }
+        let mut runs = Unrolling::new(axioms.sat, &model.instance.circuit, &model.transitions);
+        let mut next = None;
+        for (step, (action, _)) in self.system.runs[run].steps.iter().enumerate() {
+            next = runs.extend(*action)?;
+            if next.is_none() {
+                break;
+            }
+            self.possible_steps[run] = self.possible_steps[run].max(step + 1);
+        }
+        // Each run after the first reaches a further goal.
+        for _ in 0..=self.goals.len() {
+            let Some(trace) = next else {
+                break;
+            };
+            // The solver is not believed. Only what the run does when it is replayed counts.
+            let state = replay(model, latest, &trace, &mut self.found);
+            simulation.add_origin(trace, state);
+            let goals = self.goals.iter().zip(&self.found).zip(&model.goals);
+            let open = goals.filter(|((goal, found), _)| {
+                found.is_none() && self.purpose.includes(self.system, goal)
+            });
+            next = runs.ending_in_any(open.map(|(_, is_reached)| *is_reached))?;
+        }
+        Ok(())
     }
 
     fn simulate(

@@ -7,12 +7,12 @@
 use std::collections::BTreeSet;
 
 use super::goals::{Alarm, Goal};
-use super::search::{Purpose, Search};
-use super::{FOR_BUGS, TOO_LARGE, shape, shapes};
+use super::search::{GaveUp, Purpose, Search};
+use super::{FOR_BUGS, not_found, shape, shapes};
 use crate::logic::{
     Action, Assigned, Formula, Invariant, Kind, NamedFormula, SymbolId, System, Term, Update,
 };
-use crate::report::{Cause, Failure};
+use crate::report::Failure;
 use crate::source::Source;
 
 /// A failure for each promise of which no run breaks some part, even without the guards.
@@ -26,21 +26,22 @@ pub(crate) fn failures(source: &Source, system: &System, alarms: &[Alarm]) -> Ve
     search.explore(&shapes(system, &smallest_first), &|search| {
         goals.iter().all(|goal| search.has_reached(goal))
     });
-    if search.models.is_empty() && !goals.is_empty() {
-        let cause = Cause::GaveUp(TOO_LARGE.into());
-        return vec![Failure::new("runs", "possible", cause)];
-    }
     let demands = unguarded.invariants.iter().zip(&goals);
     let unbroken = demands.filter(|(_, goal)| !search.has_reached(goal));
     let mut unbroken: Vec<&NamedFormula> = unbroken.map(|(it, _)| &it.formula).collect();
     unbroken.dedup_by_key(|it| &it.name);
     let failures = unbroken
         .iter()
-        .map(|demand| failure(source, system, demand));
+        .map(|demand| failure(source, system, demand, search.gave_up()));
     failures.collect()
 }
 
-fn failure(source: &Source, system: &System, demand: &NamedFormula) -> Failure {
+fn failure(
+    source: &Source,
+    system: &System,
+    demand: &NamedFormula,
+    gave_up: Option<GaveUp>,
+) -> Failure {
     let name = &demand.name;
     let mut wholes = system.invariants.iter().map(|it| &it.formula);
     let is_whole = wholes.any(|whole| whole.name == *name && whole.body == demand.body);
@@ -52,20 +53,19 @@ fn failure(source: &Source, system: &System, demand: &NamedFormula) -> Failure {
             "make this part a promise of its own, and write `by construction` after it",
         )
     };
-    let cause = Cause::Vacuous {
-        headline: format!("no run breaks {what}`{name}`, even without the guards"),
-        advice: format!(
-            "`{name}` ({}) forbids this:\n    {}\n\
-             No run was found that gets there, even with every `require` and `if` of the actions \
-             gone.\nSo the promise says nothing about them. Look for a variable in the place of \
-             another, or\nfor a value, a fact or a ghost that is never set.\n\
-             If it is meant, {remedy}.\n\
-             If the run is only too deep, name its steps in the proof: \
-             `run [NAME] ACTION, ACTION, ..`.",
-            source.place(demand.span),
-            system.text(&demand.body.violation())
-        ),
-    };
+    let headline = format!("no run breaks {what}`{name}`, even without the guards");
+    let advice = format!(
+        "`{name}` ({}) forbids this:\n    {}\n\
+         No run was found that gets there, even with every `require` and `if` of the actions \
+         gone.\nSo the promise says nothing about them. Look for a variable in the place of \
+         another, or\nfor a value, a fact or a ghost that is never set.\n\
+         If it is meant, {remedy}.\n\
+         If the run is only too deep, name its steps in the proof: \
+         `run [NAME] ACTION, ACTION, ..`.",
+        source.place(demand.span),
+        system.text(&demand.body.violation())
+    );
+    let cause = not_found(system, gave_up, headline, advice);
     Failure::new("promises", name, cause)
 }
 

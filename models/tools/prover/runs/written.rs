@@ -8,6 +8,9 @@ use super::circuit::{Bit, Circuit};
 use super::sat::Sat;
 use super::transitions::{Move, Trace, Transitions};
 
+/// The solver has reached its limit, so the run that was asked for may or may not exist.
+pub(crate) struct TooHard;
+
 /// All runs of an instance that take certain actions, in a solver.
 pub(crate) struct Unrolling<'a> {
     sat: Sat,
@@ -35,26 +38,8 @@ impl<'a> Unrolling<'a> {
         }
     }
 
-    /// Extends the runs by these actions. Returns how many of them can be taken in turn and, if all
-    /// can, a run that does so.
-    pub(crate) fn follow(
-        &mut self,
-        actions: impl Iterator<Item = usize>,
-    ) -> (usize, Option<Trace>) {
-        let mut steps = 0;
-        let mut trace = None;
-        for action in actions {
-            self.take(action);
-            trace = self.solve(&[]);
-            if trace.is_none() {
-                break;
-            }
-            steps += 1;
-        }
-        (steps, trace)
-    }
-
-    fn take(&mut self, action: usize) {
+    /// Extends the runs by an action. Returns one of them, or `None` if the action cannot follow.
+    pub(crate) fn extend(&mut self, action: usize) -> Result<Option<Trace>, TooHard> {
         let moves = self.transitions.of_action[action].clone();
         let moves = moves.map(|index| (index, &self.transitions.moves[index]));
         self.choices.extend(take_one(
@@ -63,10 +48,14 @@ impl<'a> Unrolling<'a> {
             moves,
             &mut self.state,
         ));
+        self.solve(&[])
     }
 
-    /// One of the runs in whose last state some of these bits is true.
-    pub(crate) fn ending_in_any(&mut self, goals: impl Iterator<Item = Bit>) -> Option<Trace> {
+    /// One of the runs in whose last state some of these bits is true, if there is one.
+    pub(crate) fn ending_in_any(
+        &mut self,
+        goals: impl Iterator<Item = Bit>,
+    ) -> Result<Option<Trace>, TooHard> {
         let is_asked = self.sat.fresh();
         let goals = goals.map(|goal| self.sat.literal(self.circuit, goal));
         let clause: Vec<Lit> = goals.chain([!is_asked]).collect();
@@ -74,8 +63,9 @@ impl<'a> Unrolling<'a> {
         self.solve(&[is_asked])
     }
 
-    fn solve(&mut self, assumed: &[Lit]) -> Option<Trace> {
-        self.sat.solve(assumed)?.then(|| {
+    fn solve(&mut self, assumed: &[Lit]) -> Result<Option<Trace>, TooHard> {
+        let is_possible = self.sat.solve(assumed).ok_or(TooHard)?;
+        Ok(is_possible.then(|| {
             let taken = self
                 .choices
                 .iter()
@@ -84,7 +74,7 @@ impl<'a> Unrolling<'a> {
                 start: self.start.iter().map(|it| self.sat.is_true(*it)).collect(),
                 moves: taken.map(|(index, _)| *index).collect(),
             }
-        })
+        }))
     }
 }
 

@@ -84,7 +84,15 @@ fn compare(tree: &Tree, report: &Report, tally: &mut Tally) -> Result<(), String
                 tally.missed += 1;
             }
             (Some(Cause::GaveUp(_)), _) => tally.open += 1,
-            (Some(Cause::Unsafe(_) | Cause::FalseInvariant(_) | Cause::Vacuous { .. }), _) => {
+            (
+                Some(
+                    Cause::Unsafe(_)
+                    | Cause::FalseInvariant(_)
+                    | Cause::Vacuous { .. }
+                    | Cause::RunsGaveUp { .. },
+                ),
+                _,
+            ) => {
                 return Err("the induction alone has no runs".into());
             }
             (None | Some(Cause::Contradiction), _) => {

@@ -148,6 +148,7 @@ fn giving_up_is_a_verdict_of_its_own_and_says_why() {
     let expected = [
         "undecided: whether the axioms can hold",
         "undecided: `never_done` for `finish`",
+        "undecided: whether a run breaks a promise",
     ];
     assert_eq!(headlines(&report), expected);
     assert!(

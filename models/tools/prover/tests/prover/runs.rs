@@ -342,6 +342,95 @@ fn a_written_run_can_break_a_promise() {
     assert_eq!(prove(&text, &run).verdict(), Verdict::Unsafe);
 }
 
+/// KAFKA-7128: a follower joins the in-sync replicas too early, and is elected without a record
+/// that was acknowledged. The run needs six versions of the metadata.
+#[test]
+fn a_written_run_of_24_steps_shows_a_lost_record_of_kafka() {
+    let run = "run [loss] shrink, elect, lead, produce, follow, truncate, fetch, commit,
+        elect, lead, follow, truncate, invite, expand,
+        elect, lead, produce, follow, truncate, fetch, follow, truncate, fetch, commit";
+    let report = prove(include_str!("kafka-joins-early.spec"), run);
+    assert_eq!(report.verdict(), Verdict::Unsafe, "{report}");
+    let headlines: Vec<String> = report.failures.iter().map(Failure::headline).collect();
+    assert_eq!(headlines, ["a run of 24 steps breaks `one_record`"]);
+}
+
+/// Each of `pigeons` steps takes a hole of its own, and there is one hole too few. A SAT solver
+/// needs exponential time to see that. Returns the specification, and a proof with that run.
+fn pigeonholes(pigeons: usize, promise: &str) -> (String, String) {
+    let holes: Vec<String> = (1..pigeons).map(|hole| format!("h{hole}")).collect();
+    let text = format!(
+        "sort node
+        sort hole = {{ {} }}
+        immutable constant keeper: node
+        local relation taken(node, hole)
+        fact announced(hole)
+        action take(n: node, h: hole) {{ require n = keeper & !taken(n, h);  taken(n, h) := true }}
+        action announce(n: node, h: hole) {{ require taken(n, h);  emit announced(h) }}
+        safety [kept] {promise}",
+        holes.join(", ")
+    );
+    (
+        text,
+        format!("run [all] {}\n", vec!["take"; pigeons].join(", ")),
+    )
+}
+
+#[test]
+fn a_solver_that_gives_up_on_a_written_run_is_told_from_one_that_finds_none() {
+    let promise = "announced(H) -> taken(keeper, H)";
+    let invariant = "invariant [only_keeper] taken(N, H) -> N = keeper";
+
+    let (text, run) = pigeonholes(4, promise);
+    let words = prove(&text, &run).to_string();
+    assert!(
+        words.starts_with("NOT PROVED: not inductive, and no run was found\n"),
+        "{words}"
+    );
+    is_vacuous(
+        &text,
+        &(run + invariant),
+        "the run `all` stops before `take`",
+    );
+
+    let (text, run) = pigeonholes(11, promise);
+    let words = prove(&text, &run).to_string();
+    let first_line = "NOT PROVED: not inductive, and the search for a run gave up\n";
+    assert!(words.starts_with(first_line), "{words}");
+    assert!(words.contains("its limit on the run `all`"), "{words}");
+    let report = prove(&text, &(run + invariant));
+    assert_eq!(report.verdict(), Verdict::GaveUp, "{report}");
+    assert_eq!(
+        report.failures[0].headline(),
+        "undecided: the run `all` stops before `take`, but the search gave up"
+    );
+}
+
+/// The run needs seven numbers, and with those the relation `wide` has too many rows.
+#[test]
+fn a_written_run_that_fits_into_no_instance_is_not_called_impossible() {
+    let text = "
+        sort node
+        ordered sort number
+        immutable constant counter: node
+        local function count(node): number
+        local function steps(node): number
+        fact wide(number, number, number, number, number, number, number)
+        fact ended
+        action step(n: node, i: number) { require n = counter & next(count(n), i);  count(n) := i }
+        action end(n: node) { require steps(n) != 0;  emit ended }
+        safety [endless] !ended";
+    let report = prove(text, "run [far] step, step, step, step, step, step");
+    assert_eq!(report.verdict(), Verdict::NotProved, "{report}");
+    let words = report.to_string();
+    assert!(words.contains("the search for a run gave up"), "{words}");
+    assert!(
+        words.contains("a larger cluster than could be tried"),
+        "{words}"
+    );
+    assert!(prove(text, "").to_string().contains("no run was found"));
+}
+
 #[test]
 fn a_written_run_is_not_believed() {
     let proof = format!("{}run [hasty] win, grant", ELECTION.1);
