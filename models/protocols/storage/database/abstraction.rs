@@ -74,6 +74,7 @@ impl HasDatabase for Database {
 #[derive(Debug)]
 pub struct KeyAbstraction<M> {
     key: OneKey,
+    has_agreed_writes: bool,
     machine: PhantomData<M>,
 }
 
@@ -645,6 +646,10 @@ impl<M: HasDatabase> Abstraction for KeyAbstraction<M> {
 
     fn instance(&self) -> Value {
         hashed(&(&self.key.name, self.key.replicas))
+    }
+
+    fn uncovered_mode(&self) -> Option<&'static str> {
+        (!self.has_agreed_writes).then_some("writes are not agreed")
     }
 
     fn state(&self, state: &StateRef<'_, M>, view: &mut View<'_>) {

@@ -38,8 +38,7 @@ fn describe(world: &AnyWorld, conclusions: &[Conclusion], has_seen_all: bool) ->
         return Vec::from_iter(name.map(|name| format!("{name}, whose oracle shows no proof")));
     }
     let describe = |conclusion: &Conclusion| {
-        let name = &conclusion.specification;
-        let mut words = format!("{name}.spec, which is proved for any size that its axioms allow");
+        let mut words = format!("{}.spec", conclusion.specification);
         if !has_seen_all {
             words += ", with only the steps of this process compared with each other";
         } else if !conclusion.unreached.is_empty() {
@@ -51,9 +50,28 @@ fn describe(world: &AnyWorld, conclusions: &[Conclusion], has_seen_all: bool) ->
             let parts = conclusion.trusted.join(", ");
             words += &format!(", by an abstraction that is trusted for {parts}");
         }
-        words
+        format!("{words}; {}", theorems(conclusion))
     };
     conclusions.iter().map(describe).collect()
+}
+
+/// Names the proved promises that apply to the world. To call only the specification proved would
+/// suggest that the world's own properties are, although its promises may be others.
+fn theorems(conclusion: &Conclusion) -> String {
+    if conclusion.promises.is_empty() {
+        let mode = conclusion.uncovered_mode.as_deref();
+        let reason = mode.unwrap_or("no step does what they speak of");
+        return format!("none of its promises applies, since {reason}");
+    }
+    let names: Vec<String> = conclusion
+        .promises
+        .iter()
+        .map(|name| format!("`{name}`"))
+        .collect();
+    format!(
+        "proved of it for any size that its axioms allow: {}",
+        names.join(", ")
+    )
 }
 
 /// Describes the parts that no step has reached, unless the world

@@ -282,7 +282,9 @@ impl Simulate {
             "each seed draws a cluster with tiny limits, and about a hundred faults and calls",
         );
         if let Some(specification) = proved {
-            let words = "which is proved for any size that its axioms allow";
+            // These runs keep no record of the actions and facts of their steps, without which
+            // nobody can tell which promises say anything about them.
+            let words = "in each step alone; `check` names the proved promises that apply";
             print_wrapped("    refines: ", &format!("{specification}, {words}"));
         }
         print_wrapped("    happened: ", &tally.to_string());

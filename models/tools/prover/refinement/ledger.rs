@@ -29,7 +29,7 @@ use super::program::{Marks, Program};
 use super::table::covers_row;
 use super::values::{Quorum, Value, show};
 use super::view::View;
-use crate::logic::{Kind, SortId, SymbolId, System};
+use crate::logic::{Assigned, Formula, Kind, SortId, SymbolId, System};
 use crate::source::Source;
 
 /// A part of an abstraction that a check takes on trust, because steps cannot agree on it. The
@@ -125,6 +125,8 @@ pub(super) struct Ledger {
     pub(super) taken: Marks,
     /// The symbols that some step has claimed, among the [promised](Program::promised) facts.
     claimed: Marks,
+    /// The clause of an abstraction whose machine is in a mode that the promises do not cover.
+    pub(super) uncovered_mode: OnceLock<&'static str>,
     has_event: AtomicBool,
     has_event_with_fact: AtomicBool,
     disagreement: OnceLock<String>,
@@ -149,6 +151,7 @@ impl Ledger {
             instances: Mutex::default(),
             taken: Marks::new(system.actions.len()),
             claimed: Marks::new(system.vocabulary.symbols.len()),
+            uncovered_mode: OnceLock::new(),
             has_event: AtomicBool::new(false),
             has_event_with_fact: AtomicBool::new(false),
             disagreement: OnceLock::new(),
@@ -371,6 +374,35 @@ impl Ledger {
         Ok(unreached)
     }
 
+    /// The names of the `safety` lines that say something about the steps so far. A line does not
+    /// if it is true merely because some relations have stayed empty, as a promise about reads is
+    /// in a world without reads.
+    pub(super) fn applicable_promises(&self) -> Vec<String> {
+        if self.uncovered_mode.get().is_some() {
+            return Vec::new();
+        }
+        let is_empty = |relation| self.has_stayed_empty(relation);
+        self.system
+            .invariants
+            .iter()
+            .filter(|it| it.is_safety && forced_truth(&it.formula.body, &is_empty) != Some(true))
+            .map(|it| it.formula.name.clone())
+            .collect()
+    }
+
+    /// True if no step can have made a row of this relation true. The actions tell that, and not
+    /// the claims, since a fact may record what an action has done although no message says it.
+    fn has_stayed_empty(&self, relation: SymbolId) -> bool {
+        let actions = self.system.actions.iter().enumerate();
+        let may_be_set = actions
+            .filter(|(index, _)| self.taken.has(*index))
+            .flat_map(|(_, action)| &action.updates)
+            .chain(&self.system.init)
+            .filter(|update| update.symbol == relation)
+            .any(|update| !matches!(&update.value, Assigned::Formula(it) if *it == Formula::FALSE));
+        !may_be_set && self.system.vocabulary.symbols[relation].kind != Kind::Immutable
+    }
+
     /// Tests the axioms in one instance, and marks those that have values to be tested on.
     fn test_axioms(
         &self,
@@ -408,6 +440,28 @@ impl Ledger {
             }
         }
         Ok(())
+    }
+}
+
+/// The truth that a formula has whenever some relations are empty, or `None` if that depends on
+/// more. No sort and no quorum is empty, so a quantifier has the forced truth of its body.
+fn forced_truth(formula: &Formula, is_empty: &dyn Fn(SymbolId) -> bool) -> Option<bool> {
+    // One true side decides an `|`, and one false side an `&`.
+    let of_sides = |sides: &[Formula], decisive: bool| {
+        let truths: Vec<_> = sides.iter().map(|it| forced_truth(it, is_empty)).collect();
+        if truths.contains(&Some(decisive)) {
+            Some(decisive)
+        } else {
+            truths.iter().all(Option::is_some).then_some(!decisive)
+        }
+    };
+    match formula {
+        Formula::Atom(relation, _) => is_empty(*relation).then_some(false),
+        Formula::Compare(..) => None,
+        Formula::Not(inner) => forced_truth(inner, is_empty).map(|truth| !truth),
+        Formula::And(sides) => of_sides(sides, false),
+        Formula::Or(sides) => of_sides(sides, true),
+        Formula::Quantified(_, _, body) => forced_truth(body, is_empty),
     }
 }
 

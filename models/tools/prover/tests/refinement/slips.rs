@@ -91,6 +91,8 @@ state! {
         ClaimsOnlyInState,
         /// As `WinsAlone`, but each node has an instance of its own.
         WinsInOwnInstance,
+        /// No slip: the abstraction declares that the promises do not cover this mode.
+        OnlyAdvises,
     }
     enum Message { Ask, Vote }
     #[derive(Default)]
@@ -187,6 +189,10 @@ impl<const TRUSTS: bool> Abstraction for Meaning<TRUSTS> {
         } else {
             0
         }
+    }
+
+    fn uncovered_mode(&self) -> Option<&'static str> {
+        (self.poll == Poll::OnlyAdvises).then_some("the poll binds nobody")
     }
 
     fn state(&self, state: &StateRef<'_, Self::Machine>, view: &mut View<'_>) {
@@ -328,9 +334,46 @@ fn the_verdict_on_correct_code_names_the_proved_specification() {
         assert_eq!(report.mismatch, None);
         assert_eq!(
             report.refines,
-            ["poll.spec, which is proved for any size that its axioms allow"]
+            ["poll.spec; proved of it for any size that its axioms allow: `one_leader`"]
         );
     }
+}
+
+#[test]
+fn the_verdict_cites_no_promise_about_what_never_happens() {
+    let additions = "local relation tired(node)
+        fact retired(node)
+        ghost relation retired_early
+        action tire(n: node) { require voted(n)  tired(n) := true }
+        action retire(n: node) { require tired(n) & voted(n)  emit retired(n) }
+        before retire { retired_early := retired_early | !voted(n) }
+        safety [of_a_fact] retired(N) -> voted(N)
+        safety [of_local_state] tired(N) -> voted(N)
+        safety [of_a_ghost] !retired_early
+        safety [of_either] retired(N) | elected(N) -> voted(N) | exists M. vote(M, N)
+        action grant";
+    let specification = edited(&[("action grant", additions)]);
+    let shared = || refinement::<false>(specification).among_other_worlds();
+    let verdict = |poll| exhausted(&world(poll, specification).refines(shared())).refines;
+    let cited = verdict(Poll::Correct).concat();
+    assert!(
+        cited.ends_with("allow: `one_leader`, `of_either`"),
+        "{cited}"
+    );
+    assert_says(
+        &verdict(Poll::MapsNothing).concat(),
+        "none of its promises applies, since no step does what they speak of",
+    );
+}
+
+#[test]
+fn the_verdict_cites_no_promise_for_a_mode_that_the_specification_does_not_cover() {
+    let report = exhausted(&world(Poll::OnlyAdvises, &MAJORITIES));
+    assert_eq!(report.mismatch, None);
+    assert_eq!(
+        report.refines,
+        ["poll.spec; none of its promises applies, since the poll binds nobody"]
+    );
 }
 
 #[test]
