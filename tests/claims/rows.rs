@@ -230,10 +230,11 @@ pub(super) const ROWS: &[Row] = &[
         section: "Eventual consistency",
         protocol: "gossip",
         proved: &[Theorem {
-            words: "no node takes back what it has deleted",
+            words: "no deleted write returns; if the last writer wins, the same writes give the \
+                    same value",
             specification: "gossip",
-            safety: &["no_resurrection"],
-            properties: &["no resurrection"],
+            safety: &["no_resurrection", "same_writes_same_value"],
+            properties: &["no resurrection", "same writes, same state"],
         }],
         checked: Checked {
             words: "all nodes converge",
@@ -489,13 +490,21 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         section: "A database",
         protocol: "database",
-        proved: &[Theorem {
-            words: "with agreed writes and fixed replicas, no write is lost, and answers are \
+        proved: &[
+            Theorem {
+                words: "with fixed replicas and R + W > N, reads are fresh",
+                specification: "quorums",
+                safety: &["reads_are_fresh"],
+                properties: &["acknowledged writes are visible"],
+            },
+            Theorem {
+                words: "with fixed replicas and agreed writes, no write is lost, and answers are \
                     current",
-            specification: "database",
-            safety: &["one_chain", "applied_is_true", "answers_are_current"],
-            properties: &["a command takes effect at one moment"],
-        }],
+                specification: "database",
+                safety: &["one_chain", "applied_is_true", "answers_are_current"],
+                properties: &["a command takes effect at one moment"],
+            },
+        ],
         checked: Checked {
             words: "replicas converge; with agreed writes, each key is linearizable",
             properties: &["replicas converge", "linearizable"],

@@ -77,13 +77,6 @@ pub trait Abstraction: Hash + Send + 'static {
         0
     }
 
-    /// If the machine is in a mode that the specification's promises do not cover, a clause that
-    /// says so, such as "writes are not agreed". Its steps are still checked, but the verdict cites
-    /// no promise. An abstraction needs this if it takes for granted what that mode does not do.
-    fn uncovered_mode(&self) -> Option<&'static str> {
-        None
-    }
-
     /// Adds the local state of a node, and the facts that the node holds to be true. A relation
     /// that is not added is false, and a function is 0.
     fn state(&self, state: &StateRef<'_, Self::Machine>, view: &mut View<'_>);
@@ -211,9 +204,6 @@ impl<A: Abstraction> Refinement<A> {
             let recorder = Recorder::new(abstraction, step.node, A::TRUSTED);
             self.check_instance(abstraction, &recorder, step, None)?;
             ledger.add_answers(abstraction.instance(), recorder);
-            if let Some(mode) = abstraction.uncovered_mode() {
-                ledger.uncovered_mode.get_or_init(|| mode);
-            }
         }
         self.record_messages(ledger, &instances, step)?;
         for abstraction in instances {
@@ -356,7 +346,6 @@ impl<A: Abstraction> Oracle<A::Machine> for Refinement<A> {
         Ok(vec![Conclusion {
             specification: self.specification().to_owned(),
             promises: ledger.applicable_promises(),
-            uncovered_mode: ledger.uncovered_mode.get().map(|&mode| mode.to_owned()),
             unreached: ledger.conclude(&self.erased.specification.source)?,
             is_among_other_worlds: self.is_among_other_worlds,
             trusted: A::TRUSTED.iter().map(|it| it.describe()).collect(),

@@ -74,7 +74,6 @@ impl HasDatabase for Database {
 #[derive(Debug)]
 pub struct KeyAbstraction<M> {
     key: OneKey,
-    has_agreed_writes: bool,
     machine: PhantomData<M>,
 }
 
@@ -646,10 +645,6 @@ impl<M: HasDatabase> Abstraction for KeyAbstraction<M> {
 
     fn instance(&self) -> Value {
         hashed(&(&self.key.name, self.key.replicas))
-    }
-
-    fn uncovered_mode(&self) -> Option<&'static str> {
-        (!self.has_agreed_writes).then_some("writes are not agreed")
     }
 
     fn state(&self, state: &StateRef<'_, M>, view: &mut View<'_>) {

@@ -59,9 +59,7 @@ fn describe(world: &AnyWorld, conclusions: &[Conclusion], has_seen_all: bool) ->
 /// suggest that the world's own properties are, although its promises may be others.
 fn theorems(conclusion: &Conclusion) -> String {
     if conclusion.promises.is_empty() {
-        let mode = conclusion.uncovered_mode.as_deref();
-        let reason = mode.unwrap_or("no step does what they speak of");
-        return format!("none of its promises applies, since {reason}");
+        return "none of its promises applies, since no step does what they speak of".to_owned();
     }
     let names: Vec<String> = conclusion
         .promises

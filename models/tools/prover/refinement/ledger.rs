@@ -125,8 +125,6 @@ pub(super) struct Ledger {
     pub(super) taken: Marks,
     /// The symbols that some step has claimed, among the [promised](Program::promised) facts.
     claimed: Marks,
-    /// The clause of an abstraction whose machine is in a mode that the promises do not cover.
-    pub(super) uncovered_mode: OnceLock<&'static str>,
     has_event: AtomicBool,
     has_event_with_fact: AtomicBool,
     disagreement: OnceLock<String>,
@@ -151,7 +149,6 @@ impl Ledger {
             instances: Mutex::default(),
             taken: Marks::new(system.actions.len()),
             claimed: Marks::new(system.vocabulary.symbols.len()),
-            uncovered_mode: OnceLock::new(),
             has_event: AtomicBool::new(false),
             has_event_with_fact: AtomicBool::new(false),
             disagreement: OnceLock::new(),
@@ -378,9 +375,6 @@ impl Ledger {
     /// if it is true merely because some relations have stayed empty, as a promise about reads is
     /// in a world without reads.
     pub(super) fn applicable_promises(&self) -> Vec<String> {
-        if self.uncovered_mode.get().is_some() {
-            return Vec::new();
-        }
         let is_empty = |relation| self.has_stayed_empty(relation);
         self.system
             .invariants

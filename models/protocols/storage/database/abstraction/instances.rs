@@ -7,8 +7,8 @@ use std::marker::PhantomData;
 use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::{Element, Map, NodeId, NodeSet, Seq};
 use quorate_storage::database::{
-    Call, Cell, Command, Conflicts, Database, Event, Failure, Key, Message, OperationId, Phase,
-    Promise, Read, Repair, Task, Transaction, Value, Version, Volatile,
+    Call, Cell, Command, Database, Event, Failure, Key, Message, OperationId, Phase, Promise, Read,
+    Repair, Task, Transaction, Value, Version, Volatile,
 };
 use quorate_values::kv::Reply;
 
@@ -31,15 +31,10 @@ pub(super) struct Ended {
 /// A fence, the clock and the numbers of operations belong to all keys at once. So one further
 /// abstraction stands for the remaining keys of each group that the step concerns.
 pub(crate) fn of_step<M: HasDatabase>(step: &Step<'_, M>) -> Vec<KeyAbstraction<M>> {
-    let Some(step) = of_database(step) else {
-        return Vec::new();
-    };
-    let abstraction = |key| KeyAbstraction {
-        key,
-        has_agreed_writes: step.machine.conflicts == Conflicts::Agreement,
-        machine: PhantomData,
-    };
-    keys(&step).into_iter().map(abstraction).collect()
+    let keys = of_database(step).map(|step| keys(&step));
+    let machine = PhantomData;
+    let keys = keys.into_iter().flatten();
+    keys.map(|key| KeyAbstraction { key, machine }).collect()
 }
 
 /// The database's part of a step, or `None` if the node has learned of a change of the ring.

@@ -120,8 +120,6 @@ pub struct Conclusion {
     pub specification: String,
     /// The names of the proved promises that say something about these steps.
     pub promises: Vec<String>,
-    /// A clause that says why no promise does, if the machine is in a mode that they do not cover.
-    pub uncovered_mode: Option<String>,
     /// The parts of the specification that no step has reached.
     pub unreached: Vec<Part>,
     /// True if other worlds are to reach those parts, so that they do not fail this one.

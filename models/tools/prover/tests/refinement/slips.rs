@@ -91,8 +91,6 @@ state! {
         ClaimsOnlyInState,
         /// As `WinsAlone`, but each node has an instance of its own.
         WinsInOwnInstance,
-        /// No slip: the abstraction declares that the promises do not cover this mode.
-        OnlyAdvises,
     }
     enum Message { Ask, Vote }
     #[derive(Default)]
@@ -189,10 +187,6 @@ impl<const TRUSTS: bool> Abstraction for Meaning<TRUSTS> {
         } else {
             0
         }
-    }
-
-    fn uncovered_mode(&self) -> Option<&'static str> {
-        (self.poll == Poll::OnlyAdvises).then_some("the poll binds nobody")
     }
 
     fn state(&self, state: &StateRef<'_, Self::Machine>, view: &mut View<'_>) {
@@ -363,16 +357,6 @@ fn the_verdict_cites_no_promise_about_what_never_happens() {
     assert_says(
         &verdict(Poll::MapsNothing).concat(),
         "none of its promises applies, since no step does what they speak of",
-    );
-}
-
-#[test]
-fn the_verdict_cites_no_promise_for_a_mode_that_the_specification_does_not_cover() {
-    let report = exhausted(&world(Poll::OnlyAdvises, &MAJORITIES));
-    assert_eq!(report.mismatch, None);
-    assert_eq!(
-        report.refines,
-        ["poll.spec; none of its promises applies, since the poll binds nobody"]
     );
 }
 
