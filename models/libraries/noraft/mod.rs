@@ -26,6 +26,8 @@ pub fn checks() -> Suite {
         Check::holds(|| {
             two_elections()
                 .log_world("elections", TIMEOUT)
+                // Without scripts, a simulation draws reads too, which the library does not have.
+                .except(log::READS)
                 .crashes(0..3, 1)
                 .with_two_leaders()
                 .describe("Two elections and a crash, each at any node. No heartbeats.")

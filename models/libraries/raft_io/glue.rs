@@ -1,6 +1,7 @@
 //! Adapts `raft-io` to the checker. The glue has no digest and no snapshots.
 
 use std::collections::BTreeMap;
+use std::mem::replace;
 
 use quorate_hosting::log::{Call, Entry, View};
 use quorate_hosting::prelude::*;
@@ -17,6 +18,8 @@ pub(crate) struct Host {
     node: RaftNode,
     /// The read index of each read that the node has granted, by the read's id.
     reads: BTreeMap<u8, u64>,
+    /// The members before the first change.
+    founders: NodeSet,
 }
 
 impl Library for Glue {
@@ -38,11 +41,12 @@ impl Library for Glue {
         Ok(Host {
             node: RaftNode::with_log(config, disk.map(|it| it.0).unwrap_or_default()),
             reads: BTreeMap::new(),
+            founders: io.nodes(),
         })
     }
 
     fn step(&self, host: &mut Host, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
-        let Host { node, reads } = host;
+        let Host { node, reads, .. } = host;
         let led = node.is_leader();
         let is_call = matches!(input, Input::Call(_));
         let event = match input {
@@ -78,11 +82,20 @@ impl Library for Glue {
         Some(ByDebug(host.node.log().clone()))
     }
 
-    fn view(&self, Host { node, reads }: &Host) -> View {
-        // A new leader's no-op repeats the membership, so it counts as a change of that too.
-        let entry = |entry: LogEntry| match entry.members() {
-            Some(_) => Entry::Membership,
-            None => Entry::Write(entry.command[0]),
+    fn view(&self, host: &Host) -> View {
+        let Host { node, reads, .. } = host;
+        let mut members = host.founders;
+        let entry = |entry: LogEntry| {
+            let Some(listed) = entry.members() else {
+                return Entry::Write(entry.command[0]);
+            };
+            // A new leader's no-op repeats the membership, and must not pass for a change of it.
+            let before = replace(&mut members, listed.into_iter().map(NodeId).collect());
+            if before == members {
+                Entry::Internal(entry.term)
+            } else {
+                Entry::Membership
+            }
         };
         let committed = (1..=node.commit_index()).filter_map(|index| node.log().entry(index));
         View {

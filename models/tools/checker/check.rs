@@ -27,7 +27,6 @@ use serde::Serialize;
 
 use crate::Network;
 use crate::brute_force;
-use crate::calls::REPLIES;
 use crate::engine::{
     Finding, Obstacle, Options, Outcome, Progress, SMALL, Stop, Subsumed, Subsumption,
     TransitionCount, Verdict, Watch, Workers, check_dropped, collision, ignore_progress, search,
@@ -917,8 +916,11 @@ impl Check {
                 count.kind, count.times
             ));
         }
-        if unreached(outcome).any(|name| name == REPLIES) {
-            return Some(never_happens(REPLIES));
+        if let Some(work) = unreached(outcome).find(|name| world.is_work(name)) {
+            return Some(format!(
+                "{}. If it is not meant to, declare `.except({work:?})`",
+                never_happens(work)
+            ));
         }
         let mut kinds = outcome.coverage.iter();
         let forge = TransitionKind::FORGE.name();

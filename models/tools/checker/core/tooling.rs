@@ -39,6 +39,7 @@ pub use crate::rules::watchdog::resident_megabytes;
 pub use crate::world::bounded::filters::note_filter;
 pub use crate::world::builder::safety::with_built_in;
 pub use crate::world::sampled::{SampledMachines, simulated_by};
+pub use crate::world::work::{Required, with_work};
 
 // A machine for the real processes that replay a counterexample.
 pub use crate::world::encoded::{Bytes, EncodedMachine, EncodedOutput, LocalInput, Stepped};

@@ -38,6 +38,7 @@ pub mod refinement;
 pub mod scope;
 mod symbolic;
 pub(crate) mod transition_kind;
+pub(crate) mod work;
 
 // Wrappers that give a machine a bound, a clock or a seeded bug.
 pub mod bounded;

@@ -3,6 +3,7 @@
 //! The history of calls and its properties are those of the checker's module
 //! [`calls`](quorate_checker::calls). This module only converts between them and a library's types.
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Debug};
 use std::hash::{Hash, Hasher};
 use std::marker::PhantomData;
@@ -11,6 +12,8 @@ use quorate_checker::calls::{CallHistory, RecordsCalls};
 use quorate_checker::error::CheckError;
 use quorate_checker::ghost::{Ghost, NoGhost};
 use quorate_checker::histories::Operation;
+use quorate_checker::scope::observed;
+use quorate_checker::tooling::{Required, with_work};
 use quorate_checker::world::World;
 use quorate_machine::protocol::{Answer, Numbered};
 use quorate_machine::{CallId, NodeId};
@@ -111,6 +114,8 @@ impl<L: Answering> Cluster<L> {
     /// Builds a world in which each client makes its next call only once the previous call has
     /// been answered, or its node has crashed. As after [`World::of`], each call must return at
     /// most once, must return within a minute once faults end, and must get a reply in some run.
+    /// In a simulation, each kind of call must get a reply. The kind is the name with which `Debug`
+    /// begins, so the property for `Put(1)` is "some Put gets a reply".
     ///
     /// The world has the methods [`World::linearizable`], [`World::returns_within`],
     /// [`World::tolerates`] and [`World::serves_despite`], which take the library's own types.
@@ -125,7 +130,28 @@ impl<L: Answering> Cluster<L> {
         history: H,
     ) -> AnsweringWorld<L, H> {
         let calls = Calls(CallHistory::default(), PhantomData);
-        self.build(name, history, calls).expects_answers()
+        let kinds: BTreeSet<String> = self.typical_calls().iter().map(kind_of).collect();
+        let mut world = self.build(name, history, calls).expects_answers();
+        for kind in kinds {
+            let name = format!("some {kind} gets a reply").leak();
+            world = with_work(world, Required::InSimulations, observed(name), move |it| {
+                let operations = it.ghost.operations();
+                let mut answered = operations.iter().filter(|one| one.reply.is_some());
+                answered.any(|one| kind_of(one.call) == kind)
+            });
+        }
+        world
+    }
+}
+
+/// The name of a call's variant or type, such as `Put`. Calls without one, such as numbers, are all
+/// of the kind `call`.
+fn kind_of(call: &impl Debug) -> String {
+    let text = format!("{call:?}");
+    if text.starts_with(char::is_uppercase) {
+        text.chars().take_while(|it| it.is_alphanumeric()).collect()
+    } else {
+        "call".to_owned()
     }
 }
 

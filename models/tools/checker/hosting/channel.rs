@@ -27,6 +27,7 @@ use std::time::Duration;
 
 use quorate_checker::ghost::NoGhost;
 use quorate_checker::state::Snapshot;
+use quorate_checker::tooling::{Required, with_work};
 
 use crate::{Cluster, Draw, Hosted, Library, LibraryWorld, Observer, views};
 
@@ -43,7 +44,7 @@ pub const ARRIVAL: &str = "all that was sent arrives";
 /// nothing.
 pub const RELEASE: &str = "nothing stays in memory";
 /// When a node is told that the channel has ended, it has received every message that the other
-/// node has accepted. This is required only if a script has a [`Call::Close`].
+/// node has accepted. This is required only if some call is a [`Call::Close`].
 pub const CLOSE_COMES_LAST: &str = "all that was accepted arrives before the close";
 /// In some run, a node closes the channel while one of its messages has not arrived. This and
 /// [`CLOSE_ARRIVES`] keep [`CLOSE_COMES_LAST`] from holding vacuously.
@@ -52,6 +53,12 @@ pub const EARLY_CLOSE: &str = "a node closes before its messages have arrived";
 pub const CLOSE_ARRIVES: &str = "a node learns that the other has closed";
 /// In some run, as many messages are received as the clients' scripts send before they close.
 pub const ALL_SENT: &str = "every message of the scripts arrives";
+/// In some run of a simulation, a message is received. If the simulation draws the lengths of the
+/// scripts, each length has a property of its own too, such as "a message of 3 bytes arrives".
+pub const DELIVERS: &str = "some message arrives";
+/// In some state, a node holds something. Glue that never reports what it holds would keep
+/// [`RELEASE`] without trying.
+pub const HOLDS: &str = "a node holds something";
 
 /// A world with the properties of a reliable channel.
 pub type ChannelWorld<L> = LibraryWorld<L>;
@@ -207,12 +214,15 @@ fn in_both_directions<'a, L: Library<View = View>>(
     })
 }
 
+fn lengths_of(calls: &[Call]) -> BTreeSet<usize> {
+    let payloads = calls.iter().filter_map(|call| call.payload());
+    payloads.map(|payload| payload.length).collect()
+}
+
 /// The part of the verdict's bounds that the checker cannot see. The lengths matter, since a
 /// library that never has to split a message runs none of its code for fragments.
 fn describe_calls(calls: &[Call], order: Order) -> String {
-    let payloads = calls.iter().filter_map(|call| call.payload());
-    let lengths: BTreeSet<usize> = payloads.map(|payload| payload.length).collect();
-    let lengths: Vec<String> = lengths.iter().map(usize::to_string).collect();
+    let lengths: Vec<String> = lengths_of(calls).iter().map(usize::to_string).collect();
     let unit = if lengths == ["1"] { "byte" } else { "bytes" };
     let mut words = format!("payloads have {} {unit}", lengths.join(" or "));
     if order == Order::Any {
@@ -236,18 +246,66 @@ fn any_call(draw: &mut Draw, scripted: &[Call]) -> Call {
 }
 
 /// Adds the properties of a close. [`ARRIVAL`] needs no change, since a close does not excuse it.
-fn with_close<L: Library<View = View>>(world: ChannelWorld<L>) -> ChannelWorld<L> {
-    world
-        .always(CLOSE_COMES_LAST, |state| {
-            in_both_directions(state, |it| !it.receiver_has_ended || it.is_complete())
-        })
-        .sometimes(EARLY_CLOSE, |state| {
+fn with_close<L: Library<View = View>>(
+    mut world: ChannelWorld<L>,
+    is_scripted: bool,
+) -> ChannelWorld<L> {
+    world = world.always(CLOSE_COMES_LAST, |state| {
+        in_both_directions(state, |it| !it.receiver_has_ended || it.is_complete())
+    });
+    let mut required = Required::InSimulations;
+    if is_scripted {
+        required = Required::Everywhere;
+        world = world.sometimes(EARLY_CLOSE, |state| {
             !in_both_directions(state, |it| !it.sender_has_closed || it.is_complete())
-        })
-        .sometimes(CLOSE_ARRIVES, |state| {
-            views(state).any(|(_, view)| view.has_closed)
-                && views(state).any(|(_, view)| view.has_ended && !view.has_closed)
-        })
+        });
+    }
+    with_work(world, required, CLOSE_ARRIVES, |state| {
+        views(state).any(|(_, view)| view.has_closed)
+            && views(state).any(|(_, view)| view.has_ended && !view.has_closed)
+    })
+}
+
+/// Requires of a simulation that some message arrives, and one of each of these `lengths`. A search
+/// requires more: [`ALL_SENT`].
+fn with_deliveries<L: Library<View = View>>(
+    mut world: ChannelWorld<L>,
+    lengths: BTreeSet<usize>,
+) -> ChannelWorld<L> {
+    world = with_work(world, Required::InSimulations, DELIVERS, |state| {
+        views(state).any(|(_, view)| !view.received.is_empty())
+    });
+    for length in lengths {
+        let name: &str = format!("a message of {length} bytes arrives").leak();
+        world = with_work(world, Required::InSimulations, name, move |state| {
+            let mut received = views(state).flat_map(|(_, view)| view.received.iter().flatten());
+            received.any(|payload| payload.length == length)
+        });
+    }
+    world
+}
+
+/// Adds [`ARRIVAL`] and [`RELEASE`].
+fn with_progress<L: Library<View = View>>(
+    world: ChannelWorld<L>,
+    patience: Duration,
+) -> ChannelWorld<L> {
+    world
+        .recovers_with(
+            ARRIVAL,
+            patience,
+            |state| in_both_directions(state, Direction::is_complete),
+            |suffix| suffix.without_calls().without_messages(),
+        )
+        .recovers_with(
+            RELEASE,
+            patience,
+            |state| {
+                in_both_directions(state, Direction::is_complete)
+                    && views(state).all(|(_, view)| view.held == 0)
+            },
+            |suffix| suffix.without_calls().without_messages(),
+        )
 }
 
 impl<L: Library<Call = Call, View = View>> Cluster<L> {
@@ -267,9 +325,10 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
         let scripts = self.scripts();
         let calls = scripts.concat();
         let scripted = calls.clone();
-        let mut world = self
-            .random_calls_by_default(move |draw| any_call(draw, &scripted))
-            .world(name);
+        let has_own_draws = self.has_random_calls();
+        let cluster = self.random_calls_by_default(move |draw| any_call(draw, &scripted));
+        let closes = cluster.typical_calls().contains(&Call::Close);
+        let mut world = cluster.world(name);
         // A library may refuse the messages that follow a close, so those need not arrive.
         let messages = scripts
             .iter()
@@ -290,33 +349,24 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
                 in_both_directions(state, Direction::is_in_order)
             });
         }
-        if calls.contains(&Call::Close) {
-            world = with_close(world);
+        if closes {
+            world = with_close(world, calls.contains(&Call::Close));
         }
-        world
+        // The author's own draws may have too many lengths for each to arrive.
+        let lengths = if has_own_draws {
+            BTreeSet::new()
+        } else {
+            lengths_of(&calls)
+        };
+        world = with_deliveries(world, lengths);
+        world = with_work(world, Required::Everywhere, HOLDS, |state| {
+            views(state).any(|(_, view)| view.held > 0)
+        });
+        with_progress(world, patience)
             .bounded_by(&describe_calls(&calls, order))
-            // Glue that never reports what it holds would keep `RELEASE` without trying.
-            .sometimes("a node holds something", |state| {
-                views(state).any(|(_, view)| view.held > 0)
-            })
             .sometimes(ALL_SENT, move |state| {
                 let received = views(state).map(|(_, view)| view.received.len());
                 received.sum::<usize>() >= messages
             })
-            .recovers_with(
-                ARRIVAL,
-                patience,
-                |state| in_both_directions(state, Direction::is_complete),
-                |suffix| suffix.without_calls().without_messages(),
-            )
-            .recovers_with(
-                RELEASE,
-                patience,
-                |state| {
-                    in_both_directions(state, Direction::is_complete)
-                        && views(state).all(|(_, view)| view.held == 0)
-                },
-                |suffix| suffix.without_calls().without_messages(),
-            )
     }
 }

@@ -15,7 +15,7 @@ use quorate_checker::scope::observed;
 use quorate_checker::state::{Envelope, Snapshot};
 use quorate_checker::symmetry::Permutation;
 use quorate_checker::tooling::{SampledMachines, simulated_by, with_built_in};
-use quorate_checker::world::{Draw, World};
+use quorate_checker::world::{Dice, Draw, World};
 use quorate_machine::{CallId, NodeId, NodeSet};
 
 use crate::bounds::{Bounds, Budget, Condition};
@@ -25,6 +25,9 @@ use crate::live::Live;
 use crate::replay::{Cause, ConnectionBroke, Outcome, Replay, Seeded, Step};
 use crate::states::States;
 use crate::{Hosted, Input, Library, Opaque};
+
+/// The number of calls that are drawn to learn which kinds of calls a simulation makes.
+const TRIAL_DRAWS: u64 = 256;
 
 /// A world whose nodes run the library `L`, with the history variable `H`.
 pub type LibraryWorld<L, H = NoGhost> = World<Hosted<L>, Observer<H>>;
@@ -200,6 +203,31 @@ impl<L: Library> Cluster<L> {
             return self;
         }
         self.random_calls(draw)
+    }
+
+    /// True if [`Cluster::random_calls`] has been called.
+    pub(crate) fn has_random_calls(&self) -> bool {
+        self.random_calls.is_some()
+    }
+
+    /// The scripted calls, and some that a seed might draw. A ready world requires that each kind
+    /// among them succeeds in a simulation. A kind that is hardly ever drawn may be missing.
+    pub(crate) fn typical_calls(&self) -> Vec<L::Call> {
+        let mut calls = self.scripts().concat();
+        if let Some(draw) = &self.random_calls {
+            let clients = (0..self.clients.len().max(1)).cycle();
+            calls.extend((0..TRIAL_DRAWS).zip(clients).map(|(seed, client)| {
+                draw(&mut Draw {
+                    dice: Dice::of_run(seed),
+                    shape: Dice::of_run(!seed),
+                    // No run draws more than 128 calls.
+                    id: 1 + seed % 128,
+                    client,
+                    nodes: self.seeded.nodes,
+                })
+            }));
+        }
+        calls
     }
 
     /// The script of each client.

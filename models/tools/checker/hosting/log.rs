@@ -4,7 +4,8 @@
 //! build the world with [`Cluster::log_world`]. The glue only says who leads and what is committed.
 //!
 //! A simulation draws the calls, and needs neither clients nor budgets. If there are scripts, it
-//! draws only their kinds of calls.
+//! draws only their kinds of calls. Each kind that it makes must succeed in some run: see
+//! [`WRITES`], [`READS`] and [`CHANGES`].
 //!
 //! ```
 //! use quorate_hosting::log::{Call, LogWorld, View};
@@ -34,6 +35,7 @@ use std::time::Duration;
 use quorate_checker::ghost::Violations;
 use quorate_checker::scope::observed;
 use quorate_checker::state::NodeState;
+use quorate_checker::tooling::{Required, with_work};
 use quorate_machine::{NodeId, NodeSet};
 
 use crate::{Cluster, Draw, History, Hosted, Library, LibraryWorld, Opaque, views};
@@ -56,6 +58,16 @@ pub const LINEARIZABLE_READS: &str = "reads are linearizable";
 pub const SURVIVAL: &str = "committed entries survive";
 /// Once faults end, the cluster has a leader, and at least one node commits a new write.
 pub const PROGRESS: &str = "a new write is committed";
+/// In some run, a node leads.
+pub const ELECTS: &str = "some node leads";
+/// If a simulation makes writes, one is committed in some run.
+pub const WRITES: &str = "some write is committed";
+/// If a simulation makes reads, one is answered in some run. For a library without reads, remove
+/// this property with `except`.
+pub const READS: &str = "some read is answered";
+/// If a simulation adds or removes voters, a change is committed in some run. For a library whose
+/// members are fixed, remove this property with `except`.
+pub const CHANGES: &str = "some change of the members is committed";
 
 /// The value that [`PROGRESS`] writes. Clients should write other values.
 const PROBE: u8 = u8::MAX;
@@ -251,6 +263,32 @@ fn any_call(draw: &mut Draw, scripted: &BTreeSet<Call>) -> Call {
     draw.dice.any_of(&weighted)
 }
 
+/// Requires of a simulation that each kind among the `calls` succeeds. A search requires more: that
+/// each scripted call does. A compaction is left out, since no view shows one.
+fn with_kinds_of_work<L: Library<Call = Call, View = View>>(
+    mut world: LogWorld<L>,
+    calls: &[Call],
+) -> LogWorld<L> {
+    let is_made = |is_of_kind: fn(&Call) -> bool| calls.iter().any(is_of_kind);
+    let required = Required::InSimulations;
+    if is_made(|call| matches!(call, Call::Write(_))) {
+        world = with_work(world, required, observed(WRITES), |it| {
+            writes(&it.ghost.history.committed) > 0
+        });
+    }
+    if is_made(|call| matches!(call, Call::Read(_))) {
+        world = with_work(world, required, observed(READS), |it| {
+            !it.ghost.history.answered_reads.is_empty()
+        });
+    }
+    if is_made(|call| matches!(call, Call::Add(_) | Call::Remove(_))) {
+        world = with_work(world, required, observed(CHANGES), |it| {
+            it.ghost.history.committed.contains(&Entry::Membership)
+        });
+    }
+    world
+}
+
 fn has_committed_probe<L: Library>(node: &NodeState<Hosted<L>>) -> bool {
     let view = node.up().and_then(|state| state.volatile.view.as_ref());
     view.is_some_and(|view| view.get::<View>().committed.contains(&Entry::Write(PROBE)))
@@ -259,8 +297,8 @@ fn has_committed_probe<L: Library>(node: &NodeState<Hosted<L>>) -> bool {
 impl<L: Library<Call = Call, View = View>> Cluster<L> {
     /// Builds a world with the properties of [this module](self). So that they cannot hold
     /// vacuously, each write and read of the clients must also succeed in some run, and so must a
-    /// change of the membership if one is requested. Add all clients before this call, because
-    /// these properties are derived from their scripts.
+    /// change of the membership if one is requested. In a simulation, each kind of call must. Add
+    /// all clients before this call, because these properties are derived from their scripts.
     ///
     /// `election_timeout` is the longest time for which a node waits before it campaigns.
     /// [`PROGRESS`] and [`SURVIVAL`] allow 20 times as long for each of their goals.
@@ -270,9 +308,9 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
         let mut history = LogHistory::default();
         calls.iter().for_each(|call| history.note_request(*call));
         let scripted = calls.clone();
-        let mut world = self
-            .random_calls_by_default(move |draw| any_call(draw, &scripted))
-            .world_with(name, history);
+        let cluster = self.random_calls_by_default(move |draw| any_call(draw, &scripted));
+        let typical_calls = cluster.typical_calls();
+        let mut world = cluster.world_with(name, history);
         for property in [ONE_LEADER, AGREEMENT, LINEARIZABLE_READS] {
             world = world.always(observed(property), move |it| {
                 !it.ghost.history.violations.of(property)
@@ -287,9 +325,12 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
             let name = format!("{call:?} succeeds").leak();
             world = world.sometimes(observed(name), move |it| it.ghost.history.has_served(call));
         }
+        world = with_work(world, Required::Everywhere, observed(ELECTS), |it| {
+            !it.ghost.history.leaders.is_empty()
+        });
         let nodes = NodeSet::first(world.len());
         let patience = election_timeout * 20;
-        world
+        with_kinds_of_work(world, &typical_calls)
             .recovers_with(
                 SURVIVAL,
                 patience,

@@ -43,6 +43,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_checker::tooling::{Required::Everywhere, with_work};
 use quorate_machine::{NodeId, NodeSet};
 
 use crate::library::mistake;
@@ -51,8 +52,8 @@ use crate::{Cluster, Fallible, Input, Io, Library, LibraryWorld, Plain, choose, 
 /// Two replicas that have the same edits read the same content. Replicas are not compared while
 /// they have an edit but lack one that its author had.
 pub const CONVERGENCE: &str = "the same edits give the same content";
-/// In some run, two edits are made without knowledge of each other, and every replica gets all the
-/// edits that the world allows.
+/// In some run, two edits are made without knowledge of each other, and every replica gets as many
+/// edits as [`Replicas::edits`] allows a search.
 pub const ALL_ARRIVE: &str = "concurrent edits reach every replica";
 /// In some state two replicas read different content. Otherwise [`Replica::read`] shows nothing.
 pub const CONTENT_VARIES: &str = "replicas differ for a while";
@@ -203,8 +204,8 @@ impl<R: Replica> Replicas<R> {
     }
 
     /// Builds a world with the properties of [this module](self). So that they cannot hold
-    /// vacuously, each edit of the alphabet must also be made in some run. The verdict names
-    /// the delivery, the merges and the repetitions.
+    /// vacuously, each edit of the alphabet must also be made in some run, of a search and of
+    /// a simulation. The verdict names the delivery, the merges and the repetitions.
     ///
     /// Keep the world's network, and add no crashes: a replica has no disk.
     pub fn world(self, name: &str) -> ReplicaWorld<R> {
@@ -230,15 +231,15 @@ impl<R: Replica> Replicas<R> {
             .simulates(&bounds)
             .always(CONVERGENCE, |state| {
                 views(state).all(|(_, one)| views(state).all(|(_, other)| one.agrees_with(other)))
-            })
-            .sometimes(ALL_ARRIVE, move |state| {
-                views(state).all(|(_, view)| view.edits.len() == edits && view.has_concurrent())
-            })
-            .sometimes(CONTENT_VARIES, |state| {
-                let differs =
-                    |content: &R::Content| views(state).any(|(_, view)| view.content != *content);
-                views(state).any(|(_, view)| differs(&view.content))
             });
+        world = with_work(world, Everywhere, ALL_ARRIVE, move |state| {
+            views(state).all(|(_, view)| view.edits.len() >= edits && view.has_concurrent())
+        });
+        world = with_work(world, Everywhere, CONTENT_VARIES, |state| {
+            let differs =
+                |content: &R::Content| views(state).any(|(_, view)| view.content != *content);
+            views(state).any(|(_, view)| differs(&view.content))
+        });
         if let Some(advice) = mistake {
             world = world.mistaken(advice);
         }
@@ -259,7 +260,7 @@ impl<R: Replica> Replicas<R> {
         }
         for edit in alphabet {
             let name: &str = format!("the edit {edit:?} is made").leak();
-            world = world.sometimes(name, move |state| {
+            world = with_work(world, Everywhere, name, move |state| {
                 views(state).any(|(_, view)| view.edits.values().any(|made| made.edit == edit))
             });
         }

@@ -28,6 +28,7 @@ use crate::world::state::nobody_waits;
 use crate::world::symbolic::Symbolic;
 use crate::world::value::AnyValue;
 use crate::world::variant::Variant;
+use crate::world::work::Required;
 
 /// The name of the property that, once faults end, each call gets a reply or is given up, unless
 /// its node has crashed. A refused call is retried. See [`World::returns_within`].
@@ -564,7 +565,7 @@ impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
             });
         self.with(|world| world.specification = Some(Arc::new(Arc::clone(&check))))
             .except(REPLIES)
-            .sometimes(observed(REPLIES), |world| {
+            .work(Required::Everywhere, observed(REPLIES), |world| {
                 let operations = world.ghost.calls().operations();
                 operations.iter().any(|one| one.reply.is_some())
             })

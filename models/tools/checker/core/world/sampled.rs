@@ -67,5 +67,6 @@ impl AnyWorld {
         self.properties.retain(|it| !is_lifted(it.name));
         self.promised.retain(|it| !is_lifted(it));
         self.assumption.take_if(|it| is_lifted(it.words));
+        self.require_all_work();
     }
 }

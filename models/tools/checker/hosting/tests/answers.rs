@@ -287,3 +287,45 @@ fn glue_that_answers_needs_a_world_that_waits() {
     let error = world.report().unwrap_err().to_string();
     assert!(error.contains("`Cluster::answering_world`"), "{error}");
 }
+
+/// Replies to each `Put`. If the field is true, it gives each `Get` up.
+struct WriteOnly(bool);
+
+impl Library for WriteOnly {
+    type Core = ();
+    type Call = Call;
+    type Message = ();
+    type Timer = ();
+    type Durable = ();
+    type View = ();
+
+    fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible {
+        Ok(())
+    }
+
+    fn step(&self, (): &mut (), input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+        if self.0 && matches!(input, Input::Call(Call::Get)) {
+            io.give_up(io.call_id());
+        } else {
+            io.reply(io.call_id(), ());
+        }
+        Ok(())
+    }
+}
+
+impl Answering for WriteOnly {
+    type Reply = ();
+}
+
+#[test]
+fn a_simulation_fails_if_a_kind_of_call_never_gets_a_reply() {
+    let clusters: [fn(WriteOnly) -> Cluster<WriteOnly>; 2] = [
+        |glue| Cluster::new(1, glue).client([Call::Put(1), Call::Get]),
+        |glue| Cluster::new(1, glue).random_calls(|it| it.dice.any_of(&[Call::Put(1), Call::Get])),
+    ];
+    for cluster in clusters {
+        let world = |glue| cluster(glue).answering_world("write-only");
+        crate::assert_all_work_succeeds(&world(WriteOnly(false)));
+        crate::assert_never_succeeds(&world(WriteOnly(true)), "some Get gets a reply");
+    }
+}

@@ -294,3 +294,34 @@ fn a_simulation_sends_more_messages_than_the_script() {
     let report = crate::simulate(&world(ends(Bug::None)), 0..2);
     assert!(crate::calls(&report) > 2 * 2);
 }
+
+#[test]
+fn a_simulation_fails_if_no_long_message_or_no_close_arrives() {
+    let script = [Call::send(1, 3), Call::send(2, 9)];
+    let cluster = || Cluster::new(2, SelectiveRepeat(Bug::None)).client(script);
+    crate::assert_all_work_succeeds(&world(cluster()));
+    // A refused message is not in the view, so no promise is broken.
+    let refuses_long = cluster().bug_before_step(|_, input| {
+        if matches!(input, Input::Call(Call::Send(payload)) if payload.bytes().len() > 3) {
+            *input = Input::Timer(());
+        }
+    });
+    crate::assert_never_succeeds(&world(refuses_long), "a message of 9 bytes arrives");
+    crate::assert_all_work_succeeds(&closing(Bug::None));
+    crate::assert_never_succeeds(&closing(Bug::IgnoresClose), channel::CLOSE_ARRIVES);
+}
+
+/// The script neither closes the channel nor has a message of 7 bytes.
+fn with_own_draws(bug: Bug) -> ChannelWorld<SelectiveRepeat> {
+    let calls = [Call::send(7, 7), Call::send(8, 7), Call::Close];
+    world(ends(bug).random_calls(move |draw| draw.dice.any_of(&calls)))
+}
+
+#[test]
+fn a_close_that_is_only_drawn_is_checked() {
+    with_own_draws(Bug::None).assert_holds();
+    crate::assert_all_work_succeeds(&with_own_draws(Bug::None));
+    crate::assert_never_succeeds(&with_own_draws(Bug::IgnoresClose), channel::CLOSE_ARRIVES);
+    let report = crate::simulate_briefly(&with_own_draws(Bug::ClosesAtOnce));
+    assert_eq!(report.refuted, Some(channel::CLOSE_COMES_LAST));
+}

@@ -208,3 +208,13 @@ fn a_relay_may_echo_the_operation_of_a_replica() {
     let echoed = counters().repeats(1).world("echoed");
     echoed.assert_violates(CONVERGENCE);
 }
+
+#[test]
+fn a_simulation_fails_if_an_edit_is_never_possible_or_never_shows() {
+    let world = |alphabet: &[Edit]| careful(Causal).edits(2, alphabet.to_vec()).world("edits");
+    crate::assert_never_succeeds(&world(&[RemoveAny]), ALL_ARRIVE);
+    crate::assert_never_succeeds(&world(&[Nothing]), CONTENT_VARIES);
+    let no_removal = world(&[Nothing, RemoveAny]).except(CONTENT_VARIES);
+    crate::assert_never_succeeds(&no_removal, "the edit RemoveAny is made");
+    crate::assert_all_work_succeeds(&world(&[Add, RemoveAny]));
+}

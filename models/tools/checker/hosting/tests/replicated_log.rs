@@ -4,6 +4,8 @@ use quorate_checker::stored::{self, Ending};
 use quorate_hosting::log::{Call, Entry, LogWorld, View};
 use quorate_hosting::prelude::*;
 
+use crate::{assert_all_work_succeeds, assert_never_succeeds};
+
 const TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Node 0 leads, and commits the entries that node 1 has stored.
@@ -178,4 +180,48 @@ fn a_simulation_draws_calls_and_its_failure_is_shrunk_and_replayed() {
     assert_eq!(report.counterexample.unwrap().steps.len(), 5, "{text}");
     let replay = |world: &LogWorld<Pair>| stored::replay("test", world, &text).unwrap().ending;
     assert_eq!(replay(&forgetful), Ending::Fails);
+}
+
+/// The world of the book's shortest test, which promises no progress.
+fn safety(cluster: Cluster<Pair>) -> LogWorld<Pair> {
+    let world = cluster.log_world("pair", TIMEOUT);
+    world.except(log::PROGRESS).except(log::SURVIVAL)
+}
+
+#[test]
+fn a_log_that_never_commits_fails_a_simulation_with_scripts_and_without() {
+    let clusters: [fn() -> Cluster<Pair>; 2] = [pair, || Cluster::new(2, Pair)];
+    for cluster in clusters {
+        assert_all_work_succeeds(&safety(cluster()).except(log::CHANGES));
+        let drops_entries = cluster().bug_before_step(|_, input| {
+            if let Input::Message(_, entries) = input {
+                entries.clear();
+            }
+        });
+        assert_never_succeeds(&safety(drops_entries), log::WRITES);
+    }
+}
+
+#[test]
+fn each_kind_of_call_that_is_drawn_must_succeed_and_no_other() {
+    // The pair cannot change its members.
+    assert_never_succeeds(&safety(Cluster::new(2, Pair)), log::CHANGES);
+    let without_reads = || {
+        Cluster::new(2, Pair).bug_before_step(|_, input| {
+            if let Input::Call(call @ Call::Read(_)) = input {
+                *call = Call::Compact;
+            }
+        })
+    };
+    assert_never_succeeds(&safety(without_reads()), log::READS);
+    let drawing = |calls: &'static [Call]| {
+        safety(without_reads().random_calls(|draw| draw.dice.any_of(calls)))
+    };
+    assert_all_work_succeeds(&drawing(&[Call::Write(1)]));
+    assert_never_succeeds(&drawing(&[Call::Write(1), Call::Read(1)]), log::READS);
+}
+
+#[test]
+fn a_search_without_clients_requires_only_a_leader() {
+    safety(Cluster::new(2, Pair)).assert_holds();
 }

@@ -6,7 +6,7 @@ use quorate_machine::{Machine, Value};
 
 use crate::world::ghost::Ghost;
 use crate::world::property::erased::NamedCondition;
-use crate::world::property::{Condition, Kind, Pairs, Plan, Property};
+use crate::world::property::{Condition, Kind, Pairs, Property};
 use crate::world::scope::Name;
 use crate::world::value::AnyValue;
 use crate::world::{AnyWorld, INVARIANTS, NO_PANIC, World};
@@ -156,7 +156,10 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         let guards = self.preconditions_of(&[name]);
         let is_kept =
             |it: &Property| it.name != name && guards.iter().all(|guard| guard != it.name);
-        self.with(|world| world.properties.retain(is_kept))
+        self.with(|world| {
+            world.properties.retain(is_kept);
+            world.work.retain(is_kept);
+        })
     }
 }
 
@@ -206,16 +209,7 @@ impl AnyWorld {
         if kind != Kind::Sometimes && !self.promised.contains(&name) {
             self.promised.push(name);
         }
-        self.properties.push(Property {
-            name,
-            kind,
-            plan: Plan {
-                has_history: !matches!(condition, Condition::Clients(_)),
-                ..Plan::default()
-            },
-            condition,
-            cases: Vec::new(),
-        });
+        self.properties.push(Property::new(name, kind, condition));
     }
 
     /// Keeps only the properties with these names. Unlike [`World::only`], this method also drops
@@ -223,12 +217,15 @@ impl AnyWorld {
     #[must_use]
     pub fn only(mut self, names: &[&str]) -> Self {
         let known: Vec<&str> = self.properties.iter().map(|it| it.name).collect();
-        for name in names.iter().filter(|name| !known.contains(name)) {
+        let is_known = |name: &str| known.contains(&name) || self.is_work(name);
+        let unknown: Vec<_> = names.iter().filter(|name| !is_known(name)).collect();
+        for name in unknown {
             let mistake = format!("no property is called {name:?}: choose from {known:?}");
             self.mistakes.push(mistake);
         }
         self.properties
             .retain(|property| names.contains(&property.name));
+        self.work.retain(|work| names.contains(&work.name));
         self.set_aside.clear();
         self
     }

@@ -152,6 +152,20 @@ pub struct Property {
 }
 
 impl Property {
+    /// A property whose quiet suffix, if it has one, has the default options.
+    pub(crate) fn new(name: &'static str, kind: Kind, condition: Condition) -> Self {
+        Self {
+            name,
+            kind,
+            plan: Plan {
+                has_history: !matches!(condition, Condition::Clients(_)),
+                ..Plan::default()
+            },
+            condition,
+            cases: Vec::new(),
+        }
+    }
+
     /// The cases of a [`Kind::Recovers`] property, all of which must succeed.
     pub fn quiet_suffixes(&self) -> &[Property] {
         if self.cases.is_empty() {
