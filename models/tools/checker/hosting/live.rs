@@ -7,7 +7,8 @@
 //! step has left. No digest is asked for, and neither the view nor the disk is printed.
 //!
 //! Shrinking, a trace and a check of progress do take several steps from one state. Only the first
-//! of them finds the core, and the others replay the list.
+//! of them finds the core, and the others replay the list. To test that the library is
+//! deterministic, the checker repeats no single step, but takes some whole runs twice.
 
 use std::cell::RefCell;
 use std::rc::Rc;

@@ -32,9 +32,15 @@ pub(crate) fn fingerprint(value: &impl Hash) -> u128 {
     u128::from(high) << 64 | u128::from(hasher.finish())
 }
 
-trait Value: Any + fmt::Debug + Send + Sync {}
+trait Value: Any + fmt::Debug + Send + Sync {
+    fn equals(&self, other: &dyn Any) -> bool;
+}
 
-impl<T: Any + fmt::Debug + Send + Sync> Value for T {}
+impl<T: Any + fmt::Debug + PartialEq + Send + Sync> Value for T {
+    fn equals(&self, other: &dyn Any) -> bool {
+        other.downcast_ref() == Some(self)
+    }
+}
 
 struct Keyed<T: ?Sized> {
     key: u128,
@@ -122,8 +128,11 @@ impl Opaque {
     }
 
     /// Wraps a value that is neither printed nor interned. It equals only those with the same
-    /// `key`, which must therefore determine the value.
-    pub(crate) fn keyed<T: Any + fmt::Debug + Send + Sync>(value: T, key: u128) -> Self {
+    /// `key`, which should therefore determine the value.
+    pub(crate) fn keyed<T: Any + fmt::Debug + PartialEq + Send + Sync>(
+        value: T,
+        key: u128,
+    ) -> Self {
         Self(Arc::new(Keyed {
             key,
             text: None,
@@ -168,9 +177,15 @@ impl fmt::Debug for Opaque {
     }
 }
 
+/// The key of a value that was not printed stands for the inputs that led to the value. Two such
+/// values have one key only if a step was taken twice, and then a library that is not deterministic
+/// may have made them differ. So in that rare case the values themselves are compared.
 impl PartialEq for Opaque {
     fn eq(&self, other: &Self) -> bool {
         self.0.key == other.0.key
+            && (self.0.text.is_some()
+                || Arc::ptr_eq(&self.0, &other.0)
+                || self.0.value.equals(&other.0.value))
     }
 }
 

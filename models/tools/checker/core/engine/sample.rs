@@ -3,18 +3,24 @@
 //! A verdict needs more than the absence of a violation: the protocol must keep the
 //! [rules](crate::error::Rule), and something must have happened. A [`Sample`] collects that
 //! evidence from finished [runs](Run), so that one piece of code can judge searches and runs alike.
+//!
+//! The rules are tested on some of the runs, step by step. The exception is a hosted library, whose
+//! nodes cannot be copied: to repeat one step, a node would have to replay all its earlier inputs.
+//! So its runs are taken twice as a whole, which tests determinism. The rules about encodings and
+//! journals concern only our own wrappers there.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 use std::time::Instant;
 
-use quorate_machine::NodeSet;
+use quorate_machine::{NodeId, NodeSet};
 
 use super::coverage::{self, unheard};
 use super::outcome::{Finding, Outcome, Verdict};
 use super::space::Sizes;
 use crate::rules::inspector::Inspector;
 use crate::world::action::Action;
-use crate::world::input::NodeInput;
+use crate::world::node::Effect;
 use crate::world::property::Kind;
 use crate::world::quiet_suffix::asks_for_something;
 use crate::world::run::Run;
@@ -28,6 +34,14 @@ const STEPS_PER_INSPECTED: usize = 32;
 const INSPECTED_MAX: usize = 100_000;
 /// Of the first inspected steps, one in this many gets the expensive tests.
 const INSPECTED_PER_THOROUGH: usize = 25;
+
+/// A step that a node has taken in a run.
+struct Taken<'r> {
+    node: NodeId,
+    before: WorldState,
+    action: &'r Action,
+    effect: Arc<Effect>,
+}
 
 /// The evidence of the random runs of one world so far.
 pub struct Sample<'w> {
@@ -108,13 +122,32 @@ impl<'w> Sample<'w> {
     fn replay(&mut self, run: &Run, is_inspected: bool) {
         let world = run.world();
         let mut state = world.initial();
+        let mut to_retake = Vec::new();
         self.test_goals(world, &state);
         for action in &run.path {
             if is_inspected {
-                self.inspect(world, &state, action);
+                to_retake.extend(self.inspect(world, &state, action));
             }
             state = world.apply(&state, action).unwrap_or(state);
             self.test_goals(world, &state);
+        }
+        self.retake(world, to_retake);
+    }
+
+    /// Takes the steps of a run a second time, one node after the other. Each node thus goes
+    /// forward from its start, and replays nothing. And nodes that share state, such as a static
+    /// variable, now disturb each other in another way than they did in the run.
+    fn retake(&self, world: &AnyWorld, mut steps: Vec<Taken<'_>>) {
+        let Some(inspector) = &self.inspector else {
+            return;
+        };
+        steps.sort_by_key(|step| step.node);
+        for step in &steps {
+            if let Some((id, input)) = world.input(&step.before, step.action)
+                && let Some(before) = step.before.node(id)
+            {
+                inspector.retake(id, before, &input, step.action.outcomes(), &step.effect);
+            }
         }
     }
 
@@ -129,19 +162,35 @@ impl<'w> Sample<'w> {
         });
     }
 
-    /// Tests the rules on one step, and notes the kinds of the inputs that it offers to later ones.
-    fn inspect(&mut self, world: &AnyWorld, state: &WorldState, action: &Action) {
+    /// Tests the rules on one step. Returns the step instead if it is that of a hosted library,
+    /// which is [taken again](Self::retake) with the rest of its run.
+    fn inspect<'r>(
+        &mut self,
+        world: &AnyWorld,
+        state: &WorldState,
+        action: &'r Action,
+    ) -> Option<Taken<'r>> {
         self.inspected += 1;
-        let Some(inspector) = &mut self.inspector else {
-            return;
-        };
+        let inspector = self.inspector.as_mut()?;
         inspector.inspect_ghost(&state.environment.ghost);
-        let step = |(id, input): (_, NodeInput<'_>)| {
-            inspector.step(id, state.node(id)?, &input, action.outcomes())
-        };
-        let Some(effect) = world.input(state, action).and_then(step) else {
-            return;
-        };
+        if world.has_sampled_machines {
+            let (node, effect) = world.effect(state, action)?;
+            self.note_offers(world, state, &effect);
+            return Some(Taken {
+                node,
+                before: state.clone(),
+                action,
+                effect,
+            });
+        }
+        let (id, input) = world.input(state, action)?;
+        let effect = inspector.step(id, state.node(id)?, &input, action.outcomes())?;
+        self.note_offers(world, state, &effect);
+        None
+    }
+
+    /// Notes the kinds of the inputs that a step offers to later ones.
+    fn note_offers(&mut self, world: &AnyWorld, state: &WorldState, effect: &Effect) {
         for sent in &effect.sent {
             if state.node(sent.to).is_none() {
                 self.unknown_receivers.insert(sent.to.0);

@@ -70,6 +70,8 @@ pub struct AnyWorld {
     pub(super) drawn: Option<Drawn>,
     /// The machines of the enlarged world, if it has its own.
     pub(super) sampled: Option<Sampled>,
+    /// True in the enlarged world that has got those machines.
+    pub(crate) has_sampled_machines: bool,
     /// True if [`AnyWorld::enlarged`] or [`AnyWorld::playground`] has made this world.
     pub(super) is_enlarged: bool,
     /// True if [`AnyWorld::playground`] has made this world.
@@ -177,6 +179,7 @@ impl Clone for AnyWorld {
             random_calls: self.random_calls.clone(),
             drawn: self.drawn.clone(),
             sampled: self.sampled.clone(),
+            has_sampled_machines: self.has_sampled_machines,
             is_enlarged: self.is_enlarged,
             is_playground: self.is_playground,
             menu: self.menu.clone(),
@@ -242,6 +245,7 @@ impl AnyWorld {
             random_calls: None,
             drawn: None,
             sampled: None,
+            has_sampled_machines: false,
             is_enlarged: false,
             is_playground: false,
             menu: None,

@@ -2,6 +2,8 @@
 //!
 //! A search must recognise equal states, and must end. The machine that hosts a library pays for
 //! both at every step. A simulation needs neither, so that host has a cheaper form for it.
+//! That form only goes forward cheaply, so its determinism is tested on whole runs: see
+//! [`Sample`](crate::engine::sample::Sample).
 
 use std::sync::Arc;
 
@@ -60,6 +62,7 @@ impl AnyWorld {
         };
         let machines = (sampled.make)(nodes);
         self.machines = machines.in_runs;
+        self.has_sampled_machines = true;
         self.quiet_suffix_machines = Some(machines.in_quiet_suffixes);
         let is_lifted = |words: &str| sampled.lifted.iter().any(|it| it == words);
         self.declared_bounds.retain(|it| !is_lifted(it));

@@ -1,6 +1,7 @@
 //! Cores that stay alive between steps.
 
 use std::cell::Cell;
+use std::collections::HashSet;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -202,4 +203,96 @@ fn a_simulation_adds_nodes_that_know_the_larger_cluster_and_are_called() {
     });
     world.assert_holds_in_simulation(4, 1);
     world.assert_holds_in_simulation(5, 1);
+}
+
+/// The way in which a [`Moody`] library is not deterministic.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Leak {
+    None,
+    /// The order of a hash set shows in a message.
+    Message,
+    /// The order shows in the view alone.
+    View,
+    /// The order shows on the disk alone.
+    Disk,
+    /// The nodes count their calls in one thread-local variable, which each start resets.
+    SharedCount,
+}
+
+struct Moody(Leak);
+
+impl Moody {
+    fn any_element_if(&self, leak: Leak) -> u8 {
+        let any = HashSet::from([0, 1]).into_iter().next();
+        any.filter(|_| self.0 == leak).unwrap_or(0)
+    }
+}
+
+impl Library for Moody {
+    type Core = u8;
+    type Call = ();
+    type Message = u8;
+    type Timer = ();
+    type Durable = u8;
+    type View = u8;
+
+    fn start(&self, _: Option<u8>, _: &mut Io<Self>) -> Fallible<u8> {
+        SHARED.set(0);
+        Ok(0)
+    }
+
+    fn step(&self, calls: &mut u8, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+        if let Input::Call(()) = input {
+            SHARED.set(SHARED.get() + 1);
+            *calls = if self.0 == Leak::SharedCount {
+                SHARED.get()
+            } else {
+                *calls + 1
+            };
+            // Draws are no leak, since a run records their outcomes.
+            let to = NodeId(choose(2) as u64);
+            io.send(to, self.any_element_if(Leak::Message));
+        }
+        Ok(())
+    }
+
+    // The leaks begin after the start, which is tested on its own.
+
+    fn durable(&self, calls: &u8) -> Option<u8> {
+        Some(calls * self.any_element_if(Leak::Disk))
+    }
+
+    fn view(&self, calls: &u8) -> u8 {
+        calls * (1 - self.any_element_if(Leak::View))
+    }
+}
+
+#[test]
+fn a_simulation_reports_a_library_that_is_not_deterministic() {
+    let simulate = |leak| {
+        let cluster = Cluster::new(2, Moody(leak)).random_calls(|_| ());
+        crate::try_to_simulate(&cluster.world("moody").crashes(0..2, 1), 0..5)
+    };
+    assert_eq!(simulate(Leak::None).unwrap().mismatch, None);
+    for leak in [Leak::Message, Leak::View, Leak::Disk, Leak::SharedCount] {
+        match simulate(leak) {
+            Err(CheckError::Broken { rule, evidence }) => {
+                assert_eq!(rule, Rule::Deterministic);
+                assert!(evidence.contains("another time"), "{evidence}");
+            }
+            other => panic!("{leak:?}: expected a broken rule, got {other:?}"),
+        }
+    }
+}
+
+/// Each step is taken in its run, once more with the outcomes that its draws had there, and then in
+/// the second run. To repeat single steps would take a number that grows with the square.
+#[test]
+fn the_test_of_determinism_replays_no_inputs() {
+    let taken = Arc::new(AtomicUsize::new(0));
+    let world = Cluster::new(1, Ticking(Arc::clone(&taken))).world("ticking");
+    let steps = crate::simulate(&world, 0..1).generated;
+    assert!(steps > 10, "{steps} steps");
+    let taken = taken.load(Ordering::Relaxed);
+    assert!(taken <= 3 * steps + 1, "{taken} inputs for {steps} steps");
 }
