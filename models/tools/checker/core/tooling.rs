@@ -38,7 +38,7 @@ pub use crate::rules::watchdog::resident_megabytes;
 // The means by which the host of a library builds its worlds.
 pub use crate::world::bounded::filters::note_filter;
 pub use crate::world::builder::safety::with_built_in;
-pub use crate::world::sampled::{SampledMachines, simulated_by};
+pub use crate::world::sampled::{SampledMachines, reworded_in_simulations, simulated_by};
 pub use crate::world::work::{Required, with_work};
 
 // A machine for the real processes that replay a counterexample.

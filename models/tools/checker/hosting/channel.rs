@@ -27,7 +27,7 @@ use std::time::Duration;
 
 use quorate_checker::ghost::NoGhost;
 use quorate_checker::state::Snapshot;
-use quorate_checker::tooling::{Required, with_work};
+use quorate_checker::tooling::{Required, reworded_in_simulations, with_work};
 
 use crate::{Cluster, Draw, Hosted, Library, LibraryWorld, Observer, views};
 
@@ -224,14 +224,18 @@ fn lengths_of(calls: &[Call]) -> BTreeSet<usize> {
 fn describe_calls(calls: &[Call], order: Order) -> String {
     let lengths: Vec<String> = lengths_of(calls).iter().map(usize::to_string).collect();
     let unit = if lengths == ["1"] { "byte" } else { "bytes" };
-    let mut words = format!("payloads have {} {unit}", lengths.join(" or "));
-    if order == Order::Any {
-        words += ", and their order of arrival is not checked";
-    }
+    let mut words = describe_payloads(&format!("{} {unit}", lengths.join(" or ")), order);
     if !calls.contains(&Call::Close) {
         words += "; no node closes the channel";
     }
     words
+}
+
+fn describe_payloads(lengths: &str, order: Order) -> String {
+    match order {
+        Order::AsSent => format!("payloads have {lengths}"),
+        Order::Any => format!("payloads have {lengths}, and their order of arrival is not checked"),
+    }
 }
 
 /// Draws a message with one of the `scripted` lengths. If the scripts close the channel, so does
@@ -362,8 +366,13 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
         world = with_work(world, Required::Everywhere, HOLDS, |state| {
             views(state).any(|(_, view)| view.held > 0)
         });
+        let words = describe_calls(&calls, order);
+        if has_own_draws {
+            let drawn = describe_payloads("the lengths of the scripts and the random calls", order);
+            world = reworded_in_simulations(world, words.clone(), drawn);
+        }
         with_progress(world, patience)
-            .bounded_by(&describe_calls(&calls, order))
+            .bounded_by(&words)
             .sometimes(ALL_SENT, move |state| {
                 let received = views(state).map(|(_, view)| view.received.len());
                 received.sum::<usize>() >= messages

@@ -43,7 +43,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use quorate_checker::tooling::{Required::Everywhere, with_work};
+use quorate_checker::tooling::{Required::Everywhere, reworded_in_simulations, with_work};
 use quorate_machine::{NodeId, NodeSet};
 
 use crate::library::mistake;
@@ -172,6 +172,7 @@ impl<R: Replica> Replicas<R> {
 
     /// Allows `count` edits in a run, over all replicas together. Each is any one of the
     /// `alphabet`. Concurrency needs at least two edits, and more than five are rarely affordable.
+    /// A simulation makes many more.
     pub fn edits(mut self, count: u8, alphabet: impl IntoIterator<Item = R::Edit>) -> Self {
         self.edits = count;
         self.alphabet = alphabet.into_iter().collect();
@@ -189,7 +190,7 @@ impl<R: Replica> Replicas<R> {
 
     /// Lets replicas send their whole state `count` times in a run, over all replicas together. Any
     /// of the others may merge that state at any later time. A replica sends no state while it
-    /// lacks the cause of one of its edits.
+    /// lacks the cause of one of its edits. If `count` is not 0, a simulation sends many more.
     pub fn merges(mut self, count: u8) -> Self {
         self.merges = count;
         self
@@ -212,9 +213,10 @@ impl<R: Replica> Replicas<R> {
         let (count, delivery, authors) = (self.count, self.delivery, self.authors);
         let (edits, merges) = (usize::from(self.edits), usize::from(self.merges));
         let (alphabet, repeats) = (self.alphabet.clone(), self.repeats);
-        let (bounds, mistake) = (self.bounds(), self.mistake());
+        let (searched, simulated) = (self.bounds_of_search(), self.bounds_of_simulation());
+        let mistake = self.mistake();
         let mut cluster = Cluster::new(count, self).client_at(authors, vec![Call::Edit; edits]);
-        // The words of `bounds` name the number of replicas.
+        // The words of the bounds name the number of replicas.
         cluster.can_grow = false;
         if merges > 0 {
             cluster = cluster.client(vec![Call::SendState; merges]);
@@ -223,15 +225,14 @@ impl<R: Replica> Replicas<R> {
             // A simulation makes many more edits and merges, and has the same two clients.
             .random_calls(|draw| [Call::Edit, Call::SendState][draw.client])
             .world(name)
-            .describe(&format!(
-                "{count} replicas, and {edits} edits from {alphabet:?}"
-            ))
+            .describe(&format!("{count} replicas, and edits from {alphabet:?}"))
             // The checker's network may do anything, but `receive` passes only a part of that on.
             // So the verdict must not describe that network.
-            .simulates(&bounds)
+            .simulates(&searched)
             .always(CONVERGENCE, |state| {
                 views(state).all(|(_, one)| views(state).all(|(_, other)| one.agrees_with(other)))
             });
+        world = reworded_in_simulations(world, searched, simulated);
         world = with_work(world, Everywhere, ALL_ARRIVE, move |state| {
             views(state).all(|(_, view)| view.edits.len() >= edits && view.has_concurrent())
         });
@@ -280,10 +281,24 @@ impl<R: Replica> Replicas<R> {
         }
     }
 
-    /// The size and the faults of the world, for its verdict. Loss is not among them: an operation
-    /// that never arrives leaves the replicas with different edits, and those are not compared.
-    fn bounds(&self) -> String {
-        let (replicas, edits) = (counted(self.count, "replica"), counted(self.edits, "edit"));
+    /// The bounds of a search, whose scripts limit the edits and the states that are sent.
+    fn bounds_of_search(&self) -> String {
+        let edits = format!("at most {}", counted(self.edits, "edit"));
+        let states = format!("at most {}", counted(self.merges, "state"));
+        self.bounds(&edits, &states)
+    }
+
+    /// The bounds of a simulation. The checker adds how many calls a seed draws.
+    fn bounds_of_simulation(&self) -> String {
+        let edits = format!("at most {} edits by each", NUMBERS_PER_AUTHOR - 1);
+        self.bounds(&edits, "states")
+    }
+
+    /// The size and the faults of the world, for its verdict, given the words for its `edits` and
+    /// for the `states` that are sent. Loss is not among the faults: an operation that never
+    /// arrives leaves the replicas with different edits, and those are not compared.
+    fn bounds(&self, edits: &str, states: &str) -> String {
+        let replicas = counted(self.count, "replica");
         let operations = match self.delivery {
             Delivery::AnyOrder => "operations may be late, and arrive in any order",
             Delivery::PerAuthor => {
@@ -295,10 +310,7 @@ impl<R: Replica> Replicas<R> {
         };
         let states = match self.merges {
             0 => "no state is sent".to_owned(),
-            count => format!(
-                "at most {} may be sent, and merged at any later time",
-                counted(count, "state")
-            ),
+            _ => format!("{states} may be sent, and merged at any later time"),
         };
         let repeats = match self.repeats {
             0 => "no message arrives twice".to_owned(),
@@ -308,8 +320,8 @@ impl<R: Replica> Replicas<R> {
             ),
         };
         format!(
-            "{replicas} and at most {edits}; no crash; {operations}; {states}; {repeats}; replicas \
-             are compared when they have the same edits and all their causes"
+            "{replicas} and {edits}; no crash; {operations}; {states}; {repeats}; replicas are \
+             compared when they have the same edits and all their causes"
         )
     }
 

@@ -50,8 +50,7 @@ impl AnyWorld {
             } else {
                 format!("a seed draws up to {most} calls")
             });
-        }
-        if self.is_enlarged && !self.scripts.is_empty() {
+        } else if self.is_enlarged && !self.scripts.is_empty() {
             bounds.push("a run seldom makes more than fifty calls".to_owned());
         }
         bounds.extend(self.describe_contacts());

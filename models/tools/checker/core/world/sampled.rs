@@ -5,6 +5,7 @@
 //! That form only goes forward cheaply, so its determinism is tested on whole runs: see
 //! [`Sample`](crate::engine::sample::Sample).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use quorate_machine::Machine;
@@ -27,6 +28,8 @@ pub(super) struct Sampled {
     make: Arc<dyn Fn(usize) -> SampledMachines<Arc<dyn AnyMachine>> + Send + Sync>,
     pub(super) can_grow: bool,
     lifted: Vec<String>,
+    /// The words of a simulation for a bound, by the words of a search.
+    reworded: BTreeMap<String, String>,
 }
 
 /// Gives the enlarged world other machines, which `make` returns for a number of nodes. That is
@@ -50,8 +53,25 @@ pub fn simulated_by<M: Machine, G: Ghost<M>>(
         make: Arc::new(erased),
         can_grow,
         lifted,
+        reworded: BTreeMap::new(),
     };
     world.with(|world| world.sampled = Some(sampled))
+}
+
+/// Lets a simulation say `in_simulations` where a search says `in_searches`, which are words of
+/// [`World::bounded_by`] or [`World::simulates`]. Words that describe the scripts need this, since
+/// a seed draws other calls. Call it after [`simulated_by`].
+#[must_use]
+pub fn reworded_in_simulations<M: Machine, G: Ghost<M>>(
+    world: World<M, G>,
+    in_searches: String,
+    in_simulations: String,
+) -> World<M, G> {
+    world.with(|world| {
+        if let Some(sampled) = &mut world.sampled {
+            sampled.reworded.insert(in_searches, in_simulations);
+        }
+    })
 }
 
 impl AnyWorld {
@@ -66,6 +86,11 @@ impl AnyWorld {
         self.quiet_suffix_machines = Some(machines.in_quiet_suffixes);
         let is_lifted = |words: &str| sampled.lifted.iter().any(|it| it == words);
         self.declared_bounds.retain(|it| !is_lifted(it));
+        for words in self.declared_bounds.iter_mut().chain(&mut self.simulated) {
+            if let Some(new_words) = sampled.reworded.get(words) {
+                words.clone_from(new_words);
+            }
+        }
         self.premises.retain(|it| !is_lifted(it));
         self.properties.retain(|it| !is_lifted(it.name));
         self.promised.retain(|it| !is_lifted(it));

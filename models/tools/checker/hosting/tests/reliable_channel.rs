@@ -325,3 +325,14 @@ fn a_close_that_is_only_drawn_is_checked() {
     let report = crate::simulate_briefly(&with_own_draws(Bug::ClosesAtOnce));
     assert_eq!(report.refuted, Some(channel::CLOSE_COMES_LAST));
 }
+
+#[test]
+fn a_simulation_names_the_lengths_of_the_scripts_only_if_it_draws_no_others() {
+    let bounds = |world: ChannelWorld<_>| crate::simulate(&world, 0..1).bounds.join("; ");
+    let by_default = bounds(world(ends(Bug::None)));
+    let own = bounds(with_own_draws(Bug::None));
+    for words in ["payloads have 3 bytes", "no node closes"] {
+        assert!(by_default.contains(words), "{by_default}");
+        assert!(!own.contains(words), "{own}");
+    }
+}

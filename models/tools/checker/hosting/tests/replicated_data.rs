@@ -218,3 +218,15 @@ fn a_simulation_fails_if_an_edit_is_never_possible_or_never_shows() {
     crate::assert_never_succeeds(&no_removal, "the edit RemoveAny is made");
     crate::assert_all_work_succeeds(&world(&[Add, RemoveAny]));
 }
+
+#[test]
+fn only_the_verdict_of_a_search_names_the_limits_of_the_scripts() {
+    let world = careful(Causal).merges(1).world("careful");
+    let searched = world.bounds().join("; ");
+    let simulated = crate::simulate(&world, 0..1).bounds.join("; ");
+    for limit in ["at most 3 edits", "at most 1 state"] {
+        assert!(searched.contains(limit), "{searched}");
+        assert!(!simulated.contains(limit), "{simulated}");
+    }
+    assert!(simulated.contains("states may be sent"), "{simulated}");
+}
