@@ -89,7 +89,8 @@ impl Check {
     /// a search. If no property is violated, the verdict is SAMPLED, which proves nothing.
     ///
     /// Pinned counts are ignored. What never happens in fifty runs or more fails the check, if it
-    /// would fail a search. The exception is a `sometimes` property, which may only be rare.
+    /// would fail a search. The exception is a `sometimes` property, which may only be rare,
+    /// unless it stands for a kind of work that must succeed.
     ///
     /// # Errors
     ///
