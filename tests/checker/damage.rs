@@ -2,7 +2,7 @@
 
 use quorate_checker::check::{Report, Sampling};
 use quorate_checker::prelude::*;
-use quorate_checker::stored::{self, Ending};
+use quorate_checker::saved_trace::{self, Ending};
 use quorate_checker::tooling::AnyWorld;
 
 const LEADER: NodeId = NodeId(0);
@@ -139,7 +139,7 @@ fn each_missing_condition_is_found_and_its_run_can_be_replayed() {
                 "{mistake:?}, {nodes} nodes"
             );
             let text = report.trace.unwrap();
-            let replay = |world| stored::replay("test", world, &text).unwrap().ending;
+            let replay = |world| saved_trace::replay("test", world, &text).unwrap().ending;
             assert_eq!(replay(&wrong), Ending::Fails, "{text}");
             assert_eq!(replay(&world(Certify::Correct, blind())), Ending::Passes);
         }
@@ -189,7 +189,7 @@ fn a_saved_run_whose_encoded_messages_are_damaged_says_which_step_it_lacks() {
     let text = simulate(&wrong, 4).trace.unwrap();
     let (steps, _) = text.rsplit_once("  - ").unwrap();
     for end in ["", "  - zz", "  - ff ff f", "  - é"] {
-        let replayed = stored::replay("test", &wrong, &format!("{steps}{end}")).unwrap();
+        let replayed = saved_trace::replay("test", &wrong, &format!("{steps}{end}")).unwrap();
         assert!(matches!(replayed.ending, Ending::Differs { .. }), "{end}");
     }
 }

@@ -10,9 +10,9 @@ use quorate_checker::action::{Action, Cut};
 use quorate_checker::engine::{Options, Outcome, Verdict, example, ignore_progress, search};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::property::Kind;
+use quorate_checker::saved_trace::{self, Ending};
 use quorate_checker::scope::of_clients;
 use quorate_checker::state::{WorldState, nobody_waits};
-use quorate_checker::stored::{self, Ending};
 use quorate_checker::trace::{self, Source, replay};
 use quorate_checker::value::fingerprint;
 use quorate_checker::world::World;
@@ -404,16 +404,16 @@ fn a_livelock_violates_the_goal() {
     let page = trace::page("corridor", &world, PASSES, &path, Source::Search);
     assert!(page.contains("repeat forever.\n\n 7  "), "{page}");
     assert!(page.contains("the state before step 7 again"), "{page}");
-    let replayed = stored::replay("corridor", &world, &page).unwrap();
+    let replayed = saved_trace::replay("corridor", &world, &page).unwrap();
     assert_eq!(replayed.ending, Ending::Fails);
     assert_eq!(replayed.run.cycle, Some(7));
     let other_effects = page.replace("'s state: ", "'s state: counter: 0 -> 0; ");
-    let replayed = stored::replay("corridor", &world, &other_effects).unwrap();
+    let replayed = saved_trace::replay("corridor", &world, &other_effects).unwrap();
     assert_eq!(
         (replayed.ending, replayed.first_change),
         (Ending::Fails, Some(1))
     );
     let changed = page.replacen(" 1  n0", " 1  n7", 1);
-    let replayed = stored::replay("corridor", &world, &changed).unwrap();
+    let replayed = saved_trace::replay("corridor", &world, &changed).unwrap();
     assert!(matches!(replayed.ending, Ending::Differs { step: 1, .. }));
 }

@@ -4,7 +4,7 @@ use quorate_checker::check::{Report, Sampling};
 use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prefix::{N0, N1, N3};
 use quorate_checker::prelude::*;
-use quorate_checker::stored::{self, Ending};
+use quorate_checker::saved_trace::{self, Ending};
 use quorate_checker::tooling::{AnyWorld, Enlargement};
 use quorate_checker::world::NO_PANIC;
 
@@ -36,7 +36,7 @@ fn both(world: impl Into<AnyWorld>) -> [Result<Report, CheckError>; 2] {
 /// Requires that the report's trace fails again if it is saved, and replayed in the first world.
 #[track_caller]
 fn assert_replays(world: &AnyWorld, report: &Report) {
-    let replayed = stored::replay("test", world, report.trace.as_ref().unwrap());
+    let replayed = saved_trace::replay("test", world, report.trace.as_ref().unwrap());
     assert_eq!(replayed.unwrap().ending, Ending::Fails);
 }
 

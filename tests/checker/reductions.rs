@@ -20,7 +20,7 @@ use quorate_checker::tooling::AnyWorld;
 use quorate_checker::trace::replay;
 use quorate_checker::value::{Shared, fingerprint};
 use quorate_checker::world::World;
-use quorate_checker::{fusion, obsolete, symmetry};
+use quorate_checker::{fusion, obsolete_messages, symmetry};
 use quorate_machine::{Machine, NodeId, NodeSet, Outbox, State};
 use quorate_tests::published::paxos::{
     AGREEMENT, CHOSEN, Chosen, Message, Paxos, Proposers, is_obsolete, paxos,
@@ -78,7 +78,7 @@ fn the_audit_refutes_what_brute_force_refutes() {
             plan.observed()
                 .drop_obsolete(is_chosen, |_, node| !fingerprint(node).is_multiple_of(4))
         };
-        let oracle = obsolete::check_soundness(world);
+        let oracle = obsolete_messages::check_soundness(world);
         let audit = check_dropped(&world(), usize::MAX);
         // The audit is stricter in one case: it objects to a lost forgery even if that has no
         // effect.
@@ -208,7 +208,8 @@ fn with_symmetry(world: PaxosWorld) -> PaxosWorld {
 fn every_reduction_of_paxos_is_sound() {
     let relevant = || relevant(Proposers::Correct);
     let symmetric = || with_symmetry(relevant());
-    let dropped = obsolete::check_soundness(relevant).expect("dropped messages are obsolete");
+    let dropped =
+        obsolete_messages::check_soundness(relevant).expect("dropped messages are obsolete");
     assert_eq!((dropped.states, dropped.reduced), (14_032, 3_646));
     let permuted = symmetry::check_soundness(symmetric).expect("acceptors are symmetric");
     assert_eq!((permuted.states, permuted.reduced), (3_646, 748));

@@ -4,7 +4,7 @@ use quorate_checker::check::{Report, Sampling};
 use quorate_checker::error::CheckError;
 use quorate_checker::prelude::*;
 use quorate_checker::property::Kind;
-use quorate_checker::stored::{self, Ending};
+use quorate_checker::saved_trace::{self, Ending};
 use quorate_checker::tooling::AnyWorld;
 use quorate_models::register;
 use quorate_tests::published::{Stage, two_phase};
@@ -117,7 +117,7 @@ fn a_bug_that_needs_more_nodes_more_calls_and_a_coin_is_found_and_replayed() {
         text.starts_with("# test/counter+9-nodes-8-rounds"),
         "{text}"
     );
-    let replay = |world: &AnyWorld| stored::replay("test", world, &text).unwrap().ending;
+    let replay = |world: &AnyWorld| saved_trace::replay("test", world, &text).unwrap().ending;
     assert_eq!(replay(&world), Ending::Fails);
     assert_ne!(replay(&counter(u64::MAX)), Ending::Fails);
 }

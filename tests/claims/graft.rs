@@ -21,8 +21,8 @@ use std::mem::discriminant;
 use libtest_mimic::Failed;
 use quorate_checker::action::Action;
 use quorate_checker::check::{Check, Suite};
+use quorate_checker::saved_trace;
 use quorate_checker::state::{FailureKind, WorldState};
-use quorate_checker::stored;
 use quorate_checker::tooling::{AnyWorld, as_correct};
 use quorate_checker::value::variant;
 
@@ -45,7 +45,7 @@ impl Bug {
         let world = check.world();
         let property = world.properties().first().ok_or("a property")?.name;
         let file = trace_of(protocol, world.name());
-        let trace = stored::follow(&world, property, &fs::read_to_string(&file)?);
+        let trace = saved_trace::follow(&world, property, &fs::read_to_string(&file)?);
         let (_, mut steps) = world.begin();
         steps.extend(trace.ok_or(format!("{} leads to no violation", file.display()))?);
         Ok(Self {

@@ -52,7 +52,7 @@ use std::sync::{Arc, Mutex};
 use libtest_mimic::{Arguments, Failed, Trial};
 use quorate_checker::check::{Check, Counts, Depth, Settings, Suite};
 use quorate_checker::property::Kind;
-use quorate_checker::stored;
+use quorate_checker::saved_trace;
 use quorate_checker::tooling::record;
 use quorate_checker::trace::{self, Source};
 use similar::TextDiff;
@@ -259,7 +259,7 @@ fn replay(protocol: &Suite, place: usize) -> Result<(), Failed> {
 fn kept_trace(protocol: &str, check: &Check, file: &Path, shortest: usize) -> Option<String> {
     let world = check.world();
     let property = world.properties().first()?.name;
-    let path = stored::follow(&world, property, &fs::read_to_string(file).ok()?)?;
+    let path = saved_trace::follow(&world, property, &fs::read_to_string(file).ok()?)?;
     (path.len() == shortest).then(|| trace::page(protocol, &world, property, &path, Source::Search))
 }
 

@@ -13,7 +13,7 @@ use quorate_checker::check::{Check, Depth, Expected, Suite};
 use quorate_checker::engine::{Options, ignore_progress, search};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::state::FailureKind;
-use quorate_checker::{simulation, stored};
+use quorate_checker::{saved_trace, simulation};
 use quorate_machine::{NodeId, NodeSet};
 use quorate_models::raft::abstraction::{CHANGING_VOTERS, RaftAbstraction, Voters};
 use quorate_models::{simulations, specifications};
@@ -161,7 +161,7 @@ fn first_refused(check: &Check, trace: &str) -> Option<(usize, usize)> {
         return None;
     };
     let world = check.world_with_only(REFINES)?;
-    let path = stored::follow(&check.world(), property, trace)?;
+    let path = saved_trace::follow(&check.world(), property, trace)?;
     let mut state = world.initial();
     let mut steps = 0;
     while state.environment.failure.is_none() {

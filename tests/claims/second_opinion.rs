@@ -17,7 +17,7 @@ use quorate_checker::engine::{Verdict, ignore_progress};
 use quorate_checker::property::Kind;
 use quorate_checker::tooling::guarded;
 use quorate_checker::world::FaultBudget;
-use quorate_checker::{reference, stored};
+use quorate_checker::{reference, saved_trace};
 
 use super::progress::trial;
 use super::transitions::Transitions;
@@ -92,7 +92,7 @@ fn confirm(protocol: &Suite, check: &Check) -> Result<(), Failed> {
     let world = check.world();
     let text = fs::read_to_string(trace_of(protocol, world.name()))?;
     let property = world.properties().first().ok_or("a property")?.name;
-    let path = stored::parse(protocol.name, &world, property, &text);
+    let path = saved_trace::parse(protocol.name, &world, property, &text);
     let path = path.ok_or("the kept trace is no path of this world")?;
     let confirmation = check.confirm_by_stateright(TRANSITIONS_PER_BUG_MAX, &path);
     confirmation.ok_or("stateright finds no violation")?;

@@ -15,7 +15,7 @@ use quorate_checker::action::Action;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::error::CheckError;
 use quorate_checker::property::Kind;
-use quorate_checker::stored;
+use quorate_checker::saved_trace;
 use quorate_checker::tooling::{AnyWorld, as_correct, guarded};
 use quorate_models::counts::name;
 
@@ -62,7 +62,8 @@ fn violated_without(protocol: &Suite, bug: &Check) -> Result<Option<&'static str
         return Ok(None);
     }
     let text = fs::read_to_string(trace_of(protocol, world.name()))?;
-    let path = stored::follow(&world, property.name, &text).ok_or("the trace of the bug fails")?;
+    let path =
+        saved_trace::follow(&world, property.name, &text).ok_or("the trace of the bug fails")?;
     // A world caches its steps, so the correct code needs one that has never seen the bug.
     let mended = bug.world().with_set_aside();
     match guarded(|| as_correct(|| violation(&mended, &path))) {

@@ -6,7 +6,7 @@ use std::ops::Range;
 use quorate_checker::action::Action;
 use quorate_checker::calls::LINEARIZABLE;
 use quorate_checker::check::{Check, Sampling, Suite};
-use quorate_checker::stored::{self, Ending};
+use quorate_checker::saved_trace::{self, Ending};
 use quorate_checker::tooling::{AnyWorld, Enlargement, Run};
 use quorate_checker::world::TransitionKind;
 use quorate_machine::state;
@@ -179,7 +179,7 @@ fn some_runs_follow_the_scripts_although_calls_can_be_drawn() {
     });
     let report = bug.simulate("sum", &Sampling::of(0..300)).unwrap();
     assert_eq!(report.mismatch, None);
-    let replayed = stored::replay("sum", &bug.world(), &report.trace.unwrap()).unwrap();
+    let replayed = saved_trace::replay("sum", &bug.world(), &report.trace.unwrap()).unwrap();
     assert_eq!(replayed.ending, Ending::Fails);
 }
 

@@ -13,7 +13,7 @@ mod list;
 pub(crate) mod printing;
 pub(crate) mod progress;
 mod reductions;
-pub(crate) mod saved;
+pub(crate) mod saved_traces;
 mod selection;
 mod simulate;
 mod trace;
@@ -31,15 +31,15 @@ use signal_hook::consts::SIGPIPE;
 use signal_hook::flag;
 
 use crate::check::{Check, Suite};
-use crate::report::export::{ExportError, export, render, schema};
-use crate::report::origin::{quoted, set_program};
-use arguments::{
+use crate::cli::arguments::{
     Arguments, CheckArguments, Command, ReplayArguments, Target, parser_without_replay,
     refuse_naming_options,
 };
-use saved::{is_trace, replay_traces};
-use selection::require_distinct_names;
-pub use selection::{SelectError, UnknownName, find, find_check, select};
+use crate::cli::saved_traces::{is_trace, replay_traces};
+use crate::cli::selection::require_distinct_names;
+pub use crate::cli::selection::{SelectError, UnknownName, find, find_check, select};
+use crate::presentation::export::{ExportError, export, render, schema};
+use crate::traces::origin::{quoted, set_program};
 
 /// Runs the command line on these protocols.
 ///

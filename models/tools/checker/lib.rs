@@ -54,18 +54,25 @@
 //! with [`world`], then [`property`], then [`engine`]. The module [`tooling`] is for other tools,
 //! such as the simulations and the atlas.
 
+// Each of these modules imports only from those above it. A test in `tests/tidy` holds that.
+mod traces;
+
 pub mod check;
+
+mod presentation;
+
 pub mod cli;
+
 pub mod prelude;
-mod report;
+
 pub mod tooling;
 
 pub use cli::main;
 #[doc(inline)]
 pub use quorate_checker_core::{
-    Network, action, bounded, brute_force, calls, causality, contract, engine, error, explanation,
-    fusion, ghost, histories, obsolete, picture, prefix, property, quiet_suffix, refinement, scope,
-    state, subsumption, symmetry, timed, value, variant, world,
+    Network, action, bounds, brute_force, calls, causality, clocks, contract, engine, error,
+    explanation, fusion, ghost, histories, obsolete_messages, picture, prefix, property,
+    quiet_suffix, refinement, scope, state, subsumption, symmetry, value, variant, world,
 };
 #[doc(inline)]
 pub use quorate_checker_stateright as reference;
@@ -73,4 +80,4 @@ pub use quorate_checker_stateright as reference;
 pub use quorate_drawing as drawing;
 #[doc(no_inline)]
 pub use quorate_simulation as simulation;
-pub use report::{counterexample, stored, trace};
+pub use traces::{counterexample, saved_trace, trace};

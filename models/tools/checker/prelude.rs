@@ -14,13 +14,13 @@ pub use quorate_machine::{
 pub use serde;
 
 pub use crate::Network;
+pub use crate::action::Cut;
+pub use crate::calls::{LINEARIZABLE, MachineOf, RETURNS, TOLERATES, WorldOf};
 pub use crate::check::{Assertions, Check};
 pub use crate::cli::Main;
-pub use crate::world::action::Cut;
-pub use crate::world::calls::{LINEARIZABLE, MachineOf, RETURNS, TOLERATES, WorldOf};
-pub use crate::world::ghost::{Ghost, NoGhost};
-pub use crate::world::picture::{Picture, Tile};
-pub use crate::world::refinement::REFINES;
-pub use crate::world::scope::{observed, of_clients, of_nodes};
-pub use crate::world::state::Envelope;
+pub use crate::ghost::{Ghost, NoGhost};
+pub use crate::picture::{Picture, Tile};
+pub use crate::refinement::REFINES;
+pub use crate::scope::{observed, of_clients, of_nodes};
+pub use crate::state::Envelope;
 pub use crate::world::{Byzantine, Domains, TransitionKind, World, kind};

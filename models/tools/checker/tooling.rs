@@ -11,10 +11,11 @@ pub use crate::cli::check::hosts::set_network;
 pub use crate::cli::check::order::cheapest_first;
 pub use crate::cli::printing::thousands;
 pub use crate::cli::progress::advise_if_slow;
-pub use crate::cli::saved::{OpenError, is_trace, replay_traces};
+pub use crate::cli::saved_traces::{OpenError, is_trace, replay_traces};
 use crate::engine::ignore_progress;
 use crate::error::CheckError;
-pub use crate::report::{export, growth, record, replay};
+pub use crate::presentation::{export, growth, record};
+pub use crate::traces::replay;
 
 /// Finds a counterexample, and converts it to a script that `quorate-server-simulation` replays in
 /// real processes. Returns `None` if the world has no counterexample.

@@ -1,6 +1,6 @@
 //! The nodes, clients and bounds of a world.
 
-use quorate_checker::bounded::Bound;
+use quorate_checker::bounds::Bound;
 use quorate_commit::paxos_commit::{PaxosCommit, Phase, Timeouts, Timer};
 use quorate_machine::Quorums;
 

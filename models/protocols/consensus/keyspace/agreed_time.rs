@@ -6,7 +6,7 @@
 //! behaviour. During the search, n3 takes no part, no timer fires, and the view does not change.
 //! These bounds are lifted in the fault-free runs that check progress.
 
-use quorate_checker::bounded::Bound;
+use quorate_checker::bounds::Bound;
 use quorate_checker::ghost::NoGhost;
 use quorate_consensus::pbft::{self, Event, Message, Pbft, Sizes, Timer, Watermarks};
 use quorate_values::kv::{Operation, RequestId};

@@ -22,7 +22,7 @@ mod specification;
 
 use std::time::Duration;
 
-use quorate_checker::bounded::Bound;
+use quorate_checker::bounds::Bound;
 use quorate_checker::calls::RETURNS;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::ghost::Ghost;

@@ -22,7 +22,7 @@
 use quorate_checker::action::Cut;
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::ghost::Ghost;
-use quorate_checker::obsolete as reduction;
+use quorate_checker::obsolete_messages as reduction;
 use quorate_checker::scope::{observed, of_clients};
 use quorate_checker::state::nobody_waits;
 use quorate_checker::tooling::AnyWorld;

@@ -1,6 +1,6 @@
 //! Lease-based reads, with clocks that may drift (thesis §6.4.1).
 //!
-//! Two timers of a node are [timed](quorate_checker::timed): the election timer fires after
+//! Two timers of a node are [timed](quorate_checker::clocks): the election timer fires after
 //! [`TIMEOUT`] ticks of its clock or at any time later, and the lease timer fires [`DRIFT`] ticks
 //! sooner. All other timers fire at any time, and each clock ticks at any pace. The
 //! [`LeaseHistory`] measures how far the clocks differ. The properties assume that the leader's
@@ -13,12 +13,12 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use quorate_checker::bounded::Bound;
+use quorate_checker::bounds::Bound;
 use quorate_checker::check::Check;
+use quorate_checker::clocks::{Count, Timed, TimedEvent, TimedTimer, Timing};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, deliver, fire, pattern};
 use quorate_checker::scope::observed;
-use quorate_checker::timed::{Count, Timed, TimedEvent, TimedTimer, Timing};
 use quorate_checker::variant::{Make, Variant};
 use quorate_checker::world::{World, kind};
 use quorate_consensus::raft::{

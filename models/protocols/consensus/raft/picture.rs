@@ -2,8 +2,8 @@
 //! term. Entries that the member knows to be committed are settled. A leader also shows the index
 //! that each follower is known to match, and its reads in progress.
 
+use quorate_checker::clocks::TimedVolatile;
 use quorate_checker::picture::{Picture, Tile, nodes};
-use quorate_checker::timed::TimedVolatile;
 use quorate_common_models::picture::{
     keyspace, operation, sessions, unless_empty, unless_zero, values, watches, with_facts,
 };

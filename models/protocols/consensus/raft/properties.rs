@@ -1,9 +1,9 @@
 //! The properties of Raft: Figure 3 of the paper, and those of replication, clients and extensions.
 
+use quorate_checker::clocks::{Timed, Timing};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Observed, Snapshot};
-use quorate_checker::timed::{Timed, Timing};
 use quorate_checker::world::World;
 use quorate_consensus::raft::{
     Application, Durable, Index, KeyValues, Log, Membership, Position, Role, Volatile,

@@ -26,11 +26,11 @@ mod worlds;
 
 use std::time::Duration;
 
-use quorate_checker::bounded::Bound;
+use quorate_checker::bounds::Bound;
 use quorate_checker::check::Check;
+use quorate_checker::clocks::{Timed, TimedEvent};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::scope::{observed, of_nodes};
-use quorate_checker::timed::{Timed, TimedEvent};
 use quorate_checker::tooling::AnyWorld;
 use quorate_checker::variant::{Make, Modification, Variant};
 use quorate_checker::world::{TransitionKind, World};

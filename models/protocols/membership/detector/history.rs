@@ -1,7 +1,7 @@
 //! The history variable (ghost) of the failure detector's model. It records the crashes, the
 //! suspicions, and the number of mistakes, that is, suspicions of a live node.
 
-use quorate_checker::timed::TimedCluster;
+use quorate_checker::clocks::TimedCluster;
 use quorate_membership::detector::Event;
 
 use super::Setting;

@@ -1,6 +1,6 @@
 //! The model of [`quorate_membership::detector`].
 
-use quorate_checker::timed::TimedCluster;
+use quorate_checker::clocks::TimedCluster;
 use quorate_membership::detector::Detector;
 
 mod bugs;

@@ -13,7 +13,7 @@
 //! matter, because no member sees in a tick what another one does in the same tick. So the members
 //! take turns, which is a partial-order reduction.
 
-use quorate_checker::timed::{ClusterStep, SystemModel, TimedNodeOf};
+use quorate_checker::clocks::{ClusterStep, SystemModel, TimedNodeOf};
 use quorate_membership::detector::{Detector, Event, Message, Timer};
 
 use crate::prelude::*;

@@ -1,8 +1,8 @@
 //! Draws the cluster: a row for each member, with its verdict on each peer. Under a trusted peer
 //! stand the ticks for which it has been silent, and the timeout after which it will be suspected.
 
+use quorate_checker::clocks::{SystemModel, TimedCluster, TimedNodeOf};
 use quorate_checker::picture::{Drawn, Picture, Tile};
-use quorate_checker::timed::{SystemModel, TimedCluster, TimedNodeOf};
 use quorate_common_models::picture::{GREEN, RED};
 use quorate_membership::detector::{Detector, Timer, Verdict};
 

@@ -6,8 +6,8 @@
 
 use std::marker::PhantomData;
 
+use quorate_checker::clocks::{Count, TimedEvent};
 use quorate_checker::refinement::{Contains, StateRef, Step};
-use quorate_checker::timed::{Count, TimedEvent};
 use quorate_membership::lease::{Event, Holder, Lease, Message, Outcome, RequestId, Timer};
 use quorate_prover::{Abstraction, Refinement, Specification, Trusted, Value, View, pair};
 

@@ -1,7 +1,7 @@
 //! The history variable (ghost) of the lease model. It records the holders, the fencing tokens, and
 //! the drift of the clocks. A *term* is the time for which a lease is granted.
 
-use quorate_checker::timed::TimedEvent;
+use quorate_checker::clocks::TimedEvent;
 use quorate_membership::lease::{Epoch, Event, Outcome, RequestId, Timer};
 
 use super::{AUTHORITY, TERM, TimedLease};

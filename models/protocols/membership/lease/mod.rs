@@ -3,13 +3,13 @@
 //! An *authority* grants the lease to one *holder* at a time, for a fixed time, the *term*. Each
 //! lease has a fencing *token*, with which its holder writes to a *resource*.
 //!
-//! Terms are [timed](quorate_checker::timed): a tick is a millisecond, and a term lasts three
+//! Terms are [timed](quorate_checker::clocks): a tick is a millisecond, and a term lasts three
 //! ticks. Clocks may drift by any amount. The [history](History) records when they drift past the
 //! bound; from then on *one holder at a time* is not required, but all other properties still are.
 
+use quorate_checker::clocks::{Count, Timed, TimedEvent, Timing};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::state::Client;
-use quorate_checker::timed::{Count, Timed, TimedEvent, Timing};
 use quorate_membership::lease::{Call, Event, Lease, Timer};
 
 mod abstraction;

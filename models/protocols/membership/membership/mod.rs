@@ -9,7 +9,7 @@
 
 use std::fmt;
 
-use quorate_checker::bounded::Bound;
+use quorate_checker::bounds::Bound;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::scope::{observed, of_nodes};

@@ -9,9 +9,9 @@
 
 use std::sync::Arc;
 
+use quorate_checker::clocks::TimedCluster;
 use quorate_checker::error::CheckError;
 use quorate_checker::refinement::{Conclusion, Oracle, Refusal, StateRef, Step};
-use quorate_checker::timed::TimedCluster;
 use quorate_membership::split_brain::{self, Roster, SplitBrain, Status, Timer, Verdict, resolve};
 use quorate_prover::{Abstraction, Quorum, Refinement, Specification, Suggestions, Value, View};
 

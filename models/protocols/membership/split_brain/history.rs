@@ -1,7 +1,7 @@
 //! The history variable (ghost) of split-brain prevention. It records the status of each node, and
 //! how nodes answered after they had stepped aside (stopped serving).
 
-use quorate_checker::timed::TimedCluster;
+use quorate_checker::clocks::TimedCluster;
 use quorate_membership::split_brain::{Answer, Event, Status};
 
 use super::synchronous::{NodeEvent, Synchronous};

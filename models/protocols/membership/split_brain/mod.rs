@@ -7,7 +7,7 @@
 //! This file checks the machine in [synchronous] clusters. The module [`views`] checks the
 //! resolvers alone, on every view of a few members.
 
-use quorate_checker::timed::TimedCluster;
+use quorate_checker::clocks::TimedCluster;
 use quorate_membership::split_brain::{
     Alone, Durable, SplitBrain, Stage, Status, Strategy, Timing, Verdict, resolve,
 };

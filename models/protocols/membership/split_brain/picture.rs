@@ -1,8 +1,8 @@
 //! Draws the cluster: the links that are cut, and a row for each node with its status and the nodes
 //! that it hears. The nodes are named by letters, as in the steps of a trace.
 
+use quorate_checker::clocks::TimedCluster;
 use quorate_checker::picture::{Drawn, Picture, Tile};
-use quorate_checker::timed::TimedCluster;
 use quorate_common_models::picture::{BLUE, GREEN, RED, YELLOW, list, with_facts};
 use quorate_membership::split_brain::Status;
 

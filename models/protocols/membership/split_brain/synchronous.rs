@@ -8,7 +8,7 @@
 //! The checker sees the whole cluster as a single node, n0. To avoid confusion with that node,
 //! traces call the cluster's nodes A, B, C.
 
-use quorate_checker::timed::{ClusterStep, SystemModel, TimedCluster, TimedNodeOf};
+use quorate_checker::clocks::{ClusterStep, SystemModel, TimedCluster, TimedNodeOf};
 use quorate_membership::split_brain::{
     Call, Event, Message, Roster, SplitBrain, Stage, Status, Timer, View,
 };

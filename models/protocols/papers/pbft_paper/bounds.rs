@@ -1,9 +1,9 @@
 //! The bounds that keep the worlds small, and the messages that the search may drop. Quiet
 //! suffixes, which check progress, run replicas without any of these bounds.
 
+use quorate_checker::calls::MachineOf;
 use quorate_checker::state::{Envelope, NodeState};
 use quorate_checker::variant::Modification;
-use quorate_checker::world::calls::MachineOf;
 use quorate_machine::protocol::Member;
 use quorate_machine::{Input, NodeId, NodeSet, Outbox, Output, State};
 use quorate_papers::pbft::{

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
+use quorate_checker::calls::RETURNS_ONCE;
 use quorate_checker::prelude::*;
 use quorate_checker::state::NodeState;
-use quorate_checker::world::calls::RETURNS_ONCE;
 use quorate_machine::protocol::{Answer, Numbered};
 use quorate_papers::pbft::{Digest, Durable, Operation, Pbft, Phase, Timer};
 

@@ -3,7 +3,7 @@
 //! This file has the worlds of reads and writes at consistency levels. Further worlds are in the
 //! modules `repair`, `transactions` and `request_ids`.
 
-use quorate_checker::bounded::Bound;
+use quorate_checker::bounds::Bound;
 use quorate_checker::refinement::REFINES;
 use quorate_checker::world::Draw;
 use quorate_storage::database::{

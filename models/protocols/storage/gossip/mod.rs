@@ -15,7 +15,7 @@ use quorate_storage::gossip::{
 use quorate_values::clock::Vector;
 
 use quorate_checker::action::Cut;
-use quorate_checker::bounded::Bound;
+use quorate_checker::bounds::Bound;
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::refinement::REFINES;
 use quorate_checker::scope::of_nodes;

@@ -9,7 +9,7 @@
 //! nodes. *Sweeps* over a tree, and *polls* if the sweeps stall, find the *stable* logical time, up
 //! to which all members have seen all writes. Tombstones up to that time are removed.
 
-use quorate_checker::bounded::Bound;
+use quorate_checker::bounds::Bound;
 use quorate_checker::prefix::{N0, N1, N2, N3, client_calls, deliver, fire, pattern};
 use quorate_checker::refinement::REFINES;
 use quorate_storage::gossip::{Call, Digest, Gossip, Message, Timer, Update, VALUE_BYTES_MAX};

@@ -4,7 +4,7 @@
 //! settled. Until the switch, proposing the opposite change aborts it. The members choose each step
 //! by Paxos. A *stage* is the ring's epoch together with the last step.
 
-use quorate_checker::bounded::Bound;
+use quorate_checker::bounds::Bound;
 use quorate_checker::prefix::{N0, N1, N2, N3, PrefixStep, client_calls, deliver, pattern};
 use quorate_storage::database::{self, Database};
 use quorate_storage::rebalance::{

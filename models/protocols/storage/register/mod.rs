@@ -2,7 +2,7 @@
 
 use quorate_checker::refinement::REFINES;
 use quorate_checker::world::Draw;
-use quorate_checker::{obsolete as reduction, symmetry};
+use quorate_checker::{obsolete_messages as reduction, symmetry};
 use quorate_machine::Quorums;
 use quorate_storage::register::{
     Call, Event, Message, Reads, Register, Tag, Timeouts, Timer, Version,
@@ -20,7 +20,9 @@ mod simulation;
 pub use abstraction::{SPECIFICATION, refinement};
 use bugs::Bug;
 pub use history::History;
-use obsolete::{obsolete_at_receiver, obsolete_at_receiver_except_stores, obsolete_at_sender};
+use obsolete_messages::{
+    obsolete_at_receiver, obsolete_at_receiver_except_stores, obsolete_at_sender,
+};
 pub use simulation::SimulatedRegister;
 
 use crate::prelude::*;

@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use quorate_checker::bounded::Bound;
+use quorate_checker::bounds::Bound;
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{Snapshot, nobody_waits};

@@ -3,10 +3,10 @@
 use quorate_checker_core::tooling::{AnyWorld, Enlargement};
 use quorate_drawing::{Counterexample, text};
 
-use super::{Check, Report, Sampling, Settings};
+use crate::check::{Check, Report, Sampling, Settings};
 use crate::engine::ignore_progress;
 use crate::error::CheckError;
-use crate::report::stored::{self, Ending};
+use crate::traces::saved_trace::{self, Ending};
 
 const SIMULATED_SEEDS: u64 = 200;
 
@@ -71,7 +71,7 @@ pub trait Assertions {
     /// ```
     ///
     /// The test also passes if a later step has become impossible, which is how most fixes work. A
-    /// message that has only got a new name or field is [still followed](stored::follow).
+    /// message that has only got a new name or field is [still followed](saved_trace::follow).
     ///
     /// # Panics
     ///
@@ -123,7 +123,7 @@ impl Assertions for AnyWorld {
 
     fn assert_replay_passes(&self, text: &str) {
         let name = self.name();
-        let replayed = match stored::replay(name, self, text) {
+        let replayed = match saved_trace::replay(name, self, text) {
             Ok(replayed) => replayed,
             Err(error) => panic!("{name}: {error}"),
         };

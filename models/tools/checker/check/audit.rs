@@ -4,10 +4,10 @@
 
 use quorate_checker_core::tooling::{AnyWorld, Condition, Property, guarded};
 
-use super::{Check, Expected, Size};
+use crate::check::{Check, Expected, Size};
 use crate::engine::{Options, Stop, Workers, check_dropped, ignore_progress, search_with};
 use crate::error::{CheckError, Rule};
-use crate::world::property::Kind;
+use crate::property::Kind;
 
 /// Limits on the number of states that an audit examines.
 #[derive(Clone, Copy)]

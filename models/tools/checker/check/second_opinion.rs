@@ -3,12 +3,12 @@
 
 use quorate_checker_core::tooling::{AnyWorld, guarded};
 
-use super::{Check, Compared, Engine, Expected, Report, Settings};
+use crate::action::Action;
+use crate::check::{Check, Compared, Engine, Expected, Report, Settings};
 use crate::engine::{Subsumption, Verdict, Watch, ignore_progress};
 use crate::error::CheckError;
+use crate::property::Kind;
 use crate::reference::{self, Found};
-use crate::world::action::Action;
-use crate::world::property::Kind;
 
 /// The way in which stateright confirmed a seeded bug.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

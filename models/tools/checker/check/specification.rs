@@ -2,7 +2,7 @@
 
 use quorate_checker_core::tooling::{AnyWorld, guarded};
 
-use super::Report;
+use crate::check::Report;
 use crate::engine::{Verdict, Workers};
 use crate::error::CheckError;
 use crate::refinement::{Conclusion, Part};

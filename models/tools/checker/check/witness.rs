@@ -7,12 +7,12 @@ use std::sync::Arc;
 
 use quorate_checker_core::tooling::{AnyWorld, Condition, Parts, Scope, guarded};
 
-use super::{Check, Settings};
 use crate::brute_force;
+use crate::check::{Check, Settings};
 use crate::engine::{Options, Watch, example, ignore_progress, search};
 use crate::error::CheckError;
-use crate::report::trace::{Source, Trace};
-use crate::world::property::Kind;
+use crate::property::Kind;
+use crate::traces::trace::{Source, Trace};
 
 const ALL_RETURN: &str = "all calls return";
 const MOST_HOLD: &str = "the most `sometimes` properties hold at once";

@@ -6,11 +6,11 @@ use std::path::PathBuf;
 use clap::builder::RangedU64ValueParser;
 use clap::{Arg, ArgMatches, Args, CommandFactory as _, Parser, Subcommand, ValueEnum};
 
-use super::selection::Selection;
-use super::simulate::Simulate;
 use crate::check::{Check, Engine, Suite};
 use crate::cli::program;
-use crate::report::origin::quoted;
+use crate::cli::selection::Selection;
+use crate::cli::simulate::Simulate;
+use crate::traces::origin::quoted;
 
 /// Checks distributed protocols in every reachable state of finite worlds, and shows how seeded
 /// bugs violate them.

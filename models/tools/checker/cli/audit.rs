@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-use super::selection::Selection;
 use crate::check::{Check, Expected, Suite};
+use crate::cli::selection::Selection;
 
 pub(super) fn audit(
     registry: &[Suite],

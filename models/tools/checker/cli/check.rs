@@ -8,18 +8,18 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use super::arguments::{CheckArguments, Format};
-use super::interrupt::stop_on_interrupt;
-use super::printing::no_verdict;
-use super::saved::{print_next_commands, save};
-use super::verdict::{Shown, Totals, print_heading, print_row};
 use crate::check::{Check, Depth, Engine, Expected, Settings, Suite};
+use crate::cli::arguments::{CheckArguments, Format};
+use crate::cli::check::hosts::processes;
+use crate::cli::check::lanes::run_all;
+use crate::cli::check::order::{Job, cheapest_first};
+use crate::cli::interrupt::stop_on_interrupt;
+use crate::cli::printing::no_verdict;
+use crate::cli::saved_traces::{print_next_commands, save};
+use crate::cli::verdict::{Shown, Totals, print_heading, print_row};
 use crate::engine::{Options, Subsumption, Workers};
-use crate::report::export::json;
-use crate::report::record::Recorder;
-use hosts::processes;
-use lanes::run_all;
-use order::{Job, cheapest_first};
+use crate::presentation::export::json;
+use crate::presentation::record::Recorder;
 
 pub(super) fn check(registry: &[Suite], arguments: &CheckArguments) -> Result<ExitCode, String> {
     let jobs = jobs(registry, arguments)?;

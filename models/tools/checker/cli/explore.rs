@@ -4,9 +4,9 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::ExitCode;
 
-use super::{progress, saved};
 use crate::check::{Check, Suite};
-use crate::report::explorer::{Explorer, Playground, Session};
+use crate::cli::{progress, saved_traces};
+use crate::presentation::explorer::{Explorer, Playground, Session};
 
 /// Serves the counterexample of a check, if it has one, and the playground. Unless the user has
 /// named the check, or the program has only one protocol, nothing is searched, and the playground
@@ -48,8 +48,8 @@ pub(super) fn of_file(
     address: SocketAddr,
 ) -> Result<ExitCode, String> {
     let listener = listen(address)?;
-    let ((protocol, check), replayed) = saved::open(registry, file)?;
-    saved::warn_of_changes(&replayed);
+    let ((protocol, check), replayed) = saved_traces::open(registry, file)?;
+    saved_traces::warn_of_changes(&replayed);
     let run = &replayed.run;
     let copy = check.world().copy_named(&run.world)?;
     let world = copy.with_forgeries_of(&replayed.path);

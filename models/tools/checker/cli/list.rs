@@ -2,11 +2,11 @@
 
 use std::process::ExitCode;
 
-use super::arguments::Format;
-use super::printing::print_wrapped;
-use super::selection::{chosen, find};
 use crate::check::{Check, Suite};
-use crate::report::export::{Listed, json};
+use crate::cli::arguments::Format;
+use crate::cli::printing::print_wrapped;
+use crate::cli::selection::{chosen, find};
+use crate::presentation::export::{Listed, json};
 
 pub(super) fn list(
     registry: &[Suite],

@@ -8,9 +8,9 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 use quorate_checker_core::tooling::resident_megabytes;
 use quorate_drawing::text::wrap;
 
-use super::interrupt::{stop_on_interrupt, unless};
-use super::printing::thousands;
 use crate::check::{Check, Expected, Size};
+use crate::cli::interrupt::{stop_on_interrupt, unless};
+use crate::cli::printing::thousands;
 use crate::engine::{Progress, Violation, Watch};
 
 /// The time before the first line of progress is printed, if standard error is not a terminal.

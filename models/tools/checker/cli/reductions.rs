@@ -2,8 +2,8 @@
 
 use std::process::ExitCode;
 
-use super::selection::Selection;
 use crate::check::{Check, Count, Depth, Expected, Reductions, Suite};
+use crate::cli::selection::Selection;
 
 pub(super) fn reductions(
     registry: &[Suite],

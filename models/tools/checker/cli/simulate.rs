@@ -11,13 +11,13 @@ use quorate_checker_core::tooling::Enlargement;
 use quorate_drawing::text;
 use quorate_simulation::{Failure, Options, Simulated, Tally};
 
-use super::explore::{self, listen, serve};
-use super::printing::{no_verdict, print_wrapped};
-use super::saved::{print_next_commands, save};
-use super::selection::{names, select};
-use super::verdict::{Shown, count_runs, failed, not_caught, print_row, sampled};
 use crate::check::{Check, Expected, RUNS_MIN, Sampling, Suite};
-use crate::report::explorer::Session;
+use crate::cli::explore::{self, listen, serve};
+use crate::cli::printing::{no_verdict, print_wrapped};
+use crate::cli::saved_traces::{print_next_commands, save};
+use crate::cli::selection::{names, select};
+use crate::cli::verdict::{Shown, count_runs, failed, not_caught, print_row, sampled};
+use crate::presentation::explorer::Session;
 
 /// The most members of a subject. Some subjects need one more node, which is no member.
 const SUBJECT_MEMBERS_MAX: usize = 63;

@@ -5,29 +5,29 @@ use std::process::ExitCode;
 
 use quorate_drawing::{Counterexample, svg, text};
 
-use super::arguments::TraceFormat;
-use super::printing::no_verdict;
-use super::{progress, saved};
 use crate::check::{Check, Suite};
-use crate::report::counterexample::describe;
-use crate::report::export::json;
-use crate::report::fault_free;
-use crate::report::trace::Source;
+use crate::cli::arguments::TraceFormat;
+use crate::cli::printing::no_verdict;
+use crate::cli::{progress, saved_traces};
+use crate::presentation::export::json;
+use crate::traces::counterexample::describe;
+use crate::traces::good_run;
+use crate::traces::trace::Source;
 
 pub(super) fn of_file(
     registry: &[Suite],
     file: &Path,
     format: TraceFormat,
 ) -> Result<ExitCode, String> {
-    let (_, replayed) = saved::open(registry, file)?;
-    saved::warn_of_changes(&replayed);
+    let (_, replayed) = saved_traces::open(registry, file)?;
+    saved_traces::warn_of_changes(&replayed);
     print(&replayed.run, format);
     Ok(ExitCode::SUCCESS)
 }
 
 pub(super) fn fault_free((protocol, check): (&Suite, &Check), format: TraceFormat) -> ExitCode {
     let world = check.world();
-    let (path, violated) = fault_free::run(&world);
+    let (path, violated) = good_run::run(&world);
     print(
         &describe(protocol.name, &world, violated, &path, Source::Given),
         format,

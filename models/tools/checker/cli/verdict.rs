@@ -4,7 +4,7 @@ use quorate_drawing::text::wrap;
 
 use crate::check::{Check, Engine, Expected, FailingRun, Report, Suite};
 use crate::cli::printing::{print_wrapped, thousands};
-use crate::report::origin::{Source, command};
+use crate::traces::origin::{Source, command};
 
 /// The parts of a report that are printed only on request.
 #[derive(Clone, Copy)]

@@ -1,10 +1,10 @@
-//! The search engine: breadth-first over every reachable state of a [`World`](crate::world::World),
+//! The search engine: breadth-first over every reachable state of a [`World`](crate::worlds::world::World),
 //! or [by subsumption](crate::reductions::subsumption) over only the states that no other state
 //! covers with more messages in flight. `stages.rs` chooses between the two, and `blame.rs` finds
 //! the worst fault if progress has failed. `sample.rs` gives random runs the same kind of outcome.
 //!
 //! The engine finds the same states as a naive search that calls
-//! [`AnyWorld::apply`](crate::world::AnyWorld::apply) for every action; a test compares the two on
+//! [`AnyWorld::apply`](crate::worlds::any_world::AnyWorld::apply) for every action; a test compares the two on
 //! random worlds. A state is a short vector of numbers, each of which stands for a node, a message
 //! or the environment (see `space.rs`). The engine
 //!
@@ -45,43 +45,45 @@
 
 mod blame;
 mod coverage;
+pub(crate) mod hosts;
 mod outcome;
-mod properties;
-pub(crate) mod sample;
+pub(crate) mod properties;
+pub(crate) mod run_statistics;
 mod search;
 mod space;
 mod stages;
 pub(crate) mod storage;
 mod successors;
+pub(crate) mod symmetry_images;
 mod workers;
 
 use std::collections::HashSet;
 use std::ops::ControlFlow;
 
-use crate::error::CheckError;
-use crate::rules::guard::{guarded, raise};
-use crate::world::AnyWorld;
-use crate::world::action::Action;
-use crate::world::property::Kind;
-pub use coverage::TransitionCount;
-pub use outcome::{
+pub use crate::engine::coverage::TransitionCount;
+pub use crate::engine::outcome::{
     Finding, Obstacle, Options, Outcome, Progress, SMALL, Stop, Subsumed, Subsumption,
     SubsumptionBug, Verdict, Violation, Watch, collision,
 };
-use properties::cycles;
-pub use properties::dropped::check_dropped;
-use search::Search;
-pub use space::Sizes;
-use space::Space;
-use stages::actions;
-pub use workers::Workers;
-pub use workers::processes::Processes;
+use crate::engine::properties::cycles;
+pub use crate::engine::properties::obsolescence_audit::check_dropped;
+use crate::engine::search::Search;
+pub use crate::engine::space::Sizes;
+use crate::engine::space::Space;
+use crate::engine::stages::actions;
+pub use crate::engine::workers::Workers;
+pub use crate::engine::workers::processes::Processes;
+use crate::error::CheckError;
+use crate::nodes::panics::{guarded, raise};
+use crate::properties::property::Kind;
+use crate::states::action::Action;
+use crate::worlds::any_world::AnyWorld;
 
 const READABLE: &str = "states on disk can be read back";
 
 /// Explores `world` with one worker. Calls `watch` regularly, which may stop the search.
 ///
-/// If a [quiet suffix](crate::world::quiet_suffix) violates a safety property, the verdict names
+/// If a [quiet suffix](crate::steps::quiet_suffix) violates a safety property, the verdict names
 /// that property, and the trace ends in the state from which the quiet suffix starts. Such a
 /// violation is reported only if the search finds none in its own states. A lack of progress is
 /// reported only if a search for safety alone finds nothing in its first 500,000 states.
@@ -158,3 +160,7 @@ pub(crate) fn environments(world: &AnyWorld) -> (usize, HashSet<u128>) {
     };
     (vectors.len(), (0..vectors.len()).map(environment).collect())
 }
+
+/// The mean number of steps of a random walk that tests the soundness of a reduction. A walk ends
+/// earlier if no action is possible.
+pub(crate) const WALK: usize = 100;

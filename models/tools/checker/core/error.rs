@@ -1,10 +1,12 @@
 //! The reasons why a check can end without a verdict.
 
 use std::path::PathBuf;
+use std::time::Duration;
 
 use thiserror::Error;
 
-use crate::tooling::network::NetworkError;
+#[cfg(doc)]
+use crate::engine::hosts::Hosts;
 
 /// The reason why a check has no verdict. Each message says what to change.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -281,4 +283,28 @@ impl Rule {
             evidence,
         }
     }
+}
+
+const AGAIN: &str = "Start all processes again: with --checkpoint DIR, the same commands resume.";
+
+/// The reason why processes cannot search together. The `process` field of a variant holds the
+/// [name](Hosts::name) of the process concerned.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[expect(missing_docs, reason = "the messages explain the fields")]
+pub enum NetworkError {
+    #[error("{process} cannot connect: {reason}. Check the list of hosts and --process.")]
+    Setup { process: String, reason: String },
+    #[error(
+        "after {} s there is still no connection to {missing}. Start every process of the list.",
+        .waited.as_secs()
+    )]
+    Absent { missing: String, waited: Duration },
+    #[error("{process} has been silent for {} s. {AGAIN}", .waited.as_secs())]
+    Silent { process: String, waited: Duration },
+    #[error("{process} is lost: {reason}. {AGAIN}")]
+    Closed { process: String, reason: String },
+    #[error("{process} has ended: it was interrupted, or was given other checks. {AGAIN}")]
+    Ended { process: String },
+    #[error("{process} reports: {reason}")]
+    Reported { process: String, reason: String },
 }

@@ -4,45 +4,51 @@
 //! Begin with [`AnyWorld`], the form in which every tool takes a world. A [`Run`] takes the steps
 //! that a tool chooses, and [`guarded`] turns the panics of a protocol into errors.
 
-pub mod network;
+/// The interface between a search and the connections of its processes.
+pub mod network {
+    pub use crate::engine::hosts::*;
+    pub use crate::error::NetworkError;
+}
 
 // A world and its parts, with their types erased.
-pub use crate::world::builder::bounds::Assumption;
-pub use crate::world::builder::faults::Faults;
-pub use crate::world::erased::AnyWorld;
-pub use crate::world::ghost::erased::AnyGhost;
-pub use crate::world::input::NodeInput;
-pub use crate::world::node::{AnyNode, Effect};
-pub use crate::world::property::erased::{Condition, Pairs, Plan, Property, Scope};
-pub use crate::world::state::parts::Parts;
+pub use crate::faults::budget::Faults;
+pub use crate::nodes::input::NodeInput;
+pub use crate::nodes::node::{AnyNode, Effect};
+pub use crate::properties::property::any_property::{Condition, Pairs, Plan, Property, Scope};
+pub use crate::states::ghost::any_ghost::AnyGhost;
+pub use crate::states::state::parts::Parts;
+pub use crate::worlds::any_world::AnyWorld;
+pub use crate::worlds::builder::bounds::Assumption;
 
 // Single runs, for simulations and the playground.
-pub use crate::engine::sample::Sample;
-pub use crate::world::enlarged::Enlargement;
-pub use crate::world::playground::Switches;
-pub use crate::world::run::{Outputs, Run, Shrunk, shrink};
+pub use crate::engine::run_statistics::Sample;
+pub use crate::runs::enlargement::Enlargement;
+pub use crate::runs::playground::Switches;
+pub use crate::runs::run::{Outputs, Run, Shrunk, shrink};
 
 // The material of reports and counterexamples.
-pub use crate::world::deviation::Conduct;
-pub use crate::world::explanation::notes::{Notes, explanations};
-pub use crate::world::narration::{failure, network_changes, outputs, sentence_in};
-pub use crate::world::quiet_suffix::log::{Cause, Log, Taken};
-pub use crate::world::transition_kind::expression_for;
-pub use crate::world::variant::suspension::as_correct;
+pub use crate::nodes::suspension::as_correct;
+pub use crate::properties::explanation::notes::{Notes, explanations};
+pub use crate::states::transition_kind::expression_for;
+pub use crate::steps::deviation::Conduct;
+pub use crate::steps::narration::{failure, network_changes, outputs, sentence_in};
+pub use crate::steps::quiet_suffix::log::{Cause, Log, Taken};
 
 // The guards around the user's code.
-pub use crate::rules::guard::{Panic, guarded, panic_message, quietly};
-pub use crate::rules::inspector::SAMPLES;
-pub use crate::rules::watchdog::resident_megabytes;
+pub use crate::nodes::panics::{Panic, guarded, panic_message, quietly};
+pub use crate::nodes::watchdog::resident_megabytes;
+pub use crate::steps::inspector::SAMPLES;
 
 // The means by which the host of a library builds its worlds.
-pub use crate::world::bounded::filters::note_filter;
-pub use crate::world::builder::safety::with_built_in;
-pub use crate::world::sampled::{SampledMachines, reworded_in_simulations, simulated_by};
-pub use crate::world::work::{Required, with_work};
+pub use crate::nodes::bound_reports::note_filter;
+pub use crate::worlds::builder::safety::with_built_in;
+pub use crate::worlds::builder::work::{Required, with_work};
+pub use crate::worlds::simulation_machines::{
+    SampledMachines, reworded_in_simulations, simulated_by,
+};
 
 // A machine for the real processes that replay a counterexample.
-pub use crate::world::encoded::{Bytes, EncodedMachine, EncodedOutput, LocalInput, Stepped};
+pub use crate::nodes::byte_machine::{Bytes, EncodedMachine, EncodedOutput, LocalInput, Stepped};
 
 // The engine's containers, for their tests.
 pub use crate::engine::storage::level::Level;

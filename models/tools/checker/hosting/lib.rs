@@ -57,36 +57,26 @@
 //! world.assert_holds();
 //! ```
 
-mod alive;
-mod answers;
 #[cfg(feature = "tokio")]
 pub mod asynchronous;
-mod bounds;
-mod canonical;
-pub mod channel;
-mod cluster;
-mod draw;
-mod forgers;
-mod hosted;
+mod instances;
 mod library;
-mod live;
-pub mod log;
-mod opaque;
 #[cfg(feature = "tokio")]
 mod panics;
-mod replay;
-pub mod replicas;
-mod states;
+mod values;
+mod worlds;
 
-pub use answers::{Answering, AnsweringWorld, Calls};
-pub use cluster::{Cluster, History, InFlight, LibraryWorld, Observer, messages, views};
-pub use draw::choose;
-pub use hosted::Hosted;
+pub use instances::machine::Hosted;
+pub use instances::random_draws::choose;
 pub use library::{ByDebug, Fallible, Input, Io, Library, Plain};
-pub use opaque::Opaque;
 pub use quorate_checker as checker;
 pub use quorate_checker::world::Draw;
 pub use quorate_machine::protocol::Numbered;
+pub use values::opaque_value::Opaque;
+pub use worlds::answers::{Answering, AnsweringWorld, Calls};
+pub use worlds::cluster::{Cluster, History, InFlight, LibraryWorld, Observer, messages, views};
+#[doc(inline)]
+pub use worlds::{channel, log, replicas};
 
 /// The names that glue and its worlds need.
 pub mod prelude {

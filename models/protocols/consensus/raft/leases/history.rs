@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use quorate_checker::clocks::{Timed, TimedEvent};
 use quorate_checker::ghost::Ghost;
-use quorate_checker::timed::{Timed, TimedEvent};
 use quorate_consensus::raft::{Application, Call, Event, KeyValues, Reply, Timer};
 use quorate_machine::{Machine, NodeId};
 

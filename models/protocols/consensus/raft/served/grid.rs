@@ -9,10 +9,10 @@
 //! time, no search ends. The [simulation](crate::raft::SimulatedRaft) has those timers.
 
 use quorate_checker::check::Check;
+use quorate_checker::clocks::TimedTimer;
 use quorate_checker::prefix::{N0, N1, N2, PrefixStep, deliver, fire, pattern};
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::Snapshot;
-use quorate_checker::timed::TimedTimer;
 use quorate_checker::tooling::AnyWorld;
 use quorate_checker::world::{TransitionKind, World};
 use quorate_consensus::raft::MemberChange::Remove;

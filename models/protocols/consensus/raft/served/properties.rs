@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use quorate_checker::clocks::{Timed, TimedTimer};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::state::{NodeState, Snapshot};
-use quorate_checker::timed::{Timed, TimedTimer};
 use quorate_consensus::raft::server::{self, Message, Server, Timer};
 use quorate_consensus::raft::{
     self, Command, CurrentMembership, Entry, Flow, Index, Membership, Role, Snapshots,

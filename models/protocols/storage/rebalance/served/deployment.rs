@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use quorate_checker::bounded::Bound;
+use quorate_checker::bounds::Bound;
 use quorate_storage::database::{
     self, Cell, Conflicts, Database, Durable, Hint, Key, Lineage, OperationId, Stamp, Value,
     Version, Volatile,

@@ -8,13 +8,13 @@ use std::time::Duration;
 use indicatif::ProgressBar;
 use quorate_checker_core::tooling::{AnyWorld, guarded};
 
-use super::order::Job;
 use crate::check::{Engine, Expected, Report, Settings};
+use crate::cli::check::order::Job;
 use crate::cli::interrupt::unless;
 use crate::cli::progress;
 use crate::engine::Progress;
 use crate::error::CheckError;
-use crate::report::growth::growth;
+use crate::presentation::growth::growth;
 
 /// Runs checks in parallel, and passes their reports to `take` in the order of `jobs`.
 pub(super) fn run_all(

@@ -10,13 +10,13 @@
 //! 2. If the trace ends in a state whose quiet suffix violates a safety property, the verdict names
 //!    that property.
 
-use super::outcome::{Finding, Options, Outcome, Stop, Verdict, Watch};
-use super::stages::{self, violated};
-use super::workers::Workers;
+use crate::engine::outcome::{Finding, Options, Outcome, Stop, Verdict, Watch};
+use crate::engine::stages::{self, violated};
+use crate::engine::symmetry_images::{Images, class, swaps};
+use crate::engine::workers::Workers;
 use crate::error::SearchError;
-use crate::reductions::images::{Images, class, swaps};
-use crate::world::property::Kind;
-use crate::world::{AnyWorld, INVARIANTS, NO_PANIC};
+use crate::properties::property::Kind;
+use crate::worlds::any_world::{AnyWorld, INVARIANTS, NO_PANIC};
 
 /// The number of states in which a violation of safety is sought, before a lack of progress is
 /// reported. Without a limit, a user would wait for a whole search although a fault is known.

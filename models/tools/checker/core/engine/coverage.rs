@@ -10,9 +10,9 @@ use std::fmt;
 use quorate_machine::{NodeId, NodeSet};
 use serde::{Deserialize, Serialize};
 
-use super::space::Space;
-use super::storage::numbers::{Input, short};
-use crate::world::TransitionKind;
+use crate::engine::space::Space;
+use crate::engine::storage::numbers::{Input, short};
+use crate::states::transition_kind::TransitionKind;
 
 /// A kind of event, and the number of transitions in which it changed the state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, schemars::JsonSchema)]

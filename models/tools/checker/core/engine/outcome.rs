@@ -11,13 +11,13 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use super::coverage::{self, Influence, TransitionCount};
-use super::space::Sizes;
-use super::storage::numbers::bits;
-use super::storage::table::BITS;
-use crate::world::AnyWorld;
-use crate::world::action::Action;
-use crate::world::property::{Kind, Property};
+use crate::engine::coverage::{self, Influence, TransitionCount};
+use crate::engine::space::Sizes;
+use crate::engine::storage::numbers::bits;
+use crate::engine::storage::table::BITS;
+use crate::properties::property::{Kind, Property};
+use crate::states::action::Action;
+use crate::worlds::any_world::AnyWorld;
 
 /// The condition under which a search stops early.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

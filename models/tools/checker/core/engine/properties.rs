@@ -8,6 +8,7 @@
 //!   matter.
 
 pub(super) mod cycles;
-pub(super) mod dropped;
 pub(super) mod evaluator;
+pub(super) mod obsolescence_audit;
 mod quiet_suffix;
+pub(crate) mod symmetry_audit;

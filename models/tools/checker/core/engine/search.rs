@@ -17,31 +17,31 @@
 pub(super) mod antichains;
 pub(super) mod backlog;
 pub(super) mod partition;
-mod retrace;
 pub(super) mod subsumer;
+mod traces;
 
 use std::sync::Arc;
 
 use hashbrown::HashTable;
 
-use super::coverage::Influence;
-use super::outcome::{Options, Subsumption, SubsumptionBug, Tally};
-use super::properties::evaluator::Evaluator;
-use super::space::Space;
-use super::space::symmetry::Symmetry;
-use super::storage::level::{Chunk, Level};
-use super::storage::memo::Cache;
-use super::storage::numbers::{Fingerprint, StateVector, bits, low, short};
-use super::storage::state_vectors::StateVectors;
-use super::storage::table::Table;
-use super::successors::Successors;
+use crate::engine::coverage::Influence;
+use crate::engine::outcome::{Options, Subsumption, SubsumptionBug, Tally};
+use crate::engine::properties::evaluator::Evaluator;
+use crate::engine::search::antichains::Standing;
+use crate::engine::search::backlog::Backlog;
+use crate::engine::search::partition::Partition;
+use crate::engine::search::subsumer::Subsumer;
+use crate::engine::space::Space;
+use crate::engine::space::symmetry::Symmetry;
+use crate::engine::storage::level::{Chunk, Level};
+use crate::engine::storage::memo::Cache;
+use crate::engine::storage::numbers::{Fingerprint, StateVector, bits, low, short};
+use crate::engine::storage::state_vectors::StateVectors;
+use crate::engine::storage::table::Table;
+use crate::engine::successors::Successors;
 use crate::error::SearchError;
-use crate::rules::inspector::Inspector;
-use crate::world::AnyWorld;
-use antichains::Standing;
-use backlog::Backlog;
-use partition::Partition;
-use subsumer::Subsumer;
+use crate::steps::inspector::Inspector;
+use crate::worlds::any_world::AnyWorld;
 
 pub(crate) struct Search<'w> {
     pub(crate) space: Space<'w>,

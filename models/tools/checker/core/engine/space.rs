@@ -38,23 +38,22 @@ use quorate_machine::NodeId;
 use serde::{Deserialize, Serialize};
 use smallvec::SmallVec;
 
-use super::storage::interned::{Interned, Lists};
-use super::storage::memo::{Memo, WordMap};
-use super::storage::numbers::{
+use crate::engine::space::interner::{
+    Effects, EnvironmentFacts, Interner, NodeStatus, Rules, SetTimer, StateNumbers, Steps,
+};
+use crate::engine::space::obsolescence::Obsolescence;
+use crate::engine::space::orbits::Orbits;
+use crate::engine::storage::interning::{Interned, Lists};
+use crate::engine::storage::memo::{Memo, WordMap};
+use crate::engine::storage::numbers::{
     ActionId, ENVELOPE, ENVIRONMENT, Fingerprint, Input, NODE, NONE, RETRY, StateVector,
     VectorParts, hash_all, low, mix, short, widen,
 };
-use interner::{
-    Effects, EnvironmentFacts, Interner, NodeStatus, Rules, SetTimer, StateNumbers, Steps,
-};
-use obsolescence::Obsolescence;
-use orbits::Orbits;
-
-use crate::reductions::permutation::Permutation;
-use crate::world::AnyWorld;
-use crate::world::property::NewCall;
-use crate::world::state::{Adversary, Client, Notice, Parts, nobody_waits};
-use crate::world::value::fingerprint;
+use crate::properties::property::NewCall;
+use crate::states::state::{Adversary, Client, Notice, Parts, nobody_waits};
+use crate::values::permutation::Permutation;
+use crate::values::value::fingerprint;
+use crate::worlds::any_world::AnyWorld;
 
 /// A state vector and its fingerprint.
 pub(crate) type Fingerprinted = (Vec<u32>, Fingerprint);
@@ -278,7 +277,7 @@ pub(crate) struct Space<'w> {
     pub(crate) orbits: Option<Orbits>,
     /// Advances with each state that is expanded.
     pub(crate) clock: u64,
-    /// The [rank](super::search::backlog) of each node state: the length of the longest known
+    /// The [rank](crate::engine::search::backlog) of each node state: the length of the longest known
     /// chain of steps that leads to it.
     ranks: Vec<u32>,
 }
@@ -527,7 +526,7 @@ impl<'w> Space<'w> {
         }
     }
 
-    /// The [rank](super::search::backlog) of a state, as far as it is known: it may still rise.
+    /// The [rank](crate::engine::search::backlog) of a state, as far as it is known: it may still rise.
     #[inline]
     pub(crate) fn rank(&self, vector: &StateVector) -> u32 {
         let nodes = vector[..self.node_count].iter();
@@ -901,7 +900,7 @@ impl<'w> Space<'w> {
         self.rules.scripts.iter().sum::<u32>() + short(new_call.at(NodeId(place as u64)))
     }
 
-    /// The number of the call with this index in a [rerun](crate::world::rerun).
+    /// The number of the call with this index in a [rerun](crate::steps::rerun).
     pub(crate) fn rerun_number(&self, call: usize) -> u32 {
         self.rules.scripts.iter().sum::<u32>() + short(self.interner.world.new_calls.len() + call)
     }

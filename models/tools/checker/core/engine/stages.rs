@@ -6,19 +6,19 @@
 use std::ops::ControlFlow;
 use std::time::Instant;
 
-use super::outcome::{
+use crate::engine::outcome::{
     Obstacle, Options, Outcome, PERMUTATIONS_MAX, Progress, SMALL, Stop, Subsumption, Verdict,
     Violation, Watch,
 };
-use super::properties::cycles;
-use super::search::Search;
-use super::space::Space;
-use super::space::interner::not_replayable;
-use super::workers::{self, Workers};
+use crate::engine::properties::cycles;
+use crate::engine::search::Search;
+use crate::engine::space::Space;
+use crate::engine::space::interner::not_replayable;
+use crate::engine::workers::{self, Workers};
 use crate::error::SearchError;
-use crate::world::AnyWorld;
-use crate::world::action::Action;
-use crate::world::property::Kind;
+use crate::properties::property::Kind;
+use crate::states::action::Action;
+use crate::worlds::any_world::AnyWorld;
 
 /// The maximum number of states that a breadth-first search may visit to find a shortest trace to a
 /// violation that a search by subsumption has found.

@@ -8,7 +8,7 @@
 //! - [`level`] packs the states that wait to be expanded, and spills them to disk.
 //! - [`state_vectors`] keeps whole states, for the searches that cannot rely on fingerprints.
 
-pub(super) mod interned;
+pub(super) mod interning;
 pub(crate) mod level;
 pub(super) mod memo;
 pub(super) mod numbers;

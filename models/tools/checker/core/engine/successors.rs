@@ -12,21 +12,21 @@
 //! - [`expand`] applies those steps to a state, and [`queues`] does so on a network with queues.
 //! - [`fusion`] defers invisible steps, in a world that asks for it.
 
-mod expand;
+mod expansion;
 mod fusion;
 mod moves;
 mod queues;
 
 use smallvec::SmallVec;
 
-use super::space::Space;
-use super::space::orbits::{Images, Orbits};
-use super::storage::memo::scale;
-use super::storage::numbers::{
+use crate::engine::space::Space;
+use crate::engine::space::orbits::{Images, Orbits};
+use crate::engine::storage::memo::scale;
+use crate::engine::storage::numbers::{
     ENVELOPE, ENVIRONMENT, Fingerprint, NODE, NONE, StateVector, low, short,
 };
-use super::storage::state_vectors::StateVectors;
-use moves::{Moves, Source};
+use crate::engine::storage::state_vectors::StateVectors;
+use crate::engine::successors::moves::{Moves, Source};
 
 /// The number of slots in the cache of recent fingerprints.
 const RECENT: usize = 1 << 14;

@@ -42,20 +42,20 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
-use super::coverage;
-use super::outcome::{Options, Progress, Stop, Subsumed, Tally, Watch};
-use super::search::Search;
-use super::search::antichains::Antichains;
-use super::search::partition::Partition;
-use super::storage::table::{Key, Table, fingerprints_of};
+use crate::engine::coverage;
+use crate::engine::outcome::{Options, Progress, Stop, Subsumed, Tally, Watch};
+use crate::engine::search::Search;
+use crate::engine::search::antichains::Antichains;
+use crate::engine::search::partition::Partition;
+use crate::engine::storage::table::{Key, Table, fingerprints_of};
+use crate::engine::workers::checkpoint::{Checkpoint, Kept};
+use crate::engine::workers::exchange::{Decoder, Encoder, Parcel};
+use crate::engine::workers::message::{Message, Packet, Status};
+use crate::engine::workers::processes::{Greeting, Processes};
 use crate::error::{CheckError, SearchError};
-use crate::rules::guard::{guarded, raise};
-use crate::rules::watchdog::resident_megabytes;
-use crate::world::AnyWorld;
-use checkpoint::{Checkpoint, Kept};
-use exchange::{Decoder, Encoder, Parcel};
-use message::{Message, Packet, Status};
-use processes::{Greeting, Processes};
+use crate::nodes::panics::{guarded, raise};
+use crate::nodes::watchdog::resident_megabytes;
+use crate::worlds::any_world::AnyWorld;
 
 /// The maximum number of chunks that a worker hands to an idle worker at a time.
 const CHUNKS_MAX: usize = 128;

@@ -8,11 +8,11 @@ use foldhash::fast::FixedState;
 use hashbrown::HashSet;
 
 use crate::engine::Outcome;
-use crate::reductions::images::{Images, class, swaps};
-use crate::world::AnyWorld;
-use crate::world::action::Action;
-use crate::world::property::Kind;
-use crate::world::state::WorldState;
+use crate::engine::symmetry_images::{Images, class, swaps};
+use crate::properties::property::Kind;
+use crate::states::action::Action;
+use crate::states::state::WorldState;
+use crate::worlds::any_world::AnyWorld;
 
 /// The counts of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 //!
 //! If a world treats some nodes alike, renaming those nodes in a state gives an equivalent state,
 //! called its *image*. It is enough to visit one state of each equivalence class. A world declares
-//! its interchangeable nodes with [`World::symmetric`](crate::world::World::symmetric). The
+//! its interchangeable nodes with [`World::symmetric`](crate::worlds::world::World::symmetric). The
 //! reduction is sound if renaming commutes with every action, which [`check_soundness`] checks
 //! exhaustively, in the same world without the reduction.
 //!
@@ -13,17 +13,16 @@ use std::collections::HashSet;
 
 use fastrand::Rng;
 
-use crate::engine::{Options, ignore_progress, search};
+use crate::engine::properties::symmetry_audit;
+use crate::engine::symmetry_images::{Images, class, swaps};
+use crate::engine::{Options, WALK, ignore_progress, search};
 use crate::error::SoundnessError;
 use crate::oracles::brute_force::{successors, visit};
-use crate::reductions::WALK;
-use crate::reductions::alike;
-use crate::reductions::images::{Images, class, swaps};
-pub use crate::reductions::permutation::Permutation;
-use crate::world::AnyWorld;
-use crate::world::action::Action;
-use crate::world::property::Kind;
-use crate::world::state::WorldState;
+use crate::properties::property::Kind;
+use crate::states::action::Action;
+use crate::states::state::WorldState;
+pub use crate::values::permutation::Permutation;
+use crate::worlds::any_world::AnyWorld;
 
 /// The number of cases in which each condition of soundness was checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,7 +38,7 @@ pub struct Checked {
     pub reduced: usize,
 }
 
-/// Checks the soundness of [`World::symmetric`](crate::world::World::symmetric) in every state of
+/// Checks the soundness of [`World::symmetric`](crate::worlds::world::World::symmetric) in every state of
 /// the world without the reduction: swapping two symmetric nodes commutes with every action, and
 /// changes the value of no property. Swaps of neighbours are enough, since all permutations are
 /// made of them.
@@ -138,7 +137,7 @@ fn commutes(
         done.permuted += 1;
     }
     for property in world.properties() {
-        alike::compare(images, property, state, &image)?;
+        symmetry_audit::compare(images, property, state, &image)?;
         done.evaluated += 1;
     }
     if world.is_within_boundary(state) != world.is_within_boundary(&image) {

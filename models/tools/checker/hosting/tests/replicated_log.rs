@@ -1,6 +1,6 @@
 //! Each property of a replicated log holds for a primary and its backup, and catches a seeded bug.
 
-use quorate_checker::stored::{self, Ending};
+use quorate_checker::saved_trace::{self, Ending};
 use quorate_hosting::log::{Call, Entry, LogWorld, View};
 use quorate_hosting::prelude::*;
 
@@ -178,7 +178,7 @@ fn a_simulation_draws_calls_and_its_failure_is_shrunk_and_replayed() {
     let text = report.trace.unwrap();
     // A write, the leader's timer, a message in each direction, and the compaction.
     assert_eq!(report.counterexample.unwrap().steps.len(), 5, "{text}");
-    let replay = |world: &LogWorld<Pair>| stored::replay("test", world, &text).unwrap().ending;
+    let replay = |world: &LogWorld<Pair>| saved_trace::replay("test", world, &text).unwrap().ending;
     assert_eq!(replay(&forgetful), Ending::Fails);
 }
 

@@ -5,7 +5,7 @@ use quorate_checker::check::{self, Report, Settings};
 use quorate_checker::engine::{Workers, ignore_progress, search_with};
 use quorate_checker::error::{CheckError, Rule};
 use quorate_checker::prelude::*;
-use quorate_checker::stored;
+use quorate_checker::saved_trace;
 use quorate_checker::tooling::{AnyWorld, replay};
 use serde_json::json;
 
@@ -202,9 +202,9 @@ It runs on ordered links with a budget of 1 reset.
     let lines = text.split_inclusive('\n');
     let without_states: String = lines.filter(|line| !line.contains("'s state: ")).collect();
     assert!(without_states.contains(steps), "{text}");
-    let path = stored::parse("stream", &world(), "no gap", text).unwrap();
+    let path = saved_trace::parse("stream", &world(), "no gap", text).unwrap();
     assert_eq!(replay::script(&world(), &path).lines.len(), 2 + 4);
-    assert!(stored::parse("stream", &world().network(RELIABLE), "no gap", text).is_none());
+    assert!(saved_trace::parse("stream", &world().network(RELIABLE), "no gap", text).is_none());
     let data = json!(report);
     assert_eq!(data["network"], json!({ "kind": "ordered", "resets": 1 }));
     assert_eq!(

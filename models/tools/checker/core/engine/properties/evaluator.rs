@@ -9,22 +9,22 @@
 //! `sometimes`. Until then it is *open*. A *quiet suffix* is the fair run, once faults end, that
 //! checks a `recovers` property from one state.
 
-use super::quiet_suffix::{QuietSuffixes, Start, SuffixSpace};
 use crate::engine::outcome::Options;
+use crate::engine::properties::quiet_suffix::{QuietSuffixes, Start, SuffixSpace};
+use crate::engine::properties::symmetry_audit;
 use crate::engine::space::Space;
 use crate::engine::space::symmetry::Symmetry;
-use crate::engine::storage::interned::Interned;
+use crate::engine::storage::interning::Interned;
 use crate::engine::storage::memo::Cache;
 use crate::engine::storage::numbers::{
     ENVELOPE, NODE, NONE, StateVector, VectorParts, bits, hash_all, low, mix, short,
 };
+use crate::engine::symmetry_images::Images;
 use crate::error::Rule;
-use crate::reductions::alike;
-use crate::reductions::images::Images;
-use crate::rules::guard::raise;
-use crate::world::AnyWorld;
-use crate::world::property::{Condition, Kind, Pairs, Property, Scope};
-use crate::world::value::{AnyValue, fingerprint};
+use crate::nodes::panics::raise;
+use crate::properties::property::{Condition, Kind, Pairs, Property, Scope};
+use crate::values::value::{AnyValue, fingerprint};
+use crate::worlds::any_world::AnyWorld;
 
 /// Evaluates each property in every new state until it is decided.
 #[derive(Default)]
@@ -282,7 +282,7 @@ impl<'w> Evaluator<'w> {
             let image = images.state(&state);
             for place in bits(asked) {
                 if let Err(evidence) =
-                    alike::compare(images, &self.properties[place], &state, &image)
+                    symmetry_audit::compare(images, &self.properties[place], &state, &image)
                 {
                     raise(
                         Rule::Symmetric.broken(format!("the nodes are not symmetric: {evidence}")),

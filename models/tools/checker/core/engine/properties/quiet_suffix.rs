@@ -5,7 +5,7 @@
 //! permanently down, that the goal then stays true, or that a new call then succeeds. The *history*
 //! is the part of the environment that a quiet suffix tracks.
 //!
-//! [`crate::world::quiet_suffix`] defines the schedule, and tests compare this implementation with
+//! [`crate::steps::quiet_suffix`] defines the schedule, and tests compare this implementation with
 //! it. A quiet suffix is deterministic, so its result is cached at its start and before each timer
 //! fires, and most quiet suffixes soon reach a point whose result is known.
 //!
@@ -30,11 +30,11 @@ use crate::engine::storage::numbers::{
     ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, StateVector, VectorParts, low, mix, places,
     select, short,
 };
-use crate::world::AnyWorld;
-use crate::world::property::{Condition, NewCall, Plan, Property, Scope, Steadiness, Within};
-use crate::world::quiet_suffix::{Attempt, Attempts, DELIVERIES_MAX, Watched, arriving_in_order};
-use crate::world::rerun::Rerun;
-use crate::world::state::{Client, Notice, Parts};
+use crate::properties::property::{Condition, NewCall, Plan, Property, Scope, Steadiness, Within};
+use crate::states::state::{Client, Notice, Parts};
+use crate::steps::quiet_suffix::{Attempt, Attempts, DELIVERIES_MAX, Watched, arriving_in_order};
+use crate::steps::rerun::Rerun;
+use crate::worlds::any_world::AnyWorld;
 
 /// The state space in which quiet suffixes run. It is separate from the searched space, because
 /// quiet suffixes exceed the bounds of the world.

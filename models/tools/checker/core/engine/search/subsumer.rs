@@ -8,8 +8,8 @@
 
 use std::sync::Arc;
 
-use super::antichains::{Antichains, Comparer, Images, Key, Standing};
 use crate::engine::outcome::SubsumptionBug;
+use crate::engine::search::antichains::{Antichains, Comparer, Images, Key, Standing};
 use crate::engine::space::Space;
 use crate::engine::space::symmetry::Symmetry;
 use crate::engine::storage::numbers::{ENVELOPE, NONE, StateVector, low};

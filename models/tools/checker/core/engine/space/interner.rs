@@ -13,29 +13,28 @@ use std::collections::BTreeSet;
 
 use quorate_machine::{NodeId, NodeSet};
 
-use crate::engine::storage::interned::Interned;
-
+use crate::engine::storage::interning::Interned;
 use crate::engine::storage::numbers::{ActionId, ENVELOPE, Input, NODE, NONE, RETRY};
 use crate::error::Rule;
-use crate::reductions::permutation::Permutation;
-use crate::reductions::signature::Signature;
-use crate::rules::guard::raise;
-use crate::rules::inspector::Inspector;
-pub(crate) use crate::world::Steps;
-use crate::world::action::{Action, Cut};
-use crate::world::bounded::filters::{Filters, watching_filters};
-use crate::world::choices::each_effect;
-use crate::world::input::NodeInput;
-use crate::world::network::Network;
-use crate::world::node::{AnyNode, Detail, Effect, Status};
-use crate::world::property::{Condition, Kind, Pairs, Property, Scope};
-use crate::world::quiet_suffix;
-use crate::world::state::{
+use crate::faults::network::Network;
+use crate::nodes::bound_reports::{Filters, watching_filters};
+use crate::nodes::input::NodeInput;
+use crate::nodes::node::{AnyNode, Detail, DiskModel, Effect, Status};
+use crate::nodes::panics::raise;
+use crate::properties::property::{Condition, Kind, Pairs, Property, Scope};
+use crate::states::action::{Action, Cut};
+use crate::states::state::{
     Adversary, AnyEnvelope, Client, Environment, Failure, Parts, WorldState,
 };
-use crate::world::transition_kind::kind_of;
-use crate::world::value::{AnyValue, Shared, fingerprint};
-use crate::world::{AnyWorld, DiskModel, TransitionKind};
+use crate::states::symmetry_signature::Signature;
+use crate::states::transition_kind::{TransitionKind, kind_of};
+use crate::steps::choices::each_effect;
+use crate::steps::inspector::Inspector;
+use crate::steps::quiet_suffix;
+use crate::values::permutation::Permutation;
+use crate::values::value::{AnyValue, Shared, fingerprint};
+use crate::worlds::any_world::AnyWorld;
+pub(crate) use crate::worlds::builder::reductions::Steps;
 
 /// Combines a content hash with an index, so that equal content at different indices has different
 /// fingerprints.
@@ -244,7 +243,7 @@ impl<'w> Interner<'w> {
 
     /// Returns the call with this number. The calls of the clients' scripts are numbered first,
     /// script by script. The new calls follow: the calls that quiet suffixes make after reaching
-    /// their goals. Last come the copies of the scripted calls for a [rerun](crate::world::rerun).
+    /// their goals. Last come the copies of the scripted calls for a [rerun](crate::steps::rerun).
     fn call(&self, call: u32) -> &'w AnyValue {
         let mut calls = self
             .world

@@ -1,6 +1,6 @@
 //! A memo table that records which node states consider which messages obsolete.
 
-use super::interner::Interner;
+use crate::engine::space::interner::Interner;
 use crate::engine::storage::memo::Memo;
 use crate::engine::storage::numbers::bits;
 

@@ -15,12 +15,12 @@ use std::ops::{AddAssign, SubAssign};
 
 use quorate_machine::NodeId;
 
-use super::interner::Interner;
+use crate::engine::space::interner::Interner;
 use crate::engine::storage::memo::WordMap;
 use crate::engine::storage::numbers::{
     ENVELOPE, ENVIRONMENT, Fingerprint, KINDS, NODE, VectorParts, mix, short,
 };
-use crate::reductions::permutation::Permutation;
+use crate::values::permutation::Permutation;
 
 /// The maximum size of a group, which suffices for three symmetric nodes or two symmetric pairs.
 pub(crate) const IMAGES: usize = 6;

@@ -14,7 +14,7 @@
 //!
 //! Weak signatures cost time but never lose a state, since images are compared in the end.
 //!
-//! If there are few permutations, the set of visited states uses [cheaper keys](super::orbits)
+//! If there are few permutations, the set of visited states uses [cheaper keys](crate::engine::space::orbits)
 //! instead of canonical fingerprints. Properties, quiet suffixes and traces always use the
 //! canonical image.
 
@@ -23,15 +23,15 @@ use hashbrown::HashMap;
 use quorate_machine::{NodeId, NodeSet};
 use smallvec::SmallVec;
 
-use super::orbits::{IMAGES, Orbits};
-use super::{Space, each_part};
+use crate::engine::space::orbits::{IMAGES, Orbits};
+use crate::engine::space::{Space, each_part};
 use crate::engine::storage::memo::WordMap;
 use crate::engine::storage::numbers::{
     self, ENVELOPE, ENVIRONMENT, Fingerprint, KINDS, NODE, StateVector, VectorParts, low, widen,
 };
 use crate::engine::storage::state_vectors::StateVectors;
-use crate::reductions::permutation::Permutation;
-use crate::reductions::signature::Signature;
+use crate::states::symmetry_signature::Signature;
+use crate::values::permutation::Permutation;
 
 /// The number of signatures that are summed in one vector operation.
 const LANES: usize = 4;

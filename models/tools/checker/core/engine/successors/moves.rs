@@ -18,7 +18,7 @@ use crate::engine::storage::memo::scale;
 use crate::engine::storage::numbers::{
     Fingerprint, Input, NONE, RETRY, StateVector, VectorParts, select, short,
 };
-use crate::world::state::Adversary;
+use crate::states::state::Adversary;
 
 /// The maximum number of cached views.
 const VIEWS: usize = 1 << 13;

@@ -1,4 +1,4 @@
-//! The successors of a state on a network with queues. [`crate::world::network`] defines such
+//! The successors of a state on a network with queues. [`crate::faults::network`] defines such
 //! networks, and `world/connections.rs` the notices of broken connections. This file is a faster
 //! implementation of those definitions.
 //!
@@ -8,11 +8,11 @@
 
 use smallvec::SmallVec;
 
-use super::moves::Move;
-use super::{Difference, Successors};
 use crate::engine::space::{RESET, Space};
 use crate::engine::storage::numbers::{Input, NONE, StateVector, places, short};
-use crate::world::state::Notice;
+use crate::engine::successors::moves::Move;
+use crate::engine::successors::{Difference, Successors};
+use crate::states::state::Notice;
 
 /// A message of the state that is being expanded.
 #[derive(Clone, Copy)]

@@ -23,8 +23,7 @@ use std::sync::LazyLock;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use super::exchange::{Decoder, Encoder, Parcel};
-use super::frame;
+use crate::engine::hosts::Hosts;
 use crate::engine::outcome::Tally;
 use crate::engine::search::Search;
 use crate::engine::search::subsumer::Subsumer;
@@ -34,10 +33,11 @@ use crate::engine::space::symmetry::Symmetry;
 use crate::engine::storage::level::{Chunk, Level};
 use crate::engine::storage::state_vectors::StateVectors;
 use crate::engine::storage::table::{Key, fingerprints_of, key_of};
+use crate::engine::workers::exchange::{Decoder, Encoder, Parcel};
+use crate::engine::workers::frame;
 use crate::error::SearchError;
-use crate::tooling::network::Hosts;
-use crate::world::AnyWorld;
-use crate::world::value::fingerprint;
+use crate::values::value::fingerprint;
+use crate::worlds::any_world::AnyWorld;
 
 const COMMITTED: &str = "manifest";
 const PREPARED: &str = "manifest.new";

@@ -15,7 +15,7 @@ use crate::engine::storage::numbers::{
     ENVELOPE, ENVIRONMENT, Input, KINDS, NODE, NONE, StateVector, short,
 };
 use crate::error::SearchError;
-use crate::world::state::Notice;
+use crate::states::state::Notice;
 
 /// States, with the definitions and the hashes of the parts that are new to the receiver.
 #[derive(Clone, Serialize, Deserialize)]

@@ -2,9 +2,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::exchange::Parcel;
 use crate::engine::outcome::Tally;
 use crate::engine::storage::table::Key;
+use crate::engine::workers::exchange::Parcel;
 use crate::error::SearchError;
 
 #[derive(Clone, Serialize, Deserialize)]
@@ -28,7 +28,7 @@ pub(crate) enum Message {
     /// The encoded contribution of each process to a barrier.
     Gathered(Vec<Vec<u8>>),
     /// The search cannot continue. This message stays within a process: other processes are told by
-    /// [`Link::abort`](crate::tooling::network::Link::abort).
+    /// [`Link::abort`](crate::engine::hosts::Link::abort).
     #[serde(skip)]
     Failed(SearchError),
 }

@@ -10,10 +10,10 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
 
-use super::checkpoint::Kept;
-use super::message::{Message, Packet, Status};
-use crate::error::SearchError;
-use crate::tooling::network::{Connector, Event, Hosts, Link, NetworkError};
+use crate::engine::hosts::{Connector, Event, Hosts, Link};
+use crate::engine::workers::checkpoint::Kept;
+use crate::engine::workers::message::{Message, Packet, Status};
+use crate::error::{NetworkError, SearchError};
 
 /// The connections to the other processes, for one search at a time. They end when the last clone
 /// is dropped. They are not authenticated: use a trusted network.

@@ -1,0 +1,135 @@
+//! A [`Report`]: the result of a check, as the command line and the JSON show it.
+
+#[cfg(doc)]
+use quorate_checker_core::tooling::AnyWorld;
+use serde::Serialize;
+
+use crate::Network;
+use crate::check::Expected;
+use crate::check::random_runs::Runs;
+use crate::engine::TransitionCount;
+use crate::traces::counterexample::Counterexample;
+
+/// The result of one search, or of the random runs of one world.
+#[derive(Clone, Debug, Serialize, schemars::JsonSchema)]
+#[must_use = "a property may be violated: read `mismatch`, or call `assert_holds`"]
+pub struct Report {
+    /// The name of the protocol.
+    pub protocol: String,
+    /// The name of the world or of the seeded bug.
+    pub world: String,
+    /// The expected result.
+    pub expected: Expected,
+    /// The search that gave the verdict.
+    pub engine: Engine,
+    /// The network, which decides what may happen to messages.
+    pub network: Network,
+    /// The capacity of a link, if the world declares one. On ordered links it counts messages. On a
+    /// network that delivers at most once, it counts the copies of each distinct message.
+    pub link_capacity: Option<u32>,
+    /// The number of distinct cores (states without their messages), if the world was searched by
+    /// subsumption.
+    pub cores: Option<usize>,
+    /// The random runs that gave the verdict, unless a search did.
+    pub runs: Option<Runs>,
+    /// Distinct states. With subsumption, only the maximal states are counted. Runs count none.
+    pub unique: usize,
+    /// The number of transitions, plus one for the initial state. With subsumption, the number
+    /// varies from run to run. For random runs, the number of their steps.
+    pub generated: usize,
+    /// The reason why a world of over 100,000 states was not searched by subsumption.
+    pub no_subsumption: Option<String>,
+    /// The number of levels of the breadth-first search. A search by subsumption gives its number
+    /// of rounds here, which is not the length of any path.
+    pub depth: usize,
+    /// The number of transitions that lead outside the world's boundary, and were not followed.
+    pub cut_off: usize,
+    /// The time of the search, in seconds.
+    pub seconds: f64,
+    /// An upper bound on the probability that a hash collision made two different states count as
+    /// one.
+    pub collision: f64,
+    /// The number of times that each kind of action changed something.
+    pub coverage: Vec<TransitionCount>,
+    /// The ids to which messages were sent, although the world has no node with such an id. Those
+    /// messages are never delivered.
+    pub unknown_receivers: Vec<u64>,
+    /// The number of properties checked.
+    pub properties: usize,
+    /// True if the world is expected to hold, but has only the built-in promises, such as that no
+    /// node panics.
+    pub is_built_in_only: bool,
+    /// A clause for each goal, filter, attacker and kind of action that never had an effect, if the
+    /// verdict is EXHAUSTED or SAMPLED. Also says so if a declared symmetry could not be used.
+    pub without_effect: Vec<String>,
+    /// EXHAUSTED (all states were visited, and all properties hold), BOUNDED (states were left
+    /// out), SAMPLED (all properties hold in some random runs) or REFUTED.
+    pub verdict: String,
+    /// The way in which the counterexample goes beyond the world that was to be searched, if it
+    /// does. `world` then names the copy of that world to which the counterexample belongs.
+    pub beyond_bounds: Option<String>,
+    /// The property that was violated, or the `sometimes` property that was never reached.
+    pub refuted: Option<&'static str>,
+    /// Every property that the search found violated, beginning with the counterexample's property.
+    /// The list is complete only if the search keeps going after a violation (`--keep-going`). Even
+    /// then, a safety property that only quiet suffixes violate is listed only if it is `refuted`.
+    pub violated: Vec<&'static str>,
+    /// Every `sometimes` property that is false in all states. Empty if states were left out.
+    pub unreached: Vec<&'static str>,
+    /// Every bound of the world, each as a clause: see [`AnyWorld::bounds`].
+    pub bounds: Vec<String>,
+    /// True if the search was complete, and the world is only a scenario: see
+    /// [`AnyWorld::is_scenario`].
+    pub is_scenario: bool,
+    /// The reductions and assumptions that the verdict depends on. Each entry for a reduction says
+    /// how thoroughly its soundness was tested.
+    pub premises: Vec<String>,
+    /// The specifications that every step refines, each as a clause that also names the limits of
+    /// this claim. Empty if a property is violated.
+    pub refines: Vec<String>,
+    /// The trace to the violation, as text. The trace is a shortest one, unless its text says
+    /// otherwise.
+    pub trace: Option<String>,
+    /// The same trace as data.
+    pub counterexample: Option<Counterexample>,
+    /// The difference from the expected result. The check passes if there is none.
+    pub mismatch: Option<String>,
+}
+
+impl Report {
+    /// The remarks that follow a verdict, about what it does not show.
+    pub fn notes(&self) -> impl Iterator<Item = &str> {
+        const BUILT_IN_ONLY: &str = "only built-in promises were checked, such as that no node \
+            panics: add your own with `.always(..)`, `.recovers(..)` or `.linearizable(..)`";
+        let built_in = self.is_built_in_only.then_some(BUILT_IN_ONLY);
+        let without_effect = self.without_effect.iter().map(String::as_str);
+        let beyond_bounds = self.beyond_bounds.as_deref();
+        built_in
+            .into_iter()
+            .chain(beyond_bounds)
+            .chain(without_effect)
+    }
+
+    /// Says that the counterexample lies beyond the world's bounds, in the way that `how` tells.
+    /// `excuse` is the condition under which the property is to blame, and not the protocol.
+    pub(super) fn note_beyond_bounds(&mut self, how: &str, excuse: &str) {
+        if let Some((mismatch, property)) = self.mismatch.as_mut().zip(self.refuted) {
+            *mismatch += &format!(
+                " beyond the world's bounds: {how}. Only if {excuse}, declare \
+                 `.only_within_bounds({property:?})`"
+            );
+        }
+        self.beyond_bounds = Some(format!("beyond the world's bounds: {how}"));
+    }
+}
+
+/// A search that can check a world.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, clap::ValueEnum, schemars::JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Engine {
+    /// quorate's own search.
+    Quorate,
+    /// stateright's breadth-first search, without symmetry, fused steps and subsumption. quorate's
+    /// search runs too, and the two must agree.
+    Stateright,
+}

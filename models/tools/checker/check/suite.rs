@@ -1,0 +1,115 @@
+//! A [`Suite`]: the checks of one protocol.
+
+use quorate_checker_core::tooling::AnyWorld;
+
+use crate::Network;
+use crate::check::{Check, Expected, SoundnessCheck};
+
+/// The checks of one protocol: the worlds in which its properties hold, and the seeded bugs that
+/// must violate a property.
+pub struct Suite {
+    /// The name by which commands refer to the protocol.
+    pub name: &'static str,
+    /// A description in a sentence.
+    pub summary: &'static str,
+    /// Worlds in which every property holds.
+    pub worlds: Vec<Check>,
+    /// The checks that expect a violation: seeded bugs, and worlds in which an assumption of the
+    /// protocol is false.
+    pub bugs: Vec<Check>,
+    /// The checks that the reductions which the worlds use are sound.
+    pub soundness_checks: Vec<SoundnessCheck>,
+}
+
+impl Suite {
+    /// Creates a suite that takes its name and its summary from the world `first`. `others` are
+    /// further worlds and seeded bugs.
+    pub fn new(first: AnyWorld, others: impl IntoIterator<Item = Check>) -> Self {
+        let name = first.name().to_owned().leak();
+        let summary = first.summary().to_owned().leak();
+        let all = [Check::holds(move || first.clone())]
+            .into_iter()
+            .chain(others);
+        let (bugs, worlds) =
+            all.partition(|check| matches!(check.expected, Expected::Violates { .. }));
+        Self {
+            name,
+            summary,
+            worlds,
+            bugs,
+            soundness_checks: Vec::new(),
+        }
+    }
+
+    /// Gives the counterexamples of all checks their words.
+    ///
+    /// `sources` are the texts of Rust files. If the name of a property is a constant in one of
+    /// them, the first sentence of its doc comment is the property's
+    /// [meaning](crate::world::World::means).
+    ///
+    /// `narrations` is Markdown, and may be empty. The text before its first section explains how
+    /// the protocol prints its values. Each section narrates one seeded bug. A remark quotes the
+    /// beginning of its step, and is shown only in a run that has all the quoted steps:
+    ///
+    /// ```text
+    /// ## `vote-forgotten`: A vote that is not durable
+    ///
+    /// A server that forgets its vote can vote twice in one term.
+    ///
+    /// Source: Ongaro and Ousterhout, Figure 2
+    ///
+    /// - Step 4, `n2 restarts`: n2 no longer knows that it has voted for n0.
+    /// ```
+    #[must_use]
+    pub fn explained(mut self, sources: &'static [&'static str], narrations: &'static str) -> Self {
+        for check in self.worlds.iter_mut().chain(&mut self.bugs) {
+            check.sources = sources;
+            check.narrations = narrations;
+        }
+        self
+    }
+
+    /// Checks that at least one world uses [`Network::Repeating`], the network that the runtime
+    /// provides. The worlds of seeded bugs do not count. This looks at the declarations alone, and
+    /// searches nothing.
+    ///
+    /// # Errors
+    ///
+    /// If the protocol has worlds, and all of them assume a network with stronger guarantees.
+    pub fn require_runtime_network(&self) -> Result<(), KinderNetwork> {
+        let mut networks = self.worlds.iter().map(|it| it.world().chosen_network());
+        match networks.next() {
+            Some(checked) if checked.has_queues() && networks.all(Network::has_queues) => {
+                Err(KinderNetwork {
+                    protocol: self.name,
+                    checked,
+                })
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+
+    /// All checks, worlds first.
+    pub fn checks(&self) -> impl Iterator<Item = &Check> {
+        self.worlds.iter().chain(&self.bugs)
+    }
+
+    /// The world or the seeded bug of this name.
+    pub fn check(&self, name: &str) -> Option<&Check> {
+        self.checks().find(|check| check.name() == name)
+    }
+}
+
+/// The error of a protocol whose worlds all assume a more reliable network than the runtime
+/// provides. Their verdicts would not apply to a deployed cluster.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{protocol} is checked on {checked}, but the runtime loses, repeats and reorders messages: \
+     remove `.network(..)`, or add a world without it, and run `check`"
+)]
+pub struct KinderNetwork {
+    /// The name of the protocol.
+    pub protocol: &'static str,
+    /// The network of the protocol's first world.
+    pub checked: Network,
+}

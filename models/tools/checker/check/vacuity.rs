@@ -1,0 +1,146 @@
+//! Finds the signs that a verdict is empty: a kind of action, a goal or a fault that never had an
+//! effect.
+
+use quorate_checker_core::tooling::{AnyWorld, expression_for};
+
+use crate::check::{Check, Expected};
+use crate::engine::{Outcome, TransitionCount, Verdict};
+use crate::property::Kind;
+use crate::world::TransitionKind;
+
+impl Check {
+    /// Lists what never had an effect in a complete search, or in random runs.
+    pub(super) fn without_effect(&self, world: &AnyWorld, outcome: &Outcome) -> Vec<String> {
+        let is_sampled = matches!(outcome.verdict, Verdict::Sampled { .. });
+        if outcome.verdict != Verdict::Exhausted && !is_sampled {
+            return Vec::new();
+        }
+        // With pinned counts, such a kind of action is either declared or a mismatch.
+        let is_unknown = self.expected == Expected::Unpinned || is_sampled;
+        let is_idle = |it: &&TransitionCount| {
+            it.times == 0 && is_unknown && !(is_sampled && is_declared(world, &it.kind))
+        };
+        let kinds = outcome.coverage.iter().filter(is_idle);
+        let kinds = kinds.map(|it| format!("\"{}\" never changed anything", it.kind));
+        let unreached = unreached(outcome).map(|name| format!("{name:?} never happened"));
+        // Without pinned counts, such a goal is a mismatch.
+        let goals = outcome.always_met.iter().map(|name| always_met(name));
+        kinds
+            .chain(unreached)
+            .chain(goals.filter(|_| self.expected != Expected::Unpinned))
+            .chain(outcome.without_effect.iter().cloned())
+            .collect()
+    }
+
+    /// Describes why a verdict that the properties hold may be vacuous, such as a kind of action
+    /// that never changed a state. Returns `None` if there is no such sign.
+    pub(super) fn vacuity(&self, world: &AnyWorld, outcome: &Outcome) -> Option<String> {
+        let is_exhausted = match outcome.verdict {
+            Verdict::Exhausted => true,
+            Verdict::Sampled { .. } => false,
+            Verdict::Bounded { .. } | Verdict::Refuted { .. } => return None,
+        };
+        // An author who has pinned the counts has seen this, and gets only a note.
+        if let Some(name) = outcome.always_met.first()
+            && self.expected == Expected::Unpinned
+        {
+            return Some(format!(
+                "{}, so nothing shows that it is ever reached: add the clients or faults that make \
+                 it false, or if it is never to be false, promise that with `.always(..)`",
+                always_met(name)
+            ));
+        }
+        if is_exhausted && self.expected != Expected::Unpinned {
+            return uncovered(world, outcome);
+        }
+        // An enlarged world may do what its original never does.
+        let is_surprise = |it: &&TransitionCount| it.times > 0 && is_declared(world, &it.kind);
+        if let Some(count) = outcome.coverage.iter().find(is_surprise)
+            && is_exhausted
+        {
+            return Some(format!(
+                "\"{}\" happened {} times, although `.never(..)` says that it does not",
+                count.kind, count.times
+            ));
+        }
+        if let Some(work) = unreached(outcome).find(|name| world.is_work(name)) {
+            return Some(format!(
+                "{}. If it is not meant to, declare `.except({work:?})`",
+                never_happens(work)
+            ));
+        }
+        let mut kinds = outcome.coverage.iter();
+        let forge = TransitionKind::FORGE.name();
+        if !is_declared(world, forge) && kinds.any(|it| it.times == 0 && it.kind == forge) {
+            return Some(
+                "no message of a Byzantine node ever changes a state: give the forger more to \
+                 send, or declare `.never(TransitionKind::FORGE)` if all are rightly ignored"
+                    .to_owned(),
+            );
+        }
+        let is_fault = |kind: &str| {
+            [
+                TransitionKind::CRASH,
+                TransitionKind::RESTART,
+                TransitionKind::RESTART_WRITES_LOST,
+                TransitionKind::CUT,
+                TransitionKind::HEAL,
+                TransitionKind::RESET,
+            ]
+            .iter()
+            .any(|fault| fault.name() == kind)
+        };
+        let mut kinds = outcome.coverage.iter();
+        let is_idle = kinds.all(|count| count.times == 0 || is_fault(&count.kind));
+        is_idle.then(|| {
+            "no call, message or timer ever changes a state: add a client with `.client([..])`, \
+             or start something in `on_start`"
+                .to_owned()
+        })
+    }
+}
+
+/// Describes the surprises in the coverage of a complete search, if there are any. A kind of action
+/// is expected to change some state, unless [`World::never`](crate::world::World::never) declares
+/// that it never does. A deviation in either direction is reported.
+fn uncovered(world: &AnyWorld, outcome: &Outcome) -> Option<String> {
+    let wrong = outcome
+        .coverage
+        .iter()
+        .filter_map(|TransitionCount { kind, times }| {
+            let (surprise, remedy) = match (*times, is_declared(world, kind)) {
+                (0, false) => ("never changed anything".to_owned(), "add"),
+                (0, true) | (_, false) => return None,
+                (times, true) => (format!("happened {times} times"), "remove"),
+            };
+            let expression = expression_for(kind);
+            Some(format!(
+                "\"{kind}\" {surprise} (if that is right, {remedy} `.never({expression})`)"
+            ))
+        });
+    let wrong: Vec<String> = wrong.collect();
+    (!wrong.is_empty()).then(|| wrong.join(", "))
+}
+
+/// True if the world [declares](crate::world::World::never) that a kind of action never happens.
+fn is_declared(world: &AnyWorld, kind: &str) -> bool {
+    world.never.iter().any(|never| never.name() == kind)
+}
+
+/// The `sometimes` properties without an example.
+pub(super) fn unreached(outcome: &Outcome) -> impl Iterator<Item = &'static str> {
+    let findings = outcome.findings.iter();
+    let unreached = findings.filter(|it| it.kind == Kind::Sometimes && it.steps.is_none());
+    unreached.map(|it| it.property)
+}
+
+fn always_met(property: &str) -> String {
+    format!("the goal of {property:?} is always met from the start")
+}
+
+pub(super) fn never_happens(property: &str) -> String {
+    format!(
+        "{property:?} never happens: add the clients or faults that lead to it, or mend the \
+         protocol if it should happen already"
+    )
+}

@@ -1,0 +1,252 @@
+//! Turns the outcome of a search or of random runs into a report, and compares it with the expected
+//! result.
+
+use quorate_checker_core::tooling::{AnyWorld, guarded, shrink};
+
+use crate::action::Action;
+use crate::check::random_runs::RUNS_MIN;
+use crate::check::vacuity::{never_happens, unreached};
+use crate::check::{Check, Compared, Engine, Expected, Report, Size};
+use crate::check::{audit, specification};
+use crate::engine::{Finding, Outcome, Verdict, Workers, collision};
+use crate::error::CheckError;
+use crate::property::Kind;
+use crate::traces::counterexample::Counterexample;
+use crate::traces::order::with_mistakes_early;
+use crate::traces::trace::{Source, Trace};
+use crate::world::NO_PANIC;
+
+impl Check {
+    /// Gives the verdict on the outcome of a search or of random runs. The audits of the world's
+    /// reductions grow with `samples`.
+    pub(super) fn judge(
+        &self,
+        protocol: &str,
+        world: &AnyWorld,
+        outcome: Outcome,
+        compared: Compared,
+        samples: usize,
+        workers: &Workers,
+    ) -> Result<Report, CheckError> {
+        // A counterexample is replayed without any reduction, so the reductions need an audit only
+        // if the verdict is that the properties hold.
+        let budget = audit::Budget {
+            dropped: samples * 4,
+            symmetric: samples.div_ceil(25),
+        };
+        let may_hold = outcome.trace.is_none() && !world.expects_violation;
+        let premises = if may_hold {
+            audit::premises(world, budget, outcome.subsumed.is_some())?
+        } else {
+            Vec::new()
+        };
+        let verdict = outcome.verdict.clone();
+        let mut report = guarded(|| self.report(protocol, world, outcome, compared))?;
+        report.premises = premises;
+        // This follows the audit of symmetry, whose walks show the oracle both ends of messages
+        // that the search has sent under some names of nodes and received under others.
+        if may_hold && world.refined_specification().is_some() {
+            specification::conclude(world, &verdict, workers, &mut report)?;
+        }
+        // Such runs can fail only for what has not happened, and that may yet come.
+        let is_short = matches!(verdict, Verdict::Sampled { runs } if runs < RUNS_MIN);
+        if may_hold && is_short && report.generated > 0 {
+            let excused = report.mismatch.take();
+            let excused = excused.map(|it| format!("in so few runs, {it}"));
+            report.without_effect.extend(excused);
+        }
+        Ok(report)
+    }
+
+    fn report(
+        &self,
+        protocol: &str,
+        world: &AnyWorld,
+        outcome: Outcome,
+        compared: Compared,
+    ) -> Report {
+        let violation = counterexample(world, &outcome);
+        let violation = violation.as_ref();
+        let source = source_of(&outcome);
+        let steps = violation.map(|(_, path)| path.len());
+        let refuted = match outcome.verdict {
+            Verdict::Refuted { property } => Some(property),
+            Verdict::Exhausted | Verdict::Bounded { .. } | Verdict::Sampled { .. } => None,
+        };
+        let mut others: Vec<&Finding> = outcome.findings.iter().collect();
+        others.retain(|finding| finding.kind != Kind::Sometimes && finding.steps.is_some());
+        others.sort_by_key(|finding| (Some(finding.property) != refuted, finding.steps));
+        // Random runs count no states.
+        let is_complete = outcome.unique > 0 && outcome.waiting == 0 && outcome.cut_off == 0;
+        let trace =
+            violation.map(|(property, path)| Trace::new(protocol, world, property, path, source));
+        let (trace, counterexample) = trace.map(|it| (it.text, it.data)).unzip();
+        let mut mismatch = self.mismatch(&outcome, steps, compared);
+        if mismatch.is_none() && compared != Compared::Nothing {
+            mismatch = self.misfit();
+        }
+        if let (Some(finding), None) = (others.first(), violation) {
+            mismatch = Some(format!(
+                "{:?} is violated, but the search for a trace was stopped",
+                finding.property
+            ));
+        }
+        if let (Some(mismatch), Verdict::Bounded { cut_off: 1.., .. }) =
+            (&mut mismatch, &outcome.verdict)
+        {
+            mismatch.extend(queue_advice(world));
+        }
+        if let (Some(mismatch), Some(counterexample)) = (&mut mismatch, &counterexample) {
+            *mismatch += &describe_failure(world, refuted, counterexample);
+        }
+        Report {
+            protocol: protocol.into(),
+            world: world.name().into(),
+            expected: self.expected,
+            engine: Engine::Quorate,
+            network: world.faults.network,
+            link_capacity: world.faults.link_capacity,
+            cores: outcome.subsumed.map(|subsumed| subsumed.cores),
+            runs: None,
+            unique: Size::of(&outcome).states(),
+            generated: outcome.generated,
+            no_subsumption: None,
+            depth: outcome.depth,
+            cut_off: outcome.cut_off,
+            seconds: outcome.elapsed.as_secs_f64(),
+            collision: collision(outcome.unique, outcome.sizes.hashed()),
+            properties: world.properties().len(),
+            is_built_in_only: !world.expects_violation && !world.has_own_promise(),
+            without_effect: self.without_effect(world, &outcome),
+            verdict: outcome.verdict.to_string(),
+            beyond_bounds: None,
+            refuted,
+            violated: others.iter().map(|finding| finding.property).collect(),
+            unreached: unreached(&outcome).filter(|_| is_complete).collect(),
+            bounds: world.bounds(),
+            is_scenario: is_complete && world.is_scenario(Size::of(&outcome).states()),
+            premises: Vec::new(),
+            refines: Vec::new(),
+            trace,
+            counterexample,
+            mismatch: mismatch.or_else(|| self.vacuity(world, &outcome)),
+            coverage: outcome.coverage,
+            unknown_receivers: outcome.unknown_receivers.into_iter().collect(),
+        }
+    }
+
+    /// Describes how the result differs from the expected one: in its verdict, its counts (if they
+    /// are comparable), or the length of its trace. Returns `None` if the result is as expected.
+    fn mismatch(
+        &self,
+        outcome: &Outcome,
+        found_steps: Option<usize>,
+        compared: Compared,
+    ) -> Option<String> {
+        match (self.expected, &outcome.verdict) {
+            (Expected::Unpinned, Verdict::Exhausted)
+            | (Expected::Unpinned | Expected::Holds(_), Verdict::Sampled { .. }) => None,
+            (Expected::Holds(size), Verdict::Exhausted) => {
+                let found = Size::of(outcome);
+                (compared == Compared::All && found != size)
+                    .then(|| format!("expected {size}, found {found}"))
+            }
+            (
+                Expected::Unpinned | Expected::Holds { .. },
+                Verdict::Bounded { cut_off, waiting },
+            ) => Some(if *waiting > 0 {
+                format!("the search was stopped while {waiting} states waited")
+            } else {
+                format!(
+                    "nothing is checked beyond the boundary, which cut {cut_off} transitions off"
+                )
+            }),
+            (Expected::Unpinned | Expected::Holds { .. }, Verdict::Refuted { property }) => {
+                Some(match found_steps {
+                    Some(_) => format!("{property:?} is violated"),
+                    None => never_happens(property),
+                })
+            }
+            (Expected::Violates { property, steps }, Verdict::Refuted { .. }) => {
+                let steps = steps.filter(|_| compared != Compared::Nothing)?;
+                let found = found_steps.unwrap_or(0);
+                (found != steps).then(|| {
+                    format!("expected {property:?} violated in {steps} steps, found {found}")
+                })
+            }
+            (Expected::Violates { property, .. }, Verdict::Exhausted) => {
+                Some(format!("expected a violation of {property:?}, which holds"))
+            }
+            (Expected::Violates { property, .. }, Verdict::Bounded { .. }) => Some(format!(
+                "expected a violation of {property:?}, and found none in the states that were \
+                 searched"
+            )),
+            (Expected::Violates { property, .. }, Verdict::Sampled { .. }) => Some(format!(
+                "expected a violation of {property:?}, and found none in these runs"
+            )),
+        }
+    }
+}
+
+/// The kind of trace that a search has found.
+fn source_of(outcome: &Outcome) -> Source {
+    if outcome.is_trace_shortest {
+        Source::Search
+    } else {
+        Source::Shrunk
+    }
+}
+
+/// The property that a search found violated, and the path to the violation.
+pub(super) fn counterexample(
+    world: &AnyWorld,
+    outcome: &Outcome,
+) -> Option<(&'static str, Vec<Action>)> {
+    let Verdict::Refuted { property } = outcome.verdict else {
+        return None;
+    };
+    let path = world.violating_path(property, outcome.trace.as_ref()?);
+    if outcome.is_trace_shortest {
+        Some((property, with_mistakes_early(world, path)))
+    } else {
+        Some((property, shrink(world, property, path)))
+    }
+}
+
+/// Returns advice to append to the message about a BOUNDED verdict, if the world has the default
+/// limit on the length of message queues. That limit may be the cause of the verdict.
+fn queue_advice(world: &AnyWorld) -> Option<String> {
+    let queue = world.faults.network.describe_queue(world.queue_boundary()?);
+    Some(format!(
+        "; links are searched up to {queue}, unless `.link_capacity(..)` makes a capacity part of \
+         the world"
+    ))
+}
+
+/// The words that a mismatch gets if its counterexample ends with a panic, a violated invariant or
+/// a quiet suffix that violates safety.
+fn describe_failure(
+    world: &AnyWorld,
+    refuted: Option<&str>,
+    counterexample: &Counterexample,
+) -> String {
+    let mut words = String::new();
+    let suffix = counterexample.quiet_suffix.as_ref();
+    if let Some(failure) = suffix.and_then(|it| it.failure.as_ref()) {
+        let mut properties = world.properties().iter();
+        if properties.any(|it| Some(it.name) == refuted && it.kind == Kind::Always) {
+            words += " in a quiet suffix";
+            if refuted == Some(NO_PANIC) {
+                words += &format!(", where {failure}");
+            }
+        } else {
+            // A progress property also fails if a node panics after faults have ended. Name the
+            // panic, or it would look like a mere lack of progress.
+            words += &format!(", because {failure}");
+        }
+    }
+    if let Some(location) = &counterexample.panic_location {
+        words += &format!("; the panic is at {location}");
+    }
+    words
+}

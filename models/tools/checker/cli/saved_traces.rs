@@ -1,0 +1,155 @@
+//! Counterexamples in files: saving them, opening them, and the command `replay`.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::{fs, io};
+
+use quorate_drawing::text::{head, with_single_spaces};
+
+use crate::check::{Check, Suite};
+use crate::cli::printing::print_wrapped;
+use crate::cli::program;
+use crate::presentation::export::file_name;
+use crate::traces::origin::quoted;
+use crate::traces::saved_trace::{self, Ending, ReplayError, Replayed};
+
+/// The exit status of `replay` if a step has become impossible.
+const DIFFERS: u8 = 3;
+
+/// The reason why a saved counterexample cannot be opened.
+#[derive(Debug, thiserror::Error)]
+pub enum OpenError {
+    /// The file cannot be read.
+    #[error("cannot read {}: {error}", path.display())]
+    Read {
+        /// The file.
+        path: PathBuf,
+        /// The error of the operating system, or that the file is not UTF-8.
+        error: io::Error,
+    },
+    /// The first line names a world that is not in the registry.
+    #[error(
+        "{} is a run of {world}, which this program does not have: open it with the program \
+         that saved it, or, if the world was renamed, write its name from `list` into the first \
+         line",
+        path.display()
+    )]
+    UnknownWorld {
+        /// The file.
+        path: PathBuf,
+        /// The name in the file, as `PROTOCOL/WORLD`.
+        world: String,
+    },
+    /// The text is no trace, or does not fit its world.
+    #[error("{}: {error}", path.display())]
+    Replay {
+        /// The file.
+        path: PathBuf,
+        /// The defect of the text or of the world.
+        error: ReplayError,
+    },
+}
+
+/// Lets a function that returns `Result<_, String>` use `?` on this error.
+impl From<OpenError> for String {
+    fn from(error: OpenError) -> Self {
+        error.to_string()
+    }
+}
+
+/// True if an argument names a saved counterexample.
+pub fn is_trace(argument: &Path) -> bool {
+    argument.extension().is_some_and(|it| it == "txt")
+}
+
+/// Writes a trace to `PROTOCOL/WORLD.txt` in `folder`, and returns that path. A failure is only
+/// reported, since the verdict is worth having without the file.
+pub(super) fn save(
+    folder: Option<&Path>,
+    protocol: &str,
+    world: &str,
+    trace: &str,
+) -> Option<PathBuf> {
+    let target = std::env::var_os("CARGO_TARGET_DIR").unwrap_or_else(|| "target".into());
+    let usual = Path::new(&target).join("counterexamples");
+    let folder = folder.unwrap_or(&usual).join(file_name(protocol));
+    let file = folder.join(file_name(world) + ".txt");
+    let written = fs::create_dir_all(&folder).and_then(|()| fs::write(&file, trace));
+    let complain = |error: &_| eprintln!("{}: cannot save {}: {error}", program(), file.display());
+    written.inspect_err(complain).ok().map(|()| file)
+}
+
+/// Says what can be done with a counterexample that has just been saved.
+pub(super) fn print_next_commands(file: &Path) {
+    let file = quoted(&file.to_string_lossy());
+    let program = program();
+    println!("\nThe counterexample is saved. To see all its steps, and to try it after a change:");
+    println!("    {program} explore {file}");
+    println!("    {program} replay {file}");
+}
+
+/// Reads a saved counterexample, and takes its steps in the world that its first line names.
+pub(super) fn open<'a>(
+    registry: &'a [Suite],
+    file: &Path,
+) -> Result<((&'a Suite, &'a Check), Replayed), OpenError> {
+    let unfit = |error| OpenError::Replay {
+        path: file.to_owned(),
+        error,
+    };
+    let text = fs::read_to_string(file).map_err(|error| OpenError::Read {
+        path: file.to_owned(),
+        error,
+    })?;
+    let head = head(&text);
+    let (title, _) = head
+        .split_once(':')
+        .ok_or_else(|| unfit(ReplayError::NoTrace))?;
+    let named = |protocol: &'a Suite| {
+        let rest = head
+            .strip_prefix(&with_single_spaces(protocol.name))?
+            .strip_prefix('/')?;
+        let check = protocol.checks().find(|check| {
+            let rest = rest.strip_prefix(&with_single_spaces(&check.name()));
+            // A plus sign begins the name of a copy, such as the playground.
+            rest.is_some_and(|it| it.starts_with([':', '+']))
+        })?;
+        Some((protocol, check))
+    };
+    let found = registry.iter().find_map(named);
+    let (protocol, check) = found.ok_or_else(|| OpenError::UnknownWorld {
+        path: file.to_owned(),
+        world: title.to_owned(),
+    })?;
+    let replayed = saved_trace::replay(protocol.name, &check.world(), &text).map_err(unfit)?;
+    Ok(((protocol, check), replayed))
+}
+
+/// Says on standard error if what is shown is no longer what was saved.
+pub(super) fn warn_of_changes(replayed: &Replayed) {
+    if replayed.first_change.is_some() || matches!(replayed.ending, Ending::Differs { .. }) {
+        eprintln!("The code has changed since this run was saved. {replayed}");
+    }
+}
+
+/// Replays saved counterexamples, prints their verdicts, and returns the exit status.
+///
+/// # Errors
+///
+/// If a file cannot be read, or is no trace of a world in the registry.
+pub fn replay_traces(registry: &[Suite], files: &[PathBuf]) -> Result<ExitCode, OpenError> {
+    let mut endings = Vec::new();
+    for file in files {
+        let (_, replayed) = open(registry, file)?;
+        println!("{}", file.display());
+        print_wrapped("    ", &replayed.to_string());
+        endings.push(replayed.ending);
+    }
+    Ok(if endings.contains(&Ending::Fails) {
+        ExitCode::FAILURE
+    } else if endings.iter().all(|it| *it == Ending::Passes) {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::from(DIFFERS)
+    })
+}

@@ -1,0 +1,272 @@
+//! The outcome of random runs, in the form that a search gives.
+//!
+//! A verdict needs more than the absence of a violation: the protocol must keep the
+//! [rules](crate::error::Rule), and something must have happened. A [`Sample`] collects that
+//! evidence from finished [runs](Run), so that one piece of code can judge searches and runs alike.
+//!
+//! The rules are tested on some of the runs, step by step. The exception is a hosted library, whose
+//! nodes cannot be copied: to repeat one step, a node would have to replay all its earlier inputs.
+//! So its runs are taken twice as a whole, which tests determinism. The rules about encodings and
+//! journals concern only our own wrappers there.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Instant;
+
+use quorate_machine::{NodeId, NodeSet};
+
+use crate::engine::coverage::{self, unheard};
+use crate::engine::outcome::{Finding, Outcome, Verdict};
+use crate::engine::space::Sizes;
+use crate::nodes::node::Effect;
+use crate::properties::property::Kind;
+use crate::runs::run::Run;
+use crate::states::action::Action;
+use crate::states::state::WorldState;
+use crate::states::transition_kind::{TransitionKind, kind_of};
+use crate::steps::inspector::Inspector;
+use crate::steps::quiet_suffix::asks_for_something;
+use crate::worlds::any_world::AnyWorld;
+
+/// Once the first steps are inspected, one step in this many is, in whole runs.
+const STEPS_PER_INSPECTED: usize = 32;
+/// The most steps that are inspected, since the inspector keeps every state that it sees.
+const INSPECTED_MAX: usize = 100_000;
+/// Of the first inspected steps, one in this many gets the expensive tests.
+const INSPECTED_PER_THOROUGH: usize = 25;
+
+/// A step that a node has taken in a run.
+struct Taken<'r> {
+    node: NodeId,
+    before: WorldState,
+    action: &'r Action,
+    effect: Arc<Effect>,
+}
+
+/// The evidence of the random runs of one world so far.
+pub struct Sample<'w> {
+    world: &'w AnyWorld,
+    started: Instant,
+    runs: u64,
+    steps: usize,
+    /// Absent in the world of a seeded bug, which may break the rules on purpose.
+    inspector: Option<Inspector<'w>>,
+    inspected: usize,
+    /// The number of steps at the beginning that are all inspected.
+    inspected_first: usize,
+    /// The number of steps of each kind. An input that an inspected run has offered has an entry,
+    /// even if it has never changed anything.
+    times: BTreeMap<String, u64>,
+    /// The Byzantine nodes whose messages have changed something.
+    heard: NodeSet,
+    /// The `recovers` properties whose goals have been met in every state so far.
+    always_met: Vec<&'static str>,
+    reached: BTreeSet<&'static str>,
+    unknown_receivers: BTreeSet<u64>,
+}
+
+impl<'w> Sample<'w> {
+    /// An empty sample of an [enlarged](AnyWorld::enlarged) world. The rules are tested on the runs
+    /// that have the first `inspected` steps, and on a share of the later ones.
+    ///
+    /// Call this and [`Sample::add`] within [`guarded`](crate::nodes::panics::guarded), which
+    /// returns the error of a broken rule.
+    pub fn new(world: &'w AnyWorld, inspected: usize) -> Self {
+        let thorough = inspected.div_ceil(INSPECTED_PER_THOROUGH);
+        let mut faults = Vec::new();
+        if world.faults.crashes > 0 {
+            faults.extend([TransitionKind::CRASH, TransitionKind::RESTART]);
+        }
+        if !world.faults.byzantine.is_empty() {
+            faults.push(TransitionKind::FORGE);
+        }
+        let goals = world.properties().iter();
+        let goals = goals.filter(|it| matches!(it.kind, Kind::Recovers { .. }));
+        let goals = goals.map(|it| it.name);
+        Self {
+            world,
+            started: Instant::now(),
+            runs: 0,
+            steps: 0,
+            inspector: (!world.expects_violation).then(|| Inspector::new(world, thorough)),
+            inspected: 0,
+            inspected_first: inspected,
+            times: faults.iter().map(|it| (it.name().to_owned(), 0)).collect(),
+            heard: NodeSet::EMPTY,
+            always_met: goals.filter(|name| !world.is_built_in(name)).collect(),
+            reached: BTreeSet::new(),
+            unknown_receivers: BTreeSet::new(),
+        }
+    }
+
+    /// Adds a finished run of the sample's world.
+    pub fn add(&mut self, run: &Run) {
+        let share = (self.steps / STEPS_PER_INSPECTED).min(INSPECTED_MAX);
+        // A broken rule may be the cause of a violation, and then the violation would mislead.
+        let is_inspected = self.inspected <= self.inspected_first + share || run.violated.is_some();
+        if is_inspected || !self.always_met.is_empty() {
+            self.replay(run, is_inspected);
+        }
+        self.runs += 1;
+        self.steps += run.path.len();
+        self.reached.extend(&run.reached);
+        for action in &run.path {
+            *self.times.entry(kind(action)).or_default() += 1;
+            if let Action::Forge(forged) = action.plain() {
+                self.heard.insert(forged.from);
+            }
+        }
+    }
+
+    /// Takes the steps of a run again, to look at each of its states.
+    fn replay(&mut self, run: &Run, is_inspected: bool) {
+        let world = run.world();
+        let mut state = world.initial();
+        let mut to_retake = Vec::new();
+        self.test_goals(world, &state);
+        for action in &run.path {
+            if is_inspected {
+                to_retake.extend(self.inspect(world, &state, action));
+            }
+            state = world.apply(&state, action).unwrap_or(state);
+            self.test_goals(world, &state);
+        }
+        self.retake(world, to_retake);
+    }
+
+    /// Takes the steps of a run a second time, one node after the other. Each node thus goes
+    /// forward from its start, and replays nothing. And nodes that share state, such as a static
+    /// variable, now disturb each other in another way than they did in the run.
+    fn retake(&self, world: &AnyWorld, mut steps: Vec<Taken<'_>>) {
+        let Some(inspector) = &self.inspector else {
+            return;
+        };
+        steps.sort_by_key(|step| step.node);
+        for step in &steps {
+            if let Some((id, input)) = world.input(&step.before, step.action)
+                && let Some(before) = step.before.node(id)
+            {
+                inspector.retake(id, before, &input, step.action.outcomes(), &step.effect);
+            }
+        }
+    }
+
+    /// Notes the goals that are false in this state.
+    fn test_goals(&mut self, world: &AnyWorld, state: &WorldState) {
+        if !state.environment.is_running() {
+            return;
+        }
+        self.always_met.retain(|name| {
+            let mut goals = world.properties().iter().filter(|it| it.name == *name);
+            !goals.any(|goal| asks_for_something(world, state, goal))
+        });
+    }
+
+    /// Tests the rules on one step. Returns the step instead if it is that of a hosted library,
+    /// which is [taken again](Self::retake) with the rest of its run.
+    fn inspect<'r>(
+        &mut self,
+        world: &AnyWorld,
+        state: &WorldState,
+        action: &'r Action,
+    ) -> Option<Taken<'r>> {
+        self.inspected += 1;
+        let inspector = self.inspector.as_mut()?;
+        inspector.inspect_ghost(&state.environment.ghost);
+        if world.has_sampled_machines {
+            let (node, effect) = world.effect(state, action)?;
+            self.note_offers(world, state, &effect);
+            return Some(Taken {
+                node,
+                before: state.clone(),
+                action,
+                effect,
+            });
+        }
+        let (id, input) = world.input(state, action)?;
+        let effect = inspector.step(id, state.node(id)?, &input, action.outcomes())?;
+        self.note_offers(world, state, &effect);
+        None
+    }
+
+    /// Notes the kinds of the inputs that a step offers to later ones.
+    fn note_offers(&mut self, world: &AnyWorld, state: &WorldState, effect: &Effect) {
+        for sent in &effect.sent {
+            if state.node(sent.to).is_none() {
+                self.unknown_receivers.insert(sent.to.0);
+            } else if !world.faults.byzantine.contains(sent.to) {
+                let kind = kind_of("deliver", &sent.message);
+                self.times.entry(kind).or_default();
+            }
+        }
+        for timer in effect.timers.iter().filter(|it| world.may_fire(it)) {
+            self.times.entry(kind_of("fire", timer)).or_default();
+        }
+    }
+
+    /// The outcome of the runs. `violation` is a property that one of them violates, with its path.
+    pub fn outcome(self, violation: Option<(&'static str, Vec<Action>)>) -> Outcome {
+        let (violated, trace) = violation.unzip();
+        let steps_to = |name| {
+            let to_violation = trace.as_ref().filter(|_| violated == Some(name));
+            // Nobody asks how long the example of a `sometimes` property is.
+            let to_example = self.reached.contains(name).then_some(0);
+            to_violation.map(Vec::len).or(to_example)
+        };
+        let properties = self.world.properties().iter();
+        let findings = properties.map(|it| Finding {
+            property: it.name,
+            kind: it.kind,
+            steps: steps_to(it.name),
+        });
+        let mut without_effect = Vec::new();
+        if !self.world.never.contains(&TransitionKind::FORGE) {
+            let silent = self.world.faults.byzantine.difference(self.heard);
+            without_effect.extend(silent.iter().map(unheard));
+        }
+        Outcome {
+            subsumed: None,
+            obstacle: None,
+            unique: 0,
+            generated: self.steps,
+            depth: 0,
+            cut_off: 0,
+            waiting: 0,
+            elapsed: self.started.elapsed(),
+            sizes: Sizes::default(),
+            coverage: coverage::by_kind(self.times),
+            without_effect,
+            always_met: self.always_met,
+            unknown_receivers: self.unknown_receivers,
+            bytes: 0,
+            findings: findings.collect(),
+            verdict: match violated {
+                Some(property) => Verdict::Refuted { property },
+                None => Verdict::Sampled { runs: self.runs },
+            },
+            trace,
+            is_trace_shortest: false,
+        }
+    }
+}
+
+/// The kind of an action in the coverage. Which call a client makes depends on the state, so all
+/// calls are of one kind here.
+fn kind(action: &Action) -> String {
+    let fault = match action {
+        Action::Choosing { action, .. } => return kind(action),
+        Action::Call { .. } | Action::Retry { .. } | Action::NewCall { .. } => {
+            return "call".to_owned();
+        }
+        Action::Deliver(sent) => return kind_of("deliver", &sent.message),
+        Action::Fire { timer, .. } => return kind_of("fire", timer),
+        Action::Forge(_) => TransitionKind::FORGE,
+        Action::Crash(_) => TransitionKind::CRASH,
+        Action::Restart { lost: 0, .. } => TransitionKind::RESTART,
+        Action::Restart { .. } => TransitionKind::RESTART_WRITES_LOST,
+        Action::Cut(_) => TransitionKind::CUT,
+        Action::Heal | Action::LiftBounds => TransitionKind::HEAL,
+        Action::Reset { .. } | Action::Disconnect(..) => TransitionKind::RESET,
+    };
+    fault.name().to_owned()
+}

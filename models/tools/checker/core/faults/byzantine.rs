@@ -1,0 +1,74 @@
+//! Byzantine nodes: the interface through which a world lists the messages that they can forge.
+
+use std::sync::Arc;
+
+use quorate_machine::{Machine, NodeId, NodeSet};
+
+use crate::states::state::{AnyEnvelope, Envelope};
+use crate::values::value::AnyValue;
+#[cfg(doc)]
+use crate::worlds::world::World;
+
+/// The messages that a Byzantine node can forge, given the protocol's message types and signatures.
+///
+/// A Byzantine node sends only in its own name, as in any authenticated network. It may repeat and
+/// recombine what others have signed, but must not alter it. A `Protocol` that signs drops the
+/// messages that break this rule. For another machine, the implementation of this trait has to
+/// respect the rule; the checker does not enforce it.
+pub trait Byzantine<M: Machine>: Send + Sync {
+    /// Lists every message that `me` could send next, with its receiver, after receiving `seen`.
+    /// The list must depend on nothing else. Messages that change nothing may be left out.
+    ///
+    /// Fused steps and the audit of dropped messages assume that a node which has received more
+    /// messages can still cause every effect that it could cause before.
+    fn forge(
+        &self,
+        me: NodeId,
+        seen: &mut dyn Iterator<Item = Envelope<'_, M::Message>>,
+    ) -> Vec<(NodeId, M::Message)>;
+}
+
+/// The forger of [`World::byzantine_any_of`].
+pub(crate) struct AnyOf<T> {
+    pub(crate) receivers: NodeSet,
+    pub(crate) messages: Vec<T>,
+}
+
+impl<M: Machine> Byzantine<M> for AnyOf<M::Message> {
+    fn forge(
+        &self,
+        _: NodeId,
+        _: &mut dyn Iterator<Item = Envelope<'_, M::Message>>,
+    ) -> Vec<(NodeId, M::Message)> {
+        let to_one = |to| {
+            self.messages
+                .iter()
+                .map(move |message| (to, message.clone()))
+        };
+        self.receivers.iter().flat_map(to_one).collect()
+    }
+}
+
+/// A [`Byzantine`] with its types erased.
+pub(crate) type Forge =
+    Arc<dyn Fn(NodeId, &[&AnyEnvelope]) -> Vec<(NodeId, AnyValue)> + Send + Sync>;
+
+pub(crate) fn erase_forger<M: Machine>(forger: impl Byzantine<M> + 'static) -> Forge {
+    Arc::new(move |me, seen| {
+        let forged = forger.forge(me, &mut seen.iter().map(|envelope| envelope.typed()));
+        let forged = forged.into_iter();
+        forged
+            .map(|(to, message)| (to, AnyValue::new(message)))
+            .collect()
+    })
+}
+
+/// The way in which [`World::byzantine_from`] has made a world's forger.
+#[derive(Clone)]
+pub(crate) struct Derivation {
+    /// The forger's entry in the world's premises.
+    pub(crate) premise: String,
+    /// Given other Byzantine nodes and all nodes of another cluster, makes its forger and premise.
+    pub(crate) again:
+        Arc<dyn Fn(NodeSet, NodeSet) -> Result<(Forge, String), String> + Send + Sync>,
+}

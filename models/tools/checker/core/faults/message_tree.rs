@@ -1,0 +1,89 @@
+//! Reads and changes a message as a tree, in which serde shows the name of every type and field.
+
+use quorate_machine::{NodeId, Value};
+use serde_content::Data;
+
+use crate::values::permutation::{Content, content, node_id};
+
+/// The positions of the parts of a `Signed`.
+pub(super) const AUTHOR: usize = 0;
+pub(crate) const STATEMENT: usize = 1;
+pub(crate) const SIGNATURE: usize = 2;
+
+/// Converts a tree back into a value.
+pub(crate) fn decode<T: Value>(value: &Content) -> Option<T> {
+    postcard::from_bytes(&postcard::to_stdvec(value).ok()?).ok()
+}
+
+/// As [`decode`], but only if the tree is that of a `T`, and not merely of a type with like bytes.
+pub(super) fn decode_exactly<T: Value>(value: &Content) -> Option<T> {
+    decode(value).filter(|decoded| content(decoded) == *value)
+}
+
+/// The parts of a value, in order. Those of a map alternate between keys and values.
+pub(crate) fn parts_of(value: &Content) -> Vec<&Content> {
+    let data = match value {
+        Content::Struct(value) => &value.data,
+        Content::Enum(value) => &value.data,
+        Content::Seq(parts) | Content::Tuple(parts) => return parts.iter().collect(),
+        Content::Map(entries) => return entries.iter().flat_map(|(key, it)| [key, it]).collect(),
+        Content::Option(part) => return part.as_deref().into_iter().collect(),
+        Content::Unit
+        | Content::Bool(_)
+        | Content::Number(_)
+        | Content::Char(_)
+        | Content::String(_)
+        | Content::Bytes(_) => return Vec::new(),
+    };
+    match data {
+        Data::Unit => Vec::new(),
+        Data::NewType { value } => vec![value],
+        Data::Tuple { values } => values.iter().collect(),
+        Data::Struct { fields } => fields.iter().map(|(_, value)| value).collect(),
+    }
+}
+
+/// As [`parts_of`], for changing them.
+pub(super) fn parts_mut(value: &mut Content) -> Vec<&mut Content> {
+    let data = match value {
+        Content::Struct(value) => &mut value.data,
+        Content::Enum(value) => &mut value.data,
+        Content::Seq(parts) | Content::Tuple(parts) => return parts.iter_mut().collect(),
+        Content::Map(entries) => {
+            return entries.iter_mut().flat_map(|(key, it)| [key, it]).collect();
+        }
+        Content::Option(part) => return part.as_deref_mut().into_iter().collect(),
+        Content::Unit
+        | Content::Bool(_)
+        | Content::Number(_)
+        | Content::Char(_)
+        | Content::String(_)
+        | Content::Bytes(_) => return Vec::new(),
+    };
+    match data {
+        Data::Unit => Vec::new(),
+        Data::NewType { value } => vec![value],
+        Data::Tuple { values } => values.iter_mut().collect(),
+        Data::Struct { fields } => fields.iter_mut().map(|(_, value)| value).collect(),
+    }
+}
+
+/// The author of `value`, if that is a `Signed`.
+pub(super) fn author(value: &Content) -> Option<NodeId> {
+    if matches!(value, Content::Struct(it) if it.name == "Signed") {
+        node_id(parts_of(value).get(AUTHOR)?)
+    } else {
+        None
+    }
+}
+
+/// Calls `visit` with every `Signed` in `value` and its author, including those inside another.
+pub(crate) fn each_signed<'a>(value: &'a Content, visit: &mut dyn FnMut(NodeId, &'a Content)) {
+    if let Some(author) = author(value) {
+        visit(author, value);
+        return each_signed(parts_of(value)[STATEMENT], visit);
+    }
+    for part in parts_of(value) {
+        each_signed(part, visit);
+    }
+}

@@ -1,0 +1,15 @@
+//! One node: its inputs, its state, and the computation of its step.
+//!
+//! Begin with `node.rs`. A machine may be wrapped in a seeded bug (`variant.rs`), in bounds or in a
+//! clock. `panics.rs` and `watchdog.rs` catch code of the user that panics or never returns.
+
+pub(crate) mod bound_reports;
+pub mod bounds;
+pub(crate) mod byte_machine;
+pub mod clocks;
+pub(crate) mod input;
+pub(crate) mod node;
+pub(crate) mod panics;
+pub(crate) mod suspension;
+pub mod variant;
+pub(crate) mod watchdog;

@@ -1,0 +1,129 @@
+//! Runs the user's code so that its panics become values.
+//!
+//! Mistakes in the user's code are detected deep in the search, in functions that run for every
+//! state and return no `Result`. So [`raise`] unwinds the stack with the error as its payload, and
+//! [`guarded`] catches it and returns it as an `Err`.
+
+use std::any::Any;
+use std::cell::{Cell, RefCell};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use std::sync::{Mutex, Once, PoisonError};
+
+use crate::error::CheckError;
+
+/// The stack size, 2 GiB, of a thread that runs handlers. Only the pages that are used take memory.
+///
+/// A stack overflow aborts the process, and safe Rust cannot catch it. With a stack this large, the
+/// [watchdog](crate::nodes::watchdog) sees an endless recursion long before the stack ends.
+const STACK_BYTES: usize = 1 << 31;
+
+thread_local! {
+    /// True while a panic of this thread will be caught and reported, and so need not be printed.
+    static IS_CAUGHT: Cell<bool> = const { Cell::new(false) };
+    /// The source location of the last such panic.
+    static LOCATION: RefCell<String> = const { RefCell::new(String::new()) };
+}
+
+/// Unwinds to the enclosing [`guarded`], which returns `error`. Outside of `guarded`, panics with
+/// the error's message.
+#[cold]
+pub(crate) fn raise(error: CheckError) -> ! {
+    assert!(IS_CAUGHT.get(), "{error}");
+    resume_unwind(Box::new(error))
+}
+
+/// Runs `work` on a thread with a large stack.
+///
+/// # Errors
+///
+/// If `work` [raises](raise) an error or panics.
+pub fn guarded<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T, CheckError> {
+    // The work must outlive a failed attempt to start the thread.
+    let work = Mutex::new(Some(work));
+    let run = || {
+        let work = work.lock().unwrap_or_else(PoisonError::into_inner).take();
+        catch(work.expect("the work runs once")).map_err(|payload| match payload.downcast() {
+            Ok(error) => *error,
+            Err(payload) => CheckError::Panicked {
+                location: LOCATION.take(),
+                message: panic_message(&*payload),
+            },
+        })
+    };
+    std::thread::scope(|scope| {
+        let builder = std::thread::Builder::new().stack_size(STACK_BYTES);
+        match builder.spawn_scoped(scope, run) {
+            Ok(thread) => thread.join().unwrap_or_else(|panic| resume_unwind(panic)),
+            // The system may refuse that much address space. Then run on the current thread.
+            Err(_) => run(),
+        }
+    })
+}
+
+/// A panic that [`quietly`] has caught. Its `Display` is the message alone.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{message}")]
+pub struct Panic {
+    /// The message of the panic.
+    pub message: String,
+    /// The file, line and column of the panic. `None` if the program has replaced the checker's
+    /// panic hook, which records them.
+    pub location: Option<String>,
+}
+
+/// Runs `attempt`, and prints nothing if it panics. An error that it [raises](raise) is passed on.
+///
+/// # Errors
+///
+/// If `attempt` panics.
+pub fn quietly<T>(attempt: &mut dyn FnMut() -> T) -> Result<T, Panic> {
+    catch(attempt).map_err(|payload| match payload.downcast() {
+        Ok(error) => raise(*error),
+        Err(payload) => Panic {
+            message: panic_message(&*payload),
+            location: Some(LOCATION.take()).filter(|location| !location.is_empty()),
+        },
+    })
+}
+
+fn catch<T>(work: impl FnOnce() -> T) -> std::thread::Result<T> {
+    install_hook();
+    let was_caught = IS_CAUGHT.replace(true);
+    let result = catch_unwind(AssertUnwindSafe(work));
+    IS_CAUGHT.set(was_caught);
+    result
+}
+
+fn install_hook() {
+    static HOOK: Once = Once::new();
+    HOOK.call_once(|| {
+        let print = std::panic::take_hook();
+        std::panic::set_hook(Box::new(move |info| {
+            if IS_CAUGHT.get() {
+                LOCATION.set(info.location().map(ToString::to_string).unwrap_or_default());
+            } else {
+                print(info);
+            }
+        }));
+    });
+}
+
+impl CheckError {
+    /// Ends the running check with this error. A machine that wraps other code calls this from a
+    /// handler when it finds a rule broken, since a panic there would count as a counterexample.
+    ///
+    /// # Panics
+    ///
+    /// If no check is running on this thread.
+    pub fn raise(self) -> ! {
+        raise(self)
+    }
+}
+
+/// The message of a panic, given the payload that [`std::panic::catch_unwind`] returned.
+pub fn panic_message(payload: &(dyn Any + Send)) -> String {
+    // `panic!` has a `String` as its payload if it formats arguments, and a `&str` otherwise.
+    let message = payload.downcast_ref::<String>().map(String::as_str);
+    let message = message.or_else(|| payload.downcast_ref::<&str>().copied());
+    message.unwrap_or("a panic without a message").to_owned()
+}

@@ -1,0 +1,165 @@
+//! The part of a state that a property reads.
+//!
+//! [`World::always`], [`World::sometimes`], [`World::recovers`] and [`World::eventually`] take a
+//! name and a condition. The form of the name decides what the condition gets:
+//!
+//! | name | the condition gets |
+//! |---|---|
+//! | `"name"` | a [`Snapshot`] of the whole state |
+//! | [`observed("name")`](observed) | the ghost (history variable), the clients and the remaining faults: [`Observed`] |
+//! | [`of_nodes("name")`](of_nodes) | the state of each node |
+//! | [`of_clients("name")`](of_clients) | the progress of each client |
+//!
+//! A plain name is always right. A narrower scope can make the check cheaper, because the search
+//! need not evaluate a condition again while the part that it reads stays the same. Some reductions
+//! also [need a narrow scope](World::fuse_invisible_steps). A condition cannot read beyond its
+//! scope, since it gets nothing else.
+
+use quorate_machine::Machine;
+
+use crate::nodes::node::NodeState;
+use crate::properties::property::Condition;
+use crate::properties::property::any_property::NamedCondition;
+use crate::states::ghost::Ghost;
+use crate::states::state::{Client, Observed, Snapshot};
+#[cfg(doc)]
+use crate::worlds::world::World;
+
+/// Names a property that reads only the ghost, the clients and the remaining faults.
+///
+/// ```
+/// # use quorate_checker::prelude::*;
+/// # fn example<P: Protocol<Reply = u64>>(world: WorldOf<P>) -> WorldOf<P> {
+/// world.always(observed("no id is issued twice"), |state| {
+///     let operations = state.ghost.operations();
+///     let mut issued = BTreeSet::new();
+///     operations.iter().filter_map(|one| one.reply).all(|id| issued.insert(*id))
+/// })
+/// # }
+/// ```
+///
+/// The compiler rejects a condition that reads more:
+///
+/// ```compile_fail,E0599
+/// # use quorate_checker::prelude::*;
+/// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+/// world.always(observed("a node runs"), |state| state.running().count() > 0)
+/// # }
+/// ```
+pub const fn observed(name: &'static str) -> OfObserved {
+    OfObserved(name)
+}
+
+/// Names a property that reads only the nodes.
+///
+/// ```
+/// # use quorate_checker::prelude::*;
+/// # fn example<P: Protocol<Volatile = bool>>(world: WorldOf<P>) -> WorldOf<P> {
+/// // The volatile state says whether the node holds the lock.
+/// world.always(of_nodes("mutual exclusion"), |nodes| {
+///     let running = nodes.iter().filter_map(|node| node.up());
+///     running.filter(|state| state.volatile).count() <= 1
+/// })
+/// # }
+/// ```
+pub const fn of_nodes(name: &'static str) -> OfNodes {
+    OfNodes(name)
+}
+
+/// Names a property that reads only the clients.
+///
+/// ```
+/// # use quorate_checker::prelude::*;
+/// # fn example<P: Protocol>(world: WorldOf<P>) -> WorldOf<P> {
+/// world.recovers(of_clients("client 0 is answered"), Duration::from_secs(1), |clients| {
+///     clients[0].waiting.is_none()
+/// })
+/// # }
+/// ```
+pub const fn of_clients(name: &'static str) -> OfClients {
+    OfClients(name)
+}
+
+/// The result of [`observed`].
+#[derive(Clone, Copy, Debug)]
+pub struct OfObserved(&'static str);
+
+/// The result of [`of_nodes`].
+#[derive(Clone, Copy, Debug)]
+pub struct OfNodes(&'static str);
+
+/// The result of [`of_clients`].
+#[derive(Clone, Copy, Debug)]
+pub struct OfClients(&'static str);
+
+/// The name of a property, whose type decides [which part of a state](self) the property reads.
+#[diagnostic::on_unimplemented(
+    message = "`{Self}` is not the name of a property",
+    note = "give a `&'static str`, or `observed(..)`, `of_nodes(..)` or `of_clients(..)` of one"
+)]
+pub trait Name<M: Machine, G: Ghost<M>> {
+    /// The part of a state that the property's condition gets.
+    type View<'a>: ?Sized;
+
+    /// Erases the types of a condition, and records its scope.
+    fn with_condition(
+        self,
+        condition: impl Fn(&Self::View<'_>) -> bool + Send + Sync + 'static,
+    ) -> NamedCondition;
+}
+
+impl<M: Machine, G: Ghost<M>> Name<M, G> for &'static str {
+    type View<'a> = Snapshot<'a, M, G>;
+
+    fn with_condition(
+        self,
+        condition: impl Fn(&Self::View<'_>) -> bool + Send + Sync + 'static,
+    ) -> NamedCondition {
+        NamedCondition {
+            name: self,
+            condition: Condition::whole(condition),
+        }
+    }
+}
+
+impl<M: Machine, G: Ghost<M>> Name<M, G> for OfObserved {
+    type View<'a> = Observed<'a, G>;
+
+    fn with_condition(
+        self,
+        condition: impl Fn(&Self::View<'_>) -> bool + Send + Sync + 'static,
+    ) -> NamedCondition {
+        NamedCondition {
+            name: self.0,
+            condition: Condition::observed::<M, G>(condition),
+        }
+    }
+}
+
+impl<M: Machine, G: Ghost<M>> Name<M, G> for OfNodes {
+    type View<'a> = [&'a NodeState<M>];
+
+    fn with_condition(
+        self,
+        condition: impl Fn(&Self::View<'_>) -> bool + Send + Sync + 'static,
+    ) -> NamedCondition {
+        NamedCondition {
+            name: self.0,
+            condition: Condition::nodes(condition),
+        }
+    }
+}
+
+impl<M: Machine, G: Ghost<M>> Name<M, G> for OfClients {
+    type View<'a> = [Client];
+
+    fn with_condition(
+        self,
+        condition: impl Fn(&Self::View<'_>) -> bool + Send + Sync + 'static,
+    ) -> NamedCondition {
+        NamedCondition {
+            name: self.0,
+            condition: Condition::clients(condition),
+        }
+    }
+}

@@ -1,0 +1,213 @@
+//! The playground of a world: the same nodes and clients, with faults and calls at will.
+//!
+//! A world is as small as its search needs it to be. A person who plays with it needs no such
+//! bounds. A playground is never searched.
+
+use std::sync::Arc;
+
+use quorate_machine::NodeSet;
+
+use crate::faults::network::Network;
+use crate::nodes::node::{AnyMachine, AnyNode, DiskModel};
+use crate::nodes::suspension::{Part, as_correct, without};
+use crate::properties::property::{Condition, Kind, Property};
+use crate::states::action::Cut;
+use crate::states::state::WorldState;
+use crate::values::value::AnyValue;
+use crate::worlds::any_world::AnyWorld;
+use crate::worlds::playground_calls::Menu;
+
+/// More crashes, cuts and resets than anybody will click.
+const FAULTS: u8 = 100;
+
+/// The ways in which the playground of a seeded bug may differ from the usual one. Its name lists
+/// them, so that a saved path can be replayed.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Switches {
+    /// Keeps the world's own machines, and not those of its quiet suffixes. Some bounds also add
+    /// steps, such as a timeout at any time, and a counterexample may take them. Its fair
+    /// schedule then begins by lifting the bounds.
+    pub has_own_machines: bool,
+    /// Switches the [seeded code](AnyWorld::has_seeded_code) off. A prefix that the playground
+    /// keeps may need the bug, and then the world has no initial state.
+    pub is_mended: bool,
+}
+
+impl Switches {
+    const OWN_MACHINES: &str = "+own-machines";
+    const MENDED: &str = "+without-bug";
+
+    /// The switches of the playground with this name.
+    pub(super) fn named(name: &str) -> Self {
+        Self {
+            has_own_machines: name.contains(Self::OWN_MACHINES),
+            is_mended: name.contains(Self::MENDED),
+        }
+    }
+}
+
+impl AnyWorld {
+    /// The end of the name of a playground, after the name of its world.
+    pub const PLAYGROUND: &str = "+playground";
+
+    /// Lets every correct node crash, and every node or link be cut off, again and again. Lifts the
+    /// world's bounds too, lets a refused call be retried any number of times, and admits
+    /// [new clients](crate::worlds::playground_calls).
+    ///
+    /// The playground begins when the nodes boot, and not after the world's prefix, unless a safety
+    /// property is false until then. The world's promises may still rely on that prefix.
+    #[must_use]
+    pub fn playground(self) -> Self {
+        self.playground_with(Switches::default())
+    }
+
+    /// A [playground](Self::playground) with these switches.
+    #[must_use]
+    pub fn playground_with(mut self, switches: Switches) -> Self {
+        // A property that probes a node remembers its verdicts, so it must not see the bug first.
+        if switches.is_mended {
+            self.changing().mend();
+        }
+        self.menu = Some(Menu::of(&self));
+        if self.is_safe_at_boot() {
+            self.prefix.clear();
+        }
+        let has_whole_machines = match self.quiet_suffix_machines {
+            None => self.can_lift_bounds(),
+            Some(_) => !switches.has_own_machines && self.whole_machines().is_some(),
+        };
+        if switches.has_own_machines {
+            self.name += Switches::OWN_MACHINES;
+        } else {
+            self.use_whole_machines();
+        }
+        let world = self.changing();
+        world.name += Self::PLAYGROUND;
+        world.allow_faults_at_will();
+        world.lift_bounds();
+        world.faults.link_capacity = None;
+        let bounded = &world.only_within_bounds;
+        world.set_aside.retain(|it| !bounded.contains(&it.name));
+        world.is_enlarged = true;
+        world.is_playground = true;
+        world.late = None;
+        if !has_whole_machines {
+            let mut lifted = world.clone();
+            lifted
+                .machines
+                .clone_from(&world.for_quiet_suffixes().machines);
+            world.changing().lifted = Some(Arc::new(lifted));
+        }
+        self
+    }
+
+    /// The world whose machines take the steps from `state`: see
+    /// [`Action::LiftBounds`](crate::states::action::Action::LiftBounds).
+    pub(crate) fn with_machines_of(&self, state: &WorldState) -> &Self {
+        let lifted = self.lifted.as_deref();
+        let lifted = lifted.filter(|_| state.environment.adversary.has_lifted_bounds);
+        lifted.unwrap_or(self)
+    }
+
+    fn mend(&mut self) {
+        self.name += Switches::MENDED;
+        self.summary = format!("without the bug, which was: {}", self.summary);
+        let for_quiet_suffixes = self.quiet_suffix_machines.iter_mut().flatten();
+        for machine in self.machines.iter_mut().chain(for_quiet_suffixes) {
+            *machine = without(Part::SeededBugs, machine);
+        }
+        // Some properties probe a node: they give inputs to a machine of their own.
+        for property in self.properties.iter_mut().chain(&mut self.set_aside) {
+            if let Condition::Of(_, holds) = &mut property.condition {
+                let with_bug = Arc::clone(holds);
+                *holds = Arc::new(move |parts| as_correct(|| with_bug(parts)));
+            }
+        }
+    }
+
+    /// True if the world's quiet suffixes have machines of their own, which a playground prefers.
+    pub fn has_other_machines(&self) -> bool {
+        self.quiet_suffix_machines.is_some()
+    }
+
+    /// True if the world [begins after](crate::worlds::world::World::begins_after) given steps.
+    pub fn has_prefix(&self) -> bool {
+        !self.prefix.is_empty()
+    }
+
+    /// True if the event ends a call, so that a playground shows it as a reply.
+    pub fn is_answer(&self, event: &AnyValue) -> bool {
+        self.ghost.finished(event).is_some()
+    }
+
+    fn is_safe_at_boot(&self) -> bool {
+        let booted = self.booted();
+        let is_kept =
+            |it: &&Property| it.kind == Kind::Always && !self.only_within_bounds.contains(&it.name);
+        let mut safety = self.properties.iter().filter(is_kept);
+        safety.all(|it| self.satisfies(it, &booted))
+    }
+
+    /// The machines of the quiet suffixes, which lack even the bounds that cannot be lifted.
+    /// Returns `None` if there are none, or if they cannot replace the world's own.
+    fn whole_machines(&self) -> Option<Vec<Arc<dyn AnyMachine>>> {
+        let mut whole = self.clone();
+        whole.machines = self.quiet_suffix_machines.clone()?;
+        // Some bounds put something on the first disk, and the properties may rely on that.
+        let disks = |world: &Self| -> Vec<u64> {
+            let nodes = world.booted().nodes;
+            nodes.iter().map(AnyNode::durable_fingerprint).collect()
+        };
+        (self.can_lift_bounds() && disks(&whole) == disks(self)).then_some(whole.machines)
+    }
+
+    /// Puts the machines of the quiet suffixes in place of the world's own, if that is possible.
+    pub(super) fn use_whole_machines(&mut self) {
+        if let Some(machines) = self.whole_machines() {
+            self.changing().machines = machines;
+            self.drop_bounds_of_settings();
+        }
+    }
+
+    /// Ceases to name the bounds that the machines of the quiet suffixes do not have.
+    pub(super) fn drop_bounds_of_settings(&mut self) {
+        let lifted = &self.bounds_of_settings;
+        self.declared_bounds.retain(|it| !lifted.contains(it));
+    }
+
+    fn allow_faults_at_will(&mut self) {
+        self.faults.can_crash = self.correct_nodes();
+        self.faults.crashes = FAULTS.into();
+        self.faults.cut_budget = FAULTS.into();
+        if self.faults.network.is_ordered() {
+            self.faults.network = Network::Ordered { resets: FAULTS };
+        }
+        for cut in Cut::partial(NodeSet::first(self.len())) {
+            let is_plain = matches!(cut, Cut::Isolate(_) | Cut::Link(..));
+            if is_plain && !self.faults.cuts.contains(&cut) {
+                self.faults.cuts.push(cut);
+            }
+        }
+    }
+
+    /// False if the world has a prefix, whose steps may rely on the bounds inside its machines, or
+    /// lying disks, which a machine without bounds does not have.
+    fn can_lift_bounds(&self) -> bool {
+        self.prefix.is_empty() && self.faults.disk == DiskModel::Honest
+    }
+
+    /// Lifts the world's boundary, and [if it can](Self::can_lift_bounds), its other bounds.
+    pub(super) fn lift_bounds(&mut self) {
+        self.boundary = None;
+        self.boundary_words = None;
+        if self.can_lift_bounds() {
+            // A message that is obsolete within the bounds may matter beyond them.
+            self.obsolete = None;
+            self.late = None;
+            for machine in &mut self.machines {
+                *machine = without(Part::Bounds, machine);
+            }
+            self.drop_bounded_properties();
+        }
+    }
+}

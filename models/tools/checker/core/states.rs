@@ -1,0 +1,9 @@
+//! The state of a whole world, and the actions that lead from one state to the next.
+//!
+//! Begin with `state.rs`, then `action.rs`.
+
+pub mod action;
+pub mod ghost;
+pub mod state;
+pub(crate) mod symmetry_signature;
+pub(crate) mod transition_kind;

@@ -1,0 +1,61 @@
+//! The view of a state that a condition gets, with its types erased.
+
+use std::cell::Cell;
+
+use crate::nodes::input::AnyEnvelope;
+use crate::nodes::node::AnyNode;
+use crate::states::state::{Environment, WorldState};
+use crate::values::value::Shared;
+
+/// A borrowed view of a state, whose parts may be stored separately. It records which parts a
+/// condition reads.
+pub struct Parts<'a> {
+    pub(super) nodes: Vec<&'a AnyNode>,
+    /// True if a condition has called `nodes`, which also shows the nodes that are down. Reading
+    /// only the running nodes does not set this flag.
+    pub(crate) were_all_read: Cell<bool>,
+    messages: Vec<&'a Shared<AnyEnvelope>>,
+    were_read: Cell<bool>,
+    /// The clients, the ghost and the remaining faults.
+    pub environment: &'a Environment,
+}
+
+impl<'a> Parts<'a> {
+    pub(crate) fn new(
+        nodes: impl IntoIterator<Item = &'a AnyNode>,
+        messages: impl IntoIterator<Item = &'a Shared<AnyEnvelope>>,
+        environment: &'a Environment,
+    ) -> Self {
+        Self {
+            nodes: nodes.into_iter().collect(),
+            messages: messages.into_iter().collect(),
+            were_read: Cell::new(false),
+            were_all_read: Cell::new(false),
+            environment,
+        }
+    }
+
+    pub(crate) fn nodes(&self) -> &[&'a AnyNode] {
+        self.were_all_read.set(true);
+        &self.nodes
+    }
+
+    pub(crate) fn messages(&self) -> &[&'a Shared<AnyEnvelope>] {
+        self.were_read.set(true);
+        &self.messages
+    }
+
+    /// Copies the parts into a state.
+    pub fn to_state(&self) -> WorldState {
+        WorldState {
+            nodes: self.nodes().iter().copied().cloned().collect(),
+            network: Shared::new(self.messages().iter().copied().cloned().collect()),
+            environment: self.environment.clone(),
+        }
+    }
+
+    /// True if a condition has read the messages since this method was last called.
+    pub(crate) fn were_messages_read(&self) -> bool {
+        self.were_read.take()
+    }
+}

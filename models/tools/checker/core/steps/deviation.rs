@@ -1,0 +1,116 @@
+//! Compares a step with the one that a correct node would take in its place.
+//!
+//! The correct node is the first of these that the world has:
+//!
+//! 1. the same node without its seeded [`Modification`](crate::nodes::variant::Modification);
+//! 2. the node of the [original](crate::worlds::world::World::compared_with), which has other settings;
+//! 3. if a violation is expected, the same node with a disk that loses no writes.
+
+use quorate_drawing::{Change, Node, changes};
+use quorate_machine::NodeId;
+
+use crate::nodes::input::NodeInput;
+use crate::nodes::node::{AnyMachine, Effect};
+use crate::nodes::suspension::{HAS_MENDED, as_correct, as_unbounded};
+use crate::states::state::WorldState;
+use crate::worlds::any_world::AnyWorld;
+
+/// All that a node does in one step.
+pub struct Conduct {
+    /// The next state of the node, its messages and its events.
+    pub effect: Effect,
+    /// As [`AnyWorld::started_timers`].
+    pub timers: Vec<String>,
+}
+
+impl Conduct {
+    /// A failure of the correct node alone is no difference, since it has been put into a state
+    /// that it may never reach by itself.
+    fn differs_from(&self, correct: &Self) -> bool {
+        self.effect.after != correct.effect.after
+            || self.effect.sent != correct.effect.sent
+            || self.effect.events != correct.effect.events
+            || self.timers != correct.timers
+            || self.effect.failure.is_some() && correct.effect.failure.is_none()
+    }
+}
+
+impl AnyWorld {
+    /// The step of a correct node, if that differs from the step of this world's node.
+    pub fn deviation(
+        &self,
+        last: &WorldState,
+        node: NodeId,
+        input: &NodeInput<'_>,
+        outcomes: &[usize],
+    ) -> Option<Conduct> {
+        let conduct = |world: &Self, input: &NodeInput<'_>| {
+            let effect = world.recompute(last, node, input, outcomes)?;
+            let timers = world.started_timers(node, &effect);
+            Some(Conduct { effect, timers })
+        };
+        let actual = conduct(self, input)?;
+        HAS_MENDED.set(false);
+        let mended = as_correct(|| conduct(self, input));
+        let correct = if HAS_MENDED.get() {
+            mended
+        } else if let Some(original) = self.comparable_original() {
+            // The two worlds may have different bounds, and a bound is no mistake.
+            let is_withheld = actual.differs_from(&as_unbounded(|| conduct(self, input))?);
+            as_unbounded(|| conduct(original, input)).filter(|_| !is_withheld)
+        } else if self.expects_violation && matches!(input, NodeInput::Boot { lost: 1.. }) {
+            conduct(self, &NodeInput::Boot { lost: 0 })
+        } else {
+            None
+        };
+        correct.filter(|correct| actual.differs_from(correct))
+    }
+
+    /// The timers that a step sets or restarts, each with its delay. Empty outside a quiet suffix,
+    /// since a search lets any timer fire at any time.
+    pub fn started_timers(&self, node: NodeId, effect: &Effect) -> Vec<String> {
+        let Some(machine) = self.machine(node).filter(|_| self.is_quiet_suffix) else {
+            return Vec::new();
+        };
+        let timers = effect.timers.iter().map(|timer| {
+            let delay = machine.delay(timer);
+            format!("{timer:?} for {:?} to {:?}", delay.start, delay.end)
+        });
+        let mut timers: Vec<String> = timers.collect();
+        timers.sort_unstable();
+        timers.dedup();
+        timers
+    }
+
+    /// The settings in which some machine differs from that of the original, whose value is `old`.
+    pub fn changed_settings(&self) -> Vec<Change> {
+        let print = |machine: &dyn AnyMachine| Node {
+            durable: Some(machine.settings()),
+            ..Node::default()
+        };
+        let originals = self.comparable_original().into_iter();
+        let mut distinct = Vec::new();
+        for (original, own) in originals.flat_map(|it| &it.machines).zip(&self.machines) {
+            for mut change in changes(&print(&**original), &print(&**own)) {
+                // The rest of the path only names the wrappers of the machine.
+                if let Some(dot) = change.field.rfind('.') {
+                    change.field.drain(..=dot);
+                }
+                if !distinct.contains(&change) {
+                    distinct.push(change);
+                }
+            }
+        }
+        distinct
+    }
+
+    fn comparable_original(&self) -> Option<&Self> {
+        // An enlarged world has other nodes or settings than the original.
+        let original = self.original.as_deref().filter(|_| !self.is_enlarged)?;
+        Some(if self.is_quiet_suffix {
+            original.for_quiet_suffixes()
+        } else {
+            original
+        })
+    }
+}

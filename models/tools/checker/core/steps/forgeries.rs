@@ -1,0 +1,123 @@
+//! The messages that a Byzantine node can send in a state of a random run: any message in which each
+//! signature is its own, or one that it has received.
+
+use quorate_machine::Signature;
+
+use crate::faults::message_tree::{SIGNATURE, STATEMENT, decode, each_signed, parts_of};
+use crate::faults::tampering::Tampering;
+use crate::states::action::Action;
+use crate::states::state::{AnyEnvelope, AnyNode, WorldState};
+use crate::states::transition_kind::TransitionKind;
+use crate::values::permutation::Content;
+use crate::values::value::{AnyValue, fingerprint};
+use crate::worlds::any_world::AnyWorld;
+
+impl AnyWorld {
+    /// The means to damage messages, if the Byzantine nodes of this world do so. They do in an
+    /// enlarged world, unless it declares that they send nothing of consequence.
+    pub(crate) fn tampering(&self) -> Option<&Tampering> {
+        let is_silent = self.never.contains(&TransitionKind::FORGE);
+        let tampers = self.is_enlarged && !self.is_playground && !is_silent;
+        self.faults.tampering.as_ref().filter(|_| tampers)
+    }
+
+    /// True if the world [tampers](Self::tampering), and a Byzantine node can send this message now.
+    pub(crate) fn can_forge(&self, state: &WorldState, forged: &AnyEnvelope) -> bool {
+        let Some(tampering) = self.tampering() else {
+            return false;
+        };
+        let byzantine = self.faults.byzantine;
+        let mut is_possible = byzantine.contains(forged.from)
+            && state.node(forged.to).is_some_and(AnyNode::is_up)
+            && state.environment.is_running()
+            && !self.is_cut_off(state, forged);
+        each_signed(&tampering.tree(&forged.message), &mut |by, signed| {
+            is_possible = is_possible
+                && if byzantine.contains(by) {
+                    let statement = parts_of(signed)[STATEMENT];
+                    !tampering.unsigned.iter().any(|it| it(statement))
+                } else {
+                    self.has_received(tampering, state, signature_of(signed))
+                };
+        });
+        is_possible
+    }
+
+    /// True if a message with this signature has been sent to some Byzantine node.
+    fn has_received(&self, tampering: &Tampering, state: &WorldState, signature: u64) -> bool {
+        let network = state.network.iter();
+        let mut received = network.filter(|sent| self.faults.byzantine.contains(sent.to));
+        received.any(|sent| {
+            let signatures = || {
+                let mut all = Vec::new();
+                each_signed(&tampering.tree(&sent.message), &mut |_, signed| {
+                    all.push(signature_of(signed));
+                });
+                all
+            };
+            self.memo.has_signature(sent, signature, signatures)
+        })
+    }
+
+    /// The [listed](Self::with_forgeries_of) messages that a Byzantine node can send now.
+    pub(crate) fn listed_forgeries(&self, state: &WorldState) -> Vec<Action> {
+        let mut actions = Vec::new();
+        for message in self.tampering().iter().flat_map(|it| &it.listed) {
+            for from in self.faults.byzantine {
+                let to_each = self.correct_nodes().iter();
+                let forged = to_each.map(|to| AnyEnvelope::sent(from, to, message.clone()));
+                let possible = forged.filter(|it| self.can_forge(state, it));
+                actions.extend(possible.map(Action::Forge));
+            }
+        }
+        actions
+    }
+
+    /// Lists the forged messages of a random run among the world's actions, so that the Explorer
+    /// and a replay can take the steps of that run.
+    #[must_use]
+    pub fn with_forgeries_of(self, path: &[Action]) -> Self {
+        self.listing(forged_messages(path))
+    }
+
+    /// The forged messages of a random run as bytes, for the file in which the run is saved. There
+    /// are none if the world's forger lists all that its Byzantine nodes can send.
+    pub fn encode_forgeries(&self, path: &[Action]) -> Vec<Vec<u8>> {
+        let messages = self.tampering().map(|_| forged_messages(path));
+        messages.iter().flatten().map(AnyValue::encode).collect()
+    }
+
+    /// As [`AnyWorld::with_forgeries_of`], for the result of [`AnyWorld::encode_forgeries`]. Bytes
+    /// that are no longer a message are left out, and the replay then says which step it lacks.
+    #[must_use]
+    pub fn with_encoded_forgeries(self, encoded: &[Vec<u8>]) -> Self {
+        let decode = |bytes: &Vec<u8>| self.tampering()?.decode(bytes);
+        let messages = encoded.iter().filter_map(decode).collect();
+        self.listing(messages)
+    }
+
+    fn listing(mut self, messages: Vec<AnyValue>) -> Self {
+        if let Some(tampering) = &mut self.faults.tampering {
+            tampering.listed = messages;
+        }
+        self
+    }
+}
+
+/// Stands for the signature of a `Signed`, and so for its author and its statement.
+fn signature_of(signed: &Content) -> u64 {
+    fingerprint(&decode::<Signature>(parts_of(signed)[SIGNATURE]))
+}
+
+/// The distinct messages that Byzantine nodes send on a path.
+fn forged_messages(path: &[Action]) -> Vec<AnyValue> {
+    let mut messages = Vec::new();
+    for action in path {
+        if let Action::Forge(forged) = action.plain()
+            && !messages.contains(&forged.message)
+        {
+            messages.push(forged.message.clone());
+        }
+    }
+    messages
+}

@@ -1,0 +1,467 @@
+//! A world with the types of its machine and its ghost (history variable) erased.
+//!
+//! The methods that concern one subject, such as faults, stand in that subject's file in `builder`.
+
+use std::any::Any;
+use std::fmt;
+use std::sync::atomic::AtomicBool;
+use std::sync::{Arc, OnceLock};
+
+use quorate_machine::encoding::Unencodable;
+use quorate_machine::{Machine, NodeId, NodeSet};
+
+use crate::faults::budget::Faults;
+use crate::nodes::byte_machine::EncodedMachine;
+use crate::nodes::node::{AnyMachine, AnyNode};
+use crate::nodes::suspension::{Part, without};
+use crate::properties::explanation::notes::Notes;
+use crate::properties::property::{Condition, Kind, Plan, Property, Scope};
+use crate::properties::refinement::REFINES;
+use crate::states::ghost::AnyGhost;
+use crate::states::state::{FailureKind, Parts};
+use crate::states::symmetry_signature::Permute;
+use crate::states::transition_kind::TransitionKind;
+use crate::values::permutation::Permutation;
+use crate::values::value::AnyValue;
+use crate::worlds::builder::bounds::{Assumption, LateTimers};
+use crate::worlds::builder::reductions::{Obsolete, Steps};
+use crate::worlds::builder::refinement::Tie;
+use crate::worlds::picture::Draw;
+use crate::worlds::playground_calls::Menu;
+use crate::worlds::prefix::AnyStep;
+use crate::worlds::random_calls::{Drawn, RandomCalls};
+use crate::worlds::simulation_machines::Sampled;
+use crate::worlds::step_cache::Memo;
+#[cfg(doc)]
+use crate::worlds::world::World;
+
+/// The name of a property that every world has: no handler panics, whatever its input.
+pub const NO_PANIC: &str = "no machine panics";
+/// The name of a property that every world has: [`Machine::holds`] is true of every state of every
+/// node.
+pub const INVARIANTS: &str = "local invariants hold";
+
+/// Given the machines of a world, makes those of a cluster with so many nodes.
+pub(super) type Resize = fn(&[Arc<dyn AnyMachine>], usize) -> Vec<Arc<dyn AnyMachine>>;
+
+/// Tests that values survive [the encoding](quorate_machine::encoding) of a deployed protocol. It
+/// refuses a few values that postcard gives back, such as `Some(None)`.
+#[derive(Clone, Copy)]
+pub(crate) struct NamedEncoding {
+    pub(crate) of_message: fn(&AnyValue) -> Result<(), Unencodable>,
+    pub(crate) of_durable_state: fn(&AnyNode) -> Result<(), Unencodable>,
+}
+
+/// A [`World`] with the types of its machine and its ghost erased.
+#[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]
+pub struct AnyWorld {
+    pub(crate) name: String,
+    pub(crate) summary: String,
+    pub(crate) machines: Vec<Arc<dyn AnyMachine>>,
+    /// The nodes that a client calls, unless it has its own entry in `own_contacts`.
+    pub(crate) contacts: NodeSet,
+    pub(crate) own_contacts: Vec<Option<NodeSet>>,
+    /// The calls of each client, in order.
+    pub scripts: Vec<Vec<AnyValue>>,
+    /// The number of times that each script repeats its first calls: see [`AnyWorld::enlarged`].
+    pub(crate) rounds: usize,
+    /// The function of [`World::random_calls`].
+    pub(crate) random_calls: Option<RandomCalls>,
+    /// In an enlarged world with such a function, the calls that it has drawn.
+    pub(crate) drawn: Option<Drawn>,
+    /// The machines of the enlarged world, if it has its own.
+    pub(crate) sampled: Option<Sampled>,
+    /// True in the enlarged world that has got those machines.
+    pub(crate) has_sampled_machines: bool,
+    /// True if [`AnyWorld::enlarged`] or [`AnyWorld::playground`] has made this world.
+    pub(crate) is_enlarged: bool,
+    /// True if [`AnyWorld::playground`] has made this world.
+    pub(crate) is_playground: bool,
+    /// The calls that new clients can make in the playground.
+    pub(crate) menu: Option<Menu>,
+    /// In a playground whose machines have bounds, the copy whose machines have none.
+    pub(crate) lifted: Option<Arc<Self>>,
+    /// Makes the machines of a larger cluster, if the world knows how to.
+    pub(crate) resize: Option<Resize>,
+    /// The tests of the encoding with names, if the nodes are deployed with that.
+    pub(crate) named_encoding: Option<NamedEncoding>,
+    /// The network, and the faults that may happen.
+    pub faults: Faults,
+    pub(crate) ghost: AnyGhost,
+    pub(crate) properties: Vec<Property>,
+    /// The `sometimes` properties that random runs must reach: see [`super::work`].
+    pub(super) work: Vec<Property>,
+    pub(crate) boundary: Option<Condition>,
+    pub(crate) boundary_words: Option<String>,
+    pub(crate) obsolete: Option<Obsolete>,
+    pub(crate) steps: Steps,
+    pub(crate) late: Option<LateTimers>,
+    /// The sets of interchangeable nodes: see [`World::symmetric`].
+    pub symmetric: Vec<NodeSet>,
+    pub(crate) permute: Option<Arc<dyn Permute>>,
+    /// The kinds of transitions that [`World::never`] has declared.
+    pub never: Vec<TransitionKind>,
+    /// The steps that precede the initial state: see [`World::begins_after`].
+    pub(crate) prefix: Vec<AnyStep>,
+    /// The description of the prefix.
+    pub(crate) beginning: String,
+    /// True if an enlarged copy leaves the prefix out: see [`World::simulated_from_boot`].
+    pub(crate) is_simulated_from_boot: bool,
+    /// The assumption of [`World::assuming`].
+    pub assumption: Option<Assumption>,
+    pub(crate) memo: Memo,
+    /// The extra calls that quiet suffixes make after reaching their goals, to test that the
+    /// cluster still answers: see [`QuietSuffix::then_serves`].
+    pub(crate) new_calls: Vec<AnyValue>,
+    /// The scripted calls with new ids, for a [rerun](crate::steps::rerun).
+    pub(crate) reruns: Vec<AnyValue>,
+    /// The names of the properties about failures of nodes, such as [`NO_PANIC`].
+    pub(crate) about_failures: Vec<&'static str>,
+    /// The names of the promises, and the words of the assumptions, that no author has asked for.
+    pub(super) built_in: Vec<&'static str>,
+    /// The names of all promises that were ever added, including those that were removed since.
+    pub(super) promised: Vec<&'static str>,
+    /// The names of [`World::only_within_bounds`].
+    pub only_within_bounds: Vec<&'static str>,
+    /// In the copy in which quiet suffixes run, the safety properties that they must keep.
+    pub(crate) kept_in_quiet_suffixes: Vec<Property>,
+    /// In the same copy, the assumption on which those properties are promised.
+    pub(crate) assumed_in_quiet_suffixes: Option<Assumption>,
+    /// In the world of a seeded bug, the properties that were
+    /// [set aside](AnyWorld::only_to_violate).
+    pub set_aside: Vec<Property>,
+    /// The function of [`World::picture`].
+    pub(super) draw: Option<Draw>,
+    /// The words that explain the world's counterexamples.
+    pub notes: Notes,
+    pub(crate) quiet_suffix_machines: Option<Vec<Arc<dyn AnyMachine>>>,
+    /// The copy of this world in which quiet suffixes run, built on first use.
+    pub(super) for_quiet_suffixes: OnceLock<Box<Self>>,
+    /// The permutations under which properties are audited, computed on first use.
+    pub(crate) audited: OnceLock<Vec<Permutation>>,
+    /// True if this world is the copy in which quiet suffixes run.
+    pub(crate) is_quiet_suffix: bool,
+    /// The [`HistoryCheck`](crate::worlds::calls::HistoryCheck), if there is one.
+    pub(crate) specification: Option<Arc<dyn Any + Send + Sync>>,
+    /// The oracle of [`World::refines`], or the reason of [`World::outside_specification`].
+    pub(super) tie: Option<Tie>,
+    /// True for the world of a seeded bug, whose steps and reductions are not tested against the
+    /// [rules](crate::error::Rule). A bug may break those rules on purpose, say by erasing the
+    /// disk. Skipping the tests is safe, because such a world passes only with a counterexample,
+    /// which is verified by replaying it.
+    pub expects_violation: bool,
+    /// The world of which this one is a faulty copy: see [`AnyWorld::compare_with`].
+    pub(crate) original: Option<Arc<Self>>,
+    /// The words of [`World::simulates`].
+    pub(super) simulated: Option<String>,
+    /// The bounds that [`World::bounded_by`] has added.
+    pub(crate) declared_bounds: Vec<String>,
+    /// Those of them that [`World::bounded_by_setting`] has added.
+    pub(crate) bounds_of_settings: Vec<String>,
+    /// Set by the first step that makes a random choice. All copies of a world share the flag.
+    pub(crate) has_chosen: Arc<AtomicBool>,
+    /// The premises that [`World::rests_on`] has added.
+    pub premises: Vec<String>,
+    /// The misuses of builder methods so far. [`AnyWorld::validate`] reports the first.
+    pub(super) mistakes: Vec<String>,
+}
+
+/// Copies the world. The copy starts with empty caches.
+impl Clone for AnyWorld {
+    fn clone(&self) -> Self {
+        Self {
+            name: self.name.clone(),
+            summary: self.summary.clone(),
+            machines: self.machines.clone(),
+            contacts: self.contacts,
+            own_contacts: self.own_contacts.clone(),
+            scripts: self.scripts.clone(),
+            rounds: self.rounds,
+            random_calls: self.random_calls.clone(),
+            drawn: self.drawn.clone(),
+            sampled: self.sampled.clone(),
+            has_sampled_machines: self.has_sampled_machines,
+            is_enlarged: self.is_enlarged,
+            is_playground: self.is_playground,
+            menu: self.menu.clone(),
+            lifted: self.lifted.clone(),
+            resize: self.resize,
+            named_encoding: self.named_encoding,
+            faults: self.faults.clone(),
+            ghost: self.ghost.clone(),
+            properties: self.properties.clone(),
+            work: self.work.clone(),
+            boundary: self.boundary.clone(),
+            obsolete: self.obsolete.clone(),
+            steps: self.steps,
+            late: self.late.clone(),
+            symmetric: self.symmetric.clone(),
+            permute: self.permute.clone(),
+            never: self.never.clone(),
+            prefix: self.prefix.clone(),
+            beginning: self.beginning.clone(),
+            is_simulated_from_boot: self.is_simulated_from_boot,
+            boundary_words: self.boundary_words.clone(),
+            assumption: self.assumption.clone(),
+            new_calls: self.new_calls.clone(),
+            reruns: self.reruns.clone(),
+            about_failures: self.about_failures.clone(),
+            built_in: self.built_in.clone(),
+            promised: self.promised.clone(),
+            only_within_bounds: self.only_within_bounds.clone(),
+            kept_in_quiet_suffixes: self.kept_in_quiet_suffixes.clone(),
+            assumed_in_quiet_suffixes: self.assumed_in_quiet_suffixes.clone(),
+            set_aside: self.set_aside.clone(),
+            draw: self.draw.clone(),
+            notes: self.notes.clone(),
+            quiet_suffix_machines: self.quiet_suffix_machines.clone(),
+            is_quiet_suffix: self.is_quiet_suffix,
+            specification: self.specification.clone(),
+            tie: self.tie.clone(),
+            expects_violation: self.expects_violation,
+            original: self.original.clone(),
+            simulated: self.simulated.clone(),
+            declared_bounds: self.declared_bounds.clone(),
+            bounds_of_settings: self.bounds_of_settings.clone(),
+            has_chosen: Arc::clone(&self.has_chosen),
+            premises: self.premises.clone(),
+            mistakes: self.mistakes.clone(),
+            for_quiet_suffixes: OnceLock::new(),
+            audited: OnceLock::new(),
+            memo: Memo::default(),
+        }
+    }
+}
+
+impl AnyWorld {
+    pub(super) fn new(name: &str, machines: Vec<Arc<dyn AnyMachine>>, ghost: AnyGhost) -> Self {
+        let mut world = Self {
+            name: name.into(),
+            summary: String::new(),
+            contacts: NodeSet::first(machines.len()),
+            own_contacts: Vec::new(),
+            machines,
+            scripts: Vec::new(),
+            rounds: 1,
+            random_calls: None,
+            drawn: None,
+            sampled: None,
+            has_sampled_machines: false,
+            is_enlarged: false,
+            is_playground: false,
+            menu: None,
+            lifted: None,
+            resize: None,
+            named_encoding: None,
+            faults: Faults::NONE,
+            ghost,
+            properties: Vec::new(),
+            work: Vec::new(),
+            boundary: None,
+            boundary_words: None,
+            beginning: String::new(),
+            is_simulated_from_boot: false,
+            obsolete: None,
+            steps: Steps::Single,
+            late: None,
+            symmetric: Vec::new(),
+            permute: None,
+            never: Vec::new(),
+            prefix: Vec::new(),
+            assumption: None,
+            new_calls: Vec::new(),
+            reruns: Vec::new(),
+            about_failures: Vec::new(),
+            built_in: vec![NO_PANIC, INVARIANTS],
+            promised: Vec::new(),
+            only_within_bounds: Vec::new(),
+            kept_in_quiet_suffixes: Vec::new(),
+            assumed_in_quiet_suffixes: None,
+            set_aside: Vec::new(),
+            draw: None,
+            notes: Notes::default(),
+            quiet_suffix_machines: None,
+            is_quiet_suffix: false,
+            specification: None,
+            tie: None,
+            expects_violation: false,
+            original: None,
+            simulated: None,
+            declared_bounds: Vec::new(),
+            bounds_of_settings: Vec::new(),
+            has_chosen: Arc::default(),
+            premises: Vec::new(),
+            mistakes: Vec::new(),
+            for_quiet_suffixes: OnceLock::new(),
+            audited: OnceLock::new(),
+            memo: Memo::default(),
+        };
+        world.forbid_failure(NO_PANIC, |kind| matches!(kind, FailureKind::Panic(_)));
+        world.forbid_failure(INVARIANTS, |kind| *kind == FailureKind::Invariant);
+        world
+    }
+
+    /// Adds the safety property that no node ever fails in the way that `is_it` selects.
+    pub(super) fn forbid_failure(&mut self, name: &'static str, is_it: fn(&FailureKind) -> bool) {
+        let condition = move |parts: &Parts<'_>| {
+            let failure = parts.environment.failure.as_ref();
+            failure.is_none_or(|failure| !is_it(&failure.kind))
+        };
+        let condition = Condition::Of(Scope::Observed, Arc::new(condition));
+        self.about_failures.push(name);
+        self.add_property(name, Kind::Always, condition);
+    }
+
+    /// Clears the caches that were derived from this world, before the world is changed.
+    pub(crate) fn changing(&mut self) -> &mut Self {
+        self.for_quiet_suffixes.take();
+        self.audited.take();
+        self.memo = Memo::default();
+        self
+    }
+
+    /// Records a mistake for [`AnyWorld::validate`] to report.
+    pub(crate) fn note_mistake(&mut self, mistake: String) {
+        self.mistakes.push(mistake);
+    }
+
+    /// The world in which quiet suffixes run: a copy of this world with its bounds lifted.
+    pub fn for_quiet_suffixes(&self) -> &Self {
+        self.for_quiet_suffixes.get_or_init(|| {
+            let machines = self
+                .quiet_suffix_machines
+                .as_ref()
+                .unwrap_or(&self.machines);
+            let unbounded = |machine| without(Part::Bounds, machine);
+            let kept = self.safety_in_quiet_suffixes();
+            Box::new(Self {
+                machines: machines.iter().map(unbounded).collect(),
+                properties: self.refinement_in_quiet_suffixes(),
+                prefix: Vec::new(),
+                obsolete: None,
+                assumption: None,
+                assumed_in_quiet_suffixes: self.assumption.clone().filter(|_| !kept.is_empty()),
+                kept_in_quiet_suffixes: kept,
+                is_quiet_suffix: true,
+                ..self.clone()
+            })
+        })
+    }
+
+    /// The safety properties that quiet suffixes must keep. There are none if the search itself
+    /// takes every step that a quiet suffix could take.
+    fn safety_in_quiet_suffixes(&self) -> Vec<Property> {
+        if !self.withholds_steps() {
+            return Vec::new();
+        }
+        let mut kept = self.properties.clone();
+        kept.retain(|property| {
+            property.kind == Kind::Always
+                && !self.about_failures.contains(&property.name)
+                && !self.only_within_bounds.contains(&property.name)
+        });
+        kept
+    }
+
+    /// The property of refinement, if the steps of quiet suffixes must keep it.
+    fn refinement_in_quiet_suffixes(&self) -> Vec<Property> {
+        let mut kept = self.properties.clone();
+        kept.retain(|it| it.name == REFINES && !self.only_within_bounds.contains(&REFINES));
+        kept.retain(|_| self.withholds_steps());
+        kept
+    }
+
+    /// In the copy in which quiet suffixes run, true if a quiet suffix with this `plan` updates the
+    /// ghost: for its goal, for the safety properties that it must keep, or for their assumption.
+    pub fn tracks_history(&self, plan: &Plan) -> bool {
+        let mut kept = self.kept_in_quiet_suffixes.iter();
+        plan.has_history
+            || self.assumed_in_quiet_suffixes.is_some()
+            || kept.any(|it| !it.condition.is_of_nodes())
+    }
+
+    /// True if some safety property is checked along quiet suffixes.
+    pub(crate) fn checks_quiet_suffixes(&self) -> bool {
+        let copy = self.for_quiet_suffixes();
+        let is_checked = !copy.kept_in_quiet_suffixes.is_empty() || !copy.properties.is_empty();
+        is_checked && self.has_quiet_suffixes()
+    }
+
+    /// Checks safety only in the states of the search, so that a quiet suffix fails only if it
+    /// misses its goal.
+    #[must_use]
+    pub fn without_safety_in_quiet_suffixes(mut self) -> Self {
+        let is_safety = |it: &&Property| it.kind == Kind::Always;
+        let names = self
+            .properties
+            .iter()
+            .filter(is_safety)
+            .map(|it| it.name)
+            .collect();
+        self.changing().only_within_bounds = names;
+        self
+    }
+
+    /// Restores the properties that were [set aside](AnyWorld::only_to_violate).
+    #[must_use]
+    pub fn with_set_aside(mut self) -> Self {
+        self.properties.append(&mut self.set_aside);
+        self
+    }
+
+    /// Computes every step anew, instead of caching steps by their hashes, so that a hash collision
+    /// cannot affect the result. This is slow, and meant for brute-force checks.
+    #[must_use]
+    pub(crate) fn without_memo(mut self) -> Self {
+        self.memo = Memo::disabled();
+        self
+    }
+
+    /// The name, unique within a protocol.
+    pub fn name(&self) -> &str {
+        &self.name
+    }
+
+    /// A description in a sentence.
+    pub fn summary(&self) -> &str {
+        &self.summary
+    }
+
+    /// True if the nodes run a `Protocol`, and not a bare `Machine`.
+    pub(crate) fn is_of_protocol(&self) -> bool {
+        self.named_encoding.is_some()
+    }
+
+    /// The number of nodes.
+    pub fn len(&self) -> usize {
+        self.machines.len()
+    }
+
+    /// True if there are no nodes.
+    pub fn is_empty(&self) -> bool {
+        self.machines.is_empty()
+    }
+
+    pub(crate) fn machine(&self, node: NodeId) -> Option<&dyn AnyMachine> {
+        let place = usize::try_from(node.0).ok()?;
+        self.machines.get(place).map(|machine| &**machine)
+    }
+
+    /// The machine of the first node, if it is of this type.
+    pub fn first_machine<M: Machine>(&self) -> Option<&M> {
+        (&**self.machines.first()? as &dyn Any).downcast_ref()
+    }
+
+    /// The machine of a node, for a process of `quorate-server-simulation` that replays a trace.
+    pub fn encoded_machine(&self, node: usize) -> Option<Arc<dyn EncodedMachine>> {
+        self.machines
+            .get(node)
+            .map(|machine| machine.encoded_machine())
+    }
+}
+
+impl fmt::Debug for AnyWorld {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "world {}: {}", self.name, self.summary)
+    }
+}

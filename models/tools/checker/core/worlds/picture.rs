@@ -1,0 +1,93 @@
+//! A protocol's own picture of a node's state, for the Explorer, the atlas and the end of a trace.
+
+use std::sync::Arc;
+
+pub use quorate_drawing::{Picture, Tile};
+use quorate_machine::{Machine, NodeId, NodeSet};
+
+use crate::nodes::node::{AnyMachine, AnyNode, NodeState};
+use crate::nodes::panics::quietly;
+use crate::states::ghost::Ghost;
+use crate::states::state::WorldState;
+use crate::worlds::any_world::AnyWorld;
+use crate::worlds::world::World;
+
+/// The node that is to be drawn.
+pub struct Drawn<'a, M: Machine> {
+    /// The node's id.
+    pub id: NodeId,
+    /// The node's machine, which holds its configuration.
+    pub machine: &'a M,
+    /// The state on disk.
+    pub durable: &'a M::Durable,
+    /// The state in memory, or `None` if the node is down.
+    pub volatile: Option<&'a M::Volatile>,
+}
+
+/// A set of nodes by their numbers, such as `{0,2}`, which is short enough for a tile.
+pub fn nodes(set: NodeSet) -> String {
+    let numbers: Vec<String> = set.iter().map(|node| node.0.to_string()).collect();
+    format!("{{{}}}", numbers.join(","))
+}
+
+/// The function of [`World::picture`] with its types erased.
+pub(super) type Draw =
+    Arc<dyn Fn(NodeId, &dyn AnyMachine, &AnyNode) -> Option<Picture> + Send + Sync>;
+
+/// # Pictures
+impl<M: Machine, G: Ghost<M>> World<M, G> {
+    /// Gives each node a picture in traces, beside its fields. `draw` is never called during a
+    /// search. A Byzantine node shows only the kind that its picture has with an empty disk.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P>(world: WorldOf<P>) -> WorldOf<P>
+    /// # where P: Protocol<Durable = Vec<(u64, char)>, Volatile = usize> {
+    /// // The disk has a log of terms and commands, and the memory the number of committed entries.
+    /// world.picture(|node| {
+    ///     let committed = node.volatile.copied().unwrap_or(0);
+    ///     let entries = node.durable.iter().enumerate().map(|(at, (term, command))| {
+    ///         Tile::new(command).note(term).colour(*term).settled(at < committed)
+    ///     });
+    ///     Picture::new(format!("{committed} committed")).row("log", entries)
+    /// })
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn picture(self, draw: impl Fn(&Drawn<'_, M>) -> Picture + Send + Sync + 'static) -> Self {
+        let erased = move |id, machine: &dyn AnyMachine, node: &AnyNode| {
+            let node: &NodeState<M> = node.typed();
+            Some(draw(&Drawn {
+                id,
+                machine: machine.as_any().downcast_ref()?,
+                durable: node.durable()?,
+                volatile: node.up().map(|state| &state.volatile),
+            }))
+        };
+        self.with(|world| world.draw = Some(Arc::new(erased)))
+    }
+}
+
+impl AnyWorld {
+    /// The state of a node as a trace shows it.
+    pub fn print_node(&self, id: NodeId, node: &AnyNode) -> quorate_drawing::Node {
+        let mut printed = node.print();
+        if let Some((draw, machine)) = self.draw.as_ref().zip(self.machine(id)) {
+            // A Byzantine node has no state, but it matters whether it is a client or a replica.
+            let only_kind = || {
+                let blank = draw(id, machine, &machine.unbooted())?;
+                Some(Picture::default().of_kind(blank.kind()))
+            };
+            // A counterexample must not be lost to a mistake in its picture.
+            printed.picture = quietly(&mut || draw(id, machine, node).or_else(only_kind))
+                .unwrap_or_else(|panic| Some(Picture::new(format!("the picture panics: {panic}"))));
+        }
+        printed
+    }
+
+    /// Prints every node of `state`, as [`AnyWorld::print_node`] does.
+    pub fn print_nodes(&self, state: &WorldState) -> Vec<quorate_drawing::Node> {
+        let nodes = (0..).map(NodeId).zip(&state.nodes);
+        nodes.map(|(id, node)| self.print_node(id, node)).collect()
+    }
+}

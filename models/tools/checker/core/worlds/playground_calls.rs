@@ -1,0 +1,180 @@
+//! The calls that a person can make in a [playground](crate::runs::playground), beyond the scripts.
+//!
+//! Each is made by a new client, which makes no other call. So nobody waits for an answer, any
+//! number of calls can overlap, and a promise to one client cannot be broken by two calls that do
+//! not belong together.
+//!
+//! The choices are those that `World::random_calls` draws. Without that function, they are the
+//! scripted calls, provided that the world numbers its calls itself, and so can give them new ids.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use quorate_machine::{CallId, NodeId, NodeSet};
+
+use crate::nodes::input::NodeInput;
+use crate::states::action::Action;
+use crate::states::state::WorldState;
+use crate::values::rng::Dice;
+use crate::values::value::AnyValue;
+use crate::worlds::any_world::AnyWorld;
+use crate::worlds::random_calls::Draw;
+
+/// The most calls of new clients in one play. A longer history with many unknown outcomes would
+/// take too long to check after each step.
+const CALLS_MAX: u8 = 50;
+/// The most choices that are drawn for each client.
+const CHOICES_MAX: usize = 9;
+/// The number of draws that are made to find those choices.
+const DRAWS: u64 = 48;
+/// The number of [shapes](Draw::shape) among which the richest is chosen.
+const SHAPES: u64 = 12;
+
+/// The source of the calls of one play.
+#[derive(Clone)]
+pub(crate) struct Menu {
+    /// The seed of [`Draw::shape`]. The promises may rely on one shape for a whole run.
+    shape: u64,
+    /// For each of the world's clients, the nodes at which calls like its own can be made.
+    contacts: Vec<NodeSet>,
+    /// An id for each call of a new client.
+    ids: Vec<CallId>,
+}
+
+impl Menu {
+    pub(crate) fn of(world: &AnyWorld) -> Self {
+        let scripted = || world.scripts.iter().flatten();
+        let is_free = |id: &CallId| scripted().all(|call| world.ghost.call_id(call) != Some(*id));
+        // As in a simulation, the ids follow the number of scripted calls.
+        let first = scripted().count() as CallId + 1;
+        let ids = (first..).filter(is_free).take(CALLS_MAX.into()).collect();
+        let clients = 0..world.scripts.len().max(1);
+        let richness = |shape: &u64| -> usize {
+            let count = |client| world.choices_of(client, *shape, first).len();
+            clients.clone().map(count).sum()
+        };
+        let shape = (0..SHAPES).max_by_key(richness).unwrap_or(0);
+        // A world often ties a client to one node only to have fewer states.
+        let contacts = clients.map(|client| world.of_same_kinds(world.contacts_of(client)));
+        Self {
+            shape,
+            contacts: contacts.collect(),
+            ids,
+        }
+    }
+
+    /// The choices after so many calls were `made`, each with the nodes that take it.
+    fn offers(&self, world: &AnyWorld, made: u8) -> BTreeMap<AnyValue, NodeSet> {
+        let mut offers = BTreeMap::new();
+        let Some(id) = self.ids.get(usize::from(made)) else {
+            return offers;
+        };
+        for (client, contacts) in self.contacts.iter().enumerate() {
+            for call in world.choices_of(client, self.shape, *id) {
+                let nodes = offers.entry(call).or_insert(NodeSet::EMPTY);
+                *nodes = nodes.union(*contacts);
+            }
+        }
+        offers
+    }
+}
+
+impl AnyWorld {
+    /// The number of calls that new clients can still make in a playground.
+    pub fn calls_left(&self, state: &WorldState) -> usize {
+        let all = self.menu.as_ref().map_or(0, |menu| menu.ids.len());
+        all.saturating_sub(state.environment.adversary.new_calls.into())
+    }
+
+    /// Different calls with this `id`, like those that one of the world's clients makes.
+    fn choices_of(&self, client: usize, shape: u64, id: CallId) -> BTreeSet<AnyValue> {
+        let mut calls = BTreeSet::new();
+        if let Some(random_calls) = &self.random_calls {
+            for seed in 0..DRAWS {
+                let call = random_calls(&mut Draw {
+                    dice: Dice::of_run(seed),
+                    shape: Dice::of_run(!shape),
+                    id,
+                    client,
+                    nodes: NodeSet::first(self.len()),
+                });
+                calls.insert(self.ghost.with_id(&call, id));
+                if calls.len() == CHOICES_MAX {
+                    break;
+                }
+            }
+        } else if !self.reruns.is_empty() {
+            // Only a world that numbers its calls itself has reruns.
+            let script = self.scripts[client].iter();
+            calls.extend(script.map(|call| self.ghost.with_id(call, id)));
+        }
+        calls
+    }
+
+    /// The nodes whose pictures name the same kind, such as "coordinator", as one of `nodes`.
+    fn of_same_kinds(&self, nodes: NodeSet) -> NodeSet {
+        let mut by_kind: BTreeMap<String, NodeSet> = BTreeMap::new();
+        for (id, node) in (0..).map(NodeId).zip(self.print_nodes(&self.booted())) {
+            let kind = node.picture.unwrap_or_default().kind().to_owned();
+            by_kind.entry(kind).or_default().insert(id);
+        }
+        by_kind
+            .into_values()
+            .filter(|alike| !alike.intersection(nodes).is_empty())
+            .fold(NodeSet::EMPTY, NodeSet::union)
+    }
+
+    /// In the world of a seeded bug, true for the calls that quiet suffixes add to the scripts.
+    pub fn is_call_of_quiet_suffix(&self, call: &AnyValue) -> bool {
+        self.expects_violation && (self.reruns.contains(call) || self.new_calls.contains(call))
+    }
+
+    /// The index under which the ghost sees the new client that makes this call in `last`. The
+    /// first index after the scripts is that of the client of a quiet suffix.
+    pub fn new_client(&self, last: &WorldState, call: &AnyValue) -> usize {
+        if self.is_call_of_quiet_suffix(call) {
+            return self.scripts.len();
+        }
+        self.scripts.len() + 1 + usize::from(last.environment.adversary.new_calls)
+    }
+
+    /// Offers the calls of new clients. The playground of a seeded bug also has those of its quiet
+    /// suffixes, since its counterexample may end with one.
+    pub(crate) fn offer_new_calls(&self, last: &WorldState, visit: &mut dyn FnMut(Action)) {
+        let running: NodeSet = last.running().collect();
+        let mut offer = |call: &AnyValue, contacts: NodeSet| {
+            for node in contacts.intersection(running) {
+                let call = call.clone();
+                visit(Action::NewCall { node, call });
+            }
+        };
+        if let Some(menu) = &self.menu {
+            for (call, contacts) in menu.offers(self, last.environment.adversary.new_calls) {
+                offer(&call, contacts);
+            }
+        }
+        if self.expects_violation {
+            for call in self.reruns.iter().chain(&self.new_calls) {
+                offer(call, running);
+            }
+        }
+    }
+
+    /// The state after [`Action::NewCall`].
+    pub(crate) fn make_new_call(
+        &self,
+        last: &WorldState,
+        node: NodeId,
+        call: &AnyValue,
+        outcomes: &[usize],
+    ) -> Option<WorldState> {
+        let mut next = last.clone();
+        let environment = &mut next.environment;
+        let client = self.new_client(last, call);
+        environment.ghost = self.memo.on_call(&environment.ghost, client, node, call);
+        if !self.is_call_of_quiet_suffix(call) {
+            environment.adversary.new_calls = environment.adversary.new_calls.checked_add(1)?;
+        }
+        let after = self.happen(&next, node, &NodeInput::Call(call), outcomes);
+        Some(after.unwrap_or(next))
+    }
+}

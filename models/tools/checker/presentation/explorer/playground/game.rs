@@ -1,0 +1,277 @@
+//! The states that have been reached in the playground of one world, and the steps between them.
+
+use quorate_checker_core::tooling::{AnyWorld, Property, Run, sentence_in};
+use quorate_drawing::Counterexample;
+use serde_json::{Value, json};
+
+use crate::action::Action;
+use crate::error::CheckError;
+use crate::presentation::explorer::playground::recording::Recording;
+use crate::presentation::explorer::playground::show::{Code, Show, broken_assumption};
+use crate::presentation::explorer::playground::view::{self, key};
+use crate::property::Kind;
+use crate::refinement::REFINES;
+use crate::state::{AnyEnvelope, WorldState};
+use crate::traces::counterexample::describe;
+use crate::traces::origin::Source;
+use crate::value::Shared;
+
+/// The most positions of one game. A page that is left playing must not fill the memory.
+const POSITIONS_MAX: usize = 10_000;
+/// The most forgeries that are listed for one receiver. A forger may know many thousands.
+const FORGERIES_MAX: usize = 500;
+
+/// The reason why a request of the page gets no answer.
+#[derive(Debug, thiserror::Error)]
+pub(super) enum PlayError {
+    #[error("the playground has no such address")]
+    UnknownAddress,
+    #[error("the playground has not been in this state: load the page again")]
+    UnknownPosition,
+    #[error("this step is not possible now")]
+    Impossible,
+    #[error("this playground is full: save the path, and start over")]
+    Full,
+    #[error("the search has found no counterexample to this seeded bug")]
+    NoCounterexample,
+    #[error("the protocol has no correct world in which this bug could be switched off")]
+    NoCorrectWorld,
+    #[error(transparent)]
+    Invalid(#[from] CheckError),
+    #[error("cannot start the Explorer: {0}")]
+    NoExplorer(#[from] std::io::Error),
+}
+
+/// A state that has been reached.
+struct Position {
+    state: WorldState,
+    /// The position before this one, and the action that was taken there.
+    origin: Option<(usize, Action)>,
+}
+
+/// A playground with the tree of its positions. A position keeps its whole state, so that no step
+/// has to replay a path.
+pub(super) struct Game {
+    run: Run,
+    /// The safety properties, even those that a seeded bug has set aside. The bug's own is first,
+    /// unless it is promised only within the bounds that the playground lifts.
+    safety: Vec<Property>,
+    /// The states by their numbers. The initial state has the number 0.
+    positions: Vec<Position>,
+}
+
+impl Game {
+    pub(super) fn new(playground: AnyWorld) -> Self {
+        // The run of a seeded bug goes on after it has left the specification.
+        let set_aside = playground.set_aside.iter().filter(|it| it.name != REFINES);
+        let properties = playground.properties().iter().chain(set_aside);
+        let safety = properties.filter(|it| it.kind == Kind::Always);
+        Self {
+            safety: safety.cloned().collect(),
+            positions: vec![Position {
+                state: playground.initial(),
+                origin: None,
+            }],
+            run: Run::new(playground),
+        }
+    }
+
+    pub(super) fn world(&self) -> &AnyWorld {
+        self.run.world()
+    }
+
+    /// The first position in which all nodes have booted, with the messages that they have sent.
+    pub(super) fn start(&mut self) -> Result<Value, PlayError> {
+        self.make_room();
+        let mut position = 0;
+        self.resume(position)?;
+        // A boot that makes random choices is an action, and no other is possible before it.
+        for _ in 0..self.run.state().environment.adversary.unstarted {
+            for boot in self.run.possible(|_| true).into_iter().take(1) {
+                self.run.take(boot, &mut |count| fastrand::usize(..count));
+                position = self.record(position)?;
+            }
+        }
+        self.beginning(position)
+    }
+
+    /// The initial position, and the steps by which the page plays a recording from there.
+    pub(super) fn show(&mut self, recording: &Recording, code: Code) -> Result<Value, PlayError> {
+        self.make_room();
+        self.resume(0)?;
+        let show = Show::new(recording, &mut self.run, &self.safety, code);
+        let mut answer = self.beginning(0)?;
+        answer["show"] = json!(show);
+        answer["narration"] = json!(recording.run.narration);
+        Ok(answer)
+    }
+
+    /// Another page may still use the positions, so they are dropped only when few are left.
+    fn make_room(&mut self) {
+        if self.positions.len() > POSITIONS_MAX - POSITIONS_MAX / 10 {
+            self.positions.truncate(1);
+        }
+    }
+
+    fn beginning(&mut self, position: usize) -> Result<Value, PlayError> {
+        let sent = self.position(position)?.state.network.iter();
+        let sent: Value = sent.map(view::message).collect();
+        Ok(json!({
+            "view": self.view(position)?,
+            "sent": sent,
+            "network": self.world().chosen_network(),
+        }))
+    }
+
+    /// Takes the action with this key, and describes what it does.
+    pub(super) fn step(
+        &mut self,
+        from: usize,
+        wanted: &str,
+        coin: usize,
+    ) -> Result<Value, PlayError> {
+        self.resume(from)?;
+        let is_wanted = |action: &Action| key(action) == wanted;
+        let action = self.run.possible(is_wanted).into_iter().next();
+        let action = action.or_else(|| self.run.forgeries().into_iter().find(is_wanted));
+        let action = action.ok_or(PlayError::Impossible)?;
+        let assumed = broken_assumption(self.world(), self.run.state(), &action);
+        let outputs = self.run.take(action.clone(), &mut |count| coin % count);
+        let position = self.record(from)?;
+
+        let world = self.world();
+        let before = &self.positions[from].state;
+        let Position { state, origin } = &self.positions[position];
+        let taken = origin.as_ref().filter(|_| position != from);
+        let events = taken.map(|(_, action)| world.events(before, action));
+        let events = events.iter().flatten();
+        let events = events.map(|(_, event)| view::event(world, event));
+        let (sent, lost) = if world.chosen_network().has_queues() {
+            queue_changes(before, &action, state)
+        } else {
+            // A repeated message changes no state, but it flies again. One that the world has not
+            // taken, such as a message to an unknown node, does not.
+            let mut sent = outputs.sent;
+            sent.retain(|it| state.network.contains(it));
+            (sent, Vec::new())
+        };
+        let node = action.node();
+        let timers = outputs.timers.into_iter();
+        let timers = timers.filter_map(|timer| Some(key(&Action::Fire { node: node?, timer })));
+        let mut sentence = sentence_in(world, before, &action);
+        if let Some(words) = assumed.filter(|_| position == from) {
+            sentence = format!("This world assumes that {words}, so it withholds: {sentence}");
+        }
+        let mut answer = json!({
+            "sentence": sentence,
+            "node": node.map(|it| it.0),
+            "call": view::call(world, before, &action).filter(|_| position != from),
+            "events": events.collect::<Value>(),
+            "sent": sent.iter().map(view::message).collect::<Value>(),
+            "lost": lost.iter().map(view::message_key).collect::<Value>(),
+            "set": timers.collect::<Value>(),
+        });
+        answer["view"] = self.view(position)?;
+        Ok(answer)
+    }
+
+    /// The forgeries that change something, with at most [`FORGERIES_MAX`] for each receiver.
+    pub(super) fn forgeries(&mut self, position: usize) -> Result<Value, PlayError> {
+        self.resume(position)?;
+        let mut counts = vec![0; self.world().len()];
+        let mut listed = Vec::new();
+        for action in self.run.forgeries() {
+            if let Action::Forge(forged) = &action
+                && let Some(count) = counts.get_mut(view::index(forged.to))
+                && *count < FORGERIES_MAX
+                && self.run.has_effect(&action)
+            {
+                *count += 1;
+                let mut message = view::message(forged);
+                message["key"] = key(&action).into();
+                listed.push(message);
+            }
+        }
+        Ok(listed.into())
+    }
+
+    /// The actions that lead to a position.
+    pub(super) fn path(&self, position: usize) -> Result<Vec<Action>, PlayError> {
+        let mut path = Vec::new();
+        let mut at = self.position(position)?;
+        while let Some((before, action)) = &at.origin {
+            path.push(action.clone());
+            at = &self.positions[*before];
+        }
+        path.reverse();
+        Ok(path)
+    }
+
+    /// Describes the path to a position, as a counterexample if it ends in an unsafe state.
+    pub(super) fn describe(
+        &self,
+        protocol: &str,
+        position: usize,
+    ) -> Result<Counterexample, PlayError> {
+        let state = &self.position(position)?.state;
+        let world = self.world();
+        let violated = self.safety.iter().find(|it| !world.satisfies(it, state));
+        let widened = violated.map(|property| world.with_property(property));
+        let world = widened.as_ref().unwrap_or(world);
+        let name = violated.map(|property| property.name);
+        let path = self.path(position)?;
+        Ok(describe(protocol, world, name, &path, Source::Given))
+    }
+
+    fn position(&self, position: usize) -> Result<&Position, PlayError> {
+        self.positions
+            .get(position)
+            .ok_or(PlayError::UnknownPosition)
+    }
+
+    fn resume(&mut self, position: usize) -> Result<(), PlayError> {
+        self.run.resume(self.position(position)?.state.clone());
+        Ok(())
+    }
+
+    /// Numbers the state after the run's one step from the position `from`. A step that has changed
+    /// nothing stays at that position.
+    fn record(&mut self, from: usize) -> Result<usize, PlayError> {
+        let Some(action) = self.run.path.pop() else {
+            return Ok(from);
+        };
+        if self.positions.len() == POSITIONS_MAX {
+            return Err(PlayError::Full);
+        }
+        self.positions.push(Position {
+            state: self.run.state().clone(),
+            origin: Some((from, action)),
+        });
+        Ok(self.positions.len() - 1)
+    }
+
+    fn view(&mut self, position: usize) -> Result<Value, PlayError> {
+        // A run offers no action after a violation, but a person may want to see what follows.
+        self.resume(position)?;
+        let mut view = view::state(&self.run, &self.positions[0].state, &self.safety);
+        view["position"] = position.into();
+        Ok(view)
+    }
+}
+
+/// The messages that an action adds to the queues, and those that it loses without delivering them.
+fn queue_changes(
+    before: &WorldState,
+    action: &Action,
+    after: &WorldState,
+) -> (Vec<Shared<AnyEnvelope>>, Vec<Shared<AnyEnvelope>>) {
+    let mut lost = before.network.to_vec();
+    let mut take_out = |wanted: &str| {
+        let found = lost.iter().position(|it| view::message_key(it) == wanted);
+        found.map(|at| lost.remove(at)).is_some()
+    };
+    take_out(&key(action));
+    let mut sent = after.network.to_vec();
+    sent.retain(|it| !take_out(&view::message_key(it)));
+    (sent, lost)
+}

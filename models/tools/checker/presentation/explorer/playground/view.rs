@@ -1,0 +1,136 @@
+//! States, messages and actions as the playground's page gets them.
+
+use std::fmt::Debug;
+
+use quorate_checker_core::tooling::{AnyWorld, NodeInput, Property, Run, failure, sentence_in};
+use quorate_drawing::{Node, Painter, name};
+use quorate_machine::NodeId;
+use serde_json::{Value, json};
+
+use crate::action::Action;
+use crate::state::{AnyEnvelope, WorldState};
+use crate::value::{AnyValue, Shared, fingerprint};
+
+/// The name of an action in an address. A key depends only on the action's content, so it names the
+/// same action in another world of the protocol.
+pub(super) fn key(action: &Action) -> String {
+    if let Action::Deliver(sent) = action.plain() {
+        return message_key(sent);
+    }
+    format!("{:x}", fingerprint(action.plain()))
+}
+
+/// The key of a message's delivery, which stays the same while the message advances in a queue.
+pub(super) fn message_key(sent: &Shared<AnyEnvelope>) -> String {
+    let content = (sent.from, sent.to, &sent.message, sent.notice.is_some());
+    format!("{:x}", fingerprint(&content))
+}
+
+pub(super) fn index(node: NodeId) -> usize {
+    usize::try_from(node.0).unwrap_or(usize::MAX)
+}
+
+fn label(value: &dyn Debug) -> String {
+    name(&format!("{value:?}"))
+}
+
+pub(super) fn message(sent: &Shared<AnyEnvelope>) -> Value {
+    json!({
+        "key": message_key(sent),
+        "from": sent.from.0,
+        "to": sent.to.0,
+        "label": label(&sent.message),
+        "text": format!("{:?}", sent.message),
+        "is_notice": sent.notice.is_some(),
+    })
+}
+
+/// The text of the call that an action makes, if it makes one.
+pub(super) fn call(world: &AnyWorld, state: &WorldState, action: &Action) -> Option<String> {
+    let (_, NodeInput::Call(call)) = world.input(state, action)? else {
+        return None;
+    };
+    Some(format!("{call:?}"))
+}
+
+pub(super) fn event(world: &AnyWorld, event: &AnyValue) -> Value {
+    json!({
+        "label": label(event),
+        "text": format!("{event:?}"),
+        "is_answer": world.is_answer(event),
+    })
+}
+
+/// The present state of a run, with its possible actions except deliveries and forgeries.
+pub(super) fn state(run: &Run, initial: &WorldState, safety: &[Property]) -> Value {
+    let world = run.world();
+    let state = run.state();
+    let nodes = world.print_nodes(state);
+    let painter = Painter::new(world.print_nodes(initial).iter().chain(&nodes));
+    let nodes: Value = nodes.iter().map(|it| node(it, &painter)).collect();
+    let waits = state.environment.clients.iter().filter_map(|it| it.waiting);
+    let verdict = |it: &Property| json!({ "name": it.name, "holds": world.satisfies(it, state) });
+    let actions = run.possible(|it| !matches!(it, Action::Deliver(_)));
+    json!({
+        "nodes": nodes,
+        "waits_at": waits.map(|node| node.0).collect::<Value>(),
+        "calls_left": world.calls_left(state),
+        "actions": actions.iter().filter_map(|it| action(run, it)).collect::<Value>(),
+        "properties": safety.iter().map(verdict).collect::<Value>(),
+        "failure": state.environment.failure.as_deref().map(failure),
+    })
+}
+
+fn node(node: &Node, painter: &Painter) -> Value {
+    let picture = painter.picture(node);
+    json!({
+        "status": node.status,
+        "kind": picture.kind(),
+        "picture": picture.html(),
+        "durable": node.durable,
+        "volatile": node.volatile,
+    })
+}
+
+/// Describes an action that the page offers as a button, or takes when a timer is due.
+fn action(run: &Run, action: &Action) -> Option<Value> {
+    let world = run.world();
+    let mut described = match action {
+        Action::Call { client, .. } | Action::Retry { client, .. } => json!({
+            "kind": if matches!(action, Action::Call { .. }) { "call" } else { "retry" },
+            "client": client,
+            "text": call(world, run.state(), action),
+        }),
+        // Such a call keeps its id, so only a show may make it.
+        Action::NewCall { call, .. } if world.is_call_of_quiet_suffix(call) => return None,
+        Action::NewCall { call, .. } => json!({ "kind": "new_call", "text": format!("{call:?}") }),
+        Action::Fire { node, timer } => {
+            let delay = run.delay(*node, timer);
+            json!({
+                "kind": "fire",
+                "label": label(timer),
+                "text": format!("{timer:?}"),
+                "least_ms": delay.start.as_secs_f64() * 1e3,
+                "most_ms": delay.end.as_secs_f64() * 1e3,
+            })
+        }
+        Action::Crash(_) => json!({ "kind": "crash" }),
+        Action::Restart { lost, .. } => json!({ "kind": "restart", "lost": lost }),
+        Action::Reset { from, to, .. } | Action::Disconnect(from, to) => json!({
+            "kind": "break",
+            "from": from.0,
+            "to": to.0,
+            "text": sentence_in(world, run.state(), action),
+        }),
+        // A world has one cut at a time. The page cuts any links, by withholding their messages.
+        Action::Cut(_)
+        | Action::Heal
+        | Action::LiftBounds
+        | Action::Deliver(_)
+        | Action::Forge(_)
+        | Action::Choosing { .. } => return None,
+    };
+    described["key"] = key(action).into();
+    described["node"] = action.node().map(|it| it.0).into();
+    Some(described)
+}

@@ -1,0 +1,198 @@
+//! The answers to the questions that quorate's script adds to the Explorer's page.
+//!
+//! A path is written as in stateright's addresses: a 0 for the initial state, and then the index of
+//! each action among the possible ones, separated by slashes.
+
+use std::collections::BTreeMap;
+
+use quorate_checker_core::tooling::{AnyWorld, Property, sentence_in};
+use quorate_drawing::{Counterexample, html};
+use serde_json::{Value, json};
+
+use crate::action::Action;
+use crate::property::Kind;
+use crate::refinement::REFINES;
+use crate::state::WorldState;
+use crate::traces::counterexample::describe;
+use crate::traces::origin::Source;
+
+/// A world in the Explorer, with the path at which it was opened.
+pub(crate) struct Session {
+    protocol: String,
+    pub(super) world: AnyWorld,
+    /// The world with all its properties, even those that a seeded bug has set aside. Here a
+    /// quiet suffix fails only if it misses its goal, so that each property has a verdict of its
+    /// own.
+    oracle: AnyWorld,
+    link: String,
+    /// The name of the property that the path `link` violates.
+    pub(super) violated: Option<String>,
+    /// True if the last state of that path satisfies the property, and a quiet suffix violates it.
+    ends_with_quiet_suffix: bool,
+}
+
+/// The verdict on one property in one state.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, serde::Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Verdict {
+    Violated,
+    Holds,
+    /// The goal of a `sometimes` or an `eventually` property is true in this state.
+    Reached,
+    /// The goal of such a property is false, which alone violates nothing.
+    Unreached,
+}
+
+impl Session {
+    pub(crate) fn new(
+        protocol: &str,
+        world: AnyWorld,
+        path: &[Action],
+        violated: Option<&str>,
+    ) -> Self {
+        let mut link = "0".to_owned();
+        let mut state = world.initial();
+        for action in path {
+            let place = world.actions(&state).iter().position(|it| it == action);
+            // stateright knows no path with a step that changes nothing.
+            if let Some((place, next)) = place.zip(world.apply(&state, action)) {
+                link += &format!("/{place}");
+                state = next;
+            }
+        }
+        let mut properties = world.properties().iter();
+        let ends_with_quiet_suffix =
+            properties.any(|it| Some(it.name) == violated && world.satisfies(it, &state));
+        let oracle = world.clone().with_set_aside();
+        Self {
+            protocol: protocol.to_owned(),
+            world,
+            oracle: oracle.without_safety_in_quiet_suffixes(),
+            link,
+            ends_with_quiet_suffix,
+            violated: violated.map(str::to_owned),
+        }
+    }
+
+    pub(crate) fn title(&self) -> String {
+        format!(
+            "{}/{}: {}",
+            self.protocol,
+            self.world.name(),
+            self.world.summary()
+        )
+    }
+
+    /// The path at which the Explorer opens.
+    pub(crate) fn link(&self) -> &str {
+        &self.link
+    }
+
+    /// The actions of a path, and its last state. Returns `None` if the world has no such path.
+    fn follow(&self, link: &str) -> Option<(Vec<Action>, WorldState)> {
+        let mut indices = link.split('/');
+        indices.next().filter(|first| *first == "0")?;
+        let mut state = self.world.initial();
+        let mut path = Vec::new();
+        for index in indices {
+            let action = self
+                .world
+                .actions(&state)
+                .into_iter()
+                .nth(index.parse().ok()?)?;
+            state = self.world.apply(&state, &action)?;
+            path.push(action);
+        }
+        Some((path, state))
+    }
+
+    fn verdict(&self, property: &Property, link: &str, state: &WorldState) -> Verdict {
+        if self.violated.as_deref() == Some(property.name) {
+            // One state shows neither a fair cycle nor an unsafe quiet suffix.
+            let is_unsafe =
+                || property.kind == Kind::Always && self.world.is_refuted_in(property, state);
+            if link == self.link || self.ends_with_quiet_suffix && is_unsafe() {
+                return Verdict::Violated;
+            }
+        }
+        match (property.kind, self.oracle.satisfies(property, state)) {
+            (Kind::Always | Kind::Recovers { .. }, true) => Verdict::Holds,
+            (Kind::Always | Kind::Recovers { .. }, false) => Verdict::Violated,
+            (Kind::Sometimes | Kind::Eventually, true) => Verdict::Reached,
+            (Kind::Sometimes | Kind::Eventually, false) => Verdict::Unreached,
+        }
+    }
+
+    /// Describes a path, as a counterexample if its last state violates a property.
+    pub(super) fn run(&self, link: &str) -> Option<Counterexample> {
+        let (path, state) = self.follow(link)?;
+        let mut properties: Vec<&Property> = self.oracle.properties().iter().collect();
+        // The property of the search comes first, and a wrong answer matters more than a late one.
+        properties.sort_by_key(|it| {
+            let is_known = self.violated.as_deref() == Some(it.name);
+            (!is_known, it.kind != Kind::Always)
+        });
+        let mut properties = properties.into_iter();
+        let violated = properties.find(|it| self.verdict(it, link, &state) == Verdict::Violated);
+        let widened = violated.map(|property| self.world.with_property(property));
+        let world = widened.as_ref().unwrap_or(&self.world);
+        let name = violated.map(|property| property.name);
+        Some(describe(&self.protocol, world, name, &path, Source::Given))
+    }
+
+    /// The drawing of a path.
+    pub(super) fn drawing(&self, link: &str) -> Option<Value> {
+        let run = self.run(link)?;
+        Some(json!({
+            "is_playground": run.world.ends_with(AnyWorld::PLAYGROUND),
+            "html": html::page(&run),
+        }))
+    }
+
+    /// The verdict on every property in the last state of a path, the violated ones first.
+    pub(super) fn properties(&self, link: &str) -> Option<Value> {
+        let (path, state) = self.follow(link)?;
+        let verdict = |property: &Property| {
+            // The run of a seeded bug goes on after it has left the specification, so its state
+            // does not tell.
+            let has_left = property.name == REFINES && {
+                let run = describe(&self.protocol, &self.world, None, &path, Source::Given);
+                run.all_steps().any(|step| step.refusal.is_some())
+            };
+            if has_left {
+                Verdict::Violated
+            } else {
+                self.verdict(property, link, &state)
+            }
+        };
+        let properties = self.oracle.properties().iter();
+        let mut verdicts: Vec<_> = properties.map(|it| (verdict(it), it.name)).collect();
+        verdicts.sort_by_key(|(verdict, _)| *verdict);
+        let verdicts = verdicts.into_iter();
+        Some(
+            verdicts
+                .map(|(verdict, name)| json!({ "name": name, "verdict": verdict }))
+                .collect(),
+        )
+    }
+
+    /// The steps that change something in the last state of a path, grouped by their node.
+    pub(super) fn choices(&self, link: &str) -> Option<Value> {
+        let (_, state) = self.follow(link)?;
+        let mut groups: BTreeMap<_, Vec<Value>> = BTreeMap::new();
+        for (index, action) in self.world.actions(&state).iter().enumerate() {
+            if self.world.apply(&state, action).is_some() {
+                let text = sentence_in(&self.world, &state, action);
+                let group = groups.entry((action.node().is_none(), action.node()));
+                group
+                    .or_default()
+                    .push(json!({ "index": index, "text": text }));
+            }
+        }
+        let groups = groups.into_iter().map(|((_, node), steps)| {
+            let name = node.map_or("The network".to_owned(), |node| node.to_string());
+            json!({ "name": name, "steps": steps })
+        });
+        Some(groups.collect())
+    }
+}

@@ -1,0 +1,244 @@
+//! Helps to explain why a search does not end, by finding the fields that keep growing during a
+//! long random walk, and the input that makes them grow.
+//!
+//! A finite world has no such field, since every long walk in it ends or repeats a state. The
+//! fields are read from the `Debug` text of nodes and messages, so that a protocol has nothing to
+//! implement.
+
+use std::collections::BTreeMap;
+use std::fmt;
+
+use fastrand::Rng;
+use quorate_checker_core::tooling::AnyWorld;
+
+use crate::action::Action;
+use crate::state::WorldState;
+use crate::value::{fingerprint, variant};
+
+/// The number of ways in which a walk delays messages. Each is tried twice: with faults that end at
+/// random, and with faults that last.
+const DELAYS: u64 = 12;
+/// A field counts as growing if its size increases across all `SAMPLES` samples, which are taken
+/// `STEPS` steps apart.
+const SAMPLES: usize = 6;
+const STEPS: usize = 100;
+/// A walk is abandoned once the `Debug` text of its state exceeds this many bytes.
+const TEXT_BYTES_MAX: usize = 1 << 22;
+
+/// The size of each field, by its path. A field's size is the sum of the numbers in it plus the
+/// length of its text, added over all nodes. For a kind of message, the size is the number of such
+/// messages.
+type Sizes = BTreeMap<String, u128>;
+
+/// A sign that a world has no end.
+#[derive(Debug)]
+pub struct Growth {
+    /// The fields of nodes that seem to grow without bound, such as `durable.term`. If there are
+    /// none, the kinds of messages whose number grows.
+    pub fields: Vec<String>,
+    /// The kind of input that makes them grow most often.
+    input: Repeated,
+}
+
+/// A kind of input that a walk takes again and again.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Repeated {
+    /// A timer fires. The text is the name of its variant, if it has one.
+    Timer(String),
+    /// A message with this variant arrives.
+    Message(String),
+    Notice,
+}
+
+impl Repeated {
+    /// The kind of an action's input. Calls and restarts have none, as their number is limited.
+    fn of(action: &Action) -> Option<Self> {
+        if let Action::Fire { timer, .. } = action {
+            return Some(Self::Timer(variant(timer)));
+        }
+        let (Action::Deliver(sent) | Action::Forge(sent)) = action else {
+            return None;
+        };
+        Some(match sent.notice {
+            Some(_) => Self::Notice,
+            None => Self::Message(variant(&sent.message)),
+        })
+    }
+}
+
+impl fmt::Display for Growth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let named = |noun: &str, name: &str| match name {
+            "" => format!("a {noun}"),
+            name => format!("the {noun} `{name}`"),
+        };
+        let (input, advice) = match &self.input {
+            Repeated::Timer(name) => (
+                named("timer", name) + " fires",
+                "Bound that timer with `.timers_fire_if(..)`",
+            ),
+            Repeated::Message(name) => (
+                named("message", name) + " arrives",
+                "Ignore repeated messages",
+            ),
+            Repeated::Notice => (
+                "a node gets the notice of a broken connection".to_owned(),
+                "While a cut lasts or a node is down, each resend may break the connection again. \
+                 Leave the state the same after each",
+            ),
+        };
+        write!(
+            f,
+            "`{}` only grows, as {input} again and again. {advice}, or limit the search with \
+             `.within(..)`.",
+            self.fields.join("`, `")
+        )
+    }
+}
+
+/// Looks for fields that grow without bound. Returns `None` if a few random walks find none, which
+/// does not prove that the world is finite.
+pub fn growth(world: &AnyWorld) -> Option<Growth> {
+    (0..2 * DELAYS).find_map(|seed| walk(world, seed))
+}
+
+/// Takes one walk, and finds the fields that grew from each sample to the next. Returns `None` if
+/// there are none, or if the walk ends early.
+fn walk(world: &AnyWorld, seed: u64) -> Option<Growth> {
+    let mut rng = Rng::with_seed(seed);
+    let mut state = world.initial();
+    let mut growing: Option<Sizes> = None;
+    let mut last_steps = Vec::new();
+    for step in 1..=SAMPLES * STEPS {
+        let mut actions = world.actions(&state);
+        rng.shuffle(&mut actions);
+        actions.sort_by_cached_key(|action| reluctance(seed, action.plain()));
+        let mut successors = actions
+            .iter()
+            .filter_map(|action| Some((action, world.apply(&state, action)?)));
+        let (action, next) = successors.find(|(_, next)| world.is_within_boundary(next))?;
+        let before = std::mem::replace(&mut state, next);
+        if step > (SAMPLES - 1) * STEPS
+            && let Some(input) = Repeated::of(action.plain())
+        {
+            last_steps.push((input, [before, state.clone()]));
+        }
+        if step % 4 == 0 && TEXT_BYTES_MAX < format!("{state:?}").len() {
+            return None;
+        }
+        if step % STEPS == 0 {
+            let mut sizes = sizes(&state);
+            if let Some(before) = growing {
+                sizes.retain(|path, size| before.get(path).is_some_and(|before| before < size));
+            }
+            growing = Some(sizes);
+        }
+    }
+    let fields = innermost(&growing?);
+    let input = cause(&fields, last_steps)?;
+    Some(Growth { fields, input })
+}
+
+/// Ranks an action in the walk with this seed. A walk takes one of those that rank lowest.
+fn reluctance(seed: u64, action: &Action) -> u8 {
+    // A connection breaks again and again only while a cut lasts or a node is down.
+    let faults_last = seed >= DELAYS;
+    if faults_last && matches!(action, Action::Heal | Action::Restart { .. }) {
+        return 2;
+    }
+    let Action::Deliver(sent) = action else {
+        return 0;
+    };
+    // Ballots grow only while nothing is decided, so some walks must starve the protocol of
+    // messages. One delays no messages, one delays all, and every other delays about a third of the
+    // kinds of messages.
+    u8::from(match seed % DELAYS {
+        0 => false,
+        1 => true,
+        _ => fingerprint(&(seed, variant(&sent.message))).is_multiple_of(3),
+    })
+}
+
+/// The fields among `sizes` that enclose no other. Kinds of messages count only if no field does.
+fn innermost(sizes: &Sizes) -> Vec<String> {
+    let is_innermost = |path: &&String| {
+        !sizes
+            .keys()
+            .any(|other| other.starts_with(&format!("{path}.")))
+    };
+    let (messages, fields): (Vec<_>, Vec<_>) = sizes
+        .keys()
+        .filter(is_innermost)
+        .cloned()
+        .partition(|path| path.starts_with("message"));
+    if fields.is_empty() { messages } else { fields }
+}
+
+/// The kind of input whose steps enlarge the `fields` most often. Each step comes with the states
+/// before and after it.
+fn cause(fields: &[String], steps: Vec<(Repeated, [WorldState; 2])>) -> Option<Repeated> {
+    if fields.is_empty() {
+        return None;
+    }
+    let size = |state: WorldState| -> u128 {
+        let sizes = sizes(&state);
+        fields.iter().filter_map(|field| sizes.get(field)).sum()
+    };
+    let mut times: BTreeMap<Repeated, usize> = BTreeMap::new();
+    for (input, [before, after]) in steps {
+        *times.entry(input).or_default() += usize::from(size(before) < size(after));
+    }
+    let most = times.into_iter().max_by_key(|(_, times)| *times);
+    most.map(|(input, _)| input)
+}
+
+fn sizes(state: &WorldState) -> Sizes {
+    let mut sizes = Sizes::new();
+    for line in format!("{:?}", state.clone().without_messages()).lines() {
+        // A line looks like `n0 durable   Stored { term: 1 }`. Only the first line of each node
+        // begins with an id.
+        let rest = line
+            .split_once(' ')
+            .map_or("", |(_, rest)| rest.trim_start());
+        if let Some((part @ ("durable" | "volatile" | "timers"), text)) = rest.split_once(' ') {
+            measure(part, text, &mut sizes);
+        }
+    }
+    for sent in state.network.iter() {
+        let path = format!("messages {}", variant(&sent.message));
+        *sizes.entry(path.trim_end().into()).or_default() += 1;
+    }
+    sizes
+}
+
+/// Adds the size of each token of a `Debug` text to all fields that enclose the token. The elements
+/// of a collection count towards the collection's field.
+fn measure(root: &str, text: &str, sizes: &mut Sizes) {
+    // For each open bracket: whether it is within a collection, and the field that is being read.
+    let mut open = vec![(false, Some(root)), (false, None)];
+    let mut previous = "";
+    for token in text.split_inclusive(|letter| "{}[](),:".contains(letter)) {
+        let word = token.trim_matches(|letter| "{}[](),: ".contains(letter));
+        let size =
+            u128::from(word.parse::<i64>().map_or(0, i64::unsigned_abs)) + token.len() as u128;
+        let mut path = String::new();
+        for field in open.iter().filter_map(|(_, field)| *field) {
+            path = format!("{path}.{field}");
+            *sizes.entry(path[1..].into()).or_default() += size;
+        }
+        let depth = open.len() - 1;
+        let is_element = open[depth].0;
+        match token.chars().next_back() {
+            Some('(') => open.push((is_element, None)),
+            Some('[') => open.push((true, None)),
+            Some('{') => open.push((is_element || word.is_empty(), None)),
+            Some(')' | ']' | '}') if depth > 1 => open.truncate(depth),
+            Some(':') if !is_element && previous.ends_with(['{', ',']) => {
+                open[depth].1 = Some(word);
+            }
+            Some(',') => open[depth].1 = None,
+            _ => {}
+        }
+        previous = token;
+    }
+}

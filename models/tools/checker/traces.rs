@@ -1,0 +1,11 @@
+//! A path through a world, in the forms that people read and that tools replay.
+//!
+//! Begin with `counterexample.rs`, which describes a path once for all of them.
+
+pub mod counterexample;
+pub(crate) mod good_run;
+pub(crate) mod order;
+pub(crate) mod origin;
+pub mod replay;
+pub mod saved_trace;
+pub mod trace;

@@ -1,0 +1,141 @@
+//! Chooses the steps of a failing quiet suffix that are worth reading.
+//!
+//! Such a run has up to thousands of steps, most of them heartbeats and resends. Their periods
+//! differ, so the run as a whole may never repeat. Each step is therefore compared on its own: it
+//! is folded away if an earlier step had the same input and outputs, or if two earlier steps
+//! differed from it only in numbers, as the elections of a livelock do.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+use quorate_checker_core::tooling::{AnyWorld, Log, NodeInput, Taken, outputs};
+use quorate_drawing::{Fold, Step, Updated};
+use quorate_machine::NodeId;
+
+use crate::state::WorldState;
+use crate::traces::counterexample::step::Describer;
+use crate::value::variant;
+
+/// The number of steps at the end that are always shown.
+const LAST: usize = 2;
+/// If more than twice as many steps are new, only this many are shown at each end.
+const NEW_AT_EACH_END: usize = 20;
+/// The number of kinds of steps that a fold names.
+const KINDS_MAX: usize = 4;
+
+/// Describes the steps of `log` that are shown. Each holds the steps that are folded before it.
+pub(super) fn steps(describer: &mut Describer<'_>, log: &Log) -> Vec<Step> {
+    let world = describer.world.for_quiet_suffixes();
+    let is_new = new_steps(world, &log.steps);
+    let count = log.steps.len();
+    let mut shown: Vec<usize> = (0..count).filter(|at| is_new[*at]).collect();
+    if shown.len() > 2 * NEW_AT_EACH_END {
+        shown.drain(NEW_AT_EACH_END..shown.len() - NEW_AT_EACH_END);
+    }
+    shown.extend(log.steps.iter().position(|taken| is_mistake(world, taken)));
+    shown.extend(count.saturating_sub(LAST)..count);
+    shown.sort_unstable();
+    shown.dedup();
+
+    let mut steps = Vec::new();
+    let mut next = 0;
+    let mut add = |at: usize, fold| {
+        let id = format!("r{}", at + 1);
+        let step = describer.quiet_suffix_step(&log.steps[at]);
+        steps.push(Step { id, fold, ..step });
+    };
+    for at in shown {
+        // A fold of one step would be no shorter than the step.
+        if at == next + 1 {
+            add(next, None);
+            next = at;
+        }
+        let are_repeats = !is_new[next..at].contains(&true);
+        let after = &log.steps[at].before;
+        add(at, fold(world, &log.steps[next..at], after, are_repeats));
+        next = at + 1;
+    }
+    steps
+}
+
+/// For each step, whether it differs enough from those before it.
+fn new_steps(world: &AnyWorld, steps: &[Taken]) -> Vec<bool> {
+    let mut seen = HashSet::new();
+    let mut alike = HashMap::new();
+    let is_new = steps.iter().map(|taken| {
+        let Some((node, input)) = taken.input(world) else {
+            return true;
+        };
+        let effect = world.effect_of(&taken.before, node, &input, &[]);
+        let outputs = effect.map(|effect| outputs(node, &effect));
+        let words = format!("{:?} {outputs:?}", taken.cause);
+        let shape = without_numbers(&words);
+        if !seen.insert(words) {
+            return false;
+        }
+        let times: &mut usize = alike.entry((node, shape)).or_default();
+        *times += 1;
+        *times <= 2
+    });
+    is_new.collect()
+}
+
+/// Removes the digits of a text, except those that name a node.
+fn without_numbers(text: &str) -> String {
+    let is_node = |word: &str| {
+        word.strip_prefix('n')
+            .is_some_and(|it| it.parse::<u8>().is_ok())
+    };
+    let words = text.split(|letter: char| !letter.is_alphanumeric());
+    let words = words.map(|word| {
+        let is_dropped = |letter: char| letter.is_ascii_digit() && !is_node(word);
+        word.replace(is_dropped, "")
+    });
+    words.collect::<Vec<_>>().join(" ")
+}
+
+/// True if the seeded bug makes a difference in this step.
+fn is_mistake(world: &AnyWorld, taken: &Taken) -> bool {
+    let input = taken.input(world);
+    input.is_some_and(|(node, input)| world.deviation(&taken.before, node, &input, &[]).is_some())
+}
+
+/// Sums up `steps`, which lead to the state `after`. Returns `None` if there are no steps.
+fn fold(world: &AnyWorld, steps: &[Taken], after: &WorldState, are_repeats: bool) -> Option<Fold> {
+    let before = &steps.first()?.before;
+    let mut kinds = BTreeMap::new();
+    for (_, input) in steps.iter().filter_map(|taken| taken.input(world)) {
+        let kind = match input {
+            NodeInput::Boot { .. } => "restart".to_owned(),
+            NodeInput::Call(_) => "call".to_owned(),
+            NodeInput::Message(sent) => format!("message {}", variant(&sent.message)),
+            NodeInput::Timer(timer) => format!("timer {}", variant(timer)),
+        };
+        *kinds.entry(kind).or_insert(0_usize) += 1;
+    }
+    let mut kinds: Vec<_> = kinds.into_iter().collect();
+    kinds.sort_by_key(|(_, times)| Reverse(*times));
+    let named = kinds.iter().take(KINDS_MAX);
+    let mut named: Vec<String> = named
+        .map(|(kind, times)| format!("{times} x {}", kind.trim_end()))
+        .collect();
+    if kinds.len() > KINDS_MAX {
+        named.push("and others".to_owned());
+    }
+    let nodes = (0..).map(NodeId).zip(&after.nodes);
+    let changed = nodes.filter(|(id, node)| before.node(*id) != Some(node));
+    let updated = changed.map(|(id, node)| Updated {
+        node: id.0,
+        state: world.print_node(id, node),
+    });
+    let which = if are_repeats {
+        "like earlier ones"
+    } else {
+        "more"
+    };
+    Some(Fold {
+        steps: steps.len(),
+        text: format!("{} steps {which}: {}", steps.len(), named.join(", ")),
+        updated: updated.collect(),
+    })
+}

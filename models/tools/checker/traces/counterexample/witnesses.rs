@@ -1,0 +1,434 @@
+//! Finds the values that conflict in a state which violates a safety property.
+//!
+//! A property answers only yes or no. So this module asks it again, about states that differ a
+//! little from the last one, and keeps what the answer depends on:
+//!
+//! - an *event*, if the property holds of the history without it;
+//! - a *message*, if the property holds without it;
+//! - a *field* of a node, if another value of that field alone changes the answer.
+//!
+//! No run reaches most of these states, so a property may panic in them. That counts as no answer.
+
+use std::collections::BTreeSet;
+
+use quorate_checker_core::tooling::{AnyGhost, AnyNode, AnyWorld, NodeInput, Property, quietly};
+use quorate_drawing::{Change, Node, Witness, WitnessKind, changes, fields};
+use quorate_machine::NodeId;
+
+use crate::action::Action;
+use crate::state::WorldState;
+use crate::value::{AnyValue, Shared};
+
+/// The most events that are left out of the history one by one. A quiet suffix may have thousands.
+const EVENTS_MAX: usize = 40;
+/// The most earlier states of a node that are tried in place of its last one.
+const EARLIER_MAX: usize = 20;
+/// The most bytes of an encoded state that are changed one by one.
+const BYTES_MAX: usize = 600;
+/// The most bytes that are removed with an element of a collection, or with the content of a
+/// variant.
+const REMOVED_MAX: usize = 24;
+/// The most fields that are named for one node.
+const FIELDS_MAX: usize = 2;
+
+/// One thing that the history variable has seen.
+enum Observation {
+    Call(usize, AnyValue),
+    Event(AnyValue),
+    Crash,
+}
+
+struct Observed {
+    step: String,
+    node: NodeId,
+    observation: Observation,
+}
+
+/// The past of a run, as far as a property can depend on it.
+#[derive(Default)]
+pub(super) struct Past {
+    observed: Vec<Observed>,
+    /// The nodes before each step.
+    nodes: Vec<Box<[AnyNode]>>,
+}
+
+impl Past {
+    /// Records a step that is taken in the state `before`. A step without an action is the call of
+    /// a new client.
+    pub(super) fn record(
+        &mut self,
+        world: &AnyWorld,
+        step: &str,
+        before: &WorldState,
+        action: Option<&Action>,
+        input: Option<(NodeId, NodeInput<'_>)>,
+    ) {
+        self.nodes.push(before.nodes.clone());
+        let mut observe = |node, observation| {
+            self.observed.push(Observed {
+                step: step.to_owned(),
+                node,
+                observation,
+            });
+        };
+        if let Some(Action::Crash(node)) = action {
+            observe(*node, Observation::Crash);
+        }
+        let Some((node, input)) = input else {
+            return;
+        };
+        if let NodeInput::Call(call) = input {
+            let client = match action.map(Action::plain) {
+                Some(Action::Call { client, .. } | Action::Retry { client, .. }) => *client,
+                Some(Action::NewCall { call, .. }) => world.new_client(before, call),
+                Some(_) | None => world.scripts.len(),
+            };
+            observe(node, Observation::Call(client, call.clone()));
+        }
+        let outcomes = action.map(Action::outcomes).unwrap_or_default();
+        if let Some(effect) = world.effect_of(before, node, &input, outcomes) {
+            for event in &effect.events {
+                observe(node, Observation::Event(event.clone()));
+            }
+        }
+    }
+
+    /// The history variable after all observations, except those at the places `left_out`.
+    fn history(&self, first: &AnyGhost, left_out: &BTreeSet<usize>) -> Option<AnyGhost> {
+        let mut fold = || {
+            let all = self.observed.iter().enumerate();
+            let kept = all.filter(|(place, _)| !left_out.contains(place));
+            kept.fold(first.clone(), |ghost, (_, it)| match &it.observation {
+                Observation::Call(client, call) => ghost.on_call(*client, it.node, call),
+                Observation::Event(event) => ghost.on_event(it.node, event),
+                Observation::Crash => ghost.on_crash(it.node),
+            })
+        };
+        quietly(&mut fold).ok()
+    }
+
+    /// The call that an event answers, if it answers one.
+    fn call_of(&self, ghost: &AnyGhost, event: &AnyValue) -> Option<&AnyValue> {
+        let id = ghost.finished(event)?;
+        self.observed.iter().find_map(|it| match &it.observation {
+            Observation::Call(_, call) => Some(call).filter(|it| ghost.call_id(it) == Some(id)),
+            Observation::Event(_) | Observation::Crash => None,
+        })
+    }
+}
+
+/// The values in `last`, or in its `past`, that make `property` false.
+pub(super) fn of(
+    world: &AnyWorld,
+    property: &Property,
+    past: &Past,
+    last: &WorldState,
+) -> Vec<Witness> {
+    let mut inquiry = Inquiry {
+        world,
+        property,
+        past,
+        state: last.clone(),
+    };
+    if last.environment.failure.is_some() || inquiry.holds(last) != Some(false) {
+        return Vec::new();
+    }
+    [inquiry.events(), inquiry.messages(), inquiry.fields()].concat()
+}
+
+struct Inquiry<'a> {
+    world: &'a AnyWorld,
+    property: &'a Property,
+    past: &'a Past,
+    /// The last state, without what has turned out not to matter. It still violates the property.
+    state: WorldState,
+}
+
+impl Inquiry<'_> {
+    fn holds(&self, state: &WorldState) -> Option<bool> {
+        quietly(&mut || self.property.condition.holds_in(state)).ok()
+    }
+
+    fn holds_with(&self, place: usize, node: &AnyNode) -> Option<bool> {
+        let mut state = self.state.clone();
+        state.nodes[place] = node.clone();
+        self.holds(&state)
+    }
+
+    /// The events that the violation needs. The earliest are left out first, so that of two equal
+    /// events the one nearer to the violation remains.
+    fn events(&self) -> Vec<Witness> {
+        let first = self.world.booted().environment.ghost;
+        let is_violated_without = |left_out: &BTreeSet<usize>| {
+            let mut state = self.state.clone();
+            state.environment.ghost = self.past.history(&first, left_out)?;
+            self.holds(&state).map(|holds| !holds)
+        };
+        let mut left_out = BTreeSet::new();
+        if is_violated_without(&left_out) != Some(true) {
+            return Vec::new();
+        }
+        let all = self.past.observed.iter().enumerate();
+        let events = all.filter_map(|(place, it)| match &it.observation {
+            Observation::Event(event) => Some((place, it, event)),
+            Observation::Call(..) | Observation::Crash => None,
+        });
+        let events: Vec<_> = events.collect();
+        let mut needed = Vec::new();
+        for &(place, observed, event) in &events[events.len().saturating_sub(EVENTS_MAX)..] {
+            left_out.insert(place);
+            if is_violated_without(&left_out) != Some(true) {
+                left_out.remove(&place);
+                let call = self.past.call_of(&first, event);
+                needed.push(Witness {
+                    node: observed.node.0,
+                    step: Some(observed.step.clone()),
+                    kind: WitnessKind::Event,
+                    subject: call.map(|call| format!("{call:?}")).unwrap_or_default(),
+                    value: format!("{event:?}"),
+                });
+            }
+        }
+        needed
+    }
+
+    /// The messages that the violation needs.
+    fn messages(&mut self) -> Vec<Witness> {
+        let without_any = self.state.clone().without_messages();
+        if self.holds(&without_any) == Some(false) {
+            return Vec::new();
+        }
+        let all = self.state.network.clone();
+        for message in all.iter() {
+            let mut state = self.state.clone();
+            let others = state.network.iter().filter(|other| *other != message);
+            state.network = Shared::new(others.cloned().collect());
+            if self.holds(&state) == Some(false) {
+                self.state = state;
+            }
+        }
+        let witnesses = self.state.network.iter().map(|sent| Witness {
+            node: sent.from.0,
+            step: None,
+            kind: WitnessKind::Message,
+            subject: sent.to.to_string(),
+            value: format!("{:?}", sent.message),
+        });
+        witnesses.collect()
+    }
+
+    /// The fields that the property reads, at the nodes that the violation needs.
+    fn fields(&mut self) -> Vec<Witness> {
+        let involved = self.involved_nodes();
+        let readings = involved.iter().map(|(place, earlier)| {
+            let mut read = BTreeSet::new();
+            // One change seldom mends a conflict of two long values. But one change does cause a
+            // conflict between equal ones, so the states in which the property holds are tried too.
+            let others = involved.iter().map(|(other, _)| &self.state.nodes[*other]);
+            for start in others.chain([earlier]) {
+                self.add_fields_read(*place, start, &mut read);
+            }
+            let node = *place as u64;
+            let state = self
+                .world
+                .print_node(NodeId(node), &self.state.nodes[*place]);
+            Reading { node, state, read }
+        });
+        let readings: Vec<Reading> = readings.collect();
+        let differing = match readings.as_slice() {
+            [one, other] => differing_fields(one, other),
+            _ => Vec::new(),
+        };
+        if !differing.is_empty() {
+            return differing;
+        }
+        readings.iter().flat_map(Reading::witnesses).collect()
+    }
+
+    /// The nodes for which the property holds with one of their earlier states, each with the
+    /// latest such state. The other nodes are put back to their beginning, so that one of two equal
+    /// nodes becomes necessary.
+    fn involved_nodes(&mut self) -> Vec<(usize, AnyNode)> {
+        let mut involved = Vec::new();
+        for place in 0..self.state.nodes.len() {
+            let states = self.past.nodes.iter().map(|nodes| &nodes[place]);
+            let mut states: Vec<&AnyNode> = states.collect();
+            states.dedup();
+            let Some(&first) = states.first() else {
+                break;
+            };
+            let mut tried = states.into_iter().rev().take(EARLIER_MAX).chain([first]);
+            if let Some(earlier) = tried.find(|it| self.holds_with(place, it) == Some(true)) {
+                involved.push((place, earlier.clone()));
+            } else if self.holds_with(place, first) == Some(false) {
+                self.state.nodes[place] = first.clone();
+            }
+        }
+        involved
+    }
+
+    /// Puts `start` at `place`, and adds each field of which another value changes the answer.
+    ///
+    /// The types of the states are erased, so the other values are made by changing single bytes of
+    /// the encoded state, and decoding it again.
+    fn add_fields_read(&self, place: usize, start: &AnyNode, read: &mut BTreeSet<ReadField>) {
+        let Some(answer) = self.holds_with(place, start) else {
+            return;
+        };
+        let id = NodeId(place as u64);
+        let printed = self.world.print_node(id, start);
+        for (part, bytes) in start.encoded_parts().iter().enumerate() {
+            for at in 0..bytes.len().min(BYTES_MAX) {
+                for changed in neighbours(start, part, bytes, at) {
+                    if self.holds_with(place, &changed) != Some(!answer) {
+                        continue;
+                    }
+                    // `Debug` may panic in a state that no run reaches, just as a property may.
+                    let Ok(other) = quietly(&mut || self.world.print_node(id, &changed)) else {
+                        continue;
+                    };
+                    let changes = changes(&printed, &other);
+                    let changed: BTreeSet<_> = changes.iter().map(ReadField::of).collect();
+                    // A change of a length can shift other fields, and then proves nothing.
+                    if changed.len() == 1 {
+                        read.extend(changed);
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The valid states whose encoding differs from `bytes` at the offset `at`: the byte is one more or
+/// one less, or it is lowered and the bytes of an element or a variant are removed after it.
+fn neighbours(node: &AnyNode, part: usize, bytes: &[u8], at: usize) -> Vec<AnyNode> {
+    let decode = |byte: u8, removed: usize| {
+        let changed = [&bytes[..at], &[byte], bytes.get(at + 1 + removed..)?].concat();
+        quietly(&mut || node.with_part(part, &changed)).ok()?
+    };
+    let lower = bytes[at].checked_sub(1);
+    let mut found = Vec::from_iter(decode(bytes[at].wrapping_add(1), 0));
+    let mut lowered = Vec::from_iter(lower);
+    lowered.extend(lower.filter(|it| (1..8).contains(it)).map(|_| 0));
+    for byte in lowered {
+        // Only lengths and tags have content, and those are small.
+        let most = if byte < 8 { REMOVED_MAX } else { 0 };
+        found.extend((0..=most).find_map(|removed| decode(byte, removed)));
+    }
+    found
+}
+
+/// A field that the property has been seen to read.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct ReadField {
+    part: &'static str,
+    path: String,
+}
+
+impl ReadField {
+    fn of(change: &Change) -> Self {
+        Self {
+            part: change.part,
+            path: without_indices(&change.field),
+        }
+    }
+}
+
+/// A node that the violation needs.
+struct Reading {
+    node: u64,
+    state: Node,
+    read: BTreeSet<ReadField>,
+}
+
+impl Reading {
+    /// True if the property reads this field, or a field inside it.
+    fn has_read(&self, part: &str, path: &str) -> bool {
+        let path = without_indices(path);
+        let mut of_part = self.read.iter().filter(|read| read.part == part);
+        of_part.any(|read| is_within(&read.path, &path))
+    }
+
+    /// The first fields that the property reads, with their whole values.
+    fn witnesses(&self) -> Vec<Witness> {
+        fields(&self.state)
+            .iter()
+            .filter(|it| self.has_read(it.part, &it.path))
+            .take(FIELDS_MAX)
+            .map(|it| field(self.node, &it.path, it.value))
+            .collect()
+    }
+
+    /// The whole value of a field.
+    fn value(&self, part: &str, path: &str) -> Option<String> {
+        let all = fields(&self.state);
+        let found = all.iter().find(|it| it.part == part && it.path == path)?;
+        Some(found.value.to_owned())
+    }
+}
+
+/// The values of the fields that the property reads, and in which two nodes differ.
+fn differing_fields(one: &Reading, other: &Reading) -> Vec<Witness> {
+    let mut differences = Vec::new();
+    for change in changes(&one.state, &other.state) {
+        let Change { part, field, .. } = change;
+        let is_read = [one, other].map(|reading| reading.has_read(part, &field));
+        match change.old.zip(change.new) {
+            Some((ours, theirs)) if is_read == [true; 2] => {
+                differences.push((field, [ours, theirs]));
+            }
+            // Only one node has the element, so the whole collections are shown. An empty one has
+            // no byte to change, and so is never seen to be read.
+            None if is_read.contains(&true) && differences.iter().all(|(it, _)| *it != field) => {
+                if let Some(values) = one.value(part, &field).zip(other.value(part, &field)) {
+                    differences.insert(0, (field, values.into()));
+                }
+            }
+            Some(_) | None => {}
+        }
+    }
+    differences.truncate(FIELDS_MAX);
+    let mut witnesses = Vec::new();
+    for (side, reading) in [one, other].into_iter().enumerate() {
+        for (path, values) in &differences {
+            witnesses.push(field(reading.node, path, &values[side]));
+        }
+    }
+    witnesses
+}
+
+fn field(node: u64, path: &str, value: &str) -> Witness {
+    Witness {
+        node,
+        step: None,
+        kind: WitnessKind::Field,
+        subject: path.to_owned(),
+        value: value.to_owned(),
+    }
+}
+
+/// The path of a field, up to the first element of a collection.
+fn without_indices(path: &str) -> String {
+    path.split('[').next().unwrap_or_default().to_owned()
+}
+
+/// True if `path` is the field `outer`, or a field inside it.
+fn is_within(path: &str, outer: &str) -> bool {
+    let rest = path.strip_prefix(outer);
+    rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
+}
+
+/// The calls for which the scripted clients still wait in the `last` state.
+pub(super) fn unanswered(world: &AnyWorld, last: &WorldState) -> Vec<Witness> {
+    let clients = last.environment.clients.iter().enumerate();
+    let waiting = clients.filter_map(|(client, at)| {
+        Some(Witness {
+            node: at.waiting?.0,
+            step: None,
+            kind: WitnessKind::Unanswered,
+            subject: String::new(),
+            value: format!("{:?}", world.call(client, *at)?),
+        })
+    });
+    waiting.collect()
+}
