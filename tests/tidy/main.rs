@@ -3,7 +3,7 @@
 //! These tests only read text, and compile none of quorate's code, so they fail within seconds.
 //! The rules that need the registry of models are in `tests/protocols/citations.rs`.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -133,6 +133,8 @@ fn imports(module: &Path, text: &str) -> Vec<PathBuf> {
     };
     let is_module = |path: &&Path| path.is_dir() || path.with_extension("rs").exists();
     let text = code(text).collect::<Vec<_>>().join(" ");
+    // Such an import serves only a link in the documentation.
+    let text = text.replace("#[cfg(doc)] use crate::", "");
     let text = text.replace("super::", "../").replace("::", "/");
     let words = text.split(|letter: char| !letter.is_alphanumeric() && !"_./".contains(letter));
     let found = words.filter_map(|word| {
@@ -180,35 +182,82 @@ const SERVER_LAYERS: [&str; 7] = [
     "command",
 ];
 
-/// The position in [`SERVER_LAYERS`] of a file or module. The files that all layers share have
-/// none, which orders them before every layer.
-fn server_layer(path: &Path) -> Option<usize> {
-    let within = path.strip_prefix(root().join("src/server")).ok()?;
+/// The position of a file or module among the `layers` of the crate in `folder`. The files that all
+/// layers share have none, which orders them before every layer.
+fn layer(folder: &str, layers: &[&str], path: &Path) -> Option<usize> {
+    let within = path.strip_prefix(root().join(folder)).ok()?;
     let top = Path::new(within.iter().next()?).file_stem()?;
-    SERVER_LAYERS.iter().position(|layer| top == *layer)
+    layers.iter().position(|layer| top == *layer)
+}
+
+fn server_layer(path: &Path) -> Option<usize> {
+    layer("src/server", &SERVER_LAYERS, path)
+}
+
+/// Requires that each file of a crate is in one of its `layers`, and imports from no later one.
+/// `others` are the files that all layers share, and the folders that are no part of the crate.
+fn assert_layered(folder: &str, layers: &[&str], others: &[&str]) {
+    let mut downward = 0;
+    for (path, text) in sources(folder) {
+        let is_in = |other: &&str| path.starts_with(root().join(folder).join(other));
+        let own = layer(folder, layers, &path);
+        let file = path.display();
+        assert!(
+            own.is_some() || others.iter().any(is_in),
+            "move {file} into a layer"
+        );
+        if own.is_none() && path.parent() != Some(&root().join(folder)) {
+            continue;
+        }
+        // `imports` does not look into braces.
+        for line in code(&text).filter(|line| line.contains("crate::{")) {
+            let hides = layers.iter().any(|layer| line.contains(layer));
+            assert!(!hides && line.ends_with(';'), "{file}: split `{line}`");
+        }
+        for used in imports(&path.with_extension(""), &text) {
+            let other = layer(folder, layers, &used);
+            assert!(other <= own, "{file} uses {}", used.display());
+            downward += usize::from(other < own);
+        }
+    }
+    assert!(downward > 30, "imports are found");
 }
 
 #[test]
 fn the_layers_of_the_server_use_only_those_below() {
     let shared = ["lib.rs", "clock.rs", "parse_error.rs"];
-    let mut downward = 0;
-    for (path, text) in sources("src/server") {
-        let layer = server_layer(&path);
-        let file = path.display();
-        let is_shared = shared.iter().any(|name| path.ends_with(name));
-        assert!(layer.is_some() || is_shared, "move {file} into a layer");
-        // `imports` does not look into braces.
-        for line in code(&text).filter(|line| line.contains("crate::{")) {
-            let hides = SERVER_LAYERS.iter().any(|layer| line.contains(layer));
-            assert!(!hides && line.ends_with(';'), "{file}: split `{line}`");
-        }
-        for used in imports(&path.with_extension(""), &text) {
-            let other = server_layer(&used);
-            assert!(other <= layer, "{file} uses {}", used.display());
-            downward += usize::from(other < layer);
-        }
+    assert_layered("src/server", &SERVER_LAYERS, &shared);
+}
+
+/// The `lib.rs` of each crate declares its modules from the bottom up.
+#[test]
+fn the_layers_of_the_checker_use_only_those_below() {
+    let packages = "core distributed-search examples hosting stateright tests";
+    for (folder, others) in [
+        ("models/tools/checker", packages),
+        ("models/tools/checker/core", ""),
+    ] {
+        let text = fs::read_to_string(root().join(folder).join("lib.rs")).expect("it is a crate");
+        let declared = |line| str::strip_prefix(str::trim_start_matches(line, "pub "), "mod ");
+        let layers = text.lines().filter_map(declared);
+        let layers: Vec<&str> = layers.map(|it| it.trim_end_matches(';')).collect();
+        let others: Vec<&str> = others.split_whitespace().chain(["lib.rs"]).collect();
+        assert_layered(folder, &layers, &others);
     }
-    assert!(downward > 100, "imports are found");
+}
+
+#[test]
+fn no_folder_of_the_checker_has_many_modules() {
+    let mut sizes = BTreeMap::<PathBuf, usize>::new();
+    for (mut path, _) in sources("models/tools/checker") {
+        path.pop();
+        *sizes.entry(path).or_default() += 1;
+    }
+    sizes.retain(|folder, size| *size > 15 && folder.iter().all(|name| name != "tests"));
+    assert!(
+        sizes.is_empty(),
+        "group the modules by the question that they answer: {sizes:#?}"
+    );
 }
 
 /// Values such as keyspaces belong to no protocol, and the caller runs the retry machine of

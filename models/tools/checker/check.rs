@@ -29,7 +29,6 @@ use serde::Serialize;
 
 pub use crate::check::assertions::Assertions;
 pub use crate::check::counts::{Counts, RecountError};
-pub(crate) use crate::check::random_runs::RUNS_MIN;
 pub use crate::check::random_runs::{FailingRun, Runs, Sampling};
 pub use crate::check::report::{Engine, Report};
 pub use crate::check::savings::{Count, Reductions};
@@ -39,6 +38,13 @@ pub use crate::check::soundness::SoundnessCheck;
 pub use crate::check::suite::{KinderNetwork, Suite};
 use crate::engine::{Outcome, Subsumed};
 pub use crate::traces::trace::Trace;
+
+/// The least number of steps that a check [samples](Options::samples) to test them thoroughly, for
+/// example for determinism.
+const SAMPLES_MIN: usize = 50;
+
+/// The number of runs from which on it is a failure that something has never happened.
+pub(crate) const RUNS_MIN: u64 = 50;
 
 /// The expected result of a check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, schemars::JsonSchema)]

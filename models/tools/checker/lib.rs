@@ -50,9 +50,33 @@
 //! world(1).assert_violates(LINEARIZABLE);
 //! ```
 //!
-//! For a protocol of your own, begin at [`World::of`](world::World::of). To read the checker, begin
-//! with [`world`], then [`property`], then [`engine`]. The module [`tooling`] is for other tools,
-//! such as the simulations and the atlas.
+//! For a protocol of your own, begin at [`World::of`](world::World::of). The module [`tooling`] is
+//! for other tools, such as the simulations and the atlas.
+//!
+//! # From the command to the verdict
+//!
+//! This is the way of `check raft` through the source. Each folder's own file says what else is in
+//! that folder. The folders in `core/` are the crate that runs once for each state.
+//!
+//! 1. **`cli`** parses the command, and `cli/check.rs` runs each chosen [`Check`](check::Check).
+//! 2. **`core/worlds`** builds that check's world, by the methods in `builder`, and validates it.
+//!    The world says what may go wrong (**`core/faults`**) and what must hold
+//!    (**`core/properties`**).
+//! 3. `check/search.rs` starts **`core/engine`**, which visits every state, level by level. The
+//!    states that it may skip, and the tests that this is sound, are in **`core/reductions`**.
+//! 4. For each state (**`core/states`**), **`core/steps`** defines the possible actions and their
+//!    results. It also has the fair schedule that tests progress, and the tests of determinism.
+//! 5. Most actions give one node an input. **`core/nodes`** calls the user's handler, with any
+//!    seeded bug, bound or clock around it. **`core/values`** holds and hashes the results.
+//! 6. **`check`** judges the outcome: `verdict.rs` compares it with the expected one, and
+//!    `vacuity.rs` refuses a world in which nothing happened. The result is a
+//!    [`Report`](check::Report).
+//! 7. **`traces`** describes the path to a violation, and `cli/verdict.rs` prints the report.
+//!    **`presentation`** has the Explorer, the playground and the JSON.
+//!
+//! Three other searches can replace step 3. The crate in `stateright/` hands the same steps to
+//! stateright. **`core/oracles`** searches by brute force, to test the engine. `simulate` takes
+//! random runs (**`core/runs`**) of a larger copy of the world, from `check/random_runs.rs`.
 
 // Each of these modules imports only from those above it. A test in `tests/tidy` holds that.
 mod traces;

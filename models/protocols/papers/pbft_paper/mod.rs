@@ -1,9 +1,10 @@
 //! Worlds, properties and seeded bugs of [`quorate_papers::pbft`].
 //!
-//! Every world has four replicas, unless a simulation adds some, and each step of a correct one must refine `pbft.spec`, the
-//! specification of the served PBFT. The checker derives the messages of a Byzantine replica from
-//! the message type (`byzantine.rs`). `bounds.rs` limits views, sequence numbers and schedules.
-//! Most worlds with a view change begin after a fixed run that makes the view change matter.
+//! Every world has four replicas, unless a simulation adds some, and each step of a correct one
+//! must refine `pbft.spec`, the specification of the served PBFT. The checker derives the messages
+//! of a Byzantine replica from the message type (`byzantine.rs`). `bounds.rs` limits views,
+//! sequence numbers and schedules. Most worlds with a view change begin after a fixed run that
+//! makes the view change matter.
 
 use std::convert::identity;
 

@@ -10,14 +10,10 @@ use quorate_checker_core::tooling::{AnyWorld, Enlargement, SAMPLES, Sample, guar
 use quorate_simulation::{Enlarged, Failure, Plan as _};
 use serde::Serialize;
 
-use crate::check::search::SAMPLES_MIN;
-use crate::check::{Check, Compared, Expected, Report};
+use crate::check::{Check, Compared, Expected, RUNS_MIN, Report, SAMPLES_MIN};
 use crate::engine::{Outcome, Workers};
 use crate::error::{CheckError, Rule};
 use crate::property::Kind;
-
-/// The number of runs from which on it is a failure that something has never happened.
-pub(crate) const RUNS_MIN: u64 = 50;
 
 /// The number of runs in which a violation of safety is sought, before a lack of progress is
 /// reported.

@@ -8,16 +8,12 @@ use quorate_checker_core::tooling::{AnyWorld, SAMPLES};
 use crate::action::Action;
 use crate::check::random_runs::{Companion, is_safety};
 use crate::check::verdict::counterexample;
-use crate::check::{Check, Compared, Expected, Report, Size};
+use crate::check::{Check, Compared, Expected, Report, SAMPLES_MIN, Size};
 use crate::engine::{
     Obstacle, Options, Outcome, Progress, SMALL, Stop, Subsumption, Verdict, Watch, Workers,
     search, search_with,
 };
 use crate::error::{CheckError, Rule};
-
-/// The least number of steps that a check [samples](Options::samples) to test them thoroughly, for
-/// example for determinism.
-pub(super) const SAMPLES_MIN: usize = 50;
 
 /// For each sampled step, a world with pinned counts audits the symmetry of its properties in this
 /// many [images](Options::audited_images). An image costs far less than a sample.

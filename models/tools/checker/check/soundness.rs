@@ -52,8 +52,8 @@ impl SoundnessCheck {
         Self { name, run }
     }
 
-    /// Checks by [`obsolete_messages::check_soundness`] that dropping obsolete messages is sound in this
-    /// world.
+    /// Checks by [`obsolete_messages::check_soundness`] that dropping obsolete messages is sound in
+    /// this world.
     ///
     /// Large worlds rely on the cheaper [audit](Check::audit) instead, so this also requires the
     /// audit to agree with that check. The audit is stricter in one case: it fails if a dropped

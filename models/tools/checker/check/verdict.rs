@@ -4,7 +4,7 @@
 use quorate_checker_core::tooling::{AnyWorld, guarded, shrink};
 
 use crate::action::Action;
-use crate::check::random_runs::RUNS_MIN;
+use crate::check::RUNS_MIN;
 use crate::check::vacuity::{never_happens, unreached};
 use crate::check::{Check, Compared, Engine, Expected, Report, Size};
 use crate::check::{audit, specification};

@@ -1,12 +1,13 @@
-//! The search engine: breadth-first over every reachable state of a [`World`](crate::worlds::world::World),
-//! or [by subsumption](crate::reductions::subsumption) over only the states that no other state
+//! The search engine: breadth-first over every reachable state of a [`World`](crate::world::World),
+//! or [by subsumption](crate::subsumption) over only the states that no other state
 //! covers with more messages in flight. `stages.rs` chooses between the two, and `blame.rs` finds
-//! the worst fault if progress has failed. `sample.rs` gives random runs the same kind of outcome.
+//! the worst fault if progress has failed. `run_statistics.rs` gives random runs the same kind of
+//! outcome.
 //!
 //! The engine finds the same states as a naive search that calls
-//! [`AnyWorld::apply`](crate::worlds::any_world::AnyWorld::apply) for every action; a test compares the two on
-//! random worlds. A state is a short vector of numbers, each of which stands for a node, a message
-//! or the environment (see `space.rs`). The engine
+//! [`AnyWorld::apply`](crate::tooling::AnyWorld::apply) for every action; a test compares the two
+//! on random worlds. A state is a short vector of numbers, each of which stands for a node, a
+//! message or the environment (see `space.rs`). The engine
 //!
 //! - computes each distinct step of a node once, and evaluates each property once for each distinct
 //!   value of the part of the state that the property reads;
@@ -77,13 +78,13 @@ use crate::error::CheckError;
 use crate::nodes::panics::{guarded, raise};
 use crate::properties::property::Kind;
 use crate::states::action::Action;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 const READABLE: &str = "states on disk can be read back";
 
 /// Explores `world` with one worker. Calls `watch` regularly, which may stop the search.
 ///
-/// If a [quiet suffix](crate::steps::quiet_suffix) violates a safety property, the verdict names
+/// If a [quiet suffix](crate::quiet_suffix) violates a safety property, the verdict names
 /// that property, and the trace ends in the state from which the quiet suffix starts. Such a
 /// violation is reported only if the search finds none in its own states. A lack of progress is
 /// reported only if a search for safety alone finds nothing in its first 500,000 states.

@@ -1,8 +1,8 @@
 //! The meaning of a world: which actions a state allows, and which state follows each.
 //!
-//! Begin with `transitions.rs`. It is the definition that stateright and the random runs execute, and
-//! with which the engine must agree. `quiet_suffix.rs` is the fair schedule that tests progress.
-//! `inspector.rs` tests that the user's steps obey the rules, such as determinism.
+//! Begin with `transitions.rs`. It is the definition that stateright and the random runs execute,
+//! and with which the engine must agree. `quiet_suffix.rs` is the fair schedule that tests
+//! progress. `inspector.rs` tests that the user's steps obey the rules, such as determinism.
 
 pub(crate) mod choices;
 pub(crate) mod connections;

@@ -1,6 +1,7 @@
 //! The worlds in which a library runs.
 //!
-//! Begin with `cluster.rs`. `log.rs`, `replicas.rs`, `channel.rs` and `answers.rs` add ready properties.
+//! Begin with `cluster.rs`. `log.rs`, `replicas.rs`, `channel.rs` and `answers.rs` add ready
+//! properties.
 
 pub(crate) mod answers;
 pub(crate) mod bounds;

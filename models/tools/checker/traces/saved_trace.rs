@@ -1,4 +1,4 @@
-//! Saved traces: from the text of a [trace](crate::traces::trace::page) back to its path, without a search.
+//! Saved traces: from the text of a [trace](crate::trace::page) back to its path, without a search.
 //!
 //! Of the text, only the name of the property and the sentences of the numbered steps decide which
 //! path is taken. So a trace still works after the code has changed, and can be edited by hand.

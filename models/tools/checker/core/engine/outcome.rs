@@ -17,7 +17,7 @@ use crate::engine::storage::numbers::bits;
 use crate::engine::storage::table::BITS;
 use crate::properties::property::{Kind, Property};
 use crate::states::action::Action;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// The condition under which a search stops early.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -32,7 +32,7 @@ pub enum Stop {
     AtUnexpectedViolation,
 }
 
-/// Whether to [search by subsumption](crate::reductions::subsumption), which skips a state if
+/// Whether to [search by subsumption](crate::subsumption), which skips a state if
 /// another one differs from it only by having more messages. A world with an [`Obstacle`] is never
 /// searched that way.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -45,7 +45,7 @@ pub enum Subsumption {
     /// Search by subsumption, however small the world is.
     Always,
     /// Search by subsumption with a seeded bug, for tests of the
-    /// [oracle](crate::reductions::subsumption::compare).
+    /// [oracle](crate::subsumption::compare).
     WithBug(SubsumptionBug),
 }
 

@@ -26,7 +26,7 @@ use crate::states::state::WorldState;
 use crate::states::transition_kind::{TransitionKind, kind_of};
 use crate::steps::inspector::Inspector;
 use crate::steps::quiet_suffix::asks_for_something;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// Once the first steps are inspected, one step in this many is, in whole runs.
 const STEPS_PER_INSPECTED: usize = 32;

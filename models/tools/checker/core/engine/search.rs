@@ -41,7 +41,7 @@ use crate::engine::storage::table::Table;
 use crate::engine::successors::Successors;
 use crate::error::SearchError;
 use crate::steps::inspector::Inspector;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 pub(crate) struct Search<'w> {
     pub(crate) space: Space<'w>,

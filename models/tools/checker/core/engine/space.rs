@@ -53,7 +53,7 @@ use crate::properties::property::NewCall;
 use crate::states::state::{Adversary, Client, Notice, Parts, nobody_waits};
 use crate::values::permutation::Permutation;
 use crate::values::value::fingerprint;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// A state vector and its fingerprint.
 pub(crate) type Fingerprinted = (Vec<u32>, Fingerprint);
@@ -277,8 +277,8 @@ pub(crate) struct Space<'w> {
     pub(crate) orbits: Option<Orbits>,
     /// Advances with each state that is expanded.
     pub(crate) clock: u64,
-    /// The [rank](crate::engine::search::backlog) of each node state: the length of the longest known
-    /// chain of steps that leads to it.
+    /// The [rank](crate::engine::search::backlog) of each node state: the length of the longest
+    /// known chain of steps that leads to it.
     ranks: Vec<u32>,
 }
 
@@ -526,7 +526,8 @@ impl<'w> Space<'w> {
         }
     }
 
-    /// The [rank](crate::engine::search::backlog) of a state, as far as it is known: it may still rise.
+    /// The [rank](crate::engine::search::backlog) of a state, as far as it is known: it may still
+    /// rise.
     #[inline]
     pub(crate) fn rank(&self, vector: &StateVector) -> u32 {
         let nodes = vector[..self.node_count].iter();

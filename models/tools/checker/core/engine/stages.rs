@@ -18,7 +18,7 @@ use crate::engine::workers::{self, Workers};
 use crate::error::SearchError;
 use crate::properties::property::Kind;
 use crate::states::action::Action;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// The maximum number of states that a breadth-first search may visit to find a shortest trace to a
 /// violation that a search by subsumption has found.

@@ -11,7 +11,7 @@ use crate::states::state::{AnyEnvelope, Client, Environment, Failure, WorldState
 use crate::states::symmetry_signature::{Permute, Signature};
 use crate::values::permutation::Permutation;
 use crate::values::value::{AnyValue, Shared, fingerprint};
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 impl Permutation {
     /// Permutes the nodes of the cut with index `cut`, and returns the index of the resulting cut.

@@ -55,7 +55,7 @@ use crate::engine::workers::processes::{Greeting, Processes};
 use crate::error::{CheckError, SearchError};
 use crate::nodes::panics::{guarded, raise};
 use crate::nodes::watchdog::resident_megabytes;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// The maximum number of chunks that a worker hands to an idle worker at a time.
 const CHUNKS_MAX: usize = 128;

@@ -9,7 +9,7 @@ use crate::nodes::node::DiskModel;
 use crate::states::action::Cut;
 use crate::values::value::AnyValue;
 #[cfg(doc)]
-use crate::worlds::world::World;
+use crate::worlds::World;
 
 /// The faults of a world.
 #[derive(Clone)]

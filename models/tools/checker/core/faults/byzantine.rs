@@ -7,7 +7,7 @@ use quorate_machine::{Machine, NodeId, NodeSet};
 use crate::states::state::{AnyEnvelope, Envelope};
 use crate::values::value::AnyValue;
 #[cfg(doc)]
-use crate::worlds::world::World;
+use crate::worlds::World;
 
 /// The messages that a Byzantine node can forge, given the protocol's message types and signatures.
 ///

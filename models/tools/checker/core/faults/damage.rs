@@ -12,7 +12,8 @@
 //! ```
 //!
 //! The sender signs whatever it has changed with its own key, so every signature in a copy is
-//! valid. The code works on [trees](crate::faults::message_tree), and so is compiled once for all protocols.
+//! valid. The code works on [trees](crate::faults::message_tree), and so is compiled once for all
+//! protocols.
 
 use std::cmp::Ordering;
 use std::collections::{BTreeMap, BTreeSet};
@@ -336,7 +337,8 @@ impl<'a> Editor<'a> {
             *value = content(&set.union(toggled).difference(set.intersection(toggled)));
             return;
         }
-        // Many protocols give each node the same role again after as many rounds as there are nodes.
+        // Many protocols give each node the same role again after as many rounds as there are
+        // nodes.
         let rotation = i8::try_from(all.len()).unwrap_or(i8::MAX);
         let step = self.dice.any_of(&[1, 1, -1, -1, rotation]);
         match value {

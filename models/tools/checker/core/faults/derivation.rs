@@ -1,8 +1,8 @@
 //! Byzantine nodes whose messages are derived from the protocol's message type.
 //!
-//! `message_shape.rs` finds out once how the type is composed, through its `Deserialize`. For each set
-//! of messages that a Byzantine node has received, `message_values.rs` then builds all values of that
-//! type from the bottom up, within the bounds in `domains.rs`.
+//! `message_shape.rs` finds out once how the type is composed, through its `Deserialize`. For each
+//! set of messages that a Byzantine node has received, `message_values.rs` then builds all values
+//! of that type from the bottom up, within the bounds in `domains.rs`.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -25,7 +25,7 @@ use crate::values::symbolic_keys::Symbolic;
 /// The number of results that a forger keeps, which is enough for one of each worker.
 const RECENT_MAX: usize = 64;
 
-/// The forger of [`World::byzantine_from`](crate::worlds::world::World::byzantine_from).
+/// The forger of [`World::byzantine_from`](crate::world::World::byzantine_from).
 pub(crate) struct Derived<M> {
     byzantine: NodeSet,
     receivers: NodeSet,

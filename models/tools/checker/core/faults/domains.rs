@@ -15,7 +15,7 @@ use crate::values::permutation::{Content, content};
 /// The largest world in which a `NodeSet` ranges over all sets of nodes by default.
 const ALL_SETS_NODES_MAX: usize = 8;
 
-/// The values from which [`World::byzantine_from`](crate::worlds::world::World::byzantine_from) builds
+/// The values from which [`World::byzantine_from`](crate::world::World::byzantine_from) builds
 /// messages of the type `M`. Each bound applies to a type, wherever that occurs in a message.
 ///
 /// | type | values, unless [`Domains::values`] lists them |

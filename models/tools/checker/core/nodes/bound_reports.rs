@@ -1,11 +1,11 @@
-//! The reports of bounds to the checker: which bounds a machine has, and whether each ever withholds an
-//! input. The verdict names both.
+//! The reports of bounds to the checker: which bounds a machine has, and whether each ever
+//! withholds an input. The verdict names both.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 #[cfg(doc)]
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 thread_local! {
     /// While this is `Some`, each filter of inputs reports here.

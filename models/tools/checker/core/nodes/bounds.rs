@@ -4,7 +4,7 @@
 //! A world's boundary (`World::within`) could exclude the same states, but the verdict would then
 //! be BOUNDED, which says that the search was incomplete. A bounded machine never takes those
 //! transitions, so its search is complete, and ends as EXHAUSTED. The bounds are lifted in
-//! [quiet suffixes](crate::steps::quiet_suffix), the runs that check progress once faults end.
+//! [quiet suffixes](crate::quiet_suffix), the runs that check progress once faults end.
 
 use std::fmt::Debug;
 

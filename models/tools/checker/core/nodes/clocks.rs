@@ -1,6 +1,6 @@
 //! Machines with clocks, for protocols whose guarantees rest on time.
 //!
-//! In an ordinary [`World`](crate::worlds::world::World) any timer that is set may fire at any time. Here a
+//! In an ordinary [`World`](crate::world::World) any timer that is set may fire at any time. Here a
 //! clock ticks whenever the search lets it, and a *timed* timer fires after a number of ticks. The
 //! state holds only the ticks that are left until each timer fires, in a [`Countdown`], and no
 //! absolute time. So the state space stays finite, although time never ends.

@@ -26,7 +26,7 @@ pub struct AnyEnvelope {
     pub notice: Option<Notice>,
 }
 
-/// A notice of a [broken connection](crate::worlds::world::World::notices_broken_connections) that has yet
+/// A notice of a [broken connection](crate::world::World::notices_broken_connections) that has yet
 /// to arrive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Notice {
@@ -169,7 +169,7 @@ pub(crate) enum Outcomes<'a> {
     Fair,
 }
 
-/// The number of steps in which a node has chosen during a [quiet suffix](crate::steps::quiet_suffix),
+/// The number of steps in which a node has chosen during a [quiet suffix](crate::quiet_suffix),
 /// modulo 256. Outside a quiet suffix it is 0.
 ///
 /// The turn seeds the node's next choices. A seed that depended on the node's state alone would be

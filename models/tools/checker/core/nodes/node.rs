@@ -441,7 +441,7 @@ pub enum FailureKind {
     Panic(String),
     /// [`Machine::holds`] is false.
     Invariant,
-    /// The step does not [refine](crate::properties::refinement) the specification, for this reason.
+    /// The step does not [refine](crate::refinement) the specification, for this reason.
     Refinement(String),
 }
 

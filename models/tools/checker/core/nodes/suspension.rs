@@ -1,7 +1,7 @@
 //! Suspends the seeded bugs or the bounds of machines: on this thread, or in a wrapper.
 //!
-//! A thread-local flag switches them off, so that those nested in a machine of any type are switched off
-//! too.
+//! A thread-local flag switches them off, so that those nested in a machine of any type are
+//! switched off too.
 
 use std::any::Any;
 use std::cell::Cell;

@@ -12,7 +12,7 @@ use crate::engine::symmetry_images::{Images, class, swaps};
 use crate::properties::property::Kind;
 use crate::states::action::Action;
 use crate::states::state::WorldState;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// The counts of a search.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -32,7 +32,7 @@ pub enum Kind {
     /// hold vacuously.
     Sometimes,
     /// Liveness that is checked state by state: from every reachable state, once all faults end,
-    /// the goal is reached in time. See [`crate::steps::quiet_suffix`].
+    /// the goal is reached in time. See [`crate::quiet_suffix`].
     Recovers {
         /// The time, or the number of timers, within which the goal must be reached.
         within: Within,
@@ -106,8 +106,8 @@ impl fmt::Display for Within {
     }
 }
 
-/// The options of a [quiet suffix](crate::steps::quiet_suffix), for
-/// [`World::recovers_with`](crate::worlds::world::World::recovers_with).
+/// The options of a [quiet suffix](crate::quiet_suffix), for
+/// [`World::recovers_with`](crate::world::World::recovers_with).
 #[must_use]
 pub struct QuietSuffix<M, G> {
     pub(crate) plan: Plan,
@@ -202,7 +202,7 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
     /// event for which `serves` is true. The quiet suffix's bound starts afresh for this call. The
     /// ghost records neither the call nor its events, so only `serves` judges the reply. To have it
     /// judged by the properties of the history, use
-    /// [`World::serves_despite`](crate::worlds::world::World::serves_despite).
+    /// [`World::serves_despite`](crate::world::World::serves_despite).
     ///
     /// This method and [`then_reaches`](Self::then_reaches) may be used several times. Each call is
     /// then tried in a quiet suffix of its own, so that the calls do not see each other, and all
@@ -392,7 +392,7 @@ impl<M: Machine, G: Ghost<M>> QuietSuffix<M, G> {
     /// weaker: the state after their arrival is also a reachable state, so a quiet suffix starts
     /// from there anyway.
     ///
-    /// This has no effect on [ordered links](crate::faults::network::Network::Ordered), where the messages arrive.
+    /// This has no effect on [ordered links](crate::Network::Ordered), where the messages arrive.
     pub fn without_messages(mut self) -> Self {
         self.plan.delivers = false;
         self

@@ -8,7 +8,7 @@
 //! and after the search, for a [`Conclusion`] from all steps together.
 //!
 //! The oracle sees a node as the world does, outside all of its wrappers and seeded bugs. The steps
-//! of [quiet suffixes](crate::steps::quiet_suffix) are checked too.
+//! of [quiet suffixes](crate::quiet_suffix) are checked too.
 
 use std::sync::Arc;
 
@@ -19,7 +19,7 @@ use crate::error::CheckError;
 use crate::nodes::clocks::{Timed, TimedEvent, Timing};
 use crate::nodes::variant::Variant;
 #[cfg(doc)]
-use crate::worlds::world::World;
+use crate::worlds::World;
 
 /// The name of the property that [`World::refines`] adds.
 pub const REFINES: &str = "each step refines the specification";

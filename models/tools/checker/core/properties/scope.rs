@@ -23,7 +23,7 @@ use crate::properties::property::any_property::NamedCondition;
 use crate::states::ghost::Ghost;
 use crate::states::state::{Client, Observed, Snapshot};
 #[cfg(doc)]
-use crate::worlds::world::World;
+use crate::worlds::World;
 
 /// Names a property that reads only the ghost, the clients and the remaining faults.
 ///

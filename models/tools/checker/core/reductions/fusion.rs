@@ -2,7 +2,7 @@
 //!
 //! A step is *invisible* if it changes only its own node, and sends and emits nothing new. A node
 //! that counts votes takes many such steps, and each intermediate state combines with the states of
-//! every other node. [`World::fuse_invisible_steps`](crate::worlds::world::World::fuse_invisible_steps)
+//! every other node. [`World::fuse_invisible_steps`](crate::world::World::fuse_invisible_steps)
 //! defers invisible steps until they lead to a visible one.
 //!
 //! That is sound if an invisible step commutes with every step at another node, as it does in a
@@ -16,7 +16,7 @@ use crate::error::SoundnessError;
 use crate::oracles::brute_force::visit;
 use crate::states::action::Action;
 use crate::states::state::WorldState;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 use crate::worlds::builder::reductions::Steps;
 
 /// The number of cases in which each condition of soundness was checked.
@@ -34,7 +34,7 @@ pub struct Checked {
 }
 
 /// Checks the soundness of
-/// [`World::fuse_invisible_steps`](crate::worlds::world::World::fuse_invisible_steps) in every state of the
+/// [`World::fuse_invisible_steps`](crate::world::World::fuse_invisible_steps) in every state of the
 /// world without fusion. `make` builds the world.
 ///
 /// # Errors

@@ -5,7 +5,7 @@
 //! search. A message is *obsolete* if delivering it changes nothing, now or in any later state.
 //!
 //! A world may drop obsolete messages
-//! ([`World::drop_obsolete`](crate::worlds::world::World::drop_obsolete)). That is sound if the messages
+//! ([`World::drop_obsolete`](crate::world::World::drop_obsolete)). That is sound if the messages
 //! that the world declares obsolete really are. This module checks that exhaustively, in the same
 //! world with every message kept, and so suits only small worlds.
 //! [`check_dropped`](crate::engine::check_dropped) does the same for worlds of millions of states.
@@ -17,7 +17,7 @@ use crate::oracles::brute_force::{States, visit};
 use crate::states::action::Action;
 use crate::states::state::WorldState;
 use crate::values::value::Shared;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// The number of cases in which each condition of soundness was checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -33,7 +33,7 @@ pub struct Checked {
     pub reduced: usize,
 }
 
-/// Checks the soundness of [`World::drop_obsolete`](crate::worlds::world::World::drop_obsolete), in every
+/// Checks the soundness of [`World::drop_obsolete`](crate::world::World::drop_obsolete), in every
 /// state of the world with every message kept.
 ///
 /// # Errors

@@ -40,16 +40,16 @@
 //! search expands only reachable states. So it finds every reachable core, and ends with exactly
 //! the maximal states, in any order and with any number of workers.
 //!
-//! The argument carries over to [`Network::AtMostOnce`](crate::faults::network::Network::AtMostOnce) with a declared
+//! The argument carries over to [`Network::AtMostOnce`](crate::Network::AtMostOnce) with a declared
 //! capacity, where *t* has at least as many copies of each message as *s*: a delivery takes one
 //! copy from both, and a send adds one to both, up to the capacity. It fails on ordered links.
 //!
 //! # What is checked
 //!
 //! - A property that does not read the messages is checked exactly, as is a boundary that does not.
-//! - So is [`always_one_value`](crate::worlds::world::World::always_one_value), which more messages can
+//! - So is [`always_one_value`](crate::world::World::always_one_value), which more messages can
 //!   only violate.
-//! - A [quiet suffix](crate::steps::quiet_suffix) is the fair run, once faults end, that checks a
+//! - A [quiet suffix](crate::quiet_suffix) is the fair run, once faults end, that checks a
 //!   `recovers` property. One in which the messages in flight are lost depends on the core alone,
 //!   and is checked exactly. That includes every quiet suffix in which nodes fail permanently.
 //! - **A quiet suffix in which the messages arrive is checked from fewer states**: from every
@@ -60,7 +60,7 @@
 //!   subsumption.
 //! - **The [coverage](crate::engine::TransitionCount) may lack a step that only sends.** Such a
 //!   step counts only in a state that lacks one of its messages, and the search may skip all those
-//!   states. So [`World::never`](crate::worlds::world::World::never) is checked exactly only for steps that
+//!   states. So [`World::never`](crate::world::World::never) is checked exactly only for steps that
 //!   change a node or emit an event.
 //!
 //! # Where it is not used
@@ -89,7 +89,7 @@ use crate::error::CheckError;
 use crate::properties::property::{Condition, Kind, Scope};
 use crate::states::state::{Parts, WorldState};
 use crate::values::value::Shared;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// The reason why [`compare`] does not confirm a search by subsumption.
 #[derive(Debug, thiserror::Error)]

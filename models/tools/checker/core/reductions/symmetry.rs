@@ -2,7 +2,7 @@
 //!
 //! If a world treats some nodes alike, renaming those nodes in a state gives an equivalent state,
 //! called its *image*. It is enough to visit one state of each equivalence class. A world declares
-//! its interchangeable nodes with [`World::symmetric`](crate::worlds::world::World::symmetric). The
+//! its interchangeable nodes with [`World::symmetric`](crate::world::World::symmetric). The
 //! reduction is sound if renaming commutes with every action, which [`check_soundness`] checks
 //! exhaustively, in the same world without the reduction.
 //!
@@ -22,7 +22,7 @@ use crate::properties::property::Kind;
 use crate::states::action::Action;
 use crate::states::state::WorldState;
 pub use crate::values::permutation::Permutation;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// The number of cases in which each condition of soundness was checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -38,7 +38,7 @@ pub struct Checked {
     pub reduced: usize,
 }
 
-/// Checks the soundness of [`World::symmetric`](crate::worlds::world::World::symmetric) in every state of
+/// Checks the soundness of [`World::symmetric`](crate::world::World::symmetric) in every state of
 /// the world without the reduction: swapping two symmetric nodes commutes with every action, and
 /// changes the value of no property. Swaps of neighbours are enough, since all permutations are
 /// made of them.

@@ -13,7 +13,7 @@ use crate::properties::property::{Kind, Within};
 use crate::runs::playground::Switches;
 use crate::states::action::Action;
 use crate::states::state::Client;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// The number of rounds of a world that can repeat its calls, unless another is asked for.
 const ROUNDS: usize = 8;
@@ -53,8 +53,8 @@ impl Enlargement {
 }
 
 impl AnyWorld {
-    /// A copy of this size, without bounds. If the world has [random calls](crate::worlds::random_calls), its
-    /// scripts are empty, until a run draws them.
+    /// A copy of this size, without bounds. If the world has [random
+    /// calls](crate::worlds::random_calls), its scripts are empty, until a run draws them.
     ///
     /// A client that could call every node can call the new ones too, and if every correct node
     /// could crash, so can they. The Byzantine nodes attack the new nodes, of which the last may

@@ -14,7 +14,7 @@ use crate::properties::property::{Condition, Kind, Property};
 use crate::states::action::Cut;
 use crate::states::state::WorldState;
 use crate::values::value::AnyValue;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 use crate::worlds::playground_calls::Menu;
 
 /// More crashes, cuts and resets than anybody will click.
@@ -102,7 +102,7 @@ impl AnyWorld {
     }
 
     /// The world whose machines take the steps from `state`: see
-    /// [`Action::LiftBounds`](crate::states::action::Action::LiftBounds).
+    /// [`Action::LiftBounds`](crate::action::Action::LiftBounds).
     pub(crate) fn with_machines_of(&self, state: &WorldState) -> &Self {
         let lifted = self.lifted.as_deref();
         let lifted = lifted.filter(|_| state.environment.adversary.has_lifted_bounds);
@@ -130,7 +130,7 @@ impl AnyWorld {
         self.quiet_suffix_machines.is_some()
     }
 
-    /// True if the world [begins after](crate::worlds::world::World::begins_after) given steps.
+    /// True if the world [begins after](crate::world::World::begins_after) given steps.
     pub fn has_prefix(&self) -> bool {
         !self.prefix.is_empty()
     }

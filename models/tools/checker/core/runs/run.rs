@@ -22,7 +22,7 @@ use crate::states::state::{AnyEnvelope, AnyNode, WorldState};
 use crate::steps::choices::CHOICES_MAX;
 use crate::values::rng::Dice;
 use crate::values::value::{AnyValue, Shared};
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// A path from the initial state of a world. Safety is checked after each step, and the run ends at
 /// the first violation.
@@ -135,8 +135,8 @@ impl Run {
         self.violated.is_none() && (is_of_attacker || self.world.is_offered(&self.state, action))
     }
 
-    /// The ways to make the [drawn](crate::worlds::random_calls) call with this `number` now: one for each node
-    /// that its client may call. There are none while that client waits.
+    /// The ways to make the [drawn](crate::worlds::random_calls) call with this `number` now: one
+    /// for each node that its client may call. There are none while that client waits.
     pub fn drawn_calls(&self, number: u32) -> Vec<Action> {
         let mut calls = self.world.drawn_calls(&self.state, number);
         calls.retain(|_| self.violated.is_none());

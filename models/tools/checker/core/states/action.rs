@@ -57,7 +57,7 @@ pub enum Action {
     Heal,
     /// A Byzantine node sends a message, which arrives at once.
     Forge(Shared<AnyEnvelope>),
-    /// An [ordered link](crate::faults::network::Network::Ordered) is reset, and loses messages in flight.
+    /// An [ordered link](crate::Network::Ordered) is reset, and loses messages in flight.
     Reset {
         /// The sender.
         from: NodeId,
@@ -68,7 +68,7 @@ pub enum Action {
         kept: u32,
     },
     /// The connection between two nodes breaks, in a world that
-    /// [notices that](crate::worlds::world::World::notices_broken_connections). The lower id comes first.
+    /// [notices that](crate::world::World::notices_broken_connections). The lower id comes first.
     Disconnect(NodeId, NodeId),
     /// From now on, the nodes run the machines of the world's quiet suffixes. This happens only in
     /// a playground that could not begin with those.
@@ -234,7 +234,7 @@ impl Cut {
     /// Lists every cut that affects a single link or a single node among `nodes`: each link down,
     /// each direction of a link down, and each node deaf, mute or cut off. Three nodes have 18 such
     /// cuts, and five have 45. The list is meant for
-    /// [`World::tolerates_cuts`](crate::worlds::world::World::tolerates_cuts).
+    /// [`World::tolerates_cuts`](crate::world::World::tolerates_cuts).
     pub fn partial(nodes: NodeSet) -> Vec<Self> {
         let mut cuts = Vec::new();
         for node in nodes {
@@ -259,7 +259,7 @@ impl Cut {
     /// single node on one side is listed as `Isolate`.
     ///
     /// Fewer than two nodes have no cuts. More than 16 have millions, and get an empty list too,
-    /// which [`World::cuts`](crate::worlds::world::World::cuts) refuses.
+    /// which [`World::cuts`](crate::world::World::cuts) refuses.
     pub fn all(count: u64) -> Vec<Self> {
         if !(2..=16).contains(&count) {
             return Vec::new();

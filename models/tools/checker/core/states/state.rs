@@ -2,7 +2,7 @@
 //!
 //! The search holds a [`WorldState`], whose types are erased. Properties are written over
 //! [`Snapshot`] and [`Observed`], which are typed views of it. The smaller the [part of a
-//! state](crate::properties::scope) that a property reads, the less often the property is evaluated.
+//! state](crate::scope) that a property reads, the less often the property is evaluated.
 
 pub(crate) mod parts;
 
@@ -20,7 +20,7 @@ use crate::states::ghost::{AnyGhost, Ghost};
 pub(crate) use crate::states::state::parts::Parts;
 use crate::values::value::Shared;
 
-/// The messages in flight. On the default [network](crate::faults::network::Network) these are all messages that
+/// The messages in flight. On the default [network](crate::Network) these are all messages that
 /// were ever sent and are not obsolete. Any of them may be delivered any number of times, which
 /// models loss, duplication and reordering. On the other networks, a message is removed when it
 /// arrives.
@@ -189,7 +189,7 @@ impl WorldState {
         self.network = Shared::new(kept.cloned().collect());
     }
 
-    /// Adds the messages that were [set aside](crate::worlds::any_world::AnyWorld::set_aside_messages) again.
+    /// Adds the messages that were [set aside](crate::tooling::AnyWorld::set_aside_messages) again.
     pub(crate) fn put_back_messages(&mut self, mut aside: Vec<Shared<AnyEnvelope>>) {
         if aside.is_empty() {
             return;
@@ -338,7 +338,7 @@ impl<'a, M: Machine, G: Ghost<M>> Snapshot<'a, M, G> {
     }
 
     /// The messages that were sent, sorted by receiver and then by sender. On a
-    /// [network](crate::faults::network::Network) that never delivers a message twice, messages that have already
+    /// [network](crate::Network) that never delivers a message twice, messages that have already
     /// arrived are left out. The pending notices of broken connections are among the messages.
     pub fn messages(&self) -> impl Iterator<Item = Envelope<'a, M::Message>> + use<'a, M, G> {
         self.parts.messages().iter().map(|sent| sent.typed())

@@ -2,7 +2,7 @@
 
 use crate::values::value::{AnyValue, variant};
 
-/// Builds a [`TransitionKind`](crate::states::transition_kind::TransitionKind) from `call`, `deliver` or `fire` and
+/// Builds a [`TransitionKind`](crate::world::TransitionKind) from `call`, `deliver` or `fire` and
 /// the path of a variant. The compiler checks that the variant exists, and so follows a rename.
 ///
 /// ```
@@ -59,8 +59,8 @@ macro_rules! __kind {
     (@last $first:ident $($rest:ident)+) => { $crate::__kind!(@last $($rest)+) };
 }
 
-/// A kind of transition, for [`World::never`](crate::worlds::world::World::never). Faults are constants,
-/// and [`kind!`](crate::worlds::world::kind) builds the kinds of calls, messages and timers.
+/// A kind of transition, for [`World::never`](crate::world::World::never). Faults are constants,
+/// and [`kind!`](crate::world::kind) builds the kinds of calls, messages and timers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct TransitionKind(&'static str);
 
@@ -80,7 +80,7 @@ impl TransitionKind {
     /// A Byzantine node sends a message.
     pub const FORGE: Self = Self("forge");
 
-    /// Wraps a name that [`kind!`](crate::worlds::world::kind) has checked.
+    /// Wraps a name that [`kind!`](crate::world::kind) has checked.
     #[doc(hidden)]
     pub const fn __unchecked(name: &'static str) -> Self {
         Self(name)

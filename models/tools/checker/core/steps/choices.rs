@@ -9,7 +9,7 @@
 //! - **The initial state.** A node whose first boot makes a choice is still down in the initial
 //!   state. Until all such nodes have started, nothing else happens and no property is evaluated.
 //!   So the world in effect has one initial state for each combination of outcomes.
-//! - **A [quiet suffix](crate::steps::quiet_suffix)** is a single run, in which the outcomes are
+//! - **A [quiet suffix](crate::quiet_suffix)** is a single run, in which the outcomes are
 //!   pseudo-random. The verdict says so.
 
 use std::borrow::Borrow;
@@ -21,7 +21,7 @@ use crate::error::CheckError;
 use crate::nodes::input::{Cause, NodeInput};
 use crate::nodes::node::Effect;
 use crate::nodes::panics::raise;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// The most lists of outcomes of one step.
 const OUTCOMES_MAX: usize = 1024;

@@ -1,5 +1,5 @@
 //! Connections that break, and the notice of that at both ends: see
-//! [`World::notices_broken_connections`](crate::worlds::world::World::notices_broken_connections).
+//! [`World::notices_broken_connections`](crate::world::World::notices_broken_connections).
 //!
 //! A *notice* begins as an entry in the queue of an ordered link, where it marks the end of a
 //! connection. The messages ahead of it were sent on that connection, and those behind it on a
@@ -21,7 +21,7 @@ use quorate_machine::{NodeId, NodeSet};
 use crate::states::action::Action;
 use crate::states::state::{AnyEnvelope, AnyNode, Notice, WorldState};
 use crate::values::value::Shared;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// The notices that stand ahead of `envelope` in the queue of its link.
 pub(crate) fn notices_ahead<'a>(

@@ -2,8 +2,8 @@
 //!
 //! The correct node is the first of these that the world has:
 //!
-//! 1. the same node without its seeded [`Modification`](crate::nodes::variant::Modification);
-//! 2. the node of the [original](crate::worlds::world::World::compared_with), which has other settings;
+//! 1. the same node without its seeded [`Modification`](crate::variant::Modification);
+//! 2. the node of the [original](crate::world::World::compared_with), which has other settings;
 //! 3. if a violation is expected, the same node with a disk that loses no writes.
 
 use quorate_drawing::{Change, Node, changes};
@@ -13,7 +13,7 @@ use crate::nodes::input::NodeInput;
 use crate::nodes::node::{AnyMachine, Effect};
 use crate::nodes::suspension::{HAS_MENDED, as_correct, as_unbounded};
 use crate::states::state::WorldState;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// All that a node does in one step.
 pub struct Conduct {

@@ -1,5 +1,5 @@
-//! The messages that a Byzantine node can send in a state of a random run: any message in which each
-//! signature is its own, or one that it has received.
+//! The messages that a Byzantine node can send in a state of a random run: any message in which
+//! each signature is its own, or one that it has received.
 
 use quorate_machine::Signature;
 
@@ -10,7 +10,7 @@ use crate::states::state::{AnyEnvelope, AnyNode, WorldState};
 use crate::states::transition_kind::TransitionKind;
 use crate::values::permutation::Content;
 use crate::values::value::{AnyValue, fingerprint};
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 impl AnyWorld {
     /// The means to damage messages, if the Byzantine nodes of this world do so. They do in an
@@ -21,7 +21,8 @@ impl AnyWorld {
         self.faults.tampering.as_ref().filter(|_| tampers)
     }
 
-    /// True if the world [tampers](Self::tampering), and a Byzantine node can send this message now.
+    /// True if the world [tampers](Self::tampering), and a Byzantine node can send this message
+    /// now.
     pub(crate) fn can_forge(&self, state: &WorldState, forged: &AnyEnvelope) -> bool {
         let Some(tampering) = self.tampering() else {
             return false;

@@ -41,7 +41,7 @@ use crate::steps::narration::outputs;
 use crate::values::permutation::Permutation;
 use crate::values::round_trip::{JournalFault, differing_field};
 use crate::values::value::{AnyValue, Shared, fingerprint};
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// The number of times that a sampled step is computed again. A step that picks one of two results
 /// at random goes unnoticed with a chance of one in a million.

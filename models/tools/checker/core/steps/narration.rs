@@ -8,7 +8,7 @@ use crate::states::action::Action;
 use crate::states::state::{AnyEnvelope, Failure, FailureKind, WorldState};
 use crate::steps::connections::notices_ahead;
 use crate::values::value::Shared;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 use crate::worlds::bounds_in_words::counted;
 
 /// Describes an action that is taken in the state `last`. Unlike [`Action::sentence`], this prints

@@ -18,10 +18,10 @@ use crate::nodes::input::NodeInput;
 use crate::states::action::Action;
 use crate::states::state::{AnyEnvelope, AnyNode, Messages, Notice, WorldState};
 use crate::values::value::Shared;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 impl AnyWorld {
-    /// The network: see [`World::network`](crate::worlds::world::World::network).
+    /// The network: see [`World::network`](crate::world::World::network).
     pub fn chosen_network(&self) -> Network {
         self.faults.network
     }

@@ -5,7 +5,7 @@
 //! reached, and how soon? The schedule is this one:
 //!
 //! 1. The cut heals, and every node that is down restarts from its disk. Byzantine nodes fall
-//!    silent. [Bounds](crate::nodes::bounds) are lifted, so that a bound such as a highest term
+//!    silent. [Bounds](crate::bounds) are lifted, so that a bound such as a highest term
 //!    cannot prevent progress.
 //! 2. The messages in flight are either all lost or all delivered once more. Both cases are tried,
 //!    and both must reach the goal. From then on every message arrives once, in the order of
@@ -15,10 +15,10 @@
 //!    lies *(i + 1) / (n + 1)* of the way through the range, which breaks ties as random delays
 //!    would.
 //! 4. Clients continue their scripts, and take turns among their *contacts*, the nodes that they
-//!    may call. A call that is [refused](crate::states::ghost::Ghost::is_refusal) is retried at the
+//!    may call. A call that is [refused](crate::ghost::Ghost::is_refusal) is retried at the
 //!    next contact. Once all contacts have refused, the client waits until a timer fires.
 //!
-//! [Ordered links](crate::faults::network::Network::Ordered) lose nothing without a fault, and the search itself
+//! [Ordered links](crate::Network::Ordered) lose nothing without a fault, and the search itself
 //! tries every fault. So on such links the messages in flight always arrive, except those of a node
 //! that the quiet suffix crashes and those that a lasting cut blocks. Links have no capacity in a
 //! quiet suffix. Where nodes notice broken connections, such a crash or cut gives them one notice.
@@ -26,9 +26,9 @@
 //! If a step makes [random choices](quorate_machine::Outbox::choose), their outcomes are
 //! pseudo-random, and the same in every run of the checker.
 //!
-//! [`QuietSuffix`](crate::properties::property::QuietSuffix) can require more: that the goal is reached
+//! [`QuietSuffix`](crate::property::QuietSuffix) can require more: that the goal is reached
 //! while some nodes are permanently down, that the goal stays true, and that a new call is served
-//! afterwards. [`World::tolerates_cuts`](crate::worlds::world::World::tolerates_cuts) runs the same
+//! afterwards. [`World::tolerates_cuts`](crate::world::World::tolerates_cuts) runs the same
 //! schedule while a cut lasts: the messages that the cut blocks are lost.
 //!
 //! A quiet suffix takes steps that the search may withhold, such as those of a timer that is held
@@ -36,8 +36,8 @@
 //! verdict names the one that is violated. There are four limits. A property that reads the
 //! messages in flight is skipped. Only properties of the nodes alone are checked during a new call
 //! of `then_serves` or `then_reaches`, which the ghost does not see.
-//! [`World::only_within_bounds`](crate::worlds::world::World::only_within_bounds) exempts a property. And
-//! in a world with an [assumption](crate::worlds::world::World::assuming), only refinement is checked from
+//! [`World::only_within_bounds`](crate::world::World::only_within_bounds) exempts a property. And
+//! in a world with an [assumption](crate::world::World::assuming), only refinement is checked from
 //! the first step that breaks the assumption, or from the first call that the ghost does not see.
 //!
 //! This is one fair schedule, not all of them. If it succeeds from every state, the goal is always
@@ -64,7 +64,7 @@ use crate::steps::narration::failure;
 use crate::steps::quiet_suffix::log::{Cause, Taken};
 use crate::steps::rerun::Rerun;
 use crate::values::value::{AnyValue, Shared, fingerprint};
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// After this many deliveries and calls without a timer in between, the exchange of messages is
 /// considered endless, and the quiet suffix fails.

@@ -1,4 +1,4 @@
-//! The last phase of the quiet suffix of [`World::tolerates`](crate::worlds::world::World::tolerates): a
+//! The last phase of the quiet suffix of [`World::tolerates`](crate::world::World::tolerates): a
 //! new client makes all scripted calls once more, one at a time, and needs a real reply to each.
 //!
 //! Without this phase, a protocol that gives up on every call would tolerate any failure. The calls
@@ -7,7 +7,7 @@
 
 use quorate_machine::{NodeId, NodeSet};
 
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// The progress of the new client.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]

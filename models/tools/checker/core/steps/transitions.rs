@@ -19,7 +19,7 @@ use crate::states::state::{
 };
 use crate::steps::choices::each_effect;
 use crate::values::value::{AnyValue, Shared};
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 use crate::worlds::builder::reductions::IsObsolete;
 use crate::worlds::step_cache::{At, End};
 

@@ -14,7 +14,7 @@ use crate::values::round_trip::{Encoding, encoding, round_trip};
 /// The content hash of a value: a pure function of the value, equal in every run, thread and build.
 ///
 /// If the `Hash` of a type is not prefix-free, different values can get the same hash. Every search
-/// can be repeated with full equality ([`crate::oracles::brute_force`]) to detect that.
+/// can be repeated with full equality ([`crate::brute_force`]) to detect that.
 pub fn fingerprint<T: Hash + ?Sized>(value: &T) -> u64 {
     let mut hasher = hasher();
     value.hash(&mut hasher);

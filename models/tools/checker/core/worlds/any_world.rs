@@ -23,6 +23,8 @@ use crate::states::symmetry_signature::Permute;
 use crate::states::transition_kind::TransitionKind;
 use crate::values::permutation::Permutation;
 use crate::values::value::AnyValue;
+#[cfg(doc)]
+use crate::worlds::World;
 use crate::worlds::builder::bounds::{Assumption, LateTimers};
 use crate::worlds::builder::reductions::{Obsolete, Steps};
 use crate::worlds::builder::refinement::Tie;
@@ -32,8 +34,6 @@ use crate::worlds::prefix::AnyStep;
 use crate::worlds::random_calls::{Drawn, RandomCalls};
 use crate::worlds::simulation_machines::Sampled;
 use crate::worlds::step_cache::Memo;
-#[cfg(doc)]
-use crate::worlds::world::World;
 
 /// The name of a property that every world has: no handler panics, whatever its input.
 pub const NO_PANIC: &str = "no machine panics";
@@ -141,7 +141,7 @@ pub struct AnyWorld {
     pub(crate) audited: OnceLock<Vec<Permutation>>,
     /// True if this world is the copy in which quiet suffixes run.
     pub(crate) is_quiet_suffix: bool,
-    /// The [`HistoryCheck`](crate::worlds::calls::HistoryCheck), if there is one.
+    /// The [`HistoryCheck`](crate::calls::HistoryCheck), if there is one.
     pub(crate) specification: Option<Arc<dyn Any + Send + Sync>>,
     /// The oracle of [`World::refines`], or the reason of [`World::outside_specification`].
     pub(super) tie: Option<Tie>,

@@ -11,7 +11,7 @@ use crate::nodes::bound_reports::ANNOUNCED;
 use crate::nodes::input::{NodeInput, Outcomes};
 use crate::nodes::node::{Detail, DiskModel};
 use crate::properties::property::{Kind, Plan, Property};
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 const SCENARIO_STATES: usize = 1_000;
 

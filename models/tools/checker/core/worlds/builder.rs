@@ -1,8 +1,9 @@
-//! The methods that build a [`World`](crate::worlds::world::World), by subject.
+//! The methods that build a [`World`](crate::world::World), by subject.
 //!
 //! Each file has the typed methods that a user calls, followed by the methods of
-//! [`AnyWorld`](crate::worlds::any_world::AnyWorld) that store and read the same settings. Most of the work is done in
-//! the latter, which are compiled only once. The modules are in the order of the documentation.
+//! [`AnyWorld`](crate::tooling::AnyWorld) that store and read the same settings. Most of the work
+//! is done in the latter, which are compiled only once. The modules are in the order of the
+//! documentation.
 
 // The calls and the faults that may happen.
 pub(super) mod clients;

@@ -25,9 +25,9 @@ use crate::states::state::{NEW_CALL, nobody_waits};
 use crate::values::permutation::Permutation;
 use crate::values::symbolic_keys::Symbolic;
 use crate::values::value::AnyValue;
+use crate::worlds::World;
 use crate::worlds::any_world::NamedEncoding;
 use crate::worlds::builder::work::Required;
-use crate::worlds::world::World;
 
 /// The name of the property that, once faults end, each call gets a reply or is given up, unless
 /// its node has crashed. A refused call is retried. See [`World::returns_within`].

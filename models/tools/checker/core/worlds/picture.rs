@@ -9,8 +9,7 @@ use crate::nodes::node::{AnyMachine, AnyNode, NodeState};
 use crate::nodes::panics::quietly;
 use crate::states::ghost::Ghost;
 use crate::states::state::WorldState;
-use crate::worlds::any_world::AnyWorld;
-use crate::worlds::world::World;
+use crate::worlds::{AnyWorld, World};
 
 /// The node that is to be drawn.
 pub struct Drawn<'a, M: Machine> {

@@ -16,7 +16,7 @@ use crate::states::action::Action;
 use crate::states::state::WorldState;
 use crate::values::rng::Dice;
 use crate::values::value::AnyValue;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 use crate::worlds::random_calls::Draw;
 
 /// The most calls of new clients in one play. A longer history with many unknown outcomes would

@@ -1,5 +1,5 @@
 //! The steps of a *prefix*: the fixed run after which a
-//! [world begins](crate::worlds::world::World::begins_after).
+//! [world begins](crate::world::World::begins_after).
 //!
 //! A step names a message or a timer by a [`pattern!`], so the compiler follows a rename. Write
 //! `..` for the fields that do not matter, so that a new field needs no edit of a step. Steps can
@@ -46,7 +46,7 @@ pub const N3: NodeId = NodeId(3);
 /// The node that traces print as `n4`.
 pub const N4: NodeId = NodeId(4);
 
-/// Builds a [`Pattern`](crate::worlds::prefix::Pattern) from a pattern of Rust, with an optional guard as
+/// Builds a [`Pattern`](crate::prefix::Pattern) from a pattern of Rust, with an optional guard as
 /// in [`matches!`]. `pattern!(_)` matches every value.
 ///
 /// ```

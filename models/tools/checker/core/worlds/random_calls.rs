@@ -1,4 +1,5 @@
-//! Calls that a seed draws, in place of the scripts of an [enlarged](crate::runs::enlargement) world.
+//! Calls that a seed draws, in place of the scripts of an [enlarged](crate::runs::enlargement)
+//! world.
 //!
 //! A seed stands for a numbered list of calls, of which a run makes some. Each call that it makes
 //! is appended to the script of its client, and noted in the name of the world. So the name
@@ -17,9 +18,8 @@ use crate::states::ghost::Ghost;
 use crate::states::state::WorldState;
 use crate::values::rng::Dice;
 use crate::values::value::AnyValue;
-use crate::worlds::any_world::AnyWorld;
 use crate::worlds::builder::clients::gets_reply;
-use crate::worlds::world::World;
+use crate::worlds::{AnyWorld, World};
 
 /// The length of a seed's list of calls, for each round of the enlarged world.
 const CALLS_PER_ROUND: u32 = 16;

@@ -1,4 +1,5 @@
-//! Machines that take the place of a world's own when the world is [enlarged](crate::runs::enlargement).
+//! Machines that take the place of a world's own when the world is
+//! [enlarged](crate::runs::enlargement).
 //!
 //! A search must recognise equal states, and must end. The machine that hosts a library pays for
 //! both at every step. A simulation needs neither, so that host has a cheaper form for it.
@@ -12,8 +13,7 @@ use quorate_machine::Machine;
 
 use crate::nodes::node::{AnyMachine, erase_machines};
 use crate::states::ghost::Ghost;
-use crate::worlds::any_world::AnyWorld;
-use crate::worlds::world::World;
+use crate::worlds::{AnyWorld, World};
 
 /// The machines of a simulation, one for each node.
 pub struct SampledMachines<M> {

@@ -19,7 +19,7 @@ use crate::nodes::node::{AnyNode, Detail, Effect};
 use crate::states::ghost::AnyGhost;
 use crate::states::state::AnyEnvelope;
 use crate::values::value::{AnyValue, Shared, fingerprint};
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// The cause of an update of a ghost.
 #[derive(Hash)]

@@ -12,7 +12,7 @@ use crate::nodes::node::DiskModel;
 use crate::properties::property::Property;
 use crate::states::action::Cut;
 use crate::values::permutation::Permutation;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// The most properties that a world may have. The search stores a set of properties as the bits of
 /// one `u64`.

@@ -4,7 +4,7 @@
 //! | fault | the adversary may |
 //! |---|---|
 //! | interleaving | delay messages; fire any timer at any time; choose the node of every call |
-//! | network | lose, repeat and reorder messages, unless the world has a kinder [`Network`](crate::faults::network::Network) |
+//! | network | lose, repeat and reorder messages, unless the world has a kinder [`Network`](crate::Network) |
 //! | crash | stop nodes and restart them from their disks; a budget over all nodes and time |
 //! | amnesia | lose any number of the last acknowledged writes at a restart |
 //! | partition | cut links and heal them: [`Cut`](action::Cut) |
@@ -40,7 +40,7 @@ use crate::states::ghost::{AnyGhost, Ghost};
 use crate::states::state::{Snapshot, WorldState};
 pub use crate::states::transition_kind::TransitionKind;
 pub use crate::values::rng::Dice;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 pub use crate::worlds::any_world::{INVARIANTS, NO_PANIC};
 pub use crate::worlds::random_calls::Draw;
 

@@ -2,9 +2,9 @@
 //! each node of its world.
 //!
 //! A search must recognise a state that it has seen, so it [prints, hashes and
-//! audits](crate::instances::states) what each step leaves behind. A random run only goes forward. Here a
-//! state is simply its list of inputs, and a step is one call of the glue on the core that the last
-//! step has left. No digest is asked for, and neither the view nor the disk is printed.
+//! audits](crate::instances::states) what each step leaves behind. A random run only goes forward.
+//! Here a state is simply its list of inputs, and a step is one call of the glue on the core that
+//! the last step has left. No digest is asked for, and neither the view nor the disk is printed.
 //!
 //! Shrinking, a trace and a check of progress do take several steps from one state. Only the first
 //! of them finds the core, and the others replay the list. To test that the library is

@@ -1,10 +1,11 @@
 //! The known states of one *core*, which is one node of a third-party library.
 //!
 //! A core cannot be cloned, so a state is reached by a *list* of inputs. A step is taken on a core
-//! that has had exactly that list and is still [alive](crate::instances::pool), or else on a new core that
-//! replays the list. States are identified by their *digest*, a text that the user computes from
-//! the core. The *audit* in this module tests that the core is deterministic, and that the digest
-//! omits nothing that matters. A step uses its core up, so each repetition has another core.
+//! that has had exactly that list and is still [alive](crate::instances::pool), or else on a new
+//! core that replays the list. States are identified by their *digest*, a text that the user
+//! computes from the core. The *audit* in this module tests that the core is deterministic, and
+//! that the digest omits nothing that matters. A step uses its core up, so each repetition has
+//! another core.
 //!
 //! The first list of inputs that reaches a state defines the state. If the digest is complete,
 //! every other list that reaches the state behaves like the first. The search takes each step only

@@ -2,8 +2,8 @@
 //! checker needs. Each value has a key, by which it is compared.
 //!
 //! A search meets the same few values again and again. It interns each, under a hash of its `Debug`
-//! output. A [simulation](crate::instances::simulation) makes millions of values and meets few of them twice, so it
-//! interns none, and prints only the messages.
+//! output. A [simulation](crate::instances::simulation) makes millions of values and meets few of
+//! them twice, so it interns none, and prints only the messages.
 
 use std::any::{Any, TypeId, type_name};
 use std::cmp::Ordering;

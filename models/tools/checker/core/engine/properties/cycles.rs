@@ -1,6 +1,6 @@
 //! Liveness: infinite, weakly fair runs that never reach a goal.
 //!
-//! A property of the kind [`Kind::Eventually`](crate::properties::property::Kind::Eventually) is
+//! A property of the kind [`Kind::Eventually`](crate::property::Kind::Eventually) is
 //! violated if, on some *weakly fair* run, the goal is missed forever from some point on. In a
 //! finite world such a run ends up in one strongly connected component of the states that miss the
 //! goal. The component is fair if, for each [`ActionId`] that requires fairness, it has a state in

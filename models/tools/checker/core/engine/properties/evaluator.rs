@@ -24,7 +24,7 @@ use crate::error::Rule;
 use crate::nodes::panics::raise;
 use crate::properties::property::{Condition, Kind, Pairs, Property, Scope};
 use crate::values::value::{AnyValue, fingerprint};
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// Evaluates each property in every new state until it is decided.
 #[derive(Default)]

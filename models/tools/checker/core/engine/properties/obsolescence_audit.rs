@@ -23,7 +23,7 @@ use crate::engine::successors::Successors;
 use crate::error::SoundnessError;
 use crate::states::state::{AnyEnvelope, WorldState};
 use crate::values::value::Shared;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// A bit set of message numbers.
 #[derive(Clone, Default)]

@@ -5,7 +5,7 @@
 //! permanently down, that the goal then stays true, or that a new call then succeeds. The *history*
 //! is the part of the environment that a quiet suffix tracks.
 //!
-//! [`crate::steps::quiet_suffix`] defines the schedule, and tests compare this implementation with
+//! [`crate::quiet_suffix`] defines the schedule, and tests compare this implementation with
 //! it. A quiet suffix is deterministic, so its result is cached at its start and before each timer
 //! fires, and most quiet suffixes soon reach a point whose result is known.
 //!
@@ -34,7 +34,7 @@ use crate::properties::property::{Condition, NewCall, Plan, Property, Scope, Ste
 use crate::states::state::{Client, Notice, Parts};
 use crate::steps::quiet_suffix::{Attempt, Attempts, DELIVERIES_MAX, Watched, arriving_in_order};
 use crate::steps::rerun::Rerun;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// The state space in which quiet suffixes run. It is separate from the searched space, because
 /// quiet suffixes exceed the bounds of the world.

@@ -10,7 +10,7 @@ use crate::engine::symmetry_images::Images;
 use crate::properties::property::Property;
 use crate::states::state::WorldState;
 use crate::values::permutation::Permutation;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// With more permutations than this, only those that swap two nodes are tried.
 const PERMUTATIONS_MAX: usize = 24;

@@ -4,7 +4,7 @@
 //! *subsumes* another if it has the same core and all of the other's messages. The *antichain* of a
 //! core holds the sets of messages of its known states that no other known state subsumes.
 //!
-//! [`crate::reductions::subsumption`] explains how the search uses these sets. Here a core is a
+//! [`crate::subsumption`] explains how the search uses these sets. Here a core is a
 //! fingerprint, and a message is a number that all workers agree on. Many cores have the same sets,
 //! so a set is stored once for each worker that finds it, and a core with one set takes only a slot
 //! of 16 bytes.

@@ -1,4 +1,4 @@
-//! One worker's role in a [search by subsumption](crate::reductions::subsumption): it turns states
+//! One worker's role in a [search by subsumption](crate::subsumption): it turns states
 //! into canonical cores and sets of messages for the shared [`Antichains`].
 //!
 //! The *core* of a state is its nodes, its environment and the messages to Byzantine nodes. A state

@@ -33,7 +33,7 @@ use crate::steps::inspector::Inspector;
 use crate::steps::quiet_suffix;
 use crate::values::permutation::Permutation;
 use crate::values::value::{AnyValue, Shared, fingerprint};
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 pub(crate) use crate::worlds::builder::reductions::Steps;
 
 /// Combines a content hash with an index, so that equal content at different indices has different

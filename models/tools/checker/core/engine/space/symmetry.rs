@@ -14,9 +14,9 @@
 //!
 //! Weak signatures cost time but never lose a state, since images are compared in the end.
 //!
-//! If there are few permutations, the set of visited states uses [cheaper keys](crate::engine::space::orbits)
-//! instead of canonical fingerprints. Properties, quiet suffixes and traces always use the
-//! canonical image.
+//! If there are few permutations, the set of visited states uses [cheaper
+//! keys](crate::engine::space::orbits) instead of canonical fingerprints. Properties, quiet
+//! suffixes and traces always use the canonical image.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;

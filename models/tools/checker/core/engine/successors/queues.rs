@@ -1,5 +1,5 @@
-//! The successors of a state on a network with queues. [`crate::faults::network`] defines such
-//! networks, and `world/connections.rs` the notices of broken connections. This file is a faster
+//! The successors of a state on a network with queues. `steps/queues.rs` defines such
+//! networks, and `steps/connections.rs` the notices of broken connections. This file is a faster
 //! implementation of those definitions.
 //!
 //! Each message carries its position in its queue, so the messages that a step adds depend on the

@@ -37,7 +37,7 @@ use crate::engine::workers::exchange::{Decoder, Encoder, Parcel};
 use crate::engine::workers::frame;
 use crate::error::SearchError;
 use crate::values::value::fingerprint;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 const COMMITTED: &str = "manifest";
 const PREPARED: &str = "manifest.new";

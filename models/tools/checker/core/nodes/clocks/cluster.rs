@@ -67,7 +67,7 @@ pub trait SystemModel: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'static {
     /// Wraps an event of a member as an event of the cluster.
     fn event(node: NodeId, event: <Self::Machine as Machine>::Event) -> Self::Event;
 
-    /// The delay of an action in a [quiet suffix](crate::steps::quiet_suffix), the run that checks
+    /// The delay of an action in a [quiet suffix](crate::quiet_suffix), the run that checks
     /// progress once faults end. The delay is counted from the step that made the action possible.
     fn delay(action: &Self::Action) -> Range<Duration>;
 }

@@ -4,7 +4,7 @@ use crate::properties::explanation::SENTENCES;
 #[cfg(doc)]
 use crate::properties::explanation::explain;
 #[cfg(doc)]
-use crate::worlds::world::World;
+use crate::worlds::World;
 
 /// The words that explain the counterexamples of a world. They are read only for a trace.
 #[derive(Clone, Debug, Default)]

@@ -220,7 +220,7 @@ impl Property {
     }
 
     /// The cuts under which the goal must be reached:
-    /// [`World::tolerates_cuts`](crate::worlds::world::World::tolerates_cuts).
+    /// [`World::tolerates_cuts`](crate::world::World::tolerates_cuts).
     pub fn lasting_cuts(&self) -> Vec<Cut> {
         let cuts = self.cases.iter().filter_map(|case| case.plan.cut.clone());
         let mut cuts: Vec<Cut> = cuts.collect();

@@ -22,7 +22,7 @@ use crate::states::action::Action;
 use crate::states::state::{AnyEnvelope, AnyNode, WorldState};
 use crate::values::rng::Dice;
 use crate::values::value::{AnyValue, Shared, variant};
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// The number of messages of each variant that are kept, as a source of values for damaged copies.
 const KNOWN_PER_VARIANT: usize = 4;

@@ -13,10 +13,10 @@ use crate::runs::run::{Run, is_of_environment};
 use crate::states::action::Action;
 use crate::states::state::{AnyEnvelope, WorldState};
 use crate::values::value::Shared;
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
-/// A path, and the world whose scripts have just the [drawn](crate::worlds::random_calls) calls that the
-/// path makes.
+/// A path, and the world whose scripts have just the [drawn](crate::worlds::random_calls) calls
+/// that the path makes.
 pub struct Shrunk {
     /// The world in which the path can be taken.
     pub world: AnyWorld,

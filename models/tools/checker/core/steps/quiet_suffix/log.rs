@@ -9,7 +9,7 @@ use crate::states::state::{AnyEnvelope, WorldState};
 use crate::steps::narration::failure;
 use crate::steps::quiet_suffix::{Schedule, breaks_link, ending, failing, violation};
 use crate::values::value::{AnyValue, Shared};
-use crate::worlds::any_world::AnyWorld;
+use crate::worlds::AnyWorld;
 
 /// A quiet suffix that fails, with all its steps.
 #[expect(clippy::struct_excessive_bools, reason = "they are independent facts")]

@@ -13,9 +13,8 @@ use crate::states::ghost::{AnyGhost, Ghost};
 use crate::states::state::{Snapshot, WorldState};
 use crate::states::transition_kind::{TransitionKind, kind_of};
 use crate::values::value::AnyValue;
-use crate::worlds::any_world::AnyWorld;
 use crate::worlds::prefix::PrefixStep;
-use crate::worlds::world::World;
+use crate::worlds::{AnyWorld, World};
 
 /// # Bounds
 impl<M: Machine, G: Ghost<Variant<M>>> World<Variant<M>, G> {
@@ -128,7 +127,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// Declares that the world's one node simulates a whole cluster, as a
-    /// [`TimedCluster`](crate::nodes::clocks::TimedCluster) does. The verdict then prints `words`,
+    /// [`TimedCluster`](crate::clocks::TimedCluster) does. The verdict then prints `words`,
     /// which give the cluster's size and faults, instead of those of that node. A world that
     /// hands its messages over by itself, as that of a library's replicas does, says so here too.
     #[must_use]
@@ -141,7 +140,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// fails if some kind in its [coverage](crate::engine::TransitionCount) never changes a state,
     /// since the world may then test less than intended.
     ///
-    /// Name a call, a message or a timer with [`kind!`](crate::worlds::world::kind), and a fault with a
+    /// Name a call, a message or a timer with [`kind!`](crate::world::kind), and a fault with a
     /// constant such as [`TransitionKind::CRASH`].
     ///
     /// A world in which some timer never fires is a world about the runs without that timeout, and
@@ -149,7 +148,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// checks the world's own progress properties only until such a timer has fired, and some runs
     /// hold those timers back. Safety, and that every call returns, are checked in any case.
     ///
-    /// A [search by subsumption](crate::reductions::subsumption) may overlook a step of this kind if the step
+    /// A [search by subsumption](crate::subsumption) may overlook a step of this kind if the step
     /// only sends messages that other steps also send.
     ///
     /// ```
@@ -165,7 +164,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.with(|world| world.never.push(kind))
     }
 
-    /// Starts the search after a fixed sequence of [steps](crate::worlds::prefix), the *prefix*. Use this
+    /// Starts the search after a fixed sequence of [steps](crate::prefix), the *prefix*. Use this
     /// for properties that hold only once something has happened. Other orders of these steps are
     /// not checked. `words` says what has happened by then, for the verdict, and traces print the
     /// steps. A second call replaces the prefix of the first.

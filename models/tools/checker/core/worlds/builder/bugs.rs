@@ -9,8 +9,7 @@ use crate::nodes::node::{downcast_machines, erase_machines};
 use crate::nodes::suspension::{HAS_MENDED, as_correct};
 use crate::nodes::variant::{Modification, Variant};
 use crate::states::ghost::Ghost;
-use crate::worlds::any_world::AnyWorld;
-use crate::worlds::world::World;
+use crate::worlds::{AnyWorld, World};
 
 /// # Seeded bugs
 impl<M: Machine, G: Ghost<M>> World<M, G> {

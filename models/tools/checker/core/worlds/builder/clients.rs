@@ -8,8 +8,7 @@ use crate::properties::scope::observed;
 use crate::states::ghost::Ghost;
 use crate::states::state::{Client, NEW_CALL};
 use crate::values::value::AnyValue;
-use crate::worlds::any_world::AnyWorld;
-use crate::worlds::world::World;
+use crate::worlds::{AnyWorld, World};
 
 /// # Clients
 impl<M: Machine, G: Ghost<M>> World<M, G> {

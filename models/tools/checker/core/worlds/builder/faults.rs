@@ -18,9 +18,8 @@ use crate::states::action::Cut;
 use crate::states::ghost::Ghost;
 use crate::states::state::AnyEnvelope;
 use crate::values::value::{AnyValue, Shared};
-use crate::worlds::any_world::AnyWorld;
 use crate::worlds::calls::{MachineOf, WorldOf};
-use crate::worlds::world::World;
+use crate::worlds::{AnyWorld, World};
 
 /// # Faults
 impl<M: Machine, G: Ghost<M>> World<M, G> {

@@ -14,14 +14,13 @@ use crate::states::action::Cut;
 use crate::states::ghost::Ghost;
 use crate::states::state::Snapshot;
 use crate::values::value::AnyValue;
-use crate::worlds::any_world::AnyWorld;
-use crate::worlds::world::World;
+use crate::worlds::{AnyWorld, World};
 
 /// # Progress
 impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Adds a progress property: from every reachable state, once all faults end, a fair schedule
     /// must reach `goal`. The bound `within` is a time, or a number of timers that fire. See
-    /// [`crate::steps::quiet_suffix`].
+    /// [`crate::quiet_suffix`].
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -32,7 +31,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// # }
     /// ```
     ///
-    /// The name may have a [scope](crate::properties::scope). A goal [`of_clients`](crate::properties::scope::of_clients)
+    /// The name may have a [scope](crate::scope). A goal [`of_clients`](crate::scope::of_clients)
     /// is much cheaper to check, since its quiet suffix depends neither on the ghost nor on the
     /// remaining faults.
     #[must_use]
@@ -82,7 +81,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// within the bound, although one of `cuts` begins in that state and never heals. Each cut is
     /// tried, whatever the budget of faults. During that schedule all nodes run, the messages that
     /// were in flight are lost, and the clients make no further scripted calls. [Ordered
-    /// links](crate::faults::network::Network::Ordered) lose only the messages that the cut blocks.
+    /// links](crate::Network::Ordered) lose only the messages that the cut blocks.
     ///
     /// The functions `goal` and `options` receive the cut, so that they can require progress only
     /// where it is possible, such as at the nodes that are [well connected](Cut::well_connected).
@@ -166,7 +165,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Adds a liveness property: on every weakly fair run, `goal` is reached, and is reached again
     /// whenever it stops being true. See [`Kind::Eventually`]. Timers that [fire only in
     /// quiet suffixes](World::fires_only_in_quiet_suffix) never fire in such a run. The name may
-    /// have a [scope](crate::properties::scope).
+    /// have a [scope](crate::scope).
     ///
     /// ```
     /// # use quorate_checker::prelude::*;

@@ -9,8 +9,7 @@ use crate::properties::property::Property;
 use crate::states::ghost::Ghost;
 use crate::states::state::{AnyEnvelope, Envelope};
 use crate::states::symmetry_signature::{Permute, Typed};
-use crate::worlds::any_world::AnyWorld;
-use crate::worlds::world::World;
+use crate::worlds::{AnyWorld, World};
 
 /// # Reductions
 impl<M: Machine, G: Ghost<M>> World<M, G> {
@@ -22,9 +21,9 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// which it is addressed.
     ///
     /// This reduction is sound only if the two conditions are right. The command `audit` checks
-    /// them in this world. For a small world, [`crate::reductions::obsolete_messages::check_soundness`] checks them in
-    /// every state of the world without the reduction. Properties and boundaries see only the
-    /// messages that are kept.
+    /// them in this world. For a small world, [`crate::obsolete_messages::check_soundness`] checks
+    /// them in every state of the world without the reduction. Properties and boundaries see only
+    /// the messages that are kept.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -59,7 +58,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// therefore refused: see [`World::only_observed`].
     ///
     /// This reduction assumes that the network and the Byzantine nodes forget nothing;
-    /// [`crate::reductions::fusion::check_soundness`] checks it. stateright's checkers ignore the reduction,
+    /// [`crate::fusion::check_soundness`] checks it. stateright's checkers ignore the reduction,
     /// and traces show every step.
     ///
     /// ```
@@ -76,7 +75,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     /// Keeps only the `always` and `sometimes` properties that read neither nodes nor messages,
-    /// such as the [`observed`](crate::properties::scope::observed) ones. A world with fused steps may have no
+    /// such as the [`observed`](crate::scope::observed) ones. A world with fused steps may have no
     /// other properties.
     #[must_use]
     pub fn only_observed(self) -> Self {
@@ -86,7 +85,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Declares `nodes` interchangeable. Among states that differ only by a renaming of these
     /// nodes, the engine then visits one. Call this once for each set of interchangeable nodes.
     ///
-    /// [`crate::reductions::symmetry::check_soundness`] checks that this reduction is sound, in every state of
+    /// [`crate::symmetry::check_soundness`] checks that this reduction is sound, in every state of
     /// the unreduced world. stateright's checkers ignore the reduction.
     ///
     /// ```

@@ -18,8 +18,7 @@ use crate::properties::refinement::Part;
 use crate::properties::refinement::{Conclusion, Contains, Oracle, REFINES, StateRef, Step};
 use crate::states::ghost::Ghost;
 use crate::values::value::{AnyValue, Shared};
-use crate::worlds::any_world::AnyWorld;
-use crate::worlds::world::World;
+use crate::worlds::{AnyWorld, World};
 
 /// # Refinement
 impl<W: Machine, G: Ghost<W>> World<W, G> {

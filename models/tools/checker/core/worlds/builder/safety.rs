@@ -9,16 +9,16 @@ use crate::properties::property::{Condition, Kind, Pairs, Property};
 use crate::properties::scope::Name;
 use crate::states::ghost::Ghost;
 use crate::values::value::AnyValue;
+use crate::worlds::World;
 use crate::worlds::any_world::{AnyWorld, INVARIANTS, NO_PANIC};
-use crate::worlds::world::World;
 
 /// # Safety
 impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Adds a safety property: `condition` must be true in every reachable state.
     ///
-    /// With a plain name, the condition gets a [`Snapshot`](crate::states::state::Snapshot) of the whole
-    /// state. Reading its messages rules out a [search by subsumption](crate::reductions::subsumption).
-    /// A name with a [scope](crate::properties::scope), such as `of_nodes("mutual exclusion")`, gives the
+    /// With a plain name, the condition gets a [`Snapshot`](crate::state::Snapshot) of the whole
+    /// state. Reading its messages rules out a [search by subsumption](crate::subsumption).
+    /// A name with a [scope](crate::scope), such as `of_nodes("mutual exclusion")`, gives the
     /// condition only a part of the state, which is cheaper to check.
     ///
     /// ```
@@ -86,7 +86,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// Adds a reachability property: `condition` must be true in some reachable state. Use it to
     /// show that the other properties do not hold vacuously. The name may have a
-    /// [scope](crate::properties::scope).
+    /// [scope](crate::scope).
     ///
     /// ```
     /// # use quorate_checker::prelude::*;
@@ -108,7 +108,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// Declares that the property `name` is promised only within the world's bounds. A verdict
     /// that leaves it out says so.
     ///
-    /// A [quiet suffix](crate::steps::quiet_suffix) lifts the bounds, and must otherwise keep every
+    /// A [quiet suffix](crate::quiet_suffix) lifts the bounds, and must otherwise keep every
     /// safety property. Exempt a property that reads the bounds themselves, or the remaining budget
     /// of faults, which a quiet suffix does not keep. Random runs, and the search in which the ids
     /// of calls descend, leave the property out too. So also exempt one that counts the scripted

@@ -9,16 +9,16 @@ use quorate_machine::Machine;
 use crate::properties::property::{Kind, Property};
 use crate::properties::scope::Name;
 use crate::states::ghost::Ghost;
-use crate::worlds::any_world::AnyWorld;
-use crate::worlds::world::World;
+use crate::worlds::{AnyWorld, World};
 
 /// The checks in which a kind of work must succeed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Required {
     /// Searches and simulations.
     Everywhere,
-    /// Only the simulations of a world with [machines of their own](crate::worlds::simulation_machines). Their seeds
-    /// draw calls that the scripts of a search may lack.
+    /// Only the simulations of a world with [machines of their
+    /// own](crate::worlds::simulation_machines). Their seeds draw calls that the scripts of a
+    /// search may lack.
     InSimulations,
 }
 
