@@ -31,6 +31,11 @@ impl Record {
         self.branches.keys().copied().collect()
     }
 
+    /// The value that the transaction writes under this key of this node, if it writes any.
+    fn value(&self, node: NodeId, key: &String) -> Option<&String> {
+        self.branches.get(&node)?.get(key)
+    }
+
     /// True if both transactions write a common key at this node.
     fn conflicts(&self, other: &Self, node: NodeId) -> bool {
         let ours = self.branches.get(&node);
@@ -56,10 +61,10 @@ pub struct History {
     is_unstable: bool,
     /// True once a node has crashed.
     pub(super) has_crashed: bool,
-    /// The calls that put or lift a veto, until they are answered. All worlds have one key.
-    veto_calls: Map<u64, bool>,
-    /// The nodes whose application has been told that its veto holds.
-    vetoing: NodeSet,
+    /// The call of an application that is being answered. A node answers in the step of the call.
+    local_call: Option<Call>,
+    /// The vetoes of which an application has been told that they hold, each with its node.
+    vetoes: BTreeSet<(NodeId, String)>,
     /// True once a node has voted yes in spite of a veto.
     pub(super) has_ignored_veto: bool,
     /// True once a read has missed a committed write, or has seen one that was not committed.
@@ -90,8 +95,9 @@ impl fmt::Debug for History {
         for ((first, second), nodes) in &self.order {
             write!(f, "; {first:?} before {second:?} at {nodes}")?;
         }
-        if !self.vetoing.is_empty() {
-            write!(f, "; a veto at {}", self.vetoing)?;
+        let vetoing: NodeSet = self.vetoes.iter().map(|(node, _)| *node).collect();
+        if !vetoing.is_empty() {
+            write!(f, "; a veto at {vetoing}")?;
         }
         if self.is_unstable {
             write!(f, "; a decision changed")?;
@@ -106,9 +112,9 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
             Call::Begin { call_id, branches } => {
                 self.calls.insert(*call_id, branches.clone());
             }
-            Call::Veto { call_id, .. } => drop(self.veto_calls.insert(*call_id, true)),
-            Call::Allow { call_id, .. } => drop(self.veto_calls.insert(*call_id, false)),
-            Call::Get { .. } => {}
+            Call::Veto { .. } | Call::Allow { .. } | Call::Get { .. } => {
+                self.local_call = Some(call.clone());
+            }
         }
     }
 
@@ -123,22 +129,23 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
             }
             Event::Refused { call_id, .. } => {
                 self.calls.remove(call_id);
-                self.veto_calls.remove(call_id);
+                self.local_call = None;
             }
-            Event::Value { call_id, value } => match self.veto_calls.remove(call_id) {
-                Some(true) => drop(self.vetoing.insert(node)),
-                Some(false) => drop(self.vetoing.remove(node)),
-                // Every transaction writes at every participant.
-                None => {
-                    self.has_wrong_read |=
-                        value.is_none() != self.all(|it| it.committed.is_empty());
+            Event::Value { value, .. } => match self.local_call.take() {
+                Some(Call::Veto { key, .. }) => drop(self.vetoes.insert((node, key))),
+                Some(Call::Allow { key, .. }) => drop(self.vetoes.remove(&(node, key))),
+                Some(Call::Get { key, .. }) => {
+                    self.has_wrong_read |= value.as_ref() != self.committed_value(node, &key);
                 }
+                Some(Call::Begin { .. }) | None => self.has_wrong_read = true,
             },
             Event::Voted { transaction, vote } => {
-                self.has_ignored_veto |= *vote == Vote::Yes && self.vetoing.contains(node);
                 let Some(record) = self.records.get_mut(transaction) else {
                     return;
                 };
+                let mut vetoes = self.vetoes.iter();
+                self.has_ignored_veto |= *vote == Vote::Yes
+                    && vetoes.any(|(at, key)| *at == node && record.value(node, key).is_some());
                 let decided = record.committed.union(record.aborted);
                 self.is_unstable |= decided.contains(node);
                 match vote {
@@ -174,6 +181,26 @@ impl<M: Machine<Call = Call, Event = Event>> Ghost<M> for History {
 }
 
 impl History {
+    /// The value of a node's key after all transactions that any node has committed. One that has
+    /// yet to commit at this node comes last, since it still holds the lock.
+    fn committed_value(&self, node: NodeId, key: &String) -> Option<&String> {
+        let records = self.records.iter();
+        let writers =
+            records.filter(|(_, it)| !it.committed.is_empty() && it.value(node, key).is_some());
+        let rank = |(id, record): &(&Transaction, &Record)| {
+            let pairs = self.order.iter();
+            let earlier = pairs.filter(|((first, second), nodes)| {
+                let first = self.records.get(first);
+                second == *id
+                    && nodes.contains(node)
+                    && first.is_some_and(|it| it.value(node, key).is_some())
+            });
+            (!record.committed.contains(node), earlier.count())
+        };
+        let (_, last) = writers.max_by_key(rank)?;
+        last.value(node, key)
+    }
+
     fn on_decision(&mut self, node: NodeId, transaction: Transaction, outcome: Outcome) {
         let Some(record) = self.records.get_mut(&transaction) else {
             return;

@@ -103,7 +103,8 @@ impl Cluster {
 
 /// Adds a client for each script. Each transaction writes its value under the
 /// key *x* of every participant, so that any two transactions conflict everywhere. A transaction of
-/// a random run has some of the participants, and writes one of up to three keys at each.
+/// a random run has some of the participants, and writes one or two of up to three keys at each.
+/// Such a run also has vetoes and reads.
 pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
     mut world: World<M, History>,
     participants: usize,
@@ -127,6 +128,10 @@ pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
     }
     world.random_calls(move |draw| {
         let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
+        if draw.dice.one_in(4) {
+            // The check of progress needs a transaction on *x* to commit, so no veto is on that.
+            return local_call(draw, &["y", "z"]);
+        }
         let all = NodeSet::first(participants);
         let mut chosen = draw.dice.any_subset(all);
         chosen.insert(NodeId(draw.dice.below(participants as u64)));
@@ -138,11 +143,23 @@ pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
 fn transaction(draw: &mut Draw, participants: NodeSet, keys: &[&str]) -> Call {
     let call_id = draw.id;
     let branch = |node| {
-        let key = draw.dice.any_of(keys).to_owned();
-        (node, Writes::from_iter([(key, call_id.to_string())]))
+        let count = draw.dice.any_of(&[1, 1, 2]);
+        let write = |_| (draw.dice.any_of(keys).to_owned(), call_id.to_string());
+        (node, (0..count).map(write).collect::<Writes>())
     };
     let branches = participants.iter().map(branch).collect();
     Call::Begin { call_id, branches }
+}
+
+/// A random call of a node's application, on one of these keys. Most vetoes are soon lifted.
+fn local_call(draw: &mut Draw, keys: &[&str]) -> Call {
+    let call_id = draw.id;
+    let key = draw.dice.any_of(keys).to_owned();
+    match draw.dice.below(5) {
+        0 => Call::Veto { call_id, key },
+        1 | 2 => Call::Get { call_id, key },
+        _ => Call::Allow { call_id, key },
+    }
 }
 
 /// Extends a progress check: once its goal is reached, a new transaction of these participants must
@@ -302,15 +319,11 @@ fn with_application(world: Model) -> Model {
     ];
     world
         .client_at(NodeId(0), calls)
-        // The history judges vetoes and reads only if all transactions write one key everywhere.
-        .random_calls(move |draw| {
-            let call_id = draw.id;
-            let key = key();
-            match (draw.client, draw.dice.below(4)) {
-                (0, _) => transaction(draw, NodeSet::first(TWO.participants), &[&key]),
-                (_, 0) => Call::Veto { call_id, key },
-                (_, 1) => Call::Get { call_id, key },
-                _ => Call::Allow { call_id, key },
+        .random_calls(|draw| {
+            let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
+            match draw.client {
+                0 => transaction(draw, NodeSet::first(TWO.participants), keys),
+                _ => local_call(draw, keys),
             }
         })
         .always(observed(VETO), |seen| !seen.ghost.has_ignored_veto)
