@@ -13,8 +13,8 @@ use quorate_simulation::{
     encoded_bytes, ms,
 };
 
-use super::CountsStaleAcknowledgements;
 use super::abstraction::{Voters, reads, refinement};
+use super::{CountsStaleAcknowledgements, batches};
 use crate::prelude::*;
 use crate::workload::{self, KeyValues};
 
@@ -81,6 +81,7 @@ impl Subject for SimulatedRaft {
         raft.batch_bytes_max = 200;
         raft.pending_max = 6;
         raft.timeouts.snapshot_resend_ms = 100;
+        raft.election_doublings_max = dice.any_of(&[0, 1, 4]);
         let member = |me| {
             server.raft.me = me;
             server.clone()
@@ -120,11 +121,11 @@ impl Subject for SimulatedRaft {
     fn call(&self, attempt: Attempt<'_, Self>) -> Call {
         let is_read = attempt.operation.is_read();
         let request_id = (!is_read).then(|| workload::request_id(&attempt));
-        Call::new(attempt.call_id, attempt.operation, request_id)
+        Call::new(attempt.call_id, batches::operation(&attempt), request_id)
     }
 
     fn reply(&self, event: Event) -> Option<Reply> {
-        workload::reply(event)
+        workload::reply(event).map(batches::reply)
     }
 
     fn operate(&self, dice: &mut Dice, member: &Member<Server>, call_id: CallId) -> Option<Call> {
