@@ -178,7 +178,11 @@ impl Subject for SimulatedLastWriteWins {
             Level::All => database::Level::All,
         };
         let context = CallContext::LastWriteWins { now, level };
-        Call::Database(workload::call(call_id, operation, context))
+        let mut call = workload::call(call_id, operation, context);
+        if let database::Call::Write { writes, .. } = &mut call {
+            add_twin(writes, call_id);
+        }
+        Call::Database(call)
     }
 
     fn reply(&self, event: Event) -> Option<Observed> {
@@ -207,6 +211,18 @@ impl Subject for SimulatedLastWriteWins {
 
     fn unfinished(&self, cluster: &Simulation<Rebalance>) -> Option<String> {
         unfinished(cluster)
+    }
+}
+
+/// Makes half of the random writes batches, by adding a key that nobody reads, before or after the
+/// one that the oracle judges. The two keys may have different replicas.
+fn add_twin(writes: &mut Vec<(String, Option<String>)>, call_id: CallId) {
+    let (key, value) = writes[0].clone();
+    if call_id % 4 < 2 && workload::keys().contains(&key) {
+        writes.insert(
+            usize::from(call_id % 4 == 1),
+            (format!("{key}-twin"), value),
+        );
     }
 }
 
@@ -268,9 +284,12 @@ fn any_machines(
     let has_repairs = all == members || dice.one_in(2);
     // Turns keep ballots apart, and so hide most of what Paxos does when they are interrupted.
     let turns = dice.any_of(&[Turns::Taken, Turns::Off]);
+    let do_hints_expire = dice.one_in(2);
+    let missed_polls_max = dice.any_of(&[1, 4]);
     let member = |me| {
         let served = Rebalance::in_racks(me, members, all.difference(members), factor, vec![all]);
         let mut machine = choose_writes(served.expect("there are enough members"));
+        machine.missed_polls_max = Some(missed_polls_max);
         let database = &mut machine.database;
         database.limits = limits;
         database.turns = turns;
@@ -288,6 +307,10 @@ fn any_machines(
         database.timeouts.retry_ms = 25;
         database.timeouts.collect_ms = collect_ms;
         database.timeouts.finish_ms = 2 * 25 * (RETRIES_MAX + 1);
+        if do_hints_expire {
+            database.timeouts.deliver_hints_ms = 50;
+            database.timeouts.expire_hints_ms = 150;
+        }
         machine
     };
     all.iter().map(member).collect()
