@@ -59,6 +59,7 @@ impl Subject for SimulatedPbft {
             reads: dice.any_of(&[Reads::Optimistic, Reads::Optimistic, Reads::Ordered]),
             clients_max: dice.any_of(&[3, CLIENTS_MAX]),
             pending_max: dice.any_of(&[3, 100]),
+            waiting_max: dice.any_of(&[2, 100]),
             timeouts: Timeouts {
                 suspect_ms: 200,
                 resend_ms: 50,

@@ -7,9 +7,10 @@ use quorate_checker::prefix::PrefixStep;
 use quorate_checker::prelude::*;
 use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
 use quorate_checker::variant::Variant;
+use quorate_checker::world::Draw;
 use quorate_consensus::vsr::{Message, Request, Timeouts, Timer, ViewChanges, Volatile, Vsr};
 use quorate_machine::protocol::Member;
-use quorate_values::kv::Operation;
+use quorate_values::kv::{Operation, Presence};
 
 use super::{abstraction, picture};
 
@@ -27,6 +28,29 @@ pub const SERVES: &str = "serves while a cut lasts";
 pub const PATIENCE: Duration = Duration::from_secs(10);
 
 type Replica = Variant<Member<Vsr>>;
+
+/// A call of a random run. Most are increments, whose replies reveal the most.
+fn any_call(draw: &mut Draw) -> Operation {
+    let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
+    let key = String::from(draw.dice.any_of(keys));
+    let new = draw.id.to_string();
+    match draw.dice.below(10) {
+        0 | 1 => Operation::Get { key },
+        2 => Operation::Put { key, value: new },
+        3 => Operation::Delete { key },
+        4 => {
+            // An increment of an absent key leaves this value.
+            let expected = draw.dice.one_in(2).then(|| "1".into());
+            Operation::CompareAndSwap { key, expected, new }
+        }
+        5 => {
+            let presences = [Presence::Any, Presence::Absent, Presence::Present];
+            let presence = draw.dice.any_of(&presences);
+            Operation::Exchange { key, new, presence }
+        }
+        _ => Operation::Increment { key, by: 1 },
+    }
+}
 
 /// The size and the bounds of a world.
 #[derive(Clone, Copy, Debug)]
@@ -101,16 +125,7 @@ impl Bounds {
             .describe(&self.summary(can_crash))
             .begins_after(self.beginning, self.prefix)
             .crashes(can_crash, self.crashes)
-            .random_calls(|draw| {
-                let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
-                let key = String::from(draw.dice.any_of(keys));
-                let value = draw.id.to_string();
-                match draw.dice.below(4) {
-                    0 => Operation::Get { key },
-                    1 => Operation::Put { key, value },
-                    _ => Operation::Increment { key, by: 1 },
-                }
-            })
+            .random_calls(any_call)
             .timers_fire_if(&timers, move |state, timer| match timer {
                 Timer::Resend => self.heartbeats,
                 Timer::Timeout => state.volatile.view < self.last_view,

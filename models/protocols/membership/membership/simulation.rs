@@ -14,7 +14,7 @@ use super::Bug as Seeded;
 use crate::lease::Holders;
 use crate::prelude::*;
 
-/// The service, as a subject of simulations. Its clients only write.
+/// The service, as a subject of simulations. Its clients write, and its operator lists the members.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedMembership;
 
@@ -97,6 +97,10 @@ impl Subject for SimulatedMembership {
 
     fn reply(&self, _: Event) -> Option<()> {
         Some(())
+    }
+
+    fn operate(&self, _: &mut Dice, _: &Member<Membership>, call_id: CallId) -> Option<Call> {
+        Some(Call::Members { call_id })
     }
 
     fn serving(&self, cluster: &Simulation<Membership>) -> NodeSet {
