@@ -16,6 +16,7 @@ mod detector;
 mod expired;
 mod gossip;
 mod harness;
+mod inputs;
 mod keyspace;
 mod kv;
 mod large_groups;

@@ -1,6 +1,8 @@
 //! Every protocol that is a subject of the simulation keeps its promises in random runs, and
 //! catches its seeded bugs. `cargo model simulate` runs further seeds.
 
+use std::ops::Range;
+
 use quorate_checker::refinement::REFINES;
 use quorate_checker::trace::replay;
 use quorate_models::pbft::SimulatedPbft;
@@ -14,12 +16,21 @@ const SEEDS_PER_BUG: u64 = 1_000;
 
 /// Declares a test for each subject, which runs so many seeds.
 macro_rules! first_seeds {
-    ($($name:ident: $subject:path, $count:literal;)+) => {$(
-        #[test]
-        fn $name() {
-            $subject.assert_holds(0..$count);
+    ($($name:ident: $subject:path, $count:literal;)+) => {
+        $(
+            #[test]
+            fn $name() {
+                $subject.assert_holds(0..$count);
+            }
+        )+
+
+        /// The seeds that the test of the subject with this name runs.
+        pub(crate) fn first_seeds_of(subject: &str) -> Range<u64> {
+            let mut counts = [$(($subject.name(), $count)),+].into_iter();
+            let count = counts.find_map(|(name, count)| (name == subject).then_some(count));
+            0..count.expect("each subject has a test")
         }
-    )+};
+    };
 }
 
 first_seeds! {
@@ -30,7 +41,7 @@ first_seeds! {
     last_write_wins: SimulatedLastWriteWins, 40;
     gossip: quorate_models::gossip::SimulatedGossip, 60;
     causal: quorate_models::causal::SimulatedCausal, 40;
-    swim: quorate_models::swim::SimulatedSwim, 30;
+    swim: quorate_models::swim::SimulatedSwim, 60;
     lease: quorate_models::lease::SimulatedLease, 60;
     membership: quorate_models::membership::SimulatedMembership, 20;
     cache: quorate_models::cache::SimulatedCache, 40;

@@ -24,7 +24,7 @@ mod state_machine;
 
 /// The seeds of each world. So few runs cannot fail for what has never happened in them, which is
 /// why other tests require that they catch seeded bugs and meet Byzantine nodes.
-const SEEDS: Range<u64> = 0..10;
+pub(crate) const SEEDS: Range<u64> = 0..10;
 const SEEDS_WITH_ANOTHER_NODE: Range<u64> = 0..4;
 
 state! {
@@ -74,7 +74,7 @@ fn has_subject(protocol: &Suite) -> bool {
     protocol.name == "rebalance" || subjects.any(|it| it.name() == protocol.name)
 }
 
-fn protocols_without_subject() -> Vec<Suite> {
+pub(crate) fn protocols_without_subject() -> Vec<Suite> {
     let mut protocols = quorate_models::unpinned_registry();
     protocols.retain(|it| !has_subject(it));
     protocols.push(replicated_state());

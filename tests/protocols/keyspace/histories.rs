@@ -1,7 +1,7 @@
-//! Long random histories of transactions, in which every limit of the keyspace is reached.
+//! Long random histories of transactions, under tiny limits.
 //!
-//! The worlds compare short histories with the specification. These tests need none: they compare
-//! keyspaces that must behave alike, or check a documented bound.
+//! The worlds and `inputs/keyspace.rs` compare histories with the specification. These tests need
+//! none: they compare keyspaces that must behave alike, or check a documented bound.
 
 use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::keyspace::{Keyspace, Limits, Packing, Usage};

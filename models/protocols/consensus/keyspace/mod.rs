@@ -49,6 +49,7 @@ use script::Op::{
     GetAt, GetBoth, LockAt, LoggedGetAt, SetWithDeadline, Transfer, TransferIfUnchanged, Watch,
 };
 use script::Script;
+pub use specification::Keys as Specification;
 
 /// A committed entry is on the disks of a majority. This holds for the entry at each member's
 /// commit index, although leaders send entries before they write them.

@@ -17,7 +17,7 @@ use crate::kv::OneStore;
 
 /// The keys of a keyspace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
-pub(super) struct Keys {
+pub struct Keys {
     pub(super) values: BTreeMap<Bytes, Bytes>,
     pub(super) deadlines: BTreeMap<Bytes, u64>,
     /// The stamp of each key that was watched and has not been written since. A stamp is the number
@@ -94,7 +94,7 @@ fn cost_of(outcome: &Outcome) -> usize {
 }
 
 impl Keys {
-    pub(super) fn execute(&mut self, operation: &Operation, limits: &Limits) -> Reply {
+    pub fn execute(&mut self, operation: &Operation, limits: &Limits) -> Reply {
         if let Operation::Batch(batch) = operation {
             return Reply::Batch(self.run(batch, limits).into());
         }
@@ -227,13 +227,13 @@ impl Keys {
         key.len() + self.values[key].len() + 16 + escape + deadline
     }
 
-    pub(super) fn data_bytes(&self) -> u64 {
+    pub fn data_bytes(&self) -> u64 {
         let live = self.values.keys().map(|key| self.bytes_of(key));
         let unfreed = self.backlog.values().map(|key| key.bytes);
         live.chain(unfreed).sum::<usize>() as u64
     }
 
-    pub(super) fn watch_bytes(&self) -> u64 {
+    pub fn watch_bytes(&self) -> u64 {
         let sizes = self.stamps.iter().map(|(key, stamp)| {
             let is_renewed = self.latest_watches[key] != *stamp;
             2 * key.len() as u64 + 52 + if is_renewed { 8 } else { 0 }
