@@ -423,7 +423,7 @@ impl OneKey {
         let operation = &command.operation;
         let Some(id) = command.request_id else {
             // Either the decided value explains the reply, or the transaction's own version does.
-            let value = ended.decided.as_ref();
+            let value = ended.decided.as_ref().and_then(|it| it.value.as_ref());
             return if operation.apply(value) == (value.cloned(), reply.clone()) {
                 view.fact("told", (self.me, call, value_answer(value)));
             } else {
@@ -432,19 +432,22 @@ impl OneKey {
         };
         let answer = record_answer(id.client, id.serial, operation.digest(), reply);
         let is_refusal = [Reply::Forgotten, Reply::Conflict].contains(reply);
-        if !is_refusal && !self.is_from_expired_record(id.since, answer) {
+        if !is_refusal && !self.is_from_expired_record(ended, id.since, answer) {
             view.fact("told", (self.me, call, answer));
         }
     }
 
-    /// True if no version of the step has this answer, but one has expired a record that may have
-    /// had it. The specification knows only the records of versions, so such a repeated answer is
-    /// left to the worlds' property "a command has one result".
-    fn is_from_expired_record(&self, since: u64, answer: Value) -> bool {
-        let mut versions = self.versions.iter();
-        let mut records = versions.clone().filter_map(Version::completions);
-        records.any(|it| it.forgotten() > since)
-            && !versions.any(|it| self.says(stamp(it.stamp), answer))
+    /// True if the answer is missing from the decided version, or from all versions of the step,
+    /// and a record that may have had it has expired there. The specification knows only the
+    /// records of versions, so such a repeated answer is left to the worlds' property "a command
+    /// has one result".
+    fn is_from_expired_record(&self, ended: &Ended, since: u64, answer: Value) -> bool {
+        let has_expired = |versions: &[Version]| {
+            let mut records = versions.iter().filter_map(Version::completions);
+            records.any(|it| it.forgotten() > since)
+                && !versions.iter().any(|it| self.says(stamp(it.stamp), answer))
+        };
+        has_expired(ended.decided.as_slice()) || has_expired(&self.versions)
     }
 
     fn version(&self, name: Value) -> Option<&Version> {

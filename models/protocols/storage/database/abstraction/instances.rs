@@ -8,7 +8,7 @@ use quorate_checker::refinement::{StateRef, Step};
 use quorate_machine::{Element, Map, NodeId, NodeSet, Seq};
 use quorate_storage::database::{
     Call, Cell, Command, Database, Event, Failure, Key, Message, OperationId, Phase, Promise, Read,
-    Repair, Task, Transaction, Value, Version, Volatile,
+    Repair, Task, Transaction, Version, Volatile,
 };
 use quorate_values::kv::Reply;
 
@@ -20,8 +20,8 @@ use crate::database::answered_call;
 pub(super) struct Ended {
     pub(super) operation: OperationId,
     pub(super) commands: Seq<Command>,
-    /// The value that the last ballot has decided, if the commands get replies.
-    pub(super) decided: Value,
+    /// The version that the last ballot has decided, if the commands get replies.
+    pub(super) decided: Option<Version>,
     /// True if the answers say that the transaction has changed nothing, and never will.
     pub(super) is_denied: bool,
 }
@@ -269,7 +269,7 @@ fn ended(step: &Step<'_, Database>, key: &Key) -> Vec<Ended> {
         let denies = |it: &Command| event_of(it).is_some_and(|event| is_denial(it, event));
         (!matches!(first, Event::Refused { .. })).then(|| Ended {
             operation: operation_id(&step.before, number),
-            decided: decided.and_then(|it| it.value.clone()),
+            decided: decided.cloned(),
             is_denied: commands.iter().all(denies),
             commands,
         })
