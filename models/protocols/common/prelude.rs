@@ -7,7 +7,8 @@ pub use std::time::Duration;
 
 pub use quorate_checker::action::Cut;
 pub use quorate_checker::check::{Check, SoundnessCheck, Suite};
-pub use quorate_checker::ghost::{Ghost, Violations};
+pub use quorate_checker::ghost::Ghost;
+pub use quorate_checker::property::{Promise, Violations};
 pub use quorate_checker::scope::{observed, of_clients, of_nodes};
 pub use quorate_checker::state::{Envelope, NodeState, Snapshot, nobody_waits};
 pub use quorate_checker::variant::{Make, Modification, Variant};

@@ -21,8 +21,11 @@ use quorate_machine::handle;
 
 use crate::prelude::*;
 
-/// In an idle cluster that loses no messages, calls are answered before any timer fires.
-pub const PROMPT: &str = "a healthy cluster needs no timer";
+pub const PROMPT: Promise = Promise {
+    name: "a healthy cluster needs no timer",
+    meaning: "In an idle cluster that loses no messages, calls are answered before any timer \
+        fires.",
+};
 /// The text of this file, from which a counterexample takes the meaning of [`PROMPT`].
 pub const SOURCE: &str = include_str!("probes.rs");
 

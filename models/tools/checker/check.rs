@@ -24,6 +24,7 @@ use std::error::Error;
 use std::fmt;
 use std::sync::Arc;
 
+use crate::property::Promise;
 use quorate_checker_core::tooling::AnyWorld;
 use serde::Serialize;
 
@@ -128,8 +129,7 @@ pub struct Check {
     pub(crate) is_for_playground: bool,
     /// Pinned counts that belong to another kind of check. They fail this one.
     misfit: Option<Counts>,
-    /// The arguments of [`Suite::explained`].
-    sources: &'static [&'static str],
+    /// The argument of [`Suite::narrated`].
     narrations: &'static str,
     /// The expected result.
     pub expected: Expected,
@@ -175,9 +175,10 @@ impl Check {
     /// subsumption. That search can find a bug that lies too deep for a breadth-first search, but
     /// its trace may not be a shortest one.
     pub fn violates<W: Into<AnyWorld> + 'static>(
-        property: &'static str,
+        property: impl Into<Promise>,
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
+        let property = property.into().name;
         let steps = None;
         Self::new(Expected::Violates { property, steps }, Box::new(make))
     }
@@ -245,7 +246,6 @@ impl Check {
             subsumes: false,
             is_for_playground: false,
             misfit: None,
-            sources: &[],
             narrations: "",
             expected,
             depth: Depth::Default,
@@ -256,8 +256,7 @@ impl Check {
     /// Builds the world with all its properties.
     fn whole_world(&self) -> AnyWorld {
         let mut world = (self.make)();
-        world.notes.sources = self.sources;
-        world.notes.narrations = self.narrations;
+        world.narrations = self.narrations;
         world
     }
 

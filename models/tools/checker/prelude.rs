@@ -20,6 +20,7 @@ pub use crate::check::{Assertions, Check};
 pub use crate::cli::Main;
 pub use crate::ghost::{Ghost, NoGhost};
 pub use crate::picture::{Picture, Tile};
+pub use crate::property::Promise;
 pub use crate::refinement::REFINES;
 pub use crate::scope::{observed, of_clients, of_nodes};
 pub use crate::state::Envelope;

@@ -12,22 +12,37 @@ use bugs::Bug;
 
 use crate::prelude::*;
 
-/// An executed request was the only one in its slot.
-const ALONE: &str = "one request per slot";
-/// No request is executed twice.
-const DONE_ONCE: &str = "executed at most once";
-/// No client waits longer than the largest back-off.
-const BOUNDED: &str = "waits are bounded";
-/// Once faults end, every client's request is executed and answered.
-const SERVED: &str = "everyone is served";
-/// On every fair run, every client's request is answered. This holds only if there is a single
-/// client, because a fair schedule may let the retries of two clients overlap forever.
-const SERVED_IF_FAIR: &str = "everyone is served on every fair run";
-/// Once faults end, clients whose requests overlapped get their answers.
-const OVERLAPS_END: &str = "overlaps end";
-/// While a cut lasts, every client that still reaches the server gets its answer. A new call at
-/// such a client is answered too.
-const SERVES: &str = "serves while a cut lasts";
+const ALONE: Promise = Promise {
+    name: "one request per slot",
+    meaning: "An executed request was the only one in its slot.",
+};
+const DONE_ONCE: Promise = Promise {
+    name: "executed at most once",
+    meaning: "No request is executed twice.",
+};
+const BOUNDED: Promise = Promise {
+    name: "waits are bounded",
+    meaning: "No client waits longer than the largest back-off.",
+};
+const SERVED: Promise = Promise {
+    name: "everyone is served",
+    meaning: "Once faults end, every client's request is executed and answered.",
+};
+const SERVED_IF_FAIR: Promise = Promise {
+    name: "everyone is served on every fair run",
+    meaning: "On every fair run, every client's request is answered.",
+    // This holds only if there is a single client, because a fair schedule may let the retries of
+    // two clients overlap forever.
+};
+const OVERLAPS_END: Promise = Promise {
+    name: "overlaps end",
+    meaning: "Once faults end, clients whose requests overlapped get their answers.",
+};
+const SERVES: Promise = Promise {
+    name: "serves while a cut lasts",
+    meaning: "While a cut lasts, every client that still reaches the server gets its answer.",
+    // A new call at such a client is answered too.
+};
 
 const SERVER: NodeId = NodeId(0);
 const DOUBLINGS_MAX: u32 = 3;
@@ -177,7 +192,7 @@ pub fn protocol() -> Suite {
         bugs: [bugs(), weakened()].into_iter().flatten().collect(),
         soundness_checks: Vec::new(),
     }
-    .explained(&[include_str!("mod.rs")], include_str!("narrations.md"))
+    .narrated(include_str!("narrations.md"))
 }
 
 fn worlds() -> Vec<Check> {

@@ -22,25 +22,41 @@ use history::{History, Reached};
 
 use crate::prelude::*;
 
-/// No item is appended twice.
-const DONE_ONCE: &str = "executed at most once";
-/// The items of one batcher are appended in the order of its calls.
-const ORDER: &str = "order is kept";
-/// No call returns twice.
-const ANSWERED_ONCE: &str = "answered once";
-/// The index in a reply is the index of the call's own item. An item is refused as too long only if
-/// it exceeds the limit.
-const ITS_OWN: &str = "each item gets its own outcome";
-/// No batch or page exceeds its limits of items and bytes. As an exception, a page always has room
-/// for one item.
-const BOUNDS: &str = "bounds are kept";
-/// A page is a contiguous part of the log that starts at the requested index.
-const READ: &str = "reads return appended items";
-/// The server remembers outcomes of only one batch for each batcher, and queues stay within their
-/// limit.
-const TIDY: &str = "nothing is left over";
-/// Once faults end, every call at a live batcher returns.
-const CALLS_RETURN: &str = "calls return";
+const DONE_ONCE: Promise = Promise {
+    name: "executed at most once",
+    meaning: "No item is appended twice.",
+};
+const ORDER: Promise = Promise {
+    name: "order is kept",
+    meaning: "The items of one batcher are appended in the order of its calls.",
+};
+const ANSWERED_ONCE: Promise = Promise {
+    name: "answered once",
+    meaning: "No call returns twice.",
+};
+const ITS_OWN: Promise = Promise {
+    name: "each item gets its own outcome",
+    meaning: "The index in a reply is the index of the call's own item.",
+    // An item is refused as too long only if it exceeds the limit.
+};
+const BOUNDS: Promise = Promise {
+    name: "bounds are kept",
+    meaning: "No batch or page exceeds its limits of items and bytes.",
+    // As an exception, a page always has room for one item.
+};
+const READ: Promise = Promise {
+    name: "reads return appended items",
+    meaning: "A page is a contiguous part of the log that starts at the requested index.",
+};
+const TIDY: Promise = Promise {
+    name: "nothing is left over",
+    meaning: "The server remembers outcomes of only one batch for each batcher, and queues stay \
+        within their limit.",
+};
+const CALLS_RETURN: Promise = Promise {
+    name: "calls return",
+    meaning: "Once faults end, every call at a live batcher returns.",
+};
 
 const SERVER: NodeId = NodeId(0);
 
@@ -220,7 +236,6 @@ pub fn protocol() -> Suite {
             }),
         ],
     }
-    .explained(&[include_str!("mod.rs"), include_str!("served.rs")], "")
 }
 
 fn worlds() -> Vec<Check> {

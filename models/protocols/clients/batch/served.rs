@@ -11,8 +11,11 @@ use super::{
 };
 use crate::prelude::*;
 
-/// While a cut lasts, each batcher that reaches the server empties its queue, and can append.
-const SERVES: &str = "serves while a cut lasts";
+const SERVES: Promise = Promise {
+    name: "serves while a cut lasts",
+    meaning: "While a cut lasts, each batcher that reaches the server empties its queue, and can \
+        append.",
+};
 
 fn machine(me: NodeId, members: NodeSet, room: u32) -> Variant<Batch> {
     Variant::correct(Batch {

@@ -24,31 +24,56 @@ use history::{History, Reached};
 use crate::prelude::*;
 use crate::probes;
 
-/// A value is never older than the age that the cache reports for it. A value with age `a` was the
-/// store's current value less than `a + 1` ticks ago.
-const AGE: &str = "reported age is an upper bound";
-/// No get returns a value older than the configured lifetime, unless its caller allowed that. Even
-/// then, the value is within the caller's bound.
-const BOUND: &str = "bounded staleness";
-/// An answer marked current is at least as new as the store's value when the call began.
-const CURRENT: &str = "current reads are not stale";
-/// Once a put is reported as invalidated at all caches, no later get returns an older value.
-const EVERYWHERE: &str = "acknowledged invalidation is complete";
-/// No get at a cache returns an older value than an earlier get there.
-const NEVER_BACK: &str = "a cache never goes back";
-/// The value that a get returns is the one that was put under the returned version.
-const WHAT_WAS_PUT: &str = "gets return written values";
-/// Each call gets at most one fitting answer, and a put succeeds only if it was stored. The answer
-/// is of the call's own kind, and comes at its own node. A call is refused exactly if its node is
-/// not a cache, or has too many calls in progress.
-const ANSWERS_FIT: &str = "answers fit their calls";
-/// No get waits for the store while its cache has a value that would serve it.
-const HITS: &str = "hits do not wait";
-/// Once faults end, every call at a live cache returns.
-const CALLS_RETURN: &str = "calls return";
+const AGE: Promise = Promise {
+    name: "reported age is an upper bound",
+    meaning: "A value is never older than the age that the cache reports for it.",
+    // A value with age `a` was the store's current value less than `a + 1` ticks ago.
+};
+const BOUND: Promise = Promise {
+    name: "bounded staleness",
+    meaning: "No get returns a value older than the configured lifetime, unless its caller \
+        allowed that.",
+    // Even then, the value is within the caller's bound.
+};
+const CURRENT: Promise = Promise {
+    name: "current reads are not stale",
+    meaning: "An answer marked current is at least as new as the store's value when the call \
+        began.",
+};
+const EVERYWHERE: Promise = Promise {
+    name: "acknowledged invalidation is complete",
+    meaning: "Once a put is reported as invalidated at all caches, no later get returns an older \
+        value.",
+};
+const NEVER_BACK: Promise = Promise {
+    name: "a cache never goes back",
+    meaning: "No get at a cache returns an older value than an earlier get there.",
+};
+const WHAT_WAS_PUT: Promise = Promise {
+    name: "gets return written values",
+    meaning: "The value that a get returns is the one that was put under the returned version.",
+};
+const ANSWERS_FIT: Promise = Promise {
+    name: "answers fit their calls",
+    meaning: "Each call gets at most one fitting answer, and a put succeeds only if it was \
+        stored.",
+    // The answer is of the call's own kind, and comes at its own node. A call is refused exactly if
+    // its node is not a cache, or has too many calls in progress.
+};
+const HITS: Promise = Promise {
+    name: "hits do not wait",
+    meaning: "No get waits for the store while its cache has a value that would serve it.",
+};
+const CALLS_RETURN: Promise = Promise {
+    name: "calls return",
+    meaning: "Once faults end, every call at a live cache returns.",
+};
 
-/// The store executes a put exactly once, even if a later put of its cache arrives first.
-const OVERTAKEN: &str = "an overtaken put is executed";
+const OVERTAKEN: Promise = Promise {
+    name: "an overtaken put is executed",
+    meaning: "The store executes a put exactly once, even if a later put of its cache arrives \
+        first.",
+};
 
 const STORE: NodeId = NodeId(0);
 const KEY: &str = "k";
@@ -300,10 +325,7 @@ pub fn protocol() -> Suite {
             }),
         ],
     }
-    .explained(
-        &[include_str!("mod.rs"), include_str!("served.rs")],
-        include_str!("narrations.md"),
-    )
+    .narrated(include_str!("narrations.md"))
 }
 
 fn worlds() -> Vec<Check> {

@@ -15,13 +15,19 @@ use super::{
 use crate::prelude::*;
 use crate::probes::{self, CALL_ID, Probe};
 
-/// While a cut lasts, all calls end, and each cache that reaches the store can put.
-const SERVES: &str = "serves while a cut lasts";
-/// Once calls stop, all cached values, fetches, calls and invalidations are freed, even while a cut
-/// lasts.
-const FREED: &str = "cached values are freed";
-/// A call never restarts the timer by which a cache ages its values and fetches.
-const STEADY_TICKS: &str = "ticks are not postponed";
+const SERVES: Promise = Promise {
+    name: "serves while a cut lasts",
+    meaning: "While a cut lasts, all calls end, and each cache that reaches the store can put.",
+};
+const FREED: Promise = Promise {
+    name: "cached values are freed",
+    meaning: "Once calls stop, all cached values, fetches, calls and invalidations are freed, \
+        even while a cut lasts.",
+};
+const STEADY_TICKS: Promise = Promise {
+    name: "ticks are not postponed",
+    meaning: "A call never restarts the timer by which a cache ages its values and fetches.",
+};
 
 const KEPT_TICKS: u32 = 2;
 /// A get of the current value that falls back to any cached value if the store does not answer.

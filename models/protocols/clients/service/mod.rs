@@ -23,37 +23,69 @@ use history::{Breaker, History, Reached};
 
 use crate::prelude::*;
 
-/// No request is executed twice, and every executed request was made by a client.
-const DONE_ONCE: &str = "executed at most once";
-/// Every answer to a request has the result of its one execution.
-const ONE_RESULT: &str = "one result";
-/// A different request with the same id is refused and not executed.
-const ONE_REQUEST: &str = "one request per id";
-/// A request that the server has declined as impossible is not executed, then or later.
-const DECLINED: &str = "declined requests are not executed";
-/// While the breaker is open, no attempt is sent.
-const OPEN: &str = "open means no attempt";
-/// A half-open breaker has only a bounded number of trial attempts in progress. Only the attempts
-/// of the present generation count.
-const FEW_PROBES: &str = "probes are bounded";
-/// Only an attempt admitted since the breaker last became half open may close it. Such an attempt
-/// has the present generation.
-const CLOSED_BY: &str = "closed by its own generation";
-/// No tenant has more calls in progress than its share.
-const SHARES: &str = "shares are kept";
-/// The bulkhead refuses (sheds) a tenant's call only if that tenant's own share is used up.
-const NOBODY_SHED: &str = "tenants are isolated";
-/// A caller makes no more retries than its budget pays for. The budget consists of its initial
-/// savings, an amount for each new call, and periodic grants.
-const PAID: &str = "retries are paid for";
-/// Once faults end, the retry budget grows until it can pay for a retry.
-const FILLS: &str = "the budget fills";
-/// Once faults end, every call at a live caller ends.
-const CALLS_RETURN: &str = "calls return";
-/// Once faults end, all calls end, the bulkhead empties, and the breaker admits an attempt.
-const NOTHING_LEFT: &str = "no permit leaks";
-/// While a cut lasts, all calls end, and a caller that reaches the server gets a result.
-const SERVES: &str = "serves while a cut lasts";
+const DONE_ONCE: Promise = Promise {
+    name: "executed at most once",
+    meaning: "No request is executed twice, and every executed request was made by a client.",
+};
+const ONE_RESULT: Promise = Promise {
+    name: "one result",
+    meaning: "Every answer to a request has the result of its one execution.",
+};
+const ONE_REQUEST: Promise = Promise {
+    name: "one request per id",
+    meaning: "A different request with the same id is refused and not executed.",
+};
+const DECLINED: Promise = Promise {
+    name: "declined requests are not executed",
+    meaning: "A request that the server has declined as impossible is not executed, then or \
+        later.",
+};
+const OPEN: Promise = Promise {
+    name: "open means no attempt",
+    meaning: "While the breaker is open, no attempt is sent.",
+};
+const FEW_PROBES: Promise = Promise {
+    name: "probes are bounded",
+    meaning: "A half-open breaker has only a bounded number of trial attempts in progress.",
+    // Only the attempts of the present generation count.
+};
+const CLOSED_BY: Promise = Promise {
+    name: "closed by its own generation",
+    meaning: "Only an attempt admitted since the breaker last became half open may close it.",
+    // Such an attempt has the present generation.
+};
+const SHARES: Promise = Promise {
+    name: "shares are kept",
+    meaning: "No tenant has more calls in progress than its share.",
+};
+const NOBODY_SHED: Promise = Promise {
+    name: "tenants are isolated",
+    meaning: "The bulkhead refuses (sheds) a tenant's call only if that tenant's own share is \
+        used up.",
+};
+const PAID: Promise = Promise {
+    name: "retries are paid for",
+    meaning: "A caller makes no more retries than its budget pays for.",
+    // The budget consists of its initial savings, an amount for each new call, and periodic grants.
+};
+const FILLS: Promise = Promise {
+    name: "the budget fills",
+    meaning: "Once faults end, the retry budget grows until it can pay for a retry.",
+};
+const CALLS_RETURN: Promise = Promise {
+    name: "calls return",
+    meaning: "Once faults end, every call at a live caller ends.",
+};
+const NOTHING_LEFT: Promise = Promise {
+    name: "no permit leaks",
+    meaning: "Once faults end, all calls end, the bulkhead empties, and the breaker admits an \
+        attempt.",
+};
+const SERVES: Promise = Promise {
+    name: "serves while a cut lasts",
+    meaning: "While a cut lasts, all calls end, and a caller that reaches the server gets a \
+        result.",
+};
 
 const SERVER: NodeId = NodeId(0);
 
@@ -403,7 +435,7 @@ pub fn protocol() -> Suite {
             .collect(),
         soundness_checks: soundness_checks(),
     }
-    .explained(&[include_str!("mod.rs")], include_str!("narrations.md"))
+    .narrated(include_str!("narrations.md"))
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]

@@ -107,13 +107,7 @@ pub fn protocol() -> Suite {
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: soundness_checks(),
     }
-    .explained(
-        &[
-            include_str!("properties.rs"),
-            include_str!("../two_phase_commit/mod.rs"),
-        ],
-        include_str!("narrations.md"),
-    )
+    .narrated(include_str!("narrations.md"))
 }
 
 fn worlds() -> Vec<Check> {

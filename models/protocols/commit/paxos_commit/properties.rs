@@ -15,8 +15,10 @@ use crate::two_phase_commit::{
     with_properties,
 };
 
-/// A participant remembers each transaction for which it voted yes.
-pub(super) const VOTES_KEPT: &str = "yes votes are kept";
+pub(super) const VOTES_KEPT: Promise = Promise {
+    name: "yes votes are kept",
+    meaning: "A participant remembers each transaction for which it voted yes.",
+};
 
 /// The maximum number of timers that may fire between the last fault and the goal of a progress
 /// property. For each of two transactions, a coordinator resends its requests up to twenty times

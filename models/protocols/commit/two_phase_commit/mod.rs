@@ -27,32 +27,60 @@ use crate::prelude::*;
 use script::Op::Transact;
 use script::Script;
 
-/// No two nodes decide differently.
-pub(crate) const AC1: &str = "AC1 agreement";
-/// A commit is decided only if every participant voted yes.
-pub(crate) const AC2: &str = "AC2 unanimity";
-/// An abort is decided only after a vote of no, a timeout or a crash.
-pub(crate) const AC3: &str = "AC3 no abort without a cause";
-/// A node that has decided neither changes its decision nor votes again.
-pub(crate) const AC4: &str = "AC4 decisions are stable";
-/// Every participant that stays up decides, whichever nodes stay down.
-pub(crate) const AC5: &str = "AC5 non-blocking";
-/// No two transactions that are in doubt at a node write the same key there.
-pub(crate) const ONE_LOCK: &str = "one lock per key";
-/// Two transactions that conflict at two nodes take effect in the same order at both.
-pub(crate) const ONE_ORDER: &str = "one order";
-/// No participant votes yes on a key while its application's veto holds.
-const VETO: &str = "a veto makes a participant vote no";
-/// A read at a participant finds a value exactly if some node has decided to commit one.
-const READS: &str = "a read sees what has committed";
-/// Once faults end, every participant decides, and no key stays locked.
-pub(crate) const FINISHED: &str = "transactions finish";
-/// On every fair run every participant decides, and no key stays locked.
-const TERMINATION: &str = "termination";
-/// Once faults end, every call at a live node returns.
-pub(crate) const CALLS_RETURN: &str = "calls return";
-/// While a cut lasts, the nodes connected to a majority decide, and commit a new transaction.
-pub(crate) const UNDER_CUTS: &str = "decides while a cut lasts";
+pub(crate) const AC1: Promise = Promise {
+    name: "AC1 agreement",
+    meaning: "No two nodes decide differently.",
+};
+pub(crate) const AC2: Promise = Promise {
+    name: "AC2 unanimity",
+    meaning: "A commit is decided only if every participant voted yes.",
+};
+pub(crate) const AC3: Promise = Promise {
+    name: "AC3 no abort without a cause",
+    meaning: "An abort is decided only after a vote of no, a timeout or a crash.",
+};
+pub(crate) const AC4: Promise = Promise {
+    name: "AC4 decisions are stable",
+    meaning: "A node that has decided neither changes its decision nor votes again.",
+};
+pub(crate) const AC5: Promise = Promise {
+    name: "AC5 non-blocking",
+    meaning: "Every participant that stays up decides, whichever nodes stay down.",
+};
+pub(crate) const ONE_LOCK: Promise = Promise {
+    name: "one lock per key",
+    meaning: "No two transactions that are in doubt at a node write the same key there.",
+};
+pub(crate) const ONE_ORDER: Promise = Promise {
+    name: "one order",
+    meaning: "Two transactions that conflict at two nodes take effect in the same order at both.",
+};
+const VETO: Promise = Promise {
+    name: "a veto makes a participant vote no",
+    meaning: "No participant votes yes on a key while its application's veto holds.",
+};
+const READS: Promise = Promise {
+    name: "a read sees what has committed",
+    meaning: "A read at a participant finds a value exactly if some node has decided to commit \
+        one.",
+};
+pub(crate) const FINISHED: Promise = Promise {
+    name: "transactions finish",
+    meaning: "Once faults end, every participant decides, and no key stays locked.",
+};
+const TERMINATION: Promise = Promise {
+    name: "termination",
+    meaning: "On every fair run every participant decides, and no key stays locked.",
+};
+pub(crate) const CALLS_RETURN: Promise = Promise {
+    name: "calls return",
+    meaning: "Once faults end, every call at a live node returns.",
+};
+pub(crate) const UNDER_CUTS: Promise = Promise {
+    name: "decides while a cut lasts",
+    meaning: "While a cut lasts, the nodes connected to a majority decide, and commit a new \
+        transaction.",
+};
 
 /// The maximum number of timers that may fire between the last fault and the goal of a progress
 /// property. It covers the inquiries of each node in doubt, the retries of each decision, and the
@@ -376,7 +404,7 @@ pub fn protocol() -> Suite {
             .collect(),
         soundness_checks: soundness_checks(),
     }
-    .explained(&[include_str!("mod.rs")], include_str!("narrations.md"))
+    .narrated(include_str!("narrations.md"))
 }
 
 fn worlds() -> Vec<Check> {

@@ -16,9 +16,15 @@ use quorate_values::wall_clock::Comparison;
 use crate::pbft::{Symbolic, picture};
 use crate::prelude::*;
 
-/// No correct replica executes a request whose time is far enough ahead to expire a live key.
-const NO_FUTURE: &str = "no time from the future is executed";
-const SERVED: &str = "members with right clocks are served";
+const NO_FUTURE: Promise = Promise {
+    name: "no time from the future is executed",
+    meaning: "No correct replica executes a request whose time is far enough ahead to expire a \
+        live key.",
+};
+const SERVED: Promise = Promise {
+    name: "members with right clocks are served",
+    meaning: "Once faults end, the members whose clocks are right have their requests served.",
+};
 
 const REAL_TIME: u64 = 100;
 const TOLERANCE: u64 = 10;

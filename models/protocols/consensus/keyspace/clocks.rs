@@ -12,12 +12,20 @@ use quorate_values::wall_clock::{Comparison, Message, Witnesses};
 
 use crate::prelude::*;
 
-/// While most clocks are right at every moment, no member puts a wrong time into the log.
-const STAMPS_NOTHING: &str = "a minority of wrong clocks stamps nothing";
-/// The error of one clock does not reach the log, even if it is within the tolerance.
-const OUTVOTED: &str = "one clock does not move the time";
-/// Once faults end, a member stamps times if its clock is right, and otherwise does not.
-const SERVE: &str = "members with right clocks serve, and no others";
+const STAMPS_NOTHING: Promise = Promise {
+    name: "a minority of wrong clocks stamps nothing",
+    meaning: "While most clocks are right at every moment, no member puts a wrong time into the \
+        log.",
+};
+const OUTVOTED: Promise = Promise {
+    name: "one clock does not move the time",
+    meaning: "The error of one clock does not reach the log, even if it is within the tolerance.",
+};
+const SERVE: Promise = Promise {
+    name: "members with right clocks serve, and no others",
+    meaning: "Once faults end, a member stamps times if its clock is right, and otherwise does \
+        not.",
+};
 
 /// The real time, which is constant. Only the uptime of n0 advances, by 1 with each round of
 /// probes.

@@ -11,12 +11,16 @@ use super::script::Op::SetWithDeadline;
 use super::{Client, Model, raft};
 use crate::prelude::*;
 
-/// After a key's deadline, any later write removes that key at every running member. A command on
-/// another key removes all of its rows, after any failure that Raft tolerates.
-pub(super) const FREED: &str = "expired keys are freed";
-/// While some links stay down, members that reach the leader still free expired keys. This is
-/// required of the members that are connected to every possible leader.
-pub(super) const FREED_UNDER_CUTS: &str = "expired keys are freed while a cut lasts";
+pub(super) const FREED: Promise = Promise {
+    name: "expired keys are freed",
+    meaning: "After a key's deadline, any later write removes that key at every running member.",
+    // A command on another key removes all of its rows, after any failure that Raft tolerates.
+};
+pub(super) const FREED_UNDER_CUTS: Promise = Promise {
+    name: "expired keys are freed while a cut lasts",
+    meaning: "While some links stay down, members that reach the leader still free expired keys.",
+    // This is required of the members that are connected to every possible leader.
+};
 
 type Member = Variant<Server>;
 

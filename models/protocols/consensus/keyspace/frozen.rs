@@ -21,10 +21,15 @@ use super::history::{DRIFT, NOT_EARLY, TIME_TO_LIVE};
 use super::{FAR_OFF, lock};
 use crate::prelude::*;
 
-/// A command that involves no deadline is executed whatever the clocks show. Such a command sets no
-/// deadline, and its key has none.
-const ONLY_TIMED: &str = "only what depends on time is refused";
-const STAMPED: &str = "every batch is stamped";
+const ONLY_TIMED: Promise = Promise {
+    name: "only what depends on time is refused",
+    meaning: "A command that involves no deadline is executed whatever the clocks show.",
+    // Such a command sets no deadline, and its key has none.
+};
+const STAMPED: Promise = Promise {
+    name: "every batch is stamped",
+    meaning: "Once faults end, each batch of requests gets its time stamp.",
+};
 
 const FROZEN: NodeId = NodeId(0);
 /// The number of rounds of probes during the search.

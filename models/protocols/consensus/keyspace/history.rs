@@ -3,8 +3,10 @@
 use std::collections::BTreeSet;
 use std::fmt;
 
-use quorate_checker::ghost::{Ghost, Violations};
+use quorate_checker::ghost::Ghost;
 use quorate_checker::histories::{self, Limits, OperationId, check_function};
+use quorate_checker::property::Promise;
+use quorate_checker::property::Violations;
 use quorate_checker::variant::Variant;
 use quorate_consensus::pbft::{self, Pbft};
 use quorate_consensus::raft::server::{Call, Event, Server};
@@ -16,17 +18,28 @@ use quorate_values::transaction::{Action, Outcome};
 use super::specification::Keys;
 use crate::pbft::Symbolic;
 
-/// Each transaction takes effect at one instant between its call and its reply. The exceptions are
-/// a transaction that is refused, and one whose watched key was written before that instant.
-pub(super) const LINEARIZABLE: &str = "linearizable";
-/// A key lasts for its whole time to live, minus the allowed difference of the clocks. Every read
-/// finds the key until that time has passed since the write was sent.
-pub(super) const NOT_EARLY: &str = "no key expires early";
-/// No read finds a key after its time to live, plus the allowed difference of the clocks. The time
-/// counts from the write's reply to the read's call.
-pub(super) const NOT_LATE: &str = "no key outlives its deadline";
-/// Once a read has missed the key, no read that is sent afterwards finds the key.
-pub(super) const STAYS_EXPIRED: &str = "expired keys stay expired";
+pub(super) const LINEARIZABLE: Promise = Promise {
+    name: "linearizable",
+    meaning: "Each transaction takes effect at one instant between its call and its reply.",
+    // The exceptions are a transaction that is refused, and one whose watched key was written
+    // before that instant.
+};
+pub(super) const NOT_EARLY: Promise = Promise {
+    name: "no key expires early",
+    meaning: "A key lasts for its whole time to live, minus the allowed difference of the \
+        clocks.",
+    // Every read finds the key until that time has passed since the write was sent.
+};
+pub(super) const NOT_LATE: Promise = Promise {
+    name: "no key outlives its deadline",
+    meaning: "No read finds a key after its time to live, plus the allowed difference of the \
+        clocks.",
+    // The time counts from the write's reply to the read's call.
+};
+pub(super) const STAYS_EXPIRED: Promise = Promise {
+    name: "expired keys stay expired",
+    meaning: "Once a read has missed the key, no read that is sent afterwards finds the key.",
+};
 
 pub(super) const TIME_TO_LIVE: u64 = 10;
 /// The largest difference of two clocks.

@@ -27,6 +27,7 @@ use quorate_checker::calls::RETURNS;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::prefix::{N0, N1, Pattern, PrefixStep, client_calls, deliver, fire, pattern};
+use quorate_checker::property::Promise;
 use quorate_checker::scope::observed;
 use quorate_checker::state::nobody_waits;
 use quorate_checker::variant::{Modification, Variant};
@@ -51,13 +52,18 @@ use script::Op::{
 use script::Script;
 pub use specification::Keys as Specification;
 
-/// A committed entry is on the disks of a majority. This holds for the entry at each member's
-/// commit index, although leaders send entries before they write them.
-const DURABLE: &str = "committed entries are durable";
+const DURABLE: Promise = Promise {
+    name: "committed entries are durable",
+    meaning: "A committed entry is on the disks of a majority.",
+    // This holds for the entry at each member's commit index, although leaders send entries before
+    // they write them.
+};
 
-/// Of two clients that ask for a lock at the same time, at most one gets it. The time is the real
-/// time.
-const ONE_HOLDER: &str = "a lock has one holder";
+const ONE_HOLDER: Promise = Promise {
+    name: "a lock has one holder",
+    meaning: "Of two clients that ask for a lock at the same time, at most one gets it.",
+    // The time is the real time.
+};
 
 /// The error of a clock from which on the other members do not confirm it.
 const FAR_OFF: u64 = 2 * TIME_TO_LIVE;
@@ -638,16 +644,5 @@ pub fn protocol() -> Suite {
     protocol.bugs.extend(frozen::bugs());
     protocol.worlds.extend(agreed_time::worlds());
     protocol.bugs.extend(agreed_time::bugs());
-    protocol.explained(
-        &[
-            include_str!("agreed_time.rs"),
-            include_str!("clocks.rs"),
-            include_str!("expired.rs"),
-            include_str!("frozen.rs"),
-            include_str!("history.rs"),
-            include_str!("mod.rs"),
-            include_str!("replica.rs"),
-        ],
-        include_str!("narrations.md"),
-    )
+    protocol.narrated(include_str!("narrations.md"))
 }

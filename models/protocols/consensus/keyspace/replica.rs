@@ -25,19 +25,33 @@ use super::specification::{Keys, Session, Sessions, is_write};
 use crate::kv::OneStore;
 use crate::prelude::*;
 
-/// The replica gives each command the reply that a simple sequential specification gives.
-pub(super) const REPLIES: &str = "replies are as specified";
-/// The replica has the values, deadlines and sessions of the specification, and stores nothing
-/// else.
-pub(super) const CONTENTS: &str = "contents are as specified";
-/// The size estimates by which messages are split are upper bounds on the encoded sizes.
-pub(super) const SIZES: &str = "sizes bound encodings";
-/// A watch stays valid until its key is written or too many newer watches displace it. A check of a
-/// stamp aborts only if, since the latest watch that returned the stamp, the key was written or
-/// `watches_max` further watches were made.
-pub(super) const WATCH_LASTS: &str = "no watch ends early";
-/// The number of watched keys never exceeds its limit. At most `watches_max` keys have a stamp.
-pub(super) const WATCHES_BOUNDED: &str = "watches are bounded";
+pub(super) const REPLIES: Promise = Promise {
+    name: "replies are as specified",
+    meaning: "The replica gives each command the reply that a simple sequential specification \
+        gives.",
+};
+pub(super) const CONTENTS: Promise = Promise {
+    name: "contents are as specified",
+    meaning: "The replica has the values, deadlines and sessions of the specification, and \
+        stores nothing else.",
+};
+pub(super) const SIZES: Promise = Promise {
+    name: "sizes bound encodings",
+    meaning: "The size estimates by which messages are split are upper bounds on the encoded \
+        sizes.",
+};
+pub(super) const WATCH_LASTS: Promise = Promise {
+    name: "no watch ends early",
+    meaning: "A watch stays valid until its key is written or too many newer watches displace \
+        it.",
+    // A check of a stamp aborts only if, since the latest watch that returned the stamp, the key
+    // was written or `watches_max` further watches were made.
+};
+pub(super) const WATCHES_BOUNDED: Promise = Promise {
+    name: "watches are bounded",
+    meaning: "The number of watched keys never exceeds its limit.",
+    // At most `watches_max` keys have a stamp.
+};
 
 /// The bytes of an encoded reply that [`Reply::bytes`] leaves out: the tags of enum variants, and
 /// one length.

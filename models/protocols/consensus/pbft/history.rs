@@ -2,7 +2,8 @@
 
 use std::fmt;
 
-use quorate_checker::ghost::{Ghost, Violations};
+use quorate_checker::ghost::Ghost;
+use quorate_checker::property::Violations;
 use quorate_checker::symmetry::Permutation;
 use quorate_checker::variant::Variant;
 use quorate_consensus::pbft::{Assignment, Batch, Call, Client, Digest, Event, Sequence, View};

@@ -23,6 +23,7 @@ use quorate_checker::action::Cut;
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::obsolete_messages as reduction;
+use quorate_checker::property::Promise;
 use quorate_checker::scope::{observed, of_clients};
 use quorate_checker::state::nobody_waits;
 use quorate_checker::tooling::AnyWorld;
@@ -67,44 +68,86 @@ use script::Op::{Get, Increment, Put};
 pub use simulation::SimulatedPbft;
 pub use symbolic::{Symbolic, empty_view_change, signed};
 
-/// No two correct replicas execute different batches at one sequence number.
-pub const AGREEMENT: &str = "Agreement";
-/// In one view, no two correct replicas prepare different batches at one sequence number.
-pub const UNIQUE: &str = "prepared certificates are unique";
-/// A replica skips no sequence number, and no request takes effect at two sequence numbers.
-pub const IN_ORDER: &str = "exactly once, in order";
-/// Every executed request was signed by its client.
-pub const VALIDITY: &str = "validity";
-/// Correct replicas that executed up to the same sequence number have equal stores.
-pub const ONE_STATE: &str = "one state";
-/// Enough correct replicas have executed up to a stable checkpoint.
-pub const STABLE: &str = "stable checkpoints are correct";
-/// A replica keeps no pre-prepare beyond its high watermark.
-pub const BOUNDED: &str = "the log is bounded";
-/// Clients see one store, on which each command takes effect once.
-pub const LINEARIZABLE: &str = "linearizable";
-/// Once faults end, every call returns.
-pub const EXECUTED: &str = "requests are executed";
-/// Once faults end, a new request is executed, even with as many replicas down as are tolerated.
-pub const SERVES: &str = "a quorum serves";
-/// If the last primary is correct, every call returns, in whatever order messages arrive and timers
-/// fire.
-pub const FAIR_RUNS: &str = "requests are executed on every fair run";
-/// A correct replica that stays up can finish sending any state that it has begun to send.
-pub const OUTLASTS: &str = "a state outlasts its transfer";
-/// A replica stores no more requests, batches, votes and states than its settings allow. None is
-/// larger than they allow, and a stable checkpoint frees what led to it.
-pub const MEMORY: &str = "memory is bounded";
-/// A primary limits the bytes of its batches in flight, and rarely repeats a long batch. It does
-/// not repeat one each time that its resend timer fires.
-pub const SPARES_LINKS: &str = "a primary does not flood its links";
-/// Whatever a client sends, correct replicas keep their view, and no request stays pending.
-pub const NOT_DEPOSED: &str = "no client deposes a correct primary";
-/// While some links stay down, replicas that still reach a quorum serve, and their views stop
-/// changing.
-pub const SERVES_DESPITE_CUT: &str = "serves while a cut lasts";
-/// Under a working primary, each replica returns to the shortest timeout, even if no client calls.
-pub const TIMEOUTS_SHRINK: &str = "timeouts shrink again";
+pub const AGREEMENT: Promise = Promise {
+    name: "Agreement",
+    meaning: "No two correct replicas execute different batches at one sequence number.",
+};
+pub const UNIQUE: Promise = Promise {
+    name: "prepared certificates are unique",
+    meaning: "In one view, no two correct replicas prepare different batches at one sequence \
+        number.",
+};
+pub const IN_ORDER: Promise = Promise {
+    name: "exactly once, in order",
+    meaning: "A replica skips no sequence number, and no request takes effect at two sequence \
+        numbers.",
+};
+pub const VALIDITY: Promise = Promise {
+    name: "validity",
+    meaning: "Every executed request was signed by its client.",
+};
+pub const ONE_STATE: Promise = Promise {
+    name: "one state",
+    meaning: "Correct replicas that executed up to the same sequence number have equal stores.",
+};
+pub const STABLE: Promise = Promise {
+    name: "stable checkpoints are correct",
+    meaning: "Enough correct replicas have executed up to a stable checkpoint.",
+};
+pub const BOUNDED: Promise = Promise {
+    name: "the log is bounded",
+    meaning: "A replica keeps no pre-prepare beyond its high watermark.",
+};
+pub const LINEARIZABLE: Promise = Promise {
+    name: "linearizable",
+    meaning: "Clients see one store, on which each command takes effect once.",
+};
+pub const EXECUTED: Promise = Promise {
+    name: "requests are executed",
+    meaning: "Once faults end, every call returns.",
+};
+pub const SERVES: Promise = Promise {
+    name: "a quorum serves",
+    meaning: "Once faults end, a new request is executed, even with as many replicas down as are \
+        tolerated.",
+};
+pub const FAIR_RUNS: Promise = Promise {
+    name: "requests are executed on every fair run",
+    meaning: "If the last primary is correct, every call returns, in whatever order messages \
+        arrive and timers fire.",
+};
+pub const OUTLASTS: Promise = Promise {
+    name: "a state outlasts its transfer",
+    meaning: "A correct replica that stays up can finish sending any state that it has begun to \
+        send.",
+};
+pub const MEMORY: Promise = Promise {
+    name: "memory is bounded",
+    meaning: "A replica stores no more requests, batches, votes and states than its settings \
+        allow.",
+    // None is larger than they allow, and a stable checkpoint frees what led to it.
+};
+pub const SPARES_LINKS: Promise = Promise {
+    name: "a primary does not flood its links",
+    meaning: "A primary limits the bytes of its batches in flight, and rarely repeats a long \
+        batch.",
+    // It does not repeat one each time that its resend timer fires.
+};
+pub const NOT_DEPOSED: Promise = Promise {
+    name: "no client deposes a correct primary",
+    meaning: "Whatever a client sends, correct replicas keep their view, and no request stays \
+        pending.",
+};
+pub const SERVES_DESPITE_CUT: Promise = Promise {
+    name: "serves while a cut lasts",
+    meaning: "While some links stay down, replicas that still reach a quorum serve, and their \
+        views stop changing.",
+};
+pub const TIMEOUTS_SHRINK: Promise = Promise {
+    name: "timeouts shrink again",
+    meaning: "Under a working primary, each replica returns to the shortest timeout, even if no \
+        client calls.",
+};
 
 const REPLACED: &str = "another batch is prepared in a later view";
 
@@ -446,7 +489,7 @@ pub fn protocol() -> Suite {
             .collect(),
         soundness_checks: soundness_checks(),
     }
-    .explained(&[include_str!("mod.rs")], include_str!("narrations.md"))
+    .narrated(include_str!("narrations.md"))
 }
 
 fn safety_worlds() -> Vec<Check> {

@@ -4,8 +4,10 @@
 
 use std::fmt;
 
-use quorate_checker::ghost::{Ghost, Violations};
+use quorate_checker::ghost::Ghost;
 use quorate_checker::histories::OperationId;
+use quorate_checker::property::Promise;
+use quorate_checker::property::Violations;
 use quorate_checker::symmetry::Permutation;
 use quorate_consensus::raft::{
     Application, Call, Command, Entry, Event, Index, KeyValues, Membership, Operation, Outcome,
@@ -16,13 +18,20 @@ use quorate_values::keyspace::Keyspace;
 
 use crate::kv;
 
-/// At most one leader is elected in a term. [`History`] remembers the leader of each term, and
-/// checks this at every `Event::Elected`.
-pub(super) const ELECTION_SAFETY: &str = "Election Safety";
-/// No two nodes apply different entries at one index.
-pub(super) const STATE_MACHINE_SAFETY: &str = "State Machine Safety";
-/// A leader decides to commit only by counting the copies of an entry of its own term.
-pub(super) const OWN_TERM: &str = "only entries of its own term are counted";
+pub(super) const ELECTION_SAFETY: Promise = Promise {
+    name: "Election Safety",
+    meaning: "At most one leader is elected in a term.",
+    // `History` remembers the leader of each term, and checks this at every `Event::Elected`.
+};
+pub(super) const STATE_MACHINE_SAFETY: Promise = Promise {
+    name: "State Machine Safety",
+    meaning: "No two nodes apply different entries at one index.",
+};
+pub(super) const OWN_TERM: Promise = Promise {
+    name: "only entries of its own term are counted",
+    meaning: "A leader decides to commit only by counting the copies of an entry of its own \
+        term.",
+};
 
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct TermLeader {

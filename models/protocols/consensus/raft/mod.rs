@@ -453,22 +453,7 @@ pub fn protocol() -> Suite {
         .flatten()
         .collect(),
     }
-    .explained(
-        &[
-            include_str!("history.rs"),
-            include_str!("properties.rs"),
-            include_str!("served/cuts.rs"),
-            include_str!("served/history.rs"),
-            include_str!("served/impossible.rs"),
-            include_str!("served/progress.rs"),
-            include_str!("served/promotion.rs"),
-            include_str!("served/properties.rs"),
-            include_str!("served/refusals.rs"),
-            include_str!("served/slow.rs"),
-            include_str!("snapshots.rs"),
-        ],
-        include_str!("narrations.md"),
-    )
+    .narrated(include_str!("narrations.md"))
 }
 
 /// Worlds with only elections and replication. Their sizes are those that published models of Raft

@@ -2,6 +2,7 @@
 
 use quorate_checker::clocks::{Timed, Timing};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::property::Promise;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Observed, Snapshot};
 use quorate_checker::world::World;
@@ -14,33 +15,63 @@ use super::Member;
 pub(super) use super::history::{ELECTION_SAFETY, OWN_TERM, STATE_MACHINE_SAFETY};
 use super::history::{History, TermLeader};
 
-/// A leader only appends to its log.
-pub(super) const LEADER_APPEND_ONLY: &str = "Leader Append-Only";
-/// Two logs that have an entry with the same index and term are equal up to it.
-pub(super) const LOG_MATCHING: &str = "Log Matching";
-/// An entry committed in a term is in the log of every leader of a later term.
-pub(super) const LEADER_COMPLETENESS: &str = "Leader Completeness";
-/// A majority of disks has every entry that a running node knows to be committed.
-pub(super) const SURVIVES: &str = "committed entries survive";
-/// A follower has every entry that the leader of its term believes it to have.
-pub(super) const MATCH_INDEX: &str = "match index is sound";
-/// Clients see one store, and each command takes effect once.
-pub(super) const LINEARIZABLE: &str = "linearizable";
-/// Once faults end, an elected leader commits its whole log, and every running member receives it.
-pub(super) const A_LEADER_COMMITS: &str = "a leader commits";
-/// Once elections have ended, a leader commits its log at all members. This holds in whatever order
-/// messages arrive and timers fire.
-pub(super) const FAIR_RUNS: &str = "logs converge on every fair run";
-/// The store of a running node, with its sessions, is the result of the committed entries.
-pub(super) const STORES: &str = "stores match the log";
-/// Any two nodes that could be elected need majorities that share a member.
-pub(super) const SECOND_MAJORITY: &str = "no second majority";
-/// Once faults end, a leader that transfers its leadership completes the transfer or gives it up.
-pub(super) const TRANSFER_ENDS: &str = "a transfer ends";
-/// One node that misses the leader cannot depose it while a majority still hears from it.
-pub(super) const NOT_DEPOSED: &str = "a healthy leader is not deposed";
-/// While a leader holds a lease, no other node is elected.
-pub(super) const LEASE_EXCLUSIVE: &str = "no other leader during a lease";
+pub(super) const LEADER_APPEND_ONLY: Promise = Promise {
+    name: "Leader Append-Only",
+    meaning: "A leader only appends to its log.",
+};
+pub(super) const LOG_MATCHING: Promise = Promise {
+    name: "Log Matching",
+    meaning: "Two logs that have an entry with the same index and term are equal up to it.",
+};
+pub(super) const LEADER_COMPLETENESS: Promise = Promise {
+    name: "Leader Completeness",
+    meaning: "An entry committed in a term is in the log of every leader of a later term.",
+};
+pub(super) const SURVIVES: Promise = Promise {
+    name: "committed entries survive",
+    meaning: "A majority of disks has every entry that a running node knows to be committed.",
+};
+pub(super) const MATCH_INDEX: Promise = Promise {
+    name: "match index is sound",
+    meaning: "A follower has every entry that the leader of its term believes it to have.",
+};
+pub(super) const LINEARIZABLE: Promise = Promise {
+    name: "linearizable",
+    meaning: "Clients see one store, and each command takes effect once.",
+};
+pub(super) const A_LEADER_COMMITS: Promise = Promise {
+    name: "a leader commits",
+    meaning: "Once faults end, an elected leader commits its whole log, and every running member \
+        receives it.",
+};
+pub(super) const FAIR_RUNS: Promise = Promise {
+    name: "logs converge on every fair run",
+    meaning: "Once elections have ended, a leader commits its log at all members.",
+    // This holds in whatever order messages arrive and timers fire.
+};
+pub(super) const STORES: Promise = Promise {
+    name: "stores match the log",
+    meaning: "The store of a running node, with its sessions, is the result of the committed \
+        entries.",
+};
+pub(super) const SECOND_MAJORITY: Promise = Promise {
+    name: "no second majority",
+    meaning: "Any two nodes that could be elected need majorities that share a member.",
+};
+pub(super) const TRANSFER_ENDS: Promise = Promise {
+    name: "a transfer ends",
+    meaning: "Once faults end, a leader that transfers its leadership completes the transfer or \
+        gives it up.",
+};
+pub(super) const NOT_DEPOSED: Promise = Promise {
+    name: "a healthy leader is not deposed",
+    meaning: "One node that misses the leader cannot depose it while a majority still hears from \
+        it.",
+};
+pub(super) const LEASE_EXCLUSIVE: Promise = Promise {
+    name: "no other leader during a lease",
+    meaning: "While a leader holds a lease, no other node is elected.",
+};
 
 /// A machine that contains a Raft member, so that the properties of this module apply to it.
 pub(super) trait HasRaft:

@@ -4,6 +4,7 @@
 use quorate_checker::check::{Check, SoundnessCheck};
 use quorate_checker::ghost::Ghost;
 use quorate_checker::prefix::{N0, N1, client_calls, deliver, pattern};
+use quorate_checker::property::Promise;
 use quorate_checker::scope::observed;
 use quorate_checker::variant::{Modification, Variant};
 use quorate_checker::world::kind;
@@ -20,8 +21,10 @@ use super::{
     drop_obsolete, obsolete, symmetric, world,
 };
 
-/// A leader keeps the entries that follow a snapshot while it sends that snapshot.
-const OUTLASTS: &str = "the log outlasts a snapshot transfer";
+const OUTLASTS: Promise = Promise {
+    name: "the log outlasts a snapshot transfer",
+    meaning: "A leader keeps the entries that follow a snapshot while it sends that snapshot.",
+};
 const INSTALLED: &str = "a snapshot is installed";
 
 /// A cluster that takes a snapshot after each entry, and sends it one piece (a value or a session)

@@ -448,5 +448,5 @@ pub fn protocol() -> Suite {
             }),
         ],
     }
-    .explained(&[include_str!("model.rs")], include_str!("narrations.md"))
+    .narrated(include_str!("narrations.md"))
 }

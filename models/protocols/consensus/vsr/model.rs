@@ -14,16 +14,24 @@ use quorate_values::kv::{Operation, Presence};
 
 use super::{abstraction, picture};
 
-/// A primary's log has every operation executed in its view or before, at the same position. See
-/// §8.1 of the paper.
-pub const SURVIVE: &str = "committed operations survive";
-/// Once faults end, all calls return, and all running replicas execute the same log in one view.
-/// This is not required if more than f replicas have failed.
-pub const PROGRESS: &str = "calls return and replicas catch up";
-/// While one link or replica is cut off, some primary stays in office and serves. The replicas that
-/// are connected to it execute its log and get their replies. Each replica that is connected to all
-/// possible primaries then serves a new call.
-pub const SERVES: &str = "serves while a cut lasts";
+pub const SURVIVE: Promise = Promise {
+    name: "committed operations survive",
+    meaning: "A primary's log has every operation executed in its view or before, at the same \
+        position.",
+    // See §8.1 of the paper.
+};
+pub const PROGRESS: Promise = Promise {
+    name: "calls return and replicas catch up",
+    meaning: "Once faults end, all calls return, and all running replicas execute the same log \
+        in one view.",
+    // This is not required if more than f replicas have failed.
+};
+pub const SERVES: Promise = Promise {
+    name: "serves while a cut lasts",
+    meaning: "While one link or replica is cut off, some primary stays in office and serves.",
+    // The replicas that are connected to it execute its log and get their replies. Each replica
+    // that is connected to all possible primaries then serves a new call.
+};
 /// The time within which the cluster must make progress once faults end.
 pub const PATIENCE: Duration = Duration::from_secs(10);
 

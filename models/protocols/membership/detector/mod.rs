@@ -14,13 +14,20 @@ use partially_synchronous::PartiallySynchronous;
 
 use crate::prelude::*;
 
-/// Once the detection time has passed, every live node permanently suspects a crashed node.
-const COMPLETENESS: &str = "strong completeness";
-/// A node wrongly suspects a live node only a bounded number of times. Each such mistake lengthens
-/// its timeout, until the timeout is long enough.
-const BOUNDED: &str = "mistakes are bounded";
-/// Once faults end, every live node comes to trust every other live node.
-const REVOKED: &str = "mistakes are revoked";
+const COMPLETENESS: Promise = Promise {
+    name: "strong completeness",
+    meaning: "Once the detection time has passed, every live node permanently suspects a crashed \
+        node.",
+};
+const BOUNDED: Promise = Promise {
+    name: "mistakes are bounded",
+    meaning: "A node wrongly suspects a live node only a bounded number of times.",
+    // Each such mistake lengthens its timeout, until the timeout is long enough.
+};
+const REVOKED: Promise = Promise {
+    name: "mistakes are revoked",
+    meaning: "Once faults end, every live node comes to trust every other live node.",
+};
 
 type Model = World<TimedCluster<PartiallySynchronous>, History>;
 
@@ -165,7 +172,7 @@ pub fn protocol() -> Suite {
         bugs: bugs(),
         soundness_checks: Vec::new(),
     }
-    .explained(&[include_str!("mod.rs")], include_str!("narrations.md"))
+    .narrated(include_str!("narrations.md"))
 }
 
 fn worlds() -> Vec<Check> {

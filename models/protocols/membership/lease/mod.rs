@@ -29,18 +29,32 @@ use crate::prelude::*;
 use script::Op::{Acquire, Renew, Write};
 use script::{Op, Script};
 
-/// No two nodes hold the lease at once, as long as clocks drift within the bound.
-const ONE_HOLDER: &str = "one holder at a time";
-/// Once a later holder has written, no earlier one writes.
-const NO_INTERLEAVING: &str = "holders do not interleave";
-/// A write is reported as written only if the resource has accepted it.
-const STORED: &str = "acknowledged writes were accepted";
-/// Once faults end, the only node that asks gets the lease, even if its holder has crashed.
-const PASSES_ON: &str = "a lease passes on";
-/// Once faults end, every call at a running node returns.
-const CALLS_RETURN: &str = "calls return";
-/// While a cut lasts, all calls and leases end, and a node that reaches the authority can acquire.
-const SERVES: &str = "serves while a cut lasts";
+const ONE_HOLDER: Promise = Promise {
+    name: "one holder at a time",
+    meaning: "No two nodes hold the lease at once, as long as clocks drift within the bound.",
+};
+const NO_INTERLEAVING: Promise = Promise {
+    name: "holders do not interleave",
+    meaning: "Once a later holder has written, no earlier one writes.",
+};
+const STORED: Promise = Promise {
+    name: "acknowledged writes were accepted",
+    meaning: "A write is reported as written only if the resource has accepted it.",
+};
+const PASSES_ON: Promise = Promise {
+    name: "a lease passes on",
+    meaning: "Once faults end, the only node that asks gets the lease, even if its holder has \
+        crashed.",
+};
+const CALLS_RETURN: Promise = Promise {
+    name: "calls return",
+    meaning: "Once faults end, every call at a running node returns.",
+};
+const SERVES: Promise = Promise {
+    name: "serves while a cut lasts",
+    meaning: "While a cut lasts, all calls and leases end, and a node that reaches the authority \
+        can acquire.",
+};
 
 type TimedLease = Timed<Variant<Lease>, Terms>;
 type Model = World<TimedLease, History>;
@@ -310,7 +324,7 @@ pub fn protocol() -> Suite {
             .collect(),
         soundness_checks: Vec::new(),
     }
-    .explained(&[include_str!("mod.rs")], include_str!("narrations.md"))
+    .narrated(include_str!("narrations.md"))
 }
 
 fn correct(name: &str, bounds: Bounds) -> Model {

@@ -12,6 +12,7 @@ use std::fmt;
 use quorate_checker::bounds::Bound;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::property::Promise;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Snapshot, nobody_waits};
 use quorate_checker::variant::{Make, Variant};
@@ -35,8 +36,10 @@ pub use simulation::SimulatedMembership;
 
 use bugs::Bug;
 
-/// The singleton service sees the same live members as SWIM.
-const SEES: &str = "the service has the view of SWIM";
+const SEES: Promise = Promise {
+    name: "the service has the view of SWIM",
+    meaning: "The singleton service sees the same live members as SWIM.",
+};
 
 const BELIEVED_DEAD: &str = "a running worker is believed dead";
 const BOTH_RUN: &str = "both are to run";
@@ -400,15 +403,7 @@ pub fn protocol() -> Suite {
         bugs: bugs().into_iter().chain(served::bugs()).collect(),
         soundness_checks: Vec::new(),
     }
-    .explained(
-        &[
-            include_str!("mod.rs"),
-            include_str!("served.rs"),
-            include_str!("../lease/mod.rs"),
-            include_str!("../singleton/mod.rs"),
-        ],
-        include_str!("narrations.md"),
-    )
+    .narrated(include_str!("narrations.md"))
 }
 
 fn worlds() -> Vec<Check> {

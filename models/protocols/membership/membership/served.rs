@@ -17,13 +17,21 @@ use super::{BELIEVED_DEAD, BOTH_RUN, Bounds, History, KEEP_LEASE, Model, RETRY, 
 use crate::prelude::*;
 use crate::singleton::{SERVES, linked_workers};
 
-/// Without a fault, the lowest worker renews its first lease forever, and nobody is suspected.
-const STABLE: &str = "a healthy cluster is stable";
-/// A worker that has taken over keeps its lease, even when a lower worker is able again. The
-/// successor renews the lease forever.
-const KEEPS: &str = "a successor keeps the service";
-/// Under every cut, a write that waits for the resource is answered.
-const WRITE_FREED: &str = "a pending write is freed";
+const STABLE: Promise = Promise {
+    name: "a healthy cluster is stable",
+    meaning: "Without a fault, the lowest worker renews its first lease forever, and nobody is \
+        suspected.",
+};
+const KEEPS: Promise = Promise {
+    name: "a successor keeps the service",
+    meaning: "A worker that has taken over keeps its lease, even when a lower worker is able \
+        again.",
+    // The successor renews the lease forever.
+};
+const WRITE_FREED: Promise = Promise {
+    name: "a pending write is freed",
+    meaning: "Under every cut, a write that waits for the resource is answered.",
+};
 
 /// The longest time from a cut until the service runs again: see [`Membership::new`].
 const FAILOVER: Duration = Duration::from_millis(3_100);

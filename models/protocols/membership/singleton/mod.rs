@@ -25,19 +25,32 @@ pub use history::History;
 use crate::prelude::*;
 pub(crate) use bugs::hold_without_lease;
 
-/// All accepted writes with the same token come from the same node.
-pub const ONE_WRITER: &str = "one writer per epoch";
-/// The resource never accepts a smaller token than one that it has accepted.
-pub const NEVER_FALL: &str = "accepted tokens never decrease";
-/// A node that has decided not to run the service accepts no write.
-const ASIDE: &str = "no service after stepping aside";
-/// Once the detectors see every node, the node that is first in line runs the service.
-pub const RUNS_AGAIN: &str = "the service runs again";
-/// A node that sees itself alone runs the service, unless the first node still does.
-const TAKES_OVER: &str = "a survivor takes over";
-/// While a cut lasts, a worker that reaches the authority and the resource keeps running the
-/// service.
-pub const SERVES: &str = "serves while a cut lasts";
+pub const ONE_WRITER: Promise = Promise {
+    name: "one writer per epoch",
+    meaning: "All accepted writes with the same token come from the same node.",
+};
+pub const NEVER_FALL: Promise = Promise {
+    name: "accepted tokens never decrease",
+    meaning: "The resource never accepts a smaller token than one that it has accepted.",
+};
+const ASIDE: Promise = Promise {
+    name: "no service after stepping aside",
+    meaning: "A node that has decided not to run the service accepts no write.",
+};
+pub const RUNS_AGAIN: Promise = Promise {
+    name: "the service runs again",
+    meaning: "Once the detectors see every node, the node that is first in line runs the \
+        service.",
+};
+const TAKES_OVER: Promise = Promise {
+    name: "a survivor takes over",
+    meaning: "A node that sees itself alone runs the service, unless the first node still does.",
+};
+pub const SERVES: Promise = Promise {
+    name: "serves while a cut lasts",
+    meaning: "While a cut lasts, a worker that reaches the authority and the resource keeps \
+        running the service.",
+};
 
 type Model = World<Variant<Singleton>, History>;
 
@@ -279,7 +292,7 @@ pub fn protocol() -> Suite {
         bugs: bugs(),
         soundness_checks: Vec::new(),
     }
-    .explained(&[include_str!("mod.rs")], include_str!("narrations.md"))
+    .narrated(include_str!("narrations.md"))
 }
 
 fn correct(name: &str, bounds: Bounds) -> Model {

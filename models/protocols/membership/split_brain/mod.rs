@@ -27,14 +27,23 @@ use synchronous::{Change, Cluster, Synchronous, TimedState};
 
 use crate::prelude::*;
 
-/// Once a node has taken over, no node outside its side serves.
-const ONE_SIDE: &str = "one side";
-/// A node that has stepped aside does not serve.
-const ASIDE: &str = "no service after stepping aside";
-/// If a cut lasts, the side that the strategy selects takes over, and all others step aside.
-const STAYS_ACTIVE: &str = "a side stays active";
-/// Once all nodes reach each other, every member serves.
-const REJOIN: &str = "rejoin";
+const ONE_SIDE: Promise = Promise {
+    name: "one side",
+    meaning: "Once a node has taken over, no node outside its side serves.",
+};
+const ASIDE: Promise = Promise {
+    name: "no service after stepping aside",
+    meaning: "A node that has stepped aside does not serve.",
+};
+const STAYS_ACTIVE: Promise = Promise {
+    name: "a side stays active",
+    meaning: "If a cut lasts, the side that the strategy selects takes over, and all others step \
+        aside.",
+};
+const REJOIN: Promise = Promise {
+    name: "rejoin",
+    meaning: "Once all nodes reach each other, every member serves.",
+};
 
 type Model = World<TimedCluster<Synchronous>, History>;
 
@@ -265,7 +274,7 @@ pub fn protocol() -> Suite {
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: Vec::new(),
     }
-    .explained(&[include_str!("mod.rs")], include_str!("narrations.md"))
+    .narrated(include_str!("narrations.md"))
 }
 
 fn correct(name: &str, bounds: Bounds) -> Model {

@@ -3,7 +3,9 @@
 
 use std::fmt;
 
-use quorate_checker::ghost::{Ghost, Violations};
+use quorate_checker::ghost::Ghost;
+use quorate_checker::property::Promise;
+use quorate_checker::property::Violations;
 use quorate_checker::symmetry::Permutation;
 use quorate_machine::{Map, NodeId, NodeSet};
 use quorate_membership::swim::{Event, MemberState, MemberStates, Status};
@@ -12,22 +14,36 @@ use super::Member;
 
 // The properties that the ghost checks as it observes events.
 
-/// A read of the view returns the states that the member's events have reported. Every call returns
-/// at once.
-pub(super) const ANSWERS: &str = "answers match the emitted view";
-/// No member suspects another before it has asked a third member to ping the target. This is
-/// required only if it knows a live third member.
-pub(super) const ASKED: &str = "indirect probes precede suspicion";
-/// Each boot and each refutation begins an incarnation that the member has never used before.
-pub(super) const FRESH: &str = "no two runs share an incarnation";
-/// No member counts twice towards the confirmation of a suspicion. A suspicion has fewer
-/// confirmations than there are members whose probes of the suspect failed.
-pub(super) const INDEPENDENT: &str = "confirmations are independent";
-/// A member believed dead is believed alive again only in a later incarnation.
-pub(super) const NO_REVIVAL: &str = "no revival by a stale alive";
-/// A member refutes a suspicion with a state that is newer than the suspected one. This holds even
-/// after a disk is lost, which is outside the specification.
-pub(super) const REFUTES: &str = "a refutation overrides its suspicion";
+pub(super) const ANSWERS: Promise = Promise {
+    name: "answers match the emitted view",
+    meaning: "A read of the view returns the states that the member's events have reported.",
+    // Every call returns at once.
+};
+pub(super) const ASKED: Promise = Promise {
+    name: "indirect probes precede suspicion",
+    meaning: "No member suspects another before it has asked a third member to ping the target.",
+    // This is required only if it knows a live third member.
+};
+pub(super) const FRESH: Promise = Promise {
+    name: "no two runs share an incarnation",
+    meaning: "Each boot and each refutation begins an incarnation that the member has never used \
+        before.",
+};
+pub(super) const INDEPENDENT: Promise = Promise {
+    name: "confirmations are independent",
+    meaning: "No member counts twice towards the confirmation of a suspicion.",
+    // A suspicion has fewer confirmations than there are members whose probes of the suspect
+    // failed.
+};
+pub(super) const NO_REVIVAL: Promise = Promise {
+    name: "no revival by a stale alive",
+    meaning: "A member believed dead is believed alive again only in a later incarnation.",
+};
+pub(super) const REFUTES: Promise = Promise {
+    name: "a refutation overrides its suspicion",
+    meaning: "A member refutes a suspicion with a state that is newer than the suspected one.",
+    // This holds even after a disk is lost, which is outside the specification.
+};
 
 /// The member states that events have reported, and the properties that were violated.
 #[derive(Clone, PartialEq, Eq, Hash, Default)]

@@ -270,10 +270,7 @@ pub fn protocol() -> Suite {
             .collect(),
         soundness_checks: soundness_checks(),
     }
-    .explained(
-        &[include_str!("history.rs"), include_str!("properties.rs")],
-        include_str!("narrations.md"),
-    )
+    .narrated(include_str!("narrations.md"))
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]

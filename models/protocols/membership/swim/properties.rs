@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_checker::action::Cut;
+use quorate_checker::property::Promise;
 use quorate_checker::scope::observed;
 use quorate_checker::state::{Snapshot, nobody_waits};
 use quorate_checker::variant::Make;
@@ -15,23 +16,38 @@ use super::history::History;
 pub(super) use super::history::{ANSWERS, ASKED, FRESH, INDEPENDENT, NO_REVIVAL, REFUTES};
 use super::{Member, Model, Setting};
 
-/// Once faults end, a member that crashed permanently is eventually declared dead by every other
-/// member.
-pub(super) const COMPLETENESS: &str = "strong completeness";
-/// Once faults end, all members come to believe each running member alive, in its present
-/// incarnation.
-pub(super) const CONVERGE: &str = "views converge";
-/// Once faults end, a member whose direct link to another is broken reaches it through a third.
-pub(super) const RELAY: &str = "helpers relay";
-/// Once faults end, all members believe a failed member dead within the promised detection time.
-/// The time is [`Swim::detection_ms_max`].
-pub(super) const IN_TIME: &str = "failures are detected in time";
-/// While a cut lasts, members believe those that they can reach alive, and the others dead. Members
-/// that are connected through a third count as reaching each other.
-pub(super) const RIGHT: &str = "views are right while a cut lasts";
-/// Once faults end, no member keeps an update or a suspicion forever, even if some member stays
-/// down.
-pub(super) const FREED: &str = "updates and suspicions are freed";
+pub(super) const COMPLETENESS: Promise = Promise {
+    name: "strong completeness",
+    meaning: "Once faults end, a member that crashed permanently is eventually declared dead by \
+        every other member.",
+};
+pub(super) const CONVERGE: Promise = Promise {
+    name: "views converge",
+    meaning: "Once faults end, all members come to believe each running member alive, in its \
+        present incarnation.",
+};
+pub(super) const RELAY: Promise = Promise {
+    name: "helpers relay",
+    meaning: "Once faults end, a member whose direct link to another is broken reaches it \
+        through a third.",
+};
+pub(super) const IN_TIME: Promise = Promise {
+    name: "failures are detected in time",
+    meaning: "Once faults end, all members believe a failed member dead within the promised \
+        detection time.",
+    // The time is `Swim::detection_ms_max`.
+};
+pub(super) const RIGHT: Promise = Promise {
+    name: "views are right while a cut lasts",
+    meaning: "While a cut lasts, members believe those that they can reach alive, and the others \
+        dead.",
+    // Members that are connected through a third count as reaching each other.
+};
+pub(super) const FREED: Promise = Promise {
+    name: "updates and suspicions are freed",
+    meaning: "Once faults end, no member keeps an update or a suspicion forever, even if some \
+        member stays down.",
+};
 
 pub(super) const REFUTED: &str = "somebody refutes";
 pub(super) const BELIEVED_DEAD: &str = "a member is believed dead";

@@ -16,6 +16,7 @@ use quorate_checker::calls::{
 };
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
 use quorate_checker::prefix::{N0, N1, N2};
+use quorate_checker::property::Promise;
 use quorate_checker::refinement::REFINES;
 use quorate_checker::scope::observed;
 use quorate_checker::tooling::AnyWorld;
@@ -34,11 +35,16 @@ use properties::{
 
 pub(crate) type Store = WorldOf<Cap>;
 
-/// Every live node answers, though a cut lasts. The consistent mode does not promise this.
-const AVAILABLE: &str = "available";
-/// The replies are linearizable, and every live node answers though a cut lasts. No mode promises
-/// this.
-const BOTH: &str = "linearizable and available";
+const AVAILABLE: Promise = Promise {
+    name: "available",
+    meaning: "Every live node answers, though a cut lasts.",
+    // The consistent mode does not promise this.
+};
+const BOTH: Promise = Promise {
+    name: "linearizable and available",
+    meaning: "The replies are linearizable, and every live node answers though a cut lasts.",
+    // No mode promises this.
+};
 
 /// The key of all calls, except in the worlds of two keys.
 const KEY: &str = "x";
@@ -290,10 +296,7 @@ pub fn protocol() -> Suite {
             SoundnessCheck::obsolete("obsolete in the available mode", ap_two_nodes),
         ],
     }
-    .explained(
-        &[include_str!("mod.rs"), include_str!("properties.rs")],
-        include_str!("narrations.md"),
-    )
+    .narrated(include_str!("narrations.md"))
 }
 
 // ---- Seeded bugs ----

@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_checker::action::Cut;
 use quorate_checker::calls::{Calls, LINEARIZABLE, MachineOf, OperationOf, SERVES_WHILE_CUT};
 use quorate_checker::histories::{Limits, Verdict, check_function};
+use quorate_checker::property::Promise;
 use quorate_checker::scope::observed;
 use quorate_checker::state::{Snapshot, nobody_waits};
 use quorate_machine::protocol::{Answer, Numbered};
@@ -14,28 +15,50 @@ use quorate_papers::cap::{Call, Cap, Disk, Key, Message, Record, Version};
 
 use super::{Store, abstraction, put};
 
-/// All records of a key that have the same version have the same value.
-pub(crate) const ONE_VALUE: &str = "a version names one value";
+pub(crate) const ONE_VALUE: Promise = Promise {
+    name: "a version names one value",
+    meaning: "All records of a key that have the same version have the same value.",
+};
 
-/// The record in each reply, or a newer one, is on the disks of a majority.
-pub(super) const ON_A_MAJORITY: &str = "a minority never acknowledges";
-/// Under each partial cut, every call is answered, refused or given up.
-pub(super) const ENDS_WHILE_CUT: &str = "every operation ends while a cut lasts";
+pub(super) const ON_A_MAJORITY: Promise = Promise {
+    name: "a minority never acknowledges",
+    meaning: "The record in each reply, or a newer one, is on the disks of a majority.",
+};
+pub(super) const ENDS_WHILE_CUT: Promise = Promise {
+    name: "every operation ends while a cut lasts",
+    meaning: "Under each partial cut, every call is answered, refused or given up.",
+};
 
-/// Every call is answered in the step that receives it.
-pub(super) const LOCALLY: &str = "answers locally";
-/// The record in each reply, or a newer one, is on the disk of the replying node.
-pub(super) const STAYS: &str = "acknowledged writes stay";
-/// A get returns what its client has written before, or something newer.
-pub(crate) const READ_YOUR_WRITES: &str = "read your writes";
-/// A get returns what its client has read before, or something newer.
-pub(super) const MONOTONIC_READS: &str = "reads of a client do not go back";
-/// A write gets a greater version than every record that its client has read or written.
-pub(super) const WRITES_ARE_NEWER: &str = "a write is newer than all that its client has seen";
-/// Once writes and faults end, all running nodes have the same records.
-pub(super) const CONVERGE: &str = "all copies converge";
-/// Under each partial cut, a record reaches every node to which a path of working links leads.
-pub(super) const SPREADS_WHILE_CUT: &str = "records spread while a cut lasts";
+pub(super) const LOCALLY: Promise = Promise {
+    name: "answers locally",
+    meaning: "Every call is answered in the step that receives it.",
+};
+pub(super) const STAYS: Promise = Promise {
+    name: "acknowledged writes stay",
+    meaning: "The record in each reply, or a newer one, is on the disk of the replying node.",
+};
+pub(crate) const READ_YOUR_WRITES: Promise = Promise {
+    name: "read your writes",
+    meaning: "A get returns what its client has written before, or something newer.",
+};
+pub(super) const MONOTONIC_READS: Promise = Promise {
+    name: "reads of a client do not go back",
+    meaning: "A get returns what its client has read before, or something newer.",
+};
+pub(super) const WRITES_ARE_NEWER: Promise = Promise {
+    name: "a write is newer than all that its client has seen",
+    meaning: "A write gets a greater version than every record that its client has read or \
+        written.",
+};
+pub(super) const CONVERGE: Promise = Promise {
+    name: "all copies converge",
+    meaning: "Once writes and faults end, all running nodes have the same records.",
+};
+pub(super) const SPREADS_WHILE_CUT: Promise = Promise {
+    name: "records spread while a cut lasts",
+    meaning: "Under each partial cut, a record reaches every node to which a path of working \
+        links leads.",
+};
 
 /// An operation is given up within 1.2 s. Anti-entropy crosses a link within a second, and a path
 /// among three nodes has at most two links.

@@ -178,10 +178,7 @@ pub fn protocol() -> Suite {
         bugs: seeded_bugs(),
         soundness_checks: Vec::new(),
     }
-    .explained(
-        &[include_str!("properties.rs")],
-        include_str!("narrations.md"),
-    )
+    .narrated(include_str!("narrations.md"))
 }
 
 fn seeded_bugs() -> Vec<Check> {

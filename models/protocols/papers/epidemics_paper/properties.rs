@@ -4,20 +4,33 @@ use std::time::Duration;
 
 use quorate_checker::action::Cut;
 use quorate_checker::calls::{Calls, MachineOf, WorldOf};
+use quorate_checker::property::Promise;
 use quorate_checker::state::Snapshot;
 use quorate_machine::{NodeId, NodeSet};
 use quorate_papers::epidemics::{Call, Epidemics, Key, ValueOf};
 
-/// A site keeps its client's last update of a key, unless another site's update replaces it.
-pub(super) const STAYS: &str = "an update stays until another replaces it";
-/// Once a client has seen a value replaced or deleted, its site never has that value again.
-pub(super) const NEVER_RETURNS: &str = "a replaced value never returns";
-/// Once updates and faults end, all running sites have the same database.
-pub(super) const CONVERGE: &str = "all sites converge";
-/// While a cut lasts, any two sites whose link works come to have the same database.
-pub(super) const CONVERGE_WHILE_CUT: &str = "connected sites converge while a cut lasts";
-/// Once updates and faults end, every site stops spreading rumors.
-pub(super) const DIE_OUT: &str = "rumors die out";
+pub(super) const STAYS: Promise = Promise {
+    name: "an update stays until another replaces it",
+    meaning: "A site keeps its client's last update of a key, unless another site's update \
+        replaces it.",
+};
+pub(super) const NEVER_RETURNS: Promise = Promise {
+    name: "a replaced value never returns",
+    meaning: "Once a client has seen a value replaced or deleted, its site never has that value \
+        again.",
+};
+pub(super) const CONVERGE: Promise = Promise {
+    name: "all sites converge",
+    meaning: "Once updates and faults end, all running sites have the same database.",
+};
+pub(super) const CONVERGE_WHILE_CUT: Promise = Promise {
+    name: "connected sites converge while a cut lasts",
+    meaning: "While a cut lasts, any two sites whose link works come to have the same database.",
+};
+pub(super) const DIE_OUT: Promise = Promise {
+    name: "rumors die out",
+    meaning: "Once updates and faults end, every site stops spreading rumors.",
+};
 
 /// About twenty cycles of anti-entropy. With random partners no time is certain to suffice, so this
 /// is a bound for the one sequence of outcomes that a quiet suffix follows.

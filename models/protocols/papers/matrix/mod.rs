@@ -27,6 +27,7 @@ use std::thread;
 use quorate_checker::calls::{LINEARIZABLE, RETURNS_ONCE};
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::engine::{Options, ignore_progress, search};
+use quorate_checker::property::Promise;
 use quorate_checker::scope::observed;
 use quorate_papers::cap::{Call, Cap, Level};
 
@@ -43,12 +44,18 @@ mod sequential;
 pub use refuted::{REFUTED, Refutation};
 pub use sequential::is_sequential;
 
-/// All calls take effect in one order, which keeps each client's own order.
-const SEQUENTIAL: &str = "sequential";
-/// Every live node answers, though the fault persists.
-const AVAILABLE: &str = "available";
-/// Once faults have ended, all copies become equal.
-const CONVERGENT: &str = "convergent";
+const SEQUENTIAL: Promise = Promise {
+    name: "sequential",
+    meaning: "All calls take effect in one order, which keeps each client's own order.",
+};
+const AVAILABLE: Promise = Promise {
+    name: "available",
+    meaning: "Every live node answers, though the fault persists.",
+};
+const CONVERGENT: Promise = Promise {
+    name: "convergent",
+    meaning: "Once faults have ended, all copies become equal.",
+};
 
 /// A fault besides those of the network, which loses and delays messages in every cell.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -340,10 +347,7 @@ pub fn protocol() -> Suite {
         bugs: bugs.collect(),
         soundness_checks: Vec::new(),
     }
-    .explained(
-        &[include_str!("mod.rs"), include_str!("../cap/properties.rs")],
-        include_str!("narrations.md"),
-    )
+    .narrated(include_str!("narrations.md"))
 }
 
 impl Matrix {

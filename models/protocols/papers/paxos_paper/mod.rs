@@ -16,8 +16,10 @@ use quorate_papers::paxos::{Call, Paxos, Phase, Timer, Value};
 pub use abstraction::SPECIFICATION;
 use bugs::Bug;
 
-/// No two processes have learned different values.
-const ONE_VALUE: &str = "only a single value is chosen";
+const ONE_VALUE: Promise = Promise {
+    name: "only a single value is chosen",
+    meaning: "No two processes have learned different values.",
+};
 
 /// The size of a world. Its network may always lose, repeat and reorder messages.
 #[derive(Clone, Copy, Debug)]
@@ -123,7 +125,7 @@ pub fn protocol() -> Suite {
             ONE_PROPOSER.world("one-proposer")
         })],
     }
-    .explained(&[include_str!("mod.rs")], include_str!("narrations.md"))
+    .narrated(include_str!("narrations.md"))
 }
 
 fn worlds() -> Vec<Check> {

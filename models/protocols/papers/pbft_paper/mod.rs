@@ -66,10 +66,7 @@ pub fn protocol() -> Suite {
         bugs: bugs().into_iter().chain(certificate_bugs()).collect(),
         soundness_checks: Vec::new(),
     }
-    .explained(
-        &[include_str!("properties.rs")],
-        include_str!("narrations.md"),
-    )
+    .narrated(include_str!("narrations.md"))
 }
 
 fn worlds() -> Vec<Check> {

@@ -11,10 +11,15 @@ use quorate_papers::pbft::{Digest, Durable, Operation, Pbft, Phase, Timer};
 use super::abstraction::refinement;
 use super::bounds::{Bounds, Timeouts, members};
 
-/// No two correct replicas execute different requests at one sequence number.
-pub const AGREEMENT: &str = "Agreement";
-/// Once faults end, a new call gets a reply, although the Byzantine replica stays silent.
-pub const SERVES: &str = "a quorum serves";
+pub const AGREEMENT: Promise = Promise {
+    name: "Agreement",
+    meaning: "No two correct replicas execute different requests at one sequence number.",
+};
+pub const SERVES: Promise = Promise {
+    name: "a quorum serves",
+    meaning: "Once faults end, a new call gets a reply, although the Byzantine replica stays \
+        silent.",
+};
 
 pub(super) type Model = WorldOf<Pbft>;
 type Nodes<'a> = [&'a NodeState<MachineOf<Pbft>>];

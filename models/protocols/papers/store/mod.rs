@@ -366,10 +366,7 @@ pub fn protocol() -> Suite {
             }),
         ],
     }
-    .explained(
-        &[include_str!("properties.rs")],
-        include_str!("narrations.md"),
-    )
+    .narrated(include_str!("narrations.md"))
 }
 
 fn worlds() -> Vec<Check> {

@@ -3,15 +3,22 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use quorate_checker::calls::{Calls, MachineOf, WorldOf};
+use quorate_checker::property::Promise;
 use quorate_checker::state::Snapshot;
 use quorate_papers::store::{Call, Key, Phase, Record, Role, Store, Term, Value};
 
-/// No two nodes lead the same term.
-pub(super) const ONE_LEADER: &str = "one leader per term";
-/// Each committed record, or a newer one, is on the disks of a majority.
-pub(super) const SURVIVES: &str = "committed writes survive";
-/// All records of a key that have the same term and version have the same value.
-pub(super) const ONE_VALUE: &str = "one value per version";
+pub(super) const ONE_LEADER: Promise = Promise {
+    name: "one leader per term",
+    meaning: "No two nodes lead the same term.",
+};
+pub(super) const SURVIVES: Promise = Promise {
+    name: "committed writes survive",
+    meaning: "Each committed record, or a newer one, is on the disks of a majority.",
+};
+pub(super) const ONE_VALUE: Promise = Promise {
+    name: "one value per version",
+    meaning: "All records of a key that have the same term and version have the same value.",
+};
 
 type View<'a> = Snapshot<'a, MachineOf<Store>, Calls<Store>>;
 

@@ -41,39 +41,75 @@ use crate::prelude::*;
 use script::Op::{Get, Put};
 use script::{Op, Script};
 
-/// No node delivers an update twice.
-pub const NO_DUPLICATION: &str = "no duplication";
-/// Every delivered update was sent, and no two updates have the same dot (origin and counter).
-pub const NO_CREATION: &str = "no creation";
-/// No node delivers an update before its causes.
-pub const CAUSAL_DELIVERY: &str = "causal delivery";
-/// The hold-back queue is bounded, and holds no update that was already delivered.
-pub const BOUNDED: &str = "bounded hold-back queue";
-/// No node holds back an update whose causes it has delivered.
-pub const NO_NEEDLESS_DELAY: &str = "no needless delay";
-/// A log forgets only updates that all members have delivered.
-pub const FORGOTTEN: &str = "only stable updates are truncated";
-/// Once faults end, all nodes deliver all updates, and then all logs are empty.
-pub const DELIVERY: &str = "everything is delivered everywhere";
-/// Once faults end, the nodes that are up deliver the same updates, even if another stays down.
-pub const SURVIVORS: &str = "survivors deliver the same updates";
-/// Once faults end, no call waits.
-pub const CALLS_RETURN: &str = "calls return";
-/// A get sees all earlier puts of its session.
-pub const READ_YOUR_WRITES: &str = "read your writes";
-/// A get sees all puts that earlier gets of its session saw.
-pub const MONOTONIC_READS: &str = "monotonic reads";
-/// A node delivers a put after the earlier puts of its session.
-pub const MONOTONIC_WRITES: &str = "monotonic writes";
-/// A node delivers a put after the puts that its session had read.
-pub const WRITES_FOLLOW_READS: &str = "writes follow reads";
-/// The histories of clients are causally consistent, with one order of concurrent puts.
-pub const CONVERGENT: &str = "causal convergence";
-/// While a cut lasts, members that a path still connects deliver the same updates, and a new one.
-const SERVES: &str = "serves while a cut lasts";
-/// While a cut lasts, all logs still become empty. This requires that a path of working links joins
-/// any two members.
-const FREED: &str = "logs are freed";
+pub const NO_DUPLICATION: Promise = Promise {
+    name: "no duplication",
+    meaning: "No node delivers an update twice.",
+};
+pub const NO_CREATION: Promise = Promise {
+    name: "no creation",
+    meaning: "Every delivered update was sent, and no two updates have the same dot (origin and \
+        counter).",
+};
+pub const CAUSAL_DELIVERY: Promise = Promise {
+    name: "causal delivery",
+    meaning: "No node delivers an update before its causes.",
+};
+pub const BOUNDED: Promise = Promise {
+    name: "bounded hold-back queue",
+    meaning: "The hold-back queue is bounded, and holds no update that was already delivered.",
+};
+pub const NO_NEEDLESS_DELAY: Promise = Promise {
+    name: "no needless delay",
+    meaning: "No node holds back an update whose causes it has delivered.",
+};
+pub const FORGOTTEN: Promise = Promise {
+    name: "only stable updates are truncated",
+    meaning: "A log forgets only updates that all members have delivered.",
+};
+pub const DELIVERY: Promise = Promise {
+    name: "everything is delivered everywhere",
+    meaning: "Once faults end, all nodes deliver all updates, and then all logs are empty.",
+};
+pub const SURVIVORS: Promise = Promise {
+    name: "survivors deliver the same updates",
+    meaning: "Once faults end, the nodes that are up deliver the same updates, even if another \
+        stays down.",
+};
+pub const CALLS_RETURN: Promise = Promise {
+    name: "calls return",
+    meaning: "Once faults end, no call waits.",
+};
+pub const READ_YOUR_WRITES: Promise = Promise {
+    name: "read your writes",
+    meaning: "A get sees all earlier puts of its session.",
+};
+pub const MONOTONIC_READS: Promise = Promise {
+    name: "monotonic reads",
+    meaning: "A get sees all puts that earlier gets of its session saw.",
+};
+pub const MONOTONIC_WRITES: Promise = Promise {
+    name: "monotonic writes",
+    meaning: "A node delivers a put after the earlier puts of its session.",
+};
+pub const WRITES_FOLLOW_READS: Promise = Promise {
+    name: "writes follow reads",
+    meaning: "A node delivers a put after the puts that its session had read.",
+};
+pub const CONVERGENT: Promise = Promise {
+    name: "causal convergence",
+    meaning: "The histories of clients are causally consistent, with one order of concurrent \
+        puts.",
+};
+const SERVES: Promise = Promise {
+    name: "serves while a cut lasts",
+    meaning: "While a cut lasts, members that a path still connects deliver the same updates, \
+        and a new one.",
+};
+const FREED: Promise = Promise {
+    name: "logs are freed",
+    meaning: "While a cut lasts, all logs still become empty.",
+    // This requires that a path of working links joins any two members.
+};
 
 const LYING_DISK: &str = "a disk loses acknowledged writes";
 
@@ -205,13 +241,7 @@ pub fn protocol() -> Suite {
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: soundness_checks(),
     }
-    .explained(
-        &[
-            include_str!("mod.rs"),
-            quorate_common_models::probes::SOURCE,
-        ],
-        include_str!("narrations.md"),
-    )
+    .narrated(include_str!("narrations.md"))
 }
 
 /// The step that resends updates. With two nodes it changes nothing: each node resends only its own

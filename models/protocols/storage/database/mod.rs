@@ -491,10 +491,7 @@ pub fn protocol() -> Suite {
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: soundness_checks.into_iter().flatten().collect(),
     }
-    .explained(
-        &[include_str!("properties.rs")],
-        include_str!("narrations.md"),
-    )
+    .narrated(include_str!("narrations.md"))
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]

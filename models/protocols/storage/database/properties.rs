@@ -5,58 +5,113 @@ use quorate_storage::database::{Cell, Database, Durable, Message, Stamp};
 use super::{Cluster, History, KEY};
 use crate::prelude::*;
 
-/// A read returns nothing older than any write that returned before the read began.
-pub(crate) const REGULAR: &str = "regular";
-/// A read returns nothing older than an earlier read returned.
-pub(crate) const MONOTONIC: &str = "reads do not go back";
-/// Every read quorum includes a replica that has the newest acknowledged write, or a newer write.
-pub(crate) const VISIBLE: &str = "acknowledged writes are visible";
-/// A write has one stamp, on every disk and in every message.
-pub(super) const ONE_VERSION: &str = "a write is one version";
-/// No node stores a key of which it is not a replica.
-pub(super) const PLACEMENT: &str = "only replicas have a key";
-pub(crate) const RETURN_ONCE: &str = "calls return at most once";
-/// Once faults end, every call returns.
-pub(super) const CALLS_RETURN: &str = "calls return";
-/// On every fair run, every call returns.
-pub(super) const RETURN_ON_FAIR_RUNS: &str = "calls return on every fair run";
-/// Once faults end a new call succeeds, even if a minority of the replicas fails permanently.
-pub(crate) const SERVED: &str = "new calls are served";
-/// While a cut lasts, every node that reaches a majority ends its calls and serves a new one.
-pub(crate) const SERVES_UNDER_CUTS: &str = "serves while a cut lasts";
-/// Once faults end, all replicas become equal.
-pub(crate) const CONVERGE: &str = "replicas converge";
-/// Once faults end, every write that began reaches all replicas.
-pub(crate) const HINTED: &str = "begun writes arrive";
-/// Once faults end, either all writes of a batch are at their replicas, or none of them is.
-pub(super) const WHOLE: &str = "batches are whole in the end";
-/// If two writes are concurrent, the values of both are kept.
-pub(super) const CONCURRENT_STAY: &str = "concurrent writes are kept";
-/// A read returns no value that was deleted before the read began.
-pub(crate) const DELETED_STAYS: &str = "deleted keys stay deleted";
-/// Once a replica has collected a tombstone, it never stores a value that the tombstone had
-/// deleted.
-pub(super) const SWEPT_STAYS: &str = "no resurrection at a replica";
-/// A write supersedes every write that returned before it began. The database does not guarantee
-/// this, because that would need synchronized clocks.
-pub(super) const NEWER_WINS: &str = "later writes win";
+pub(crate) const REGULAR: Promise = Promise {
+    name: "regular",
+    meaning: "A read returns nothing older than any write that returned before the read began.",
+};
+pub(crate) const MONOTONIC: Promise = Promise {
+    name: "reads do not go back",
+    meaning: "A read returns nothing older than an earlier read returned.",
+};
+pub(crate) const VISIBLE: Promise = Promise {
+    name: "acknowledged writes are visible",
+    meaning: "Every read quorum includes a replica that has the newest acknowledged write, or a \
+        newer write.",
+};
+pub(super) const ONE_VERSION: Promise = Promise {
+    name: "a write is one version",
+    meaning: "A write has one stamp, on every disk and in every message.",
+};
+pub(super) const PLACEMENT: Promise = Promise {
+    name: "only replicas have a key",
+    meaning: "No node stores a key of which it is not a replica.",
+};
+pub(crate) const RETURN_ONCE: Promise = Promise {
+    name: "calls return at most once",
+    meaning: "No call is answered twice.",
+};
+pub(super) const CALLS_RETURN: Promise = Promise {
+    name: "calls return",
+    meaning: "Once faults end, every call returns.",
+};
+pub(super) const RETURN_ON_FAIR_RUNS: Promise = Promise {
+    name: "calls return on every fair run",
+    meaning: "On every fair run, every call returns.",
+};
+pub(crate) const SERVED: Promise = Promise {
+    name: "new calls are served",
+    meaning: "Once faults end a new call succeeds, even if a minority of the replicas fails \
+        permanently.",
+};
+pub(crate) const SERVES_UNDER_CUTS: Promise = Promise {
+    name: "serves while a cut lasts",
+    meaning: "While a cut lasts, every node that reaches a majority ends its calls and serves a \
+        new one.",
+};
+pub(crate) const CONVERGE: Promise = Promise {
+    name: "replicas converge",
+    meaning: "Once faults end, all replicas become equal.",
+};
+pub(crate) const HINTED: Promise = Promise {
+    name: "begun writes arrive",
+    meaning: "Once faults end, every write that began reaches all replicas.",
+};
+pub(super) const WHOLE: Promise = Promise {
+    name: "batches are whole in the end",
+    meaning: "Once faults end, either all writes of a batch are at their replicas, or none of \
+        them is.",
+};
+pub(super) const CONCURRENT_STAY: Promise = Promise {
+    name: "concurrent writes are kept",
+    meaning: "If two writes are concurrent, the values of both are kept.",
+};
+pub(crate) const DELETED_STAYS: Promise = Promise {
+    name: "deleted keys stay deleted",
+    meaning: "A read returns no value that was deleted before the read began.",
+};
+pub(super) const SWEPT_STAYS: Promise = Promise {
+    name: "no resurrection at a replica",
+    meaning: "Once a replica has collected a tombstone, it never stores a value that the \
+        tombstone had deleted.",
+};
+pub(super) const NEWER_WINS: Promise = Promise {
+    name: "later writes win",
+    meaning: "A write supersedes every write that returned before it began.",
+    // The database does not guarantee this, because that would need synchronized clocks.
+};
 
-/// Transactions take effect at one moment between call and return.
-pub(crate) const LINEARIZABLE: &str = "linearizable";
-/// A transaction that timed out is either seen by every later transaction, or never takes effect. A
-/// transaction is later if it begins after the timeout.
-pub(crate) const SETTLED: &str = "strictly linearizable";
-/// A command and its retries all get the same reply, unless its request id has expired. A reply
-/// then says so.
-pub(super) const ONCE: &str = "a command has one result";
-/// The completion records (stored replies) of all replicas agree on when a command took effect.
-pub(super) const ONE_MOMENT: &str = "a command takes effect at one moment";
-/// A request id that is used for the first time is never refused as expired. That holds for an id
-/// of any age at a replica that has stored every version of the key.
-pub(super) const NEW: &str = "fresh request ids do not expire";
-/// No replica accepts a proposal of a value that is older than the tombstone that it has collected.
-/// Such a proposal could bring a deleted value back.
-pub(super) const GONE_STAYS: &str = "collected proposals are not resumed";
+pub(crate) const LINEARIZABLE: Promise = Promise {
+    name: "linearizable",
+    meaning: "Transactions take effect at one moment between call and return.",
+};
+pub(crate) const SETTLED: Promise = Promise {
+    name: "strictly linearizable",
+    meaning: "A transaction that timed out is either seen by every later transaction, or never \
+        takes effect.",
+    // A transaction is later if it begins after the timeout.
+};
+pub(super) const ONCE: Promise = Promise {
+    name: "a command has one result",
+    meaning: "A command and its retries all get the same reply, unless its request id has \
+        expired.",
+    // A reply then says so.
+};
+pub(super) const ONE_MOMENT: Promise = Promise {
+    name: "a command takes effect at one moment",
+    meaning: "The completion records (stored replies) of all replicas agree on when a command \
+        took effect.",
+};
+pub(super) const NEW: Promise = Promise {
+    name: "fresh request ids do not expire",
+    meaning: "A request id that is used for the first time is never refused as expired.",
+    // That holds for an id of any age at a replica that has stored every version of the key.
+};
+pub(super) const GONE_STAYS: Promise = Promise {
+    name: "collected proposals are not resumed",
+    meaning: "No replica accepts a proposal of a value that is older than the tombstone that it \
+        has collected.",
+    // Such a proposal could bring a deleted value back.
+};
 
 type View<'a, G = History> = Snapshot<'a, Variant<Database>, G>;
 

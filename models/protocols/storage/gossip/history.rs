@@ -4,7 +4,9 @@
 
 use std::fmt;
 
-use quorate_checker::ghost::{Ghost, Violations};
+use quorate_checker::ghost::Ghost;
+use quorate_checker::property::Promise;
+use quorate_checker::property::Violations;
 use quorate_machine::{CallId, Machine, Map, NodeId};
 use quorate_storage::gossip::{Call, Conflicts, Durable, Event, Gossip, Overwrites, Value};
 use quorate_values::clock::{Dot, Version};
@@ -13,13 +15,19 @@ use super::KEY;
 
 // The properties that the ghost checks as it observes events.
 
-/// A client never gets an older value than before, whichever nodes it calls. Gossip does not
-/// guarantee it.
-pub(super) const CLIENT_NOT_BACK: &str = "reads of a client do not go back";
-/// A write supersedes whatever its client had read or written at its node.
-pub(super) const EFFECTS_WIN: &str = "effects win";
-/// A node never answers with an older value than before.
-pub(super) const NOT_BACK: &str = "answers do not go back";
+pub(super) const CLIENT_NOT_BACK: Promise = Promise {
+    name: "reads of a client do not go back",
+    meaning: "A client never gets an older value than before, whichever nodes it calls.",
+    // Gossip does not guarantee it.
+};
+pub(super) const EFFECTS_WIN: Promise = Promise {
+    name: "effects win",
+    meaning: "A write supersedes whatever its client had read or written at its node.",
+};
+pub(super) const NOT_BACK: Promise = Promise {
+    name: "answers do not go back",
+    meaning: "A node never answers with an older value than before.",
+};
 
 /// The history of the one key that the properties observe, and the properties that it violates.
 #[derive(Clone, PartialEq, Eq, Hash)]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use quorate_checker::action::Cut;
+use quorate_checker::property::Promise;
 use quorate_checker::scope::observed;
 use quorate_checker::state::{NodeState, Snapshot, nobody_waits};
 use quorate_checker::variant::Variant;
@@ -19,31 +20,53 @@ use super::script::Script;
 use super::{KEY, Model, ROUNDS, call};
 use crate::prelude::joined;
 
-/// The answers of a node are a function of the writes that it has received.
-pub(super) const SAME_STATE: &str = "same writes, same state";
-/// A node returns every write that it has received, unless it is superseded.
-pub(super) const NOTHING_LOST: &str = "nothing is lost";
-/// A node never returns a value that a write which it has received supersedes or deletes.
-pub(super) const NO_RESURRECTION: &str = "no resurrection";
-/// A node answers each call at once, without waiting for another node.
-pub(super) const AT_ONCE: &str = "answers at once";
-/// Once faults end, all nodes have seen the same writes and store the same values, without
-/// tombstones.
-pub(super) const CONVERGENCE: &str = "convergence";
+pub(super) const SAME_STATE: Promise = Promise {
+    name: "same writes, same state",
+    meaning: "The answers of a node are a function of the writes that it has received.",
+};
+pub(super) const NOTHING_LOST: Promise = Promise {
+    name: "nothing is lost",
+    meaning: "A node returns every write that it has received, unless it is superseded.",
+};
+pub(super) const NO_RESURRECTION: Promise = Promise {
+    name: "no resurrection",
+    meaning: "A node never returns a value that a write which it has received supersedes or \
+        deletes.",
+};
+pub(super) const AT_ONCE: Promise = Promise {
+    name: "answers at once",
+    meaning: "A node answers each call at once, without waiting for another node.",
+};
+pub(super) const CONVERGENCE: Promise = Promise {
+    name: "convergence",
+    meaning: "Once faults end, all nodes have seen the same writes and store the same values, \
+        without tombstones.",
+};
 
-/// Even without anti-entropy, a new write and its node's earlier writes reach all running nodes.
-pub(super) const REPAIRS: &str = "the tree repairs itself";
+pub(super) const REPAIRS: Promise = Promise {
+    name: "the tree repairs itself",
+    meaning: "Even without anti-entropy, a new write and its node's earlier writes reach all \
+        running nodes.",
+};
 
-/// A node bypasses no more unresponsive children in the push trees than its limit allows. This
-/// holds for a node that knows only a partial view of the members.
-pub(super) const BOUNDED_VIEWS: &str = "views are bounded";
+pub(super) const BOUNDED_VIEWS: Promise = Promise {
+    name: "views are bounded",
+    meaning: "A node bypasses no more unresponsive children in the push trees than its limit \
+        allows.",
+    // This holds for a node that knows only a partial view of the members.
+};
 
-/// While a cut lasts, members that a path still connects agree. A new write at one of them reaches
-/// the others.
-pub(super) const SERVES: &str = "serves while a cut lasts";
-/// While a cut lasts that leaves a path between any two members, all members drop their tombstones.
-/// They also drop the tallies in which they tracked who has seen the deletes.
-pub(super) const FREED: &str = "tombstones are freed";
+pub(super) const SERVES: Promise = Promise {
+    name: "serves while a cut lasts",
+    meaning: "While a cut lasts, members that a path still connects agree.",
+    // A new write at one of them reaches the others.
+};
+pub(super) const FREED: Promise = Promise {
+    name: "tombstones are freed",
+    meaning: "While a cut lasts that leaves a path between any two members, all members drop \
+        their tombstones.",
+    // They also drop the tallies in which they tracked who has seen the deletes.
+};
 
 pub(super) const SPREADS: &str = "a write reaches another node";
 pub(super) const COLLECTED: &str = "a tombstone is collected";

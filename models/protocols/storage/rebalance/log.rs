@@ -21,14 +21,23 @@ use super::{
 use crate::database::History;
 use crate::prelude::*;
 
-/// No two nodes learn different steps after the same stage.
-const AGREE: &str = "nodes learn the same steps";
-/// A call is acknowledged if and only if its change is chosen.
-const TRUE: &str = "answers to changes are true";
-/// Once faults end a node can join, even if a member fails permanently.
-const CAN_CHANGE: &str = "the ring can change";
-/// Once faults end the join of a dead node can be aborted, even if a member fails permanently.
-const CAN_ABORT: &str = "a change can be aborted";
+const AGREE: Promise = Promise {
+    name: "nodes learn the same steps",
+    meaning: "No two nodes learn different steps after the same stage.",
+};
+const TRUE: Promise = Promise {
+    name: "answers to changes are true",
+    meaning: "A call is acknowledged if and only if its change is chosen.",
+};
+const CAN_CHANGE: Promise = Promise {
+    name: "the ring can change",
+    meaning: "Once faults end a node can join, even if a member fails permanently.",
+};
+const CAN_ABORT: Promise = Promise {
+    name: "a change can be aborted",
+    meaning: "Once faults end the join of a dead node can be aborted, even if a member fails \
+        permanently.",
+};
 
 const MEMBERS: NodeSet = NodeSet::first(3);
 const CALLED: NodeId = NodeId(1);

@@ -61,13 +61,19 @@ use script::Script;
 pub use served::Regression;
 pub use simulation::{SimulatedDatabase, SimulatedLastWriteWins};
 
-/// Every node learns the steps in their order, even across crashes.
-const IN_ORDER: &str = "steps are learned in order";
-/// Once faults end, the ring settles everywhere, and no node keeps a key that it does not
-/// replicate.
-const ENDS: &str = "a change ends";
-/// Once faults end, every call at a live node returns.
-const CALLS_RETURN: &str = "calls return";
+const IN_ORDER: Promise = Promise {
+    name: "steps are learned in order",
+    meaning: "Every node learns the steps in their order, even across crashes.",
+};
+const ENDS: Promise = Promise {
+    name: "a change ends",
+    meaning: "Once faults end, the ring settles everywhere, and no node keeps a key that it does \
+        not replicate.",
+};
+const CALLS_RETURN: Promise = Promise {
+    name: "calls return",
+    meaning: "Once faults end, every call at a live node returns.",
+};
 
 /// A world of ring changes. `G` is the history variable that records the calls to the database.
 type Model<G> = World<Variant<Rebalance>, History<G>>;
@@ -484,15 +490,5 @@ pub fn protocol() -> Suite {
             served::soundness_check(),
         ],
     }
-    .explained(
-        &[
-            include_str!("log.rs"),
-            include_str!("mod.rs"),
-            include_str!("served/cuts.rs"),
-            include_str!("served/members_down.rs"),
-            include_str!("served/properties.rs"),
-            include_str!("../database/properties.rs"),
-        ],
-        include_str!("narrations.md"),
-    )
+    .narrated(include_str!("narrations.md"))
 }

@@ -29,19 +29,32 @@ use crate::prelude::*;
 use script::Op::{Get, Put};
 use script::Script;
 
-/// Each put and get takes effect at one moment between call and return.
-pub const LINEARIZABLE: &str = "linearizable";
-/// A get returns the value of the last finished put, or of a put that overlaps it. The last
-/// finished put is the last that finished before the get began.
-pub const REGULAR: &str = "regular";
-/// Versions with equal tags have equal values, on every disk and in every message.
-pub const ONE_VALUE: &str = "a tag names one value";
-/// No call returns twice.
-pub const RETURN_ONCE: &str = "calls return at most once";
-/// Once faults end, every call returns and a new put succeeds, even with only a quorum left.
-pub const CALLS_RETURN: &str = "calls return";
-/// The calls in progress return, in whatever order messages arrive and timers fire.
-pub const FAIR_RUNS: &str = "calls return on every fair run";
+pub const LINEARIZABLE: Promise = Promise {
+    name: "linearizable",
+    meaning: "Each put and get takes effect at one moment between call and return.",
+};
+pub const REGULAR: Promise = Promise {
+    name: "regular",
+    meaning: "A get returns the value of the last finished put, or of a put that overlaps it.",
+    // The last finished put is the last that finished before the get began.
+};
+pub const ONE_VALUE: Promise = Promise {
+    name: "a tag names one value",
+    meaning: "Versions with equal tags have equal values, on every disk and in every message.",
+};
+pub const RETURN_ONCE: Promise = Promise {
+    name: "calls return at most once",
+    meaning: "No call returns twice.",
+};
+pub const CALLS_RETURN: Promise = Promise {
+    name: "calls return",
+    meaning: "Once faults end, every call returns and a new put succeeds, even with only a \
+        quorum left.",
+};
+pub const FAIR_RUNS: Promise = Promise {
+    name: "calls return on every fair run",
+    meaning: "The calls in progress return, in whatever order messages arrive and timers fire.",
+};
 
 type Model = World<Variant<Register>, History>;
 
@@ -249,14 +262,7 @@ pub fn protocol() -> Suite {
             .collect(),
         soundness_checks: soundness_checks(),
     }
-    .explained(
-        &[
-            include_str!("mod.rs"),
-            include_str!("served.rs"),
-            quorate_common_models::probes::SOURCE,
-        ],
-        include_str!("narrations.md"),
-    )
+    .narrated(include_str!("narrations.md"))
 }
 
 #[expect(clippy::too_many_lines, reason = "a list of checks")]

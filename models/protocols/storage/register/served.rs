@@ -9,11 +9,16 @@ use super::{Bug, Cluster, FAIR_RUNS, Model, world};
 use crate::prelude::*;
 use crate::probes::{self, PROMPT};
 
-/// While a cut lasts, each node that reaches a majority completes its operations and serves a new
-/// put. This holds under every cut of one node or one link.
-const UNDER_CUTS: &str = "serves while a cut lasts";
-/// Once faults have ended, no operation stays pending, even if a minority stays down.
-const FREED: &str = "pending operations are freed";
+const UNDER_CUTS: Promise = Promise {
+    name: "serves while a cut lasts",
+    meaning: "While a cut lasts, each node that reaches a majority completes its operations and \
+        serves a new put.",
+    // This holds under every cut of one node or one link.
+};
+const FREED: Promise = Promise {
+    name: "pending operations are freed",
+    meaning: "Once faults have ended, no operation stays pending, even if a minority stays down.",
+};
 
 /// A world with all properties but [`FAIR_RUNS`] and those of [`with_lasting_cuts`].
 fn served(replicas: usize, clients: &[Script], make: Make<'_, Register>) -> Model {

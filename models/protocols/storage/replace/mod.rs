@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 
 use quorate_checker::bounds::Bound;
 use quorate_checker::check::{Check, SoundnessCheck, Suite};
+use quorate_checker::property::Promise;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{Snapshot, nobody_waits};
 use quorate_checker::variant::Variant;
@@ -36,16 +37,26 @@ use script::Op::{Delete, FireTimer, Get, Join, Put};
 use script::{Op, Script};
 use stores::{Convergent, DELETED, KEY, Replica, Reply};
 
-/// Each put and get takes effect at one moment between call and return.
-const LINEARIZABLE: &str = "linearizable";
-/// Once faults end, the disk is rebuilt, every call returns, and a new put succeeds.
-const SERVES: &str = "the store serves again";
-/// Once faults end, all disks converge to the same values. If there is a single writer, they have
-/// its last value, unless that writer has since lost its disk.
-const CONVERGE: &str = "replicas converge";
+const LINEARIZABLE: Promise = Promise {
+    name: "linearizable",
+    meaning: "Each put and get takes effect at one moment between call and return.",
+};
+const SERVES: Promise = Promise {
+    name: "the store serves again",
+    meaning: "Once faults end, the disk is rebuilt, every call returns, and a new put succeeds.",
+};
+const CONVERGE: Promise = Promise {
+    name: "replicas converge",
+    meaning: "Once faults end, all disks converge to the same values.",
+    // If there is a single writer, they have its last value, unless that writer has since lost its
+    // disk.
+};
 
-/// No two nodes record different changes of the ring at the same point in its history.
-const AGREE: &str = "nodes learn the same steps";
+const AGREE: Promise = Promise {
+    name: "nodes learn the same steps",
+    meaning: "No two nodes record different changes of the ring at the same point in its \
+        history.",
+};
 
 const TREE: Shape = Shape {
     fan_bits: 1,
@@ -658,8 +669,5 @@ pub fn protocol() -> Suite {
             register(plan)
         })],
     }
-    .explained(
-        &[include_str!("mod.rs"), include_str!("roster.rs")],
-        include_str!("narrations.md"),
-    )
+    .narrated(include_str!("narrations.md"))
 }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use quorate_checker::ghost::Ghost;
 use quorate_checker::picture::{Drawn, Picture, Tile};
+use quorate_checker::property::Promise;
 use quorate_checker::scope::observed;
 use quorate_checker::world::World;
 use quorate_machine::{Machine, Never, NodeId, NodeSet, Outbox, State};
@@ -19,10 +20,15 @@ use serde::{Deserialize, Serialize};
 
 use crate::picture::captioned;
 
-/// No report is rejected before a report of a swapped journal has arrived.
-pub(super) const ADMITTED: &str = "an intact journal is admitted";
-/// Once a report shows another journal number or too few commits, that journal is never admitted.
-pub(super) const REJECTED: &str = "a journal that lost commits is rejected";
+pub(super) const ADMITTED: Promise = Promise {
+    name: "an intact journal is admitted",
+    meaning: "No report is rejected before a report of a swapped journal has arrived.",
+};
+pub(super) const REJECTED: Promise = Promise {
+    name: "a journal that lost commits is rejected",
+    meaning: "Once a report shows another journal number or too few commits, that journal is \
+        never admitted.",
+};
 
 /// The correct rule of the roster, or a seeded bug in it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

@@ -20,16 +20,26 @@ use script::Op::{Delete, Put};
 use script::{Op, Script};
 pub use symbolic_hash::{Encoding, SymbolicHash};
 
-/// Once faults end, all replicas become equal.
-pub const CONVERGED: &str = "converged";
-/// A deleted key does not return unless it is written again.
-pub const NO_RESURRECTION: &str = "no resurrection";
-/// Once a replica has stored an entry, its disk has that entry or a newer one.
-pub const STAYS: &str = "acknowledged writes stay";
-/// Replicas whose Merkle trees have roots with the same digest are equal.
-pub const ONE_MAP: &str = "one digest, one map";
-/// While a cut lasts, the replicas that are still connected by a path become equal.
-const UNDER_CUTS: &str = "converges while a cut lasts";
+pub const CONVERGED: Promise = Promise {
+    name: "converged",
+    meaning: "Once faults end, all replicas become equal.",
+};
+pub const NO_RESURRECTION: Promise = Promise {
+    name: "no resurrection",
+    meaning: "A deleted key does not return unless it is written again.",
+};
+pub const STAYS: Promise = Promise {
+    name: "acknowledged writes stay",
+    meaning: "Once a replica has stored an entry, its disk has that entry or a newer one.",
+};
+pub const ONE_MAP: Promise = Promise {
+    name: "one digest, one map",
+    meaning: "Replicas whose Merkle trees have roots with the same digest are equal.",
+};
+const UNDER_CUTS: Promise = Promise {
+    name: "converges while a cut lasts",
+    meaning: "While a cut lasts, the replicas that are still connected by a path become equal.",
+};
 
 type Replica = Variant<Sync<SymbolicHash>>;
 type Model = World<Replica, History>;
@@ -214,7 +224,7 @@ pub fn protocol() -> Suite {
         bugs: bugs(),
         soundness_checks: Vec::new(),
     }
-    .explained(&[include_str!("mod.rs")], include_str!("narrations.md"))
+    .narrated(include_str!("narrations.md"))
 }
 
 fn worlds() -> Vec<Check> {

@@ -270,10 +270,7 @@ pub fn protocol() -> Suite {
             SoundnessCheck::symmetric("servers are symmetric", || ONE_CALL.world("one-call")),
         ],
     }
-    .explained(
-        &[include_str!("properties.rs")],
-        include_str!("narrations.md"),
-    )
+    .narrated(include_str!("narrations.md"))
 }
 
 fn worlds() -> Vec<Check> {

@@ -4,18 +4,29 @@
 //! lets a leader replace an entry.
 
 use quorate_checker::calls::MachineOf;
+use quorate_checker::property::Promise;
 use quorate_checker::state::NodeState;
 use quorate_machine::State;
 use quorate_papers::raft::{Entry, Raft, Role};
 
-/// No two servers lead the same term.
-pub const ELECTION_SAFETY: &str = "Election Safety";
-/// If two logs have an entry with the same index and term, they are equal up to that entry.
-pub const LOG_MATCHING: &str = "Log Matching";
-/// A leader has every entry that a server of the same or an earlier term knows to be committed.
-pub const LEADER_COMPLETENESS: &str = "Leader Completeness";
-/// No two servers have applied different entries at the same index.
-pub const STATE_MACHINE_SAFETY: &str = "State Machine Safety";
+pub const ELECTION_SAFETY: Promise = Promise {
+    name: "Election Safety",
+    meaning: "No two servers lead the same term.",
+};
+pub const LOG_MATCHING: Promise = Promise {
+    name: "Log Matching",
+    meaning: "If two logs have an entry with the same index and term, they are equal up to that \
+        entry.",
+};
+pub const LEADER_COMPLETENESS: Promise = Promise {
+    name: "Leader Completeness",
+    meaning: "A leader has every entry that a server of the same or an earlier term knows to be \
+        committed.",
+};
+pub const STATE_MACHINE_SAFETY: Promise = Promise {
+    name: "State Machine Safety",
+    meaning: "No two servers have applied different entries at the same index.",
+};
 
 /// The state of a running server.
 pub type Server = State<MachineOf<Raft>>;

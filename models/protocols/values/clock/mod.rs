@@ -30,23 +30,41 @@ use tla_abstraction::{Abstraction, AreOrdered};
 
 use crate::prelude::*;
 
-/// If one event happened before another, it has the smaller timestamp.
-pub const CLOCK_CONDITION: &str = "clock condition";
-/// Two timestamps are ordered, equal or concurrent exactly as their events are. They are equal if
-/// and only if they belong to the same event.
-pub const STRONG_CLOCK_CONDITION: &str = "strong clock condition";
-/// No two events have the same timestamp, so timestamps order all events totally.
-pub const UNIQUE: &str = "no two events share a stamp";
-/// A replica keeps every write that it knows and that no other known write overwrites.
-pub const NOTHING_LOST: &str = "nothing concurrent is lost";
-/// A replica keeps no write that another known write overwrites.
-pub const NOTHING_KEPT: &str = "nothing overwritten is kept";
-/// No hybrid clock is ahead of the fastest physical one.
-pub const BOUNDED: &str = "bounded by the physical clocks";
-/// A hybrid timestamp's counter is at most the number of its causes with the same physical part.
-pub const COUNTED: &str = "the counter is bounded by causes";
-/// No hybrid clock is ahead of its physical one by more than the allowed drift.
-pub const WITHIN_DRIFT: &str = "within the drift";
+pub const CLOCK_CONDITION: Promise = Promise {
+    name: "clock condition",
+    meaning: "If one event happened before another, it has the smaller timestamp.",
+};
+pub const STRONG_CLOCK_CONDITION: Promise = Promise {
+    name: "strong clock condition",
+    meaning: "Two timestamps are ordered, equal or concurrent exactly as their events are.",
+    // They are equal if and only if they belong to the same event.
+};
+pub const UNIQUE: Promise = Promise {
+    name: "no two events share a stamp",
+    meaning: "No two events have the same timestamp, so timestamps order all events totally.",
+};
+pub const NOTHING_LOST: Promise = Promise {
+    name: "nothing concurrent is lost",
+    meaning: "A replica keeps every write that it knows and that no other known write \
+        overwrites.",
+};
+pub const NOTHING_KEPT: Promise = Promise {
+    name: "nothing overwritten is kept",
+    meaning: "A replica keeps no write that another known write overwrites.",
+};
+pub const BOUNDED: Promise = Promise {
+    name: "bounded by the physical clocks",
+    meaning: "No hybrid clock is ahead of the fastest physical one.",
+};
+pub const COUNTED: Promise = Promise {
+    name: "the counter is bounded by causes",
+    meaning: "A hybrid timestamp's counter is at most the number of its causes with the same \
+        physical part.",
+};
+pub const WITHIN_DRIFT: Promise = Promise {
+    name: "within the drift",
+    meaning: "No hybrid clock is ahead of its physical one by more than the allowed drift.",
+};
 
 type Processes<R> = World<Process<R>, History<R>>;
 
@@ -307,7 +325,7 @@ pub fn protocol() -> Suite {
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: Vec::new(),
     }
-    .explained(&[include_str!("mod.rs")], include_str!("narrations.md"))
+    .narrated(include_str!("narrations.md"))
 }
 
 fn lamport_worlds() -> Vec<Check> {

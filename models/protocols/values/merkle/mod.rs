@@ -32,25 +32,47 @@ use symbolic_hash::Term;
 
 use crate::prelude::*;
 
-/// Each head that a client accepts extends the list of the head that it accepted before.
-pub const APPEND_ONLY: &str = "accepted heads are append-only";
-/// If two clients found their heads consistent, one's list is a prefix of the other's.
-pub const AGREEMENT: &str = "clients that agree share a history";
-/// Once two clients have compared heads from different branches, one of them stops trusting the
-/// log. That client accuses the log, or waits for a consistency proof that does not exist.
-pub const FORK_FOUND: &str = "a fork is found";
-/// No client accuses a log that only appends.
-pub const NEVER_ACCUSED: &str = "an honest log is never accused";
-/// Every client reaches the last head of the log.
-pub const CATCHES_UP: &str = "clients catch up";
-/// While a cut lasts, every client that still hears the log catches up with its latest head.
-const UNDER_CUTS: &str = "clients catch up while a cut lasts";
-/// No two lists share a root.
-pub const ONE_LIST: &str = "a root has one list of entries";
-/// An entry that a client accepts for an index is at that index in the head's list.
-pub const IN_PLACE: &str = "inclusion proofs are sound";
-/// The only inclusion proof that is accepted is the one that the log computes.
-pub const ONE_FORM: &str = "a proof has one form";
+pub const APPEND_ONLY: Promise = Promise {
+    name: "accepted heads are append-only",
+    meaning: "Each head that a client accepts extends the list of the head that it accepted \
+        before.",
+};
+pub const AGREEMENT: Promise = Promise {
+    name: "clients that agree share a history",
+    meaning: "If two clients found their heads consistent, one's list is a prefix of the \
+        other's.",
+};
+pub const FORK_FOUND: Promise = Promise {
+    name: "a fork is found",
+    meaning: "Once two clients have compared heads from different branches, one of them stops \
+        trusting the log.",
+    // That client accuses the log, or waits for a consistency proof that does not exist.
+};
+pub const NEVER_ACCUSED: Promise = Promise {
+    name: "an honest log is never accused",
+    meaning: "No client accuses a log that only appends.",
+};
+pub const CATCHES_UP: Promise = Promise {
+    name: "clients catch up",
+    meaning: "Every client reaches the last head of the log.",
+};
+const UNDER_CUTS: Promise = Promise {
+    name: "clients catch up while a cut lasts",
+    meaning: "While a cut lasts, every client that still hears the log catches up with its \
+        latest head.",
+};
+pub const ONE_LIST: Promise = Promise {
+    name: "a root has one list of entries",
+    meaning: "No two lists share a root.",
+};
+pub const IN_PLACE: Promise = Promise {
+    name: "inclusion proofs are sound",
+    meaning: "An entry that a client accepts for an index is at that index in the head's list.",
+};
+pub const ONE_FORM: Promise = Promise {
+    name: "a proof has one form",
+    meaning: "The only inclusion proof that is accepted is the one that the log computes.",
+};
 
 type Followers = World<Follower, Followed>;
 type Readers = World<Reader, Read>;
@@ -243,7 +265,7 @@ pub fn protocol() -> Suite {
         bugs: bugs.into_iter().flatten().collect(),
         soundness_checks: Vec::new(),
     }
-    .explained(&[include_str!("mod.rs")], include_str!("narrations.md"))
+    .narrated(include_str!("narrations.md"))
 }
 
 fn worlds() -> Vec<Check> {

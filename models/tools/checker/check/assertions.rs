@@ -1,5 +1,6 @@
 //! Checks a world inside a `#[test]`.
 
+use crate::property::Promise;
 use quorate_checker_core::tooling::{AnyWorld, Enlargement};
 use quorate_drawing::{Counterexample, text};
 
@@ -37,7 +38,7 @@ pub trait Assertions {
     ///
     /// If the property holds, or if the world is invalid.
     #[track_caller]
-    fn assert_violates(&self, property: &'static str);
+    fn assert_violates(&self, property: impl Into<Promise>);
 
     /// [Simulates](Check::simulate) the world with so many nodes, and with up to so many rounds of
     /// its calls and crashes. Fails the test unless 200 runs keep the properties, except those that
@@ -96,7 +97,8 @@ impl Assertions for AnyWorld {
         print_verdict(&report, &format!("{} states", report.unique));
     }
 
-    fn assert_violates(&self, property: &'static str) {
+    fn assert_violates(&self, property: impl Into<Promise>) {
+        let property = property.into().name;
         let world = self.clone();
         let check = Check::violates(property, move || world.clone());
         let report = passed(self, run(self, &check));

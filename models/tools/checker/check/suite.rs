@@ -41,13 +41,9 @@ impl Suite {
         }
     }
 
-    /// Gives the counterexamples of all checks their words.
+    /// Gives the counterexamples of the seeded bugs their narrations.
     ///
-    /// `sources` are the texts of Rust files. If the name of a property is a constant in one of
-    /// them, the first sentence of its doc comment is the property's
-    /// [meaning](crate::world::World::means).
-    ///
-    /// `narrations` is Markdown, and may be empty. The text before its first section explains how
+    /// `narrations` is Markdown. The text before its first section explains how
     /// the protocol prints its values. Each section narrates one seeded bug. A remark quotes the
     /// beginning of its step, and is shown only in a run that has all the quoted steps:
     ///
@@ -61,9 +57,8 @@ impl Suite {
     /// - Step 4, `n2 restarts`: n2 no longer knows that it has voted for n0.
     /// ```
     #[must_use]
-    pub fn explained(mut self, sources: &'static [&'static str], narrations: &'static str) -> Self {
+    pub fn narrated(mut self, narrations: &'static str) -> Self {
         for check in self.worlds.iter_mut().chain(&mut self.bugs) {
-            check.sources = sources;
             check.narrations = narrations;
         }
         self

@@ -4,6 +4,7 @@
 
 pub mod causality;
 pub mod explanation;
+pub(crate) mod promise;
 pub mod property;
 pub mod refinement;
 pub mod scope;

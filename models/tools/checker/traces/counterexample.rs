@@ -4,7 +4,7 @@
 mod findings;
 mod folding;
 mod hidden_mistake;
-mod notes;
+mod narrations;
 mod step;
 mod witnesses;
 
@@ -65,7 +65,7 @@ pub fn describe(
         protocol: protocol.to_owned(),
         world: world.name().to_owned(),
         summary: world.summary().to_owned(),
-        property: property.map(|property| named(world, property)),
+        property: property.map(|property| named(property)),
         headline: headline(property, path.len(), source, cycle.is_some()),
         shortest: matches!(source, Source::Search | Source::Property),
         command: property.and_then(|it| command(protocol, world.name(), it.name, source)),
@@ -79,7 +79,7 @@ pub fn describe(
         findings,
         witnesses,
         narration: None,
-        notation: notes::notation(&world.notes),
+        notation: narrations::notation(world.narrations),
         history: history
             .map(|ghost| format!("{ghost:?}"))
             .unwrap_or_default(),
@@ -90,7 +90,7 @@ pub fn describe(
             .map(|log| describe_quiet_suffix(&mut describer, log)),
     };
     if run.is_violation() {
-        run.narration = notes::narration(&world.notes, &run);
+        run.narration = narrations::narration(world.narrations, &run);
         if run
             .all_steps()
             .all(|it| it.correct.is_none() && it.refusal.is_none())
@@ -113,10 +113,10 @@ fn record(world: &AnyWorld, log: &Log, past: &mut Past) {
     }
 }
 
-pub(crate) fn named(world: &AnyWorld, property: &Property) -> quorate_drawing::Property {
+pub(crate) fn named(property: &Property) -> quorate_drawing::Property {
     quorate_drawing::Property {
         name: property.name.to_owned(),
-        meaning: notes::meaning(&world.notes, property.name),
+        meaning: property.meaning.to_owned(),
         kind: match property.kind {
             Kind::Always => PropertyKind::Always,
             Kind::Sometimes => PropertyKind::Sometimes,

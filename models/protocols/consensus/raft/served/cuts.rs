@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use quorate_checker::action::Cut;
+use quorate_checker::property::Promise;
 use quorate_checker::property::QuietSuffix;
 use quorate_checker::state::{NodeState, Snapshot};
 use quorate_consensus::raft::{Role, Term};
@@ -15,15 +16,23 @@ use super::history::ServerHistory;
 use super::{Member, Model, SOON, calls};
 use crate::raft::script::Op::Put;
 
-/// While one link or node is cut off, some leader commits its log and remains the leader. Every
-/// member that is connected to all possible leaders then serves a new command.
-pub(super) const SERVES: &str = "serves while a cut lasts";
-/// While one node stays dead, the others serve, whatever changes and transfers the operator has
-/// requested since.
-pub(super) const STAYS_ALIVE: &str = "operators cannot stop the cluster";
-/// While one link or node is cut off, every member eventually frees the state of its calls. This
-/// holds even if it cannot reach a leader.
-pub(super) const FREED: &str = "unanswered calls are freed";
+pub(super) const SERVES: Promise = Promise {
+    name: "serves while a cut lasts",
+    meaning: "While one link or node is cut off, some leader commits its log and remains the \
+        leader.",
+    // Every member that is connected to all possible leaders then serves a new command.
+};
+pub(super) const STAYS_ALIVE: Promise = Promise {
+    name: "operators cannot stop the cluster",
+    meaning: "While one node stays dead, the others serve, whatever changes and transfers the \
+        operator has requested since.",
+};
+pub(super) const FREED: Promise = Promise {
+    name: "unanswered calls are freed",
+    meaning: "While one link or node is cut off, every member eventually frees the state of its \
+        calls.",
+    // This holds even if it cannot reach a leader.
+};
 
 /// The time for which a leader must stay in office. This is three times the longest timeout that
 /// can end a leadership, which is that of the quorum check.

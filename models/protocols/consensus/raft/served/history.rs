@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use quorate_checker::ghost::Ghost;
+use quorate_checker::property::Promise;
 use quorate_checker::symmetry::Permutation;
 use quorate_consensus::raft::server::{Call, Event};
 use quorate_consensus::raft::{Index, MemberChange};
@@ -14,11 +15,13 @@ use quorate_values::keyspace::Keyspace;
 use super::super::history::{ClientHistory, History, operation_id};
 use super::Member;
 
-/// A call is answered at most once, and a change of the members only when committed. The answer
-/// comes from the member that received the call. The whole change must be committed, and a node
-/// emits `Event::Committed` for an entry only after a leader has emitted an `Event::Decided` that
-/// covers the entry.
-pub(super) const ANSWERS: &str = "each answer is due";
+pub(super) const ANSWERS: Promise = Promise {
+    name: "each answer is due",
+    meaning: "A call is answered at most once, and a change of the members only when committed.",
+    // The answer comes from the member that received the call. The whole change must be committed,
+    // and a node emits `Event::Committed` for an entry only after a leader has emitted an
+    // `Event::Decided` that covers the entry.
+};
 
 #[derive(Clone, Default, PartialEq, Eq, Hash)]
 pub(super) struct ServerHistory {

@@ -2,6 +2,7 @@
 //! misconfigured node or a member of another version must not corrupt the others with nonsense.
 //! A [probe](crate::probes) gives each such message to a copy of each running member.
 
+use quorate_checker::property::Promise;
 use quorate_consensus::raft::server::{Message, Server};
 use quorate_consensus::raft::{Chunk, Command, Entry, Index, Position, Rest, Term};
 use quorate_machine::NodeId;
@@ -12,9 +13,12 @@ use super::{Model, calls, transfer};
 use crate::probes::{self, OUTSIDER, Probe};
 use crate::raft::script::Op::Put;
 
-/// A member ignores unknown senders, and messages that contradict themselves or its own leadership.
-/// No message makes a member drop an entry that it knows to be committed.
-pub(super) const IGNORED: &str = "impossible messages are ignored";
+pub(super) const IGNORED: Promise = Promise {
+    name: "impossible messages are ignored",
+    meaning: "A member ignores unknown senders, and messages that contradict themselves or its \
+        own leadership.",
+    // No message makes a member drop an entry that it knows to be committed.
+};
 
 /// Adds [`IGNORED`] to a world of at least two nodes.
 pub(super) fn with_impossible_messages(world: Model) -> Model {

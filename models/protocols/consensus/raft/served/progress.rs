@@ -6,6 +6,7 @@
 
 use std::time::Duration;
 
+use quorate_checker::property::Promise;
 use quorate_checker::state::Snapshot;
 use quorate_consensus::raft::Role;
 use quorate_machine::NodeSet;
@@ -15,18 +16,28 @@ use super::history::ServerHistory;
 use super::properties::is_at_rest;
 use super::{Member, Model};
 
-/// If a majority stays down, the leader steps down within two quorum checks. Each doubling of the
-/// timeout of its election lengthens that time.
-pub(super) const STEPS_DOWN: &str = "a leader without a quorum steps down";
-/// Once faults end, some leader stays in office through two quorum checks, even with one member
-/// down.
-pub(super) const STAYS: &str = "a leader with a quorum stays";
-/// If no message is lost, calls return and logs catch up without waiting for any timer. This is
-/// required once the cluster is at rest, and the timers are heartbeats and timeouts.
-pub(super) const PROMPT: &str = "no call waits for a timer";
-/// Once faults end, a cluster that has a leader comes to rest within a few heartbeats. So no
-/// election timer fires before then.
-pub(super) const CATCHES_UP: &str = "followers catch up within a few heartbeats";
+pub(super) const STEPS_DOWN: Promise = Promise {
+    name: "a leader without a quorum steps down",
+    meaning: "If a majority stays down, the leader steps down within two quorum checks.",
+    // Each doubling of the timeout of its election lengthens that time.
+};
+pub(super) const STAYS: Promise = Promise {
+    name: "a leader with a quorum stays",
+    meaning: "Once faults end, some leader stays in office through two quorum checks, even with \
+        one member down.",
+};
+pub(super) const PROMPT: Promise = Promise {
+    name: "no call waits for a timer",
+    meaning: "If no message is lost, calls return and logs catch up without waiting for any \
+        timer.",
+    // This is required once the cluster is at rest, and the timers are heartbeats and timeouts.
+};
+pub(super) const CATCHES_UP: Promise = Promise {
+    name: "followers catch up within a few heartbeats",
+    meaning: "Once faults end, a cluster that has a leader comes to rest within a few \
+        heartbeats.",
+    // So no election timer fires before then.
+};
 
 type State<'a> = Snapshot<'a, Member, ServerHistory>;
 

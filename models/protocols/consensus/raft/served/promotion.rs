@@ -4,6 +4,7 @@
 //! of a lone voter instead, whose writes commit before the learner can have them.
 
 use quorate_checker::prefix::N1;
+use quorate_checker::property::Promise;
 use quorate_consensus::raft::server::{Event, Message, Server, Timer};
 use quorate_consensus::raft::{self, MemberChange, Refusal, Role};
 
@@ -12,12 +13,17 @@ use super::{Model, calls, changes};
 use crate::probes::{self, Probe};
 use crate::raft::script::Op::Put;
 
-/// A learner that acknowledges each write before the next one commits can be promoted at any
-/// moment. This holds although it never has all committed entries.
-pub(super) const KEEPS_PACE: &str = "a learner that keeps pace is promoted";
-/// A learner that has lacked a committed entry for two quorum checks is not promoted. The operator
-/// is told why.
-pub(super) const FALLS_BEHIND: &str = "a learner that falls behind is refused";
+pub(super) const KEEPS_PACE: Promise = Promise {
+    name: "a learner that keeps pace is promoted",
+    meaning: "A learner that acknowledges each write before the next one commits can be promoted \
+        at any moment.",
+    // This holds although it never has all committed entries.
+};
+pub(super) const FALLS_BEHIND: Promise = Promise {
+    name: "a learner that falls behind is refused",
+    meaning: "A learner that has lacked a committed entry for two quorum checks is not promoted.",
+    // The operator is told why.
+};
 
 const QUORUM_CHECK: Timer = Timer::Raft(raft::Timer::Quorum);
 

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use quorate_checker::clocks::{Timed, TimedTimer};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::property::Promise;
 use quorate_checker::state::{NodeState, Snapshot};
 use quorate_consensus::raft::server::{self, Message, Server, Timer};
 use quorate_consensus::raft::{
@@ -17,17 +18,25 @@ use super::super::leases::Timeouts;
 use super::super::properties::{HasHistory, HasRaft, Running, a_leader_committed, running};
 use super::Member;
 
-/// A snapshot holds the store and the membership as of its last entry. A node uses the latest
-/// membership that its snapshot or its log contains.
-pub(super) const SNAPSHOTS: &str = "snapshots and members match the log";
-/// A member keeps no more calls, entries, bytes, unanswered messages and chunks than
-/// its settings allow.
-pub(super) const BOUNDED: &str = "memory stays within its limits";
-/// A message has no more entries, pieces and bytes than the settings allow.
-pub(super) const MESSAGES: &str = "messages stay within their limits";
-/// A call that is forwarded again gets no second log entry. This holds at the same leader and at
-/// the next one.
-pub(super) const ONE_ENTRY: &str = "a call has one entry";
+pub(super) const SNAPSHOTS: Promise = Promise {
+    name: "snapshots and members match the log",
+    meaning: "A snapshot holds the store and the membership as of its last entry.",
+    // A node uses the latest membership that its snapshot or its log contains.
+};
+pub(super) const BOUNDED: Promise = Promise {
+    name: "memory stays within its limits",
+    meaning: "A member keeps no more calls, entries, bytes, unanswered messages and chunks than \
+        its settings allow.",
+};
+pub(super) const MESSAGES: Promise = Promise {
+    name: "messages stay within their limits",
+    meaning: "A message has no more entries, pieces and bytes than the settings allow.",
+};
+pub(super) const ONE_ENTRY: Promise = Promise {
+    name: "a call has one entry",
+    meaning: "A call that is forwarded again gets no second log entry.",
+    // This holds at the same leader and at the next one.
+};
 
 /// A machine that contains a [`Server`].
 pub(super) trait HasServer: HasRaft<Application = Keyspace> {

@@ -3,6 +3,7 @@
 //! A script with every such call would multiply the states. So a [probe](crate::probes) makes each
 //! call at a copy of each running member.
 
+use quorate_checker::property::Promise;
 use quorate_consensus::raft::MemberChange::{AddLearner, Promote, Remove, Replace};
 use quorate_consensus::raft::MemberChanges;
 use quorate_consensus::raft::server::{Call, Event, Server};
@@ -11,11 +12,14 @@ use quorate_machine::NodeSet;
 use super::{Model, changes, transfer};
 use crate::probes::{self, OUTSIDER, Probe};
 
-/// A request that makes no sense for the current members is refused, and changes no member. Such
-/// requests are the removal of the last voter, the addition of a member or of an unknown node, the
-/// promotion of a node that is no learner, a transfer to a node that is no other voter, and a kind
-/// of change that the settings do not allow.
-pub(super) const REFUSALS: &str = "invalid changes are refused";
+pub(super) const REFUSALS: Promise = Promise {
+    name: "invalid changes are refused",
+    meaning: "A request that makes no sense for the current members is refused, and changes no \
+        member.",
+    // Such requests are the removal of the last voter, the addition of a member or of an unknown
+    // node, the promotion of a node that is no learner, a transfer to a node that is no other
+    // voter, and a kind of change that the settings do not allow.
+};
 
 /// Adds [`REFUSALS`].
 pub(super) fn with_refusals(world: Model) -> Model {

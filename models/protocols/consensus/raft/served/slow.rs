@@ -4,6 +4,7 @@
 use std::collections::VecDeque;
 
 use quorate_checker::prefix::{N0, N1, N2};
+use quorate_checker::property::Promise;
 use quorate_checker::scope::of_nodes;
 use quorate_checker::state::NodeState;
 use quorate_consensus::raft::server::{Call, Message, Server, Timer};
@@ -16,12 +17,17 @@ use super::properties::encoded;
 use super::{Member, Model, calls};
 use crate::probes::{self, Probe, Reaction};
 
-/// The unacknowledged bytes sent to a follower exceed the window by at most the latest message.
-/// This holds for entries and for the chunks of a snapshot. For a snapshot, the chunk that the
-/// follower needs next is free as well.
-pub(super) const WINDOW: &str = "the window bounds the bytes in flight";
-/// After a failed election, a candidate waits at least twice as long for its votes.
-pub(super) const GROWS: &str = "election timeouts grow with failed elections";
+pub(super) const WINDOW: Promise = Promise {
+    name: "the window bounds the bytes in flight",
+    meaning: "The unacknowledged bytes sent to a follower exceed the window by at most the \
+        latest message.",
+    // This holds for entries and for the chunks of a snapshot. For a snapshot, the chunk that the
+    // follower needs next is free as well.
+};
+pub(super) const GROWS: Promise = Promise {
+    name: "election timeouts grow with failed elections",
+    meaning: "After a failed election, a candidate waits at least twice as long for its votes.",
+};
 const ELECTED_LATE: &str = "a leader is elected with a longer timeout";
 
 /// Adds [`WINDOW`] to a world that n0 leads.

@@ -12,12 +12,19 @@ use crate::database::properties::SERVES_UNDER_CUTS;
 use crate::database::{UNDER_A_CUT, worst_placed};
 use crate::prelude::*;
 
-/// While a cut lasts, the replicas that reach a majority converge, and keep no undecided Paxos
-/// proposal. If all replicas reach a majority, no tombstone is left either.
-pub(super) const CLEANS_UP: &str = "cleans up while a cut lasts";
-/// While a cut lasts, the nodes that reach a majority finish a ring change, and serve writes. They
-/// learn the same steps. The change ends, unless a node that gains keys cannot reach a majority.
-pub(super) const CHANGE_ENDS: &str = "a change ends while a cut lasts";
+pub(super) const CLEANS_UP: Promise = Promise {
+    name: "cleans up while a cut lasts",
+    meaning: "While a cut lasts, the replicas that reach a majority converge, and keep no \
+        undecided Paxos proposal.",
+    // If all replicas reach a majority, no tombstone is left either.
+};
+pub(super) const CHANGE_ENDS: Promise = Promise {
+    name: "a change ends while a cut lasts",
+    meaning: "While a cut lasts, the nodes that reach a majority finish a ring change, and serve \
+        writes.",
+    // They learn the same steps. The change ends, unless a node that gains keys cannot reach a
+    // majority.
+};
 
 const MEMBERS: NodeSet = NodeSet::first(3);
 

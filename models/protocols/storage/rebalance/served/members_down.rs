@@ -10,11 +10,17 @@ use super::{Model, QUIET_SUFFIX_MAX, client, is_quiet, stage_on};
 use crate::prelude::*;
 use crate::rebalance::VISIBLE;
 
-/// A change for which too few nodes are running is refused, and every other change proceeds.
-pub(super) const LACKING: &str = "changes that lack members are refused";
-/// No hint is left after a member was removed, even if that member is down permanently. A hint is a
-/// write that is kept for a replica that missed it.
-pub(super) const HINTS_FREED: &str = "hints are freed";
+pub(super) const LACKING: Promise = Promise {
+    name: "changes that lack members are refused",
+    meaning: "A change for which too few nodes are running is refused, and every other change \
+        proceeds.",
+};
+pub(super) const HINTS_FREED: Promise = Promise {
+    name: "hints are freed",
+    meaning: "No hint is left after a member was removed, even if that member is down \
+        permanently.",
+    // A hint is a write that is kept for a replica that missed it.
+};
 
 const LEAVING: NodeId = NodeId(0);
 const SPARE: NodeId = NodeId(4);

@@ -11,20 +11,35 @@ use quorate_values::ring::Token;
 use super::one_map::OneMap;
 use crate::prelude::*;
 
-/// Each call is answered at most once, and as a single, unreplicated key-value map would answer it.
-pub(super) const AS_ONE_MAP: &str = "answers are those of one map";
-/// The newest version of a key on any disk is the last acknowledged one, or a later one. A later
-/// one has the value of a later call.
-pub(super) const KEPT: &str = "nothing is lost or comes back";
-/// Once faults end, all calls are answered, replicas agree, and no unfinished work or garbage is
-/// left. The remaining calls get right answers, and each cell is stored at all of its replicas and
-/// nowhere else. No call, hint, ballot or undecided proposal is left. Nor is any tombstone or
-/// promise that could be collected.
-pub(super) const RESTS: &str = "the cluster comes to rest";
-/// Once faults end no running node has an open proposal, even if any one node stays down.
-pub(super) const FINISHED: &str = "orphaned proposals are finished";
-/// In a quiet cluster that loses no message, calls and changes succeed before any timer fires.
-pub(super) const PROMPT: &str = "a healthy cluster waits for no timer";
+pub(super) const AS_ONE_MAP: Promise = Promise {
+    name: "answers are those of one map",
+    meaning: "Each call is answered at most once, and as a single, unreplicated key-value map \
+        would answer it.",
+};
+pub(super) const KEPT: Promise = Promise {
+    name: "nothing is lost or comes back",
+    meaning: "The newest version of a key on any disk is the last acknowledged one, or a later \
+        one.",
+    // A later one has the value of a later call.
+};
+pub(super) const RESTS: Promise = Promise {
+    name: "the cluster comes to rest",
+    meaning: "Once faults end, all calls are answered, replicas agree, and no unfinished work or \
+        garbage is left.",
+    // The remaining calls get right answers, and each cell is stored at all of its replicas and
+    // nowhere else. No call, hint, ballot or undecided proposal is left. Nor is any tombstone or
+    // promise that could be collected.
+};
+pub(super) const FINISHED: Promise = Promise {
+    name: "orphaned proposals are finished",
+    meaning: "Once faults end no running node has an open proposal, even if any one node stays \
+        down.",
+};
+pub(super) const PROMPT: Promise = Promise {
+    name: "a healthy cluster waits for no timer",
+    meaning: "In a quiet cluster that loses no message, calls and changes succeed before any \
+        timer fires.",
+};
 
 pub(super) type Nodes<'a> = [&'a NodeState<Variant<Rebalance>>];
 

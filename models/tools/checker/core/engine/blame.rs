@@ -119,7 +119,7 @@ fn prefer_safety(
     };
     let in_quiet_suffix = unsafe_quiet_suffix(world, outcome);
     // Nothing happens after a node has failed, so that is no lack of progress of its own.
-    if matches!(in_quiet_suffix, Some(NO_PANIC | INVARIANTS)) {
+    if in_quiet_suffix.is_some_and(|it| it == NO_PANIC || it == INVARIANTS) {
         clear_quiet_suffixes(outcome);
     }
     let found = search(&world.clone().without_progress(), options)?;

@@ -1,4 +1,4 @@
-//! Lets a property say what it promises, and why it is violated at the end of a trace.
+//! Lets a property say why it is violated at the end of a trace.
 
 pub(crate) mod notes;
 

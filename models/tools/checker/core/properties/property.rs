@@ -13,6 +13,7 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
+pub use crate::properties::promise::{Promise, Violations};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::nodes::node::NodeState;

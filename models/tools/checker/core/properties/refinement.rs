@@ -12,6 +12,7 @@
 
 use std::sync::Arc;
 
+use crate::properties::promise::Promise;
 pub use quorate_drawing::{BrokenRule, Refusal};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
@@ -21,8 +22,11 @@ use crate::nodes::variant::Variant;
 #[cfg(doc)]
 use crate::worlds::World;
 
-/// The name of the property that [`World::refines`] adds.
-pub const REFINES: &str = "each step refines the specification";
+/// The property that [`World::refines`] adds.
+pub const REFINES: Promise = Promise {
+    name: "each step refines the specification",
+    meaning: "The code does only what its specification allows.",
+};
 
 /// The state of a node at one end of a [`Step`].
 pub struct StateRef<'a, M: Machine> {

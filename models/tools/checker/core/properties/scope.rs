@@ -10,11 +10,14 @@
 //! | [`of_nodes("name")`](of_nodes) | the state of each node |
 //! | [`of_clients("name")`](of_clients) | the progress of each client |
 //!
+//! A [`Promise`] can stand wherever a name does, and gives the property its meaning too.
+//!
 //! A plain name is always right. A narrower scope can make the check cheaper, because the search
 //! need not evaluate a condition again while the part that it reads stays the same. Some reductions
 //! also [need a narrow scope](World::fuse_invisible_steps). A condition cannot read beyond its
 //! scope, since it gets nothing else.
 
+use crate::properties::promise::Promise;
 use quorate_machine::Machine;
 
 use crate::nodes::node::NodeState;
@@ -46,8 +49,8 @@ use crate::worlds::World;
 /// world.always(observed("a node runs"), |state| state.running().count() > 0)
 /// # }
 /// ```
-pub const fn observed(name: &'static str) -> OfObserved {
-    OfObserved(name)
+pub fn observed(promise: impl Into<Promise>) -> OfObserved {
+    OfObserved(promise.into())
 }
 
 /// Names a property that reads only the nodes.
@@ -62,8 +65,8 @@ pub const fn observed(name: &'static str) -> OfObserved {
 /// })
 /// # }
 /// ```
-pub const fn of_nodes(name: &'static str) -> OfNodes {
-    OfNodes(name)
+pub fn of_nodes(promise: impl Into<Promise>) -> OfNodes {
+    OfNodes(promise.into())
 }
 
 /// Names a property that reads only the clients.
@@ -76,26 +79,27 @@ pub const fn of_nodes(name: &'static str) -> OfNodes {
 /// })
 /// # }
 /// ```
-pub const fn of_clients(name: &'static str) -> OfClients {
-    OfClients(name)
+pub fn of_clients(promise: impl Into<Promise>) -> OfClients {
+    OfClients(promise.into())
 }
 
 /// The result of [`observed`].
 #[derive(Clone, Copy, Debug)]
-pub struct OfObserved(&'static str);
+pub struct OfObserved(Promise);
 
 /// The result of [`of_nodes`].
 #[derive(Clone, Copy, Debug)]
-pub struct OfNodes(&'static str);
+pub struct OfNodes(Promise);
 
 /// The result of [`of_clients`].
 #[derive(Clone, Copy, Debug)]
-pub struct OfClients(&'static str);
+pub struct OfClients(Promise);
 
 /// The name of a property, whose type decides [which part of a state](self) the property reads.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not the name of a property",
-    note = "give a `&'static str`, or `observed(..)`, `of_nodes(..)` or `of_clients(..)` of one"
+    note = "give a `&'static str` or a `Promise`, or `observed(..)`, `of_nodes(..)` or \
+        `of_clients(..)` of one"
 )]
 pub trait Name<M: Machine, G: Ghost<M>> {
     /// The part of a state that the property's condition gets.
@@ -108,6 +112,20 @@ pub trait Name<M: Machine, G: Ghost<M>> {
     ) -> NamedCondition;
 }
 
+impl<M: Machine, G: Ghost<M>> Name<M, G> for Promise {
+    type View<'a> = Snapshot<'a, M, G>;
+
+    fn with_condition(
+        self,
+        condition: impl Fn(&Self::View<'_>) -> bool + Send + Sync + 'static,
+    ) -> NamedCondition {
+        NamedCondition {
+            promise: self,
+            condition: Condition::whole(condition),
+        }
+    }
+}
+
 impl<M: Machine, G: Ghost<M>> Name<M, G> for &'static str {
     type View<'a> = Snapshot<'a, M, G>;
 
@@ -116,7 +134,7 @@ impl<M: Machine, G: Ghost<M>> Name<M, G> for &'static str {
         condition: impl Fn(&Self::View<'_>) -> bool + Send + Sync + 'static,
     ) -> NamedCondition {
         NamedCondition {
-            name: self,
+            promise: self.into(),
             condition: Condition::whole(condition),
         }
     }
@@ -130,7 +148,7 @@ impl<M: Machine, G: Ghost<M>> Name<M, G> for OfObserved {
         condition: impl Fn(&Self::View<'_>) -> bool + Send + Sync + 'static,
     ) -> NamedCondition {
         NamedCondition {
-            name: self.0,
+            promise: self.0,
             condition: Condition::observed::<M, G>(condition),
         }
     }
@@ -144,7 +162,7 @@ impl<M: Machine, G: Ghost<M>> Name<M, G> for OfNodes {
         condition: impl Fn(&Self::View<'_>) -> bool + Send + Sync + 'static,
     ) -> NamedCondition {
         NamedCondition {
-            name: self.0,
+            promise: self.0,
             condition: Condition::nodes(condition),
         }
     }
@@ -158,7 +176,7 @@ impl<M: Machine, G: Ghost<M>> Name<M, G> for OfClients {
         condition: impl Fn(&Self::View<'_>) -> bool + Send + Sync + 'static,
     ) -> NamedCondition {
         NamedCondition {
-            name: self.0,
+            promise: self.0,
             condition: Condition::clients(condition),
         }
     }

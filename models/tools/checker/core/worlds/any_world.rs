@@ -7,6 +7,7 @@ use std::fmt;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
+use crate::properties::promise::Promise;
 use quorate_machine::encoding::Unencodable;
 use quorate_machine::{Machine, NodeId, NodeSet};
 
@@ -14,7 +15,6 @@ use crate::faults::budget::Faults;
 use crate::nodes::byte_machine::EncodedMachine;
 use crate::nodes::node::{AnyMachine, AnyNode};
 use crate::nodes::suspension::{Part, without};
-use crate::properties::explanation::notes::Notes;
 use crate::properties::property::{Condition, Kind, Plan, Property, Scope};
 use crate::properties::refinement::REFINES;
 use crate::states::ghost::AnyGhost;
@@ -35,11 +35,17 @@ use crate::worlds::random_calls::{Drawn, RandomCalls};
 use crate::worlds::simulation_machines::Sampled;
 use crate::worlds::step_cache::Memo;
 
-/// The name of a property that every world has: no handler panics, whatever its input.
-pub const NO_PANIC: &str = "no machine panics";
-/// The name of a property that every world has: [`Machine::holds`] is true of every state of every
+/// A property that every world has: no handler panics, whatever its input.
+pub const NO_PANIC: Promise = Promise {
+    name: "no machine panics",
+    meaning: "No input makes a handler panic.",
+};
+/// A property that every world has: [`Machine::holds`] is true of every state of every
 /// node.
-pub const INVARIANTS: &str = "local invariants hold";
+pub const INVARIANTS: Promise = Promise {
+    name: "local invariants hold",
+    meaning: "The state of each node passes the node's own check.",
+};
 
 /// Given the machines of a world, makes those of a cluster with so many nodes.
 pub(super) type Resize = fn(&[Arc<dyn AnyMachine>], usize) -> Vec<Arc<dyn AnyMachine>>;
@@ -132,8 +138,8 @@ pub struct AnyWorld {
     pub set_aside: Vec<Property>,
     /// The function of [`World::picture`].
     pub(super) draw: Option<Draw>,
-    /// The words that explain the world's counterexamples.
-    pub notes: Notes,
+    /// The narrations of the protocol's seeded bugs, as Markdown. Only a trace reads them.
+    pub narrations: &'static str,
     pub(crate) quiet_suffix_machines: Option<Vec<Arc<dyn AnyMachine>>>,
     /// The copy of this world in which quiet suffixes run, built on first use.
     pub(super) for_quiet_suffixes: OnceLock<Box<Self>>,
@@ -213,7 +219,7 @@ impl Clone for AnyWorld {
             assumed_in_quiet_suffixes: self.assumed_in_quiet_suffixes.clone(),
             set_aside: self.set_aside.clone(),
             draw: self.draw.clone(),
-            notes: self.notes.clone(),
+            narrations: self.narrations,
             quiet_suffix_machines: self.quiet_suffix_machines.clone(),
             is_quiet_suffix: self.is_quiet_suffix,
             specification: self.specification.clone(),
@@ -272,14 +278,14 @@ impl AnyWorld {
             new_calls: Vec::new(),
             reruns: Vec::new(),
             about_failures: Vec::new(),
-            built_in: vec![NO_PANIC, INVARIANTS],
+            built_in: vec![NO_PANIC.name, INVARIANTS.name],
             promised: Vec::new(),
             only_within_bounds: Vec::new(),
             kept_in_quiet_suffixes: Vec::new(),
             assumed_in_quiet_suffixes: None,
             set_aside: Vec::new(),
             draw: None,
-            notes: Notes::default(),
+            narrations: "",
             quiet_suffix_machines: None,
             is_quiet_suffix: false,
             specification: None,
@@ -302,14 +308,14 @@ impl AnyWorld {
     }
 
     /// Adds the safety property that no node ever fails in the way that `is_it` selects.
-    pub(super) fn forbid_failure(&mut self, name: &'static str, is_it: fn(&FailureKind) -> bool) {
+    pub(super) fn forbid_failure(&mut self, promise: Promise, is_it: fn(&FailureKind) -> bool) {
         let condition = move |parts: &Parts<'_>| {
             let failure = parts.environment.failure.as_ref();
             failure.is_none_or(|failure| !is_it(&failure.kind))
         };
         let condition = Condition::Of(Scope::Observed, Arc::new(condition));
-        self.about_failures.push(name);
-        self.add_property(name, Kind::Always, condition);
+        self.about_failures.push(promise.name);
+        self.add_property(promise, Kind::Always, condition);
     }
 
     /// Clears the caches that were derived from this world, before the world is changed.
@@ -366,7 +372,7 @@ impl AnyWorld {
     /// The property of refinement, if the steps of quiet suffixes must keep it.
     fn refinement_in_quiet_suffixes(&self) -> Vec<Property> {
         let mut kept = self.properties.clone();
-        kept.retain(|it| it.name == REFINES && !self.only_within_bounds.contains(&REFINES));
+        kept.retain(|it| it.name == REFINES && !self.only_within_bounds.contains(&REFINES.name));
         kept.retain(|_| self.withholds_steps());
         kept
     }

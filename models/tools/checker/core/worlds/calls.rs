@@ -7,6 +7,7 @@ use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
 
+use crate::properties::promise::Promise;
 use quorate_linearizability::{
     Event, History, Limits, Operation, OperationId, Report, Verdict, check_function,
 };
@@ -29,21 +30,36 @@ use crate::worlds::World;
 use crate::worlds::any_world::NamedEncoding;
 use crate::worlds::builder::work::Required;
 
-/// The name of the property that, once faults end, each call gets a reply or is given up, unless
+/// The property that, once faults end, each call gets a reply or is given up, unless
 /// its node has crashed. A refused call is retried. See [`World::returns_within`].
-pub const RETURNS: &str = "every call returns";
-/// The name of the property that no call is answered twice, or by a node that was not called.
-pub const RETURNS_ONCE: &str = "a call returns at most once, at its own node";
+pub const RETURNS: Promise = Promise {
+    name: "every call returns",
+    meaning: "Once faults end, each call is answered.",
+};
+/// The property that no call is answered twice, or by a node that was not called.
+pub const RETURNS_ONCE: Promise = Promise {
+    name: "a call returns at most once, at its own node",
+    meaning: "No call is answered twice, or by another node.",
+};
 /// The name of the property that some call gets a reply, so that [`World::linearizable`] does not
 /// hold vacuously. In addition, each of the first 32 scripted calls has a property of its own,
 /// which says that the call gets a reply in some state.
 pub const REPLIES: &str = "some call gets a reply";
-/// The name of the property that [`World::linearizable`] adds.
-pub const LINEARIZABLE: &str = "linearizable";
-/// The name of the property that [`World::tolerates`] adds.
-pub const TOLERATES: &str = "every call returns though nodes stay down";
-/// The name of the property that [`World::serves_despite`] adds.
-pub const SERVES_WHILE_CUT: &str = "serves while a cut lasts";
+/// The property that [`World::linearizable`] adds.
+pub const LINEARIZABLE: Promise = Promise {
+    name: "linearizable",
+    meaning: "Each call seems to take effect at one moment between its start and its reply.",
+};
+/// The property that [`World::tolerates`] adds.
+pub const TOLERATES: Promise = Promise {
+    name: "every call returns though nodes stay down",
+    meaning: "Each call is answered, even if the tolerated number of nodes never come back.",
+};
+/// The property that [`World::serves_despite`] adds.
+pub const SERVES_WHILE_CUT: Promise = Promise {
+    name: "serves while a cut lasts",
+    meaning: "The nodes that can still reach each other go on answering calls.",
+};
 
 /// The default time within which calls must return once faults end.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -423,7 +439,7 @@ impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
             !world.ghost.calls().has_stray_answer
         })
         .returns_within(PATIENCE)
-        .with(|world| world.built_in.extend([RETURNS_ONCE, RETURNS]))
+        .with(|world| world.built_in.extend([RETURNS_ONCE.name, RETURNS.name]))
     }
 
     /// Sets how soon after the last fault all clients must have finished, as a time or as a number

@@ -32,20 +32,41 @@ use quorate_checker::tooling::{Required, reworded_in_simulations, with_work};
 use crate::{Cluster, Draw, Hosted, Library, LibraryWorld, Observer, views};
 
 /// Every message that a node receives was sent by the other node, with the same bytes.
-pub const INTEGRITY: &str = "only what was sent arrives";
+pub const INTEGRITY: Promise = Promise {
+    name: "only what was sent arrives",
+    meaning: "Every message that a node receives was sent by the other node, with the same \
+        bytes.",
+};
 /// No message is received more often than it was sent.
-pub const AT_MOST_ONCE: &str = "nothing arrives twice";
+pub const AT_MOST_ONCE: Promise = Promise {
+    name: "nothing arrives twice",
+    meaning: "No message is received more often than it was sent.",
+};
 /// Messages are received in the order in which they were sent, without gaps. This is required only
 /// with [`Order::AsSent`].
-pub const IN_ORDER: &str = "messages arrive in order";
+pub const IN_ORDER: Promise = Promise {
+    name: "messages arrive in order",
+    meaning: "Messages are received in the order in which they were sent, without gaps.",
+};
 /// Once the network stops losing packets, every message that was sent is received.
-pub const ARRIVAL: &str = "all that was sent arrives";
+pub const ARRIVAL: Promise = Promise {
+    name: "all that was sent arrives",
+    meaning: "Once the network stops losing packets, every message that was sent is received.",
+};
 /// Once the network stops losing packets and all messages are received, both nodes come to hold
 /// nothing.
-pub const RELEASE: &str = "nothing stays in memory";
+pub const RELEASE: Promise = Promise {
+    name: "nothing stays in memory",
+    meaning: "Once the network stops losing packets and all messages are received, both nodes \
+        come to hold nothing.",
+};
 /// When a node is told that the channel has ended, it has received every message that the other
 /// node has accepted. This is required only if some call is a [`Call::Close`].
-pub const CLOSE_COMES_LAST: &str = "all that was accepted arrives before the close";
+pub const CLOSE_COMES_LAST: Promise = Promise {
+    name: "all that was accepted arrives before the close",
+    meaning: "When a node is told that the channel has ended, it has received every message that \
+        the other node has accepted.",
+};
 /// In some run, a node closes the channel while one of its messages has not arrived. This and
 /// [`CLOSE_ARRIVES`] keep [`CLOSE_COMES_LAST`] from holding vacuously.
 pub const EARLY_CLOSE: &str = "a node closes before its messages have arrived";

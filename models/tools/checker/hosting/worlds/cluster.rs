@@ -504,7 +504,10 @@ fn with_budgets<L: Library, H: History<L>, C: Ghost<Hosted<L>>>(
 ) -> World<Hosted<L>, Observer<H, C>> {
     if !bounds.budgets.is_empty() {
         const ASSUMED: &str = "timers keep to their budgets";
-        const NOT_REPLACED: &str = "`assuming` is not called again";
+        const NOT_REPLACED: Promise = Promise {
+            name: "`assuming` is not called again",
+            meaning: "The assumption that bounds the timers is still in place.",
+        };
         world = with_built_in(world, &[ASSUMED, NOT_REPLACED])
             .assuming(ASSUMED, |observer| !observer.is_excluded)
             .always(observed(NOT_REPLACED), |it| !it.ghost.is_excluded);

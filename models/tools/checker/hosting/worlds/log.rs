@@ -32,7 +32,7 @@ use std::fmt;
 use std::mem::discriminant;
 use std::time::Duration;
 
-use quorate_checker::ghost::Violations;
+use quorate_checker::property::Violations;
 use quorate_checker::scope::observed;
 use quorate_checker::state::NodeState;
 use quorate_checker::tooling::{Required, with_work};
@@ -41,23 +41,44 @@ use quorate_machine::{NodeId, NodeSet};
 use crate::{Cluster, Draw, History, Hosted, Library, LibraryWorld, Opaque, views};
 
 /// No two nodes ever lead in the same term, even at different times.
-pub const ONE_LEADER: &str = "one leader a term";
+pub const ONE_LEADER: Promise = Promise {
+    name: "one leader a term",
+    meaning: "No two nodes ever lead in the same term, even at different times.",
+};
 /// No two nodes ever commit different entries at one index, even at different times.
-pub const AGREEMENT: &str = "committed logs agree";
+pub const AGREEMENT: Promise = Promise {
+    name: "committed logs agree",
+    meaning: "No two nodes ever commit different entries at one index, even at different times.",
+};
 /// Every committed write is in the script of a client, or was drawn by a simulation. A write may be
 /// committed more than once.
-pub const VALIDITY: &str = "only requested writes are committed";
+pub const VALIDITY: Promise = Promise {
+    name: "only requested writes are committed",
+    meaning: "Every committed write is in the script of a client, or was drawn by a simulation.",
+};
 /// A guard against a mistake in a client's script. It fails the check if the reads that follow a
 /// write all reuse ids from before that write. Such reads are retries, which need not see the
 /// write, so they would test nothing.
 pub const FRESH_READS: &str = "a read after a write has a new id (a repeated id is a retry)";
 /// A read sees every write that any node had committed when the read was first requested.
-pub const LINEARIZABLE_READS: &str = "reads are linearizable";
+pub const LINEARIZABLE_READS: Promise = Promise {
+    name: "reads are linearizable",
+    meaning: "A read sees every write that any node had committed when the read was first \
+        requested.",
+};
 /// If all nodes restart from their disks, some leader again has every entry that was ever committed
 /// in its committed log.
-pub const SURVIVAL: &str = "committed entries survive";
+pub const SURVIVAL: Promise = Promise {
+    name: "committed entries survive",
+    meaning: "If all nodes restart from their disks, some leader again has every entry that was \
+        ever committed in its committed log.",
+};
 /// Once faults end, the cluster has a leader, and at least one node commits a new write.
-pub const PROGRESS: &str = "a new write is committed";
+pub const PROGRESS: Promise = Promise {
+    name: "a new write is committed",
+    meaning: "Once faults end, the cluster has a leader, and at least one node commits a new \
+        write.",
+};
 /// In some run, a node leads.
 pub const ELECTS: &str = "some node leads";
 /// If a simulation makes writes, one is committed in some run.

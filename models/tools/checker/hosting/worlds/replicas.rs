@@ -52,7 +52,10 @@ use crate::{Cluster, Fallible, Input, Io, Library, LibraryWorld, Plain, choose, 
 
 /// Two replicas that have the same edits read the same content. Replicas are not compared while
 /// they have an edit but lack one that its author had.
-pub const CONVERGENCE: &str = "the same edits give the same content";
+pub const CONVERGENCE: Promise = Promise {
+    name: "the same edits give the same content",
+    meaning: "Two replicas that have the same edits read the same content.",
+};
 /// In some run, two edits are made without knowledge of each other, and every replica gets as many
 /// edits as [`Replicas::edits`] allows a search.
 pub const ALL_ARRIVE: &str = "concurrent edits reach every replica";

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
+use crate::properties::promise::Promise;
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::nodes::input::AnyEnvelope;
@@ -130,7 +131,7 @@ impl Condition {
 
 /// A name with its condition. No other crate can build one, and so none can misstate a scope.
 pub struct NamedCondition {
-    pub(crate) name: &'static str,
+    pub(crate) promise: Promise,
     pub(crate) condition: Condition,
 }
 
@@ -139,6 +140,8 @@ pub struct NamedCondition {
 pub struct Property {
     /// The name, which is unique within a world. The protocol's documentation uses the same name.
     pub name: &'static str,
+    /// The sentence that says what the property promises. Empty if nobody has given one.
+    pub meaning: &'static str,
     /// Whether this is a property of safety, of reachability or of liveness.
     pub kind: Kind,
     /// The condition, or for [`Kind::Recovers`] and [`Kind::Eventually`] the goal.
@@ -152,9 +155,10 @@ pub struct Property {
 
 impl Property {
     /// A property whose quiet suffix, if it has one, has the default options.
-    pub(crate) fn new(name: &'static str, kind: Kind, condition: Condition) -> Self {
+    pub(crate) fn new(promise: Promise, kind: Kind, condition: Condition) -> Self {
         Self {
-            name,
+            name: promise.name,
+            meaning: promise.meaning,
             kind,
             plan: Plan {
                 has_history: !matches!(condition, Condition::Clients(_)),

@@ -3,6 +3,7 @@
 use std::marker::PhantomData;
 use std::sync::Arc;
 
+use crate::properties::promise::Promise;
 use quorate_machine::Machine;
 
 use crate::nodes::node::erase_machines;
@@ -63,7 +64,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     #[must_use]
     pub fn recovers_with(
         self,
-        name: &'static str,
+        promise: impl Into<Promise>,
         within: impl Into<Within>,
         goal: impl Fn(&Snapshot<'_, M, G>) -> bool + Send + Sync + 'static,
         options: impl FnOnce(QuietSuffix<M, G>) -> QuietSuffix<M, G>,
@@ -73,7 +74,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
             new_calls: self.new_calls.clone(),
             types: PhantomData,
         });
-        self.recovers(name, within, goal)
+        self.recovers(promise.into(), within, goal)
             .with(|world| world.set_plan(suffix.plan, suffix.new_calls))
     }
 
@@ -111,7 +112,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     #[must_use]
     pub fn tolerates_cuts(
         self,
-        name: &'static str,
+        promise: impl Into<Promise>,
         within: impl Into<Within>,
         cuts: Vec<Cut>,
         goal: impl Fn(&Snapshot<'_, M, G>, &Cut) -> bool + Send + Sync + 'static,
@@ -136,7 +137,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
             }
         };
         let within = within.into();
-        self.with(|world| world.add_lasting_cuts(name, within, cuts, &case))
+        self.with(|world| world.add_lasting_cuts(promise.into(), within, cuts, &case))
     }
 
     /// Runs quiet suffixes with these machines, one for each node, instead of the world's own.
@@ -203,7 +204,7 @@ impl AnyWorld {
     /// Adds the property of [`World::tolerates_cuts`].
     fn add_lasting_cuts(
         &mut self,
-        name: &'static str,
+        Promise { name, meaning }: Promise,
         within: Within,
         cuts: Vec<Cut>,
         case: &UnderCut<'_>,
@@ -242,6 +243,7 @@ impl AnyWorld {
             }
             let under_cut = Property {
                 name,
+                meaning,
                 kind,
                 condition: goal,
                 plan,
@@ -253,6 +255,7 @@ impl AnyWorld {
         let condition = Condition::any_of(goals.collect());
         self.properties.push(Property {
             name,
+            meaning,
             kind,
             condition,
             plan: common,
@@ -260,7 +263,7 @@ impl AnyWorld {
         });
         // Under a cut whose `when` is never true, the property would hold vacuously.
         for (precondition, when) in preconditions {
-            self.add_property(precondition.leak(), Kind::Sometimes, when);
+            self.add_property(&*precondition.leak(), Kind::Sometimes, when);
         }
     }
 
@@ -273,7 +276,7 @@ impl AnyWorld {
         property.cases = property.clone().into_cases();
         // If the `when` condition were never true, the property would hold vacuously.
         if let Some(when) = when {
-            let name = precondition_of(property.name, None).leak();
+            let name: &str = precondition_of(property.name, None).leak();
             self.add_property(name, Kind::Sometimes, when);
         }
     }

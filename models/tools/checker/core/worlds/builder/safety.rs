@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::properties::promise::Promise;
 use quorate_machine::{Machine, Value};
 
 use crate::properties::property::any_property::NamedCondition;
@@ -64,7 +65,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     #[must_use]
     pub fn always_one_value<K: Value, V: Value>(
         self,
-        name: &'static str,
+        promise: impl Into<Promise>,
         on_disk: fn(&M::Durable) -> Vec<(K, V)>,
         in_message: fn(&M::Message) -> Vec<(K, V)>,
     ) -> Self {
@@ -81,7 +82,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
             of_message: Box::new(move |sent| erased(in_message(sent.message.typed()))),
         };
         let condition = Condition::OneValue(Arc::new(pairs));
-        self.with(|world| world.add_property(name, Kind::Always, condition))
+        self.with(|world| world.add_property(promise, Kind::Always, condition))
     }
 
     /// Adds a reachability property: `condition` must be true in some reachable state. Use it to
@@ -105,7 +106,32 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         self.property(Kind::Sometimes, name.with_condition(condition))
     }
 
-    /// Declares that the property `name` is promised only within the world's bounds. A verdict
+    /// Says in one sentence what the last property of safety or progress promises. A counterexample
+    /// shows the sentence under the property's name. For a name that is used in several places,
+    /// write a [`Promise`] instead.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # fn example<P: Protocol<Durable = u32>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// world
+    ///     .always("conservation", |state| {
+    ///         state.durable_states().map(|(_, balance)| balance).sum::<u32>() == 300
+    ///     })
+    ///     .means("The balances always add up to the same sum.")
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn means(self, sentence: &'static str) -> Self {
+        let mut properties = self.properties().iter();
+        let last =
+            properties.rposition(|it| it.kind != Kind::Sometimes && !self.is_built_in(it.name));
+        self.with(|world| match last {
+            Some(last) => world.properties[last].meaning = sentence,
+            None => world.note_mistake("`.means(..)` must follow a property of your own".into()),
+        })
+    }
+
+    /// Declares that `property` is promised only within the world's bounds. A verdict
     /// that leaves it out says so.
     ///
     /// A [quiet suffix](crate::quiet_suffix) lifts the bounds, and must otherwise keep every
@@ -117,7 +143,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// A `recovers` property is still checked from each state of the search. One that assumes that
     /// some timer does not fire needs no exemption: see [`World::never`].
     #[must_use]
-    pub fn only_within_bounds(self, name: &'static str) -> Self {
+    pub fn only_within_bounds(self, property: impl Into<Promise>) -> Self {
+        let name = property.into().name;
         self.with(|world| {
             if !world.properties.iter().any(|it| it.name == name) {
                 world.note_mistake(format!(
@@ -129,7 +156,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     }
 
     pub(super) fn property(self, kind: Kind, named: NamedCondition) -> Self {
-        self.with(|world| world.add_property(named.name, kind, named.condition))
+        self.with(|world| world.add_property(named.promise, kind, named.condition))
     }
 
     /// Keeps only the properties with these names, and the promises that no node panics or breaks
@@ -142,7 +169,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         let mut kept = names.to_vec();
         for name in known {
             // A panic ends a run, so it would hide every violation that should have followed.
-            let is_failure = [NO_PANIC, INVARIANTS].contains(&name);
+            let is_failure = [NO_PANIC.name, INVARIANTS.name].contains(&name);
             if is_failure || guards.iter().any(|guard| guard == name) {
                 kept.push(name);
             }
@@ -153,7 +180,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// Removes the property with this name, if the world has one.
     #[must_use]
-    pub fn except(self, name: &str) -> Self {
+    pub fn except(self, property: impl Into<Promise>) -> Self {
+        let name = property.into().name;
         let guards = self.preconditions_of(&[name]);
         let is_kept =
             |it: &Property| it.name != name && guards.iter().all(|guard| guard != it.name);
@@ -206,11 +234,14 @@ impl AnyWorld {
     }
 
     /// Adds a property whose quiet suffix, if it has one, has the default options.
-    pub fn add_property(&mut self, name: &'static str, kind: Kind, condition: Condition) {
+    pub fn add_property(&mut self, promise: impl Into<Promise>, kind: Kind, condition: Condition) {
+        let promise = promise.into();
+        let name = promise.name;
         if kind != Kind::Sometimes && !self.promised.contains(&name) {
             self.promised.push(name);
         }
-        self.properties.push(Property::new(name, kind, condition));
+        self.properties
+            .push(Property::new(promise, kind, condition));
     }
 
     /// Keeps only the properties with these names. Unlike [`World::only`], this method also drops
@@ -265,31 +296,5 @@ impl AnyWorld {
     pub(crate) fn with_each_spare_quiet_suffix(&self) -> impl Iterator<Item = Self> {
         let worlds = self.spare_quiet_suffixes().map(|it| self.with_property(it));
         worlds.filter(|world| world.validate().is_ok() && world.checks_quiet_suffixes())
-    }
-}
-
-impl<M: Machine, G: Ghost<M>> World<M, G> {
-    /// Says in one sentence what the last property of safety or progress promises. A counterexample
-    /// shows the sentence under the property's name.
-    ///
-    /// ```
-    /// # use quorate_checker::prelude::*;
-    /// # fn example<P: Protocol<Durable = u32>>(world: WorldOf<P>) -> WorldOf<P> {
-    /// world
-    ///     .always("conservation", |state| {
-    ///         state.durable_states().map(|(_, balance)| balance).sum::<u32>() == 300
-    ///     })
-    ///     .means("The balances always add up to the same sum.")
-    /// # }
-    /// ```
-    #[must_use]
-    pub fn means(self, sentence: &'static str) -> Self {
-        let mut properties = self.properties().iter();
-        let last = properties.rfind(|it| it.kind != Kind::Sometimes && !self.is_built_in(it.name));
-        let name = last.map(|property| property.name);
-        self.with(|world| match name {
-            Some(name) => world.notes.meanings.push((name, sentence)),
-            None => world.note_mistake("`.means(..)` must follow a property of your own".into()),
-        })
     }
 }

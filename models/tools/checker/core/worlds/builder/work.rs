@@ -42,7 +42,7 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
         has_succeeded: impl Fn(&N::View<'_>) -> bool + Send + Sync + 'static,
     ) -> Self {
         let named = name.with_condition(has_succeeded);
-        let property = Property::new(named.name, Kind::Sometimes, named.condition);
+        let property = Property::new(named.promise, Kind::Sometimes, named.condition);
         self.with(|world| {
             if required == Required::Everywhere {
                 world.properties.push(property.clone());

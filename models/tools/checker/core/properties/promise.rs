@@ -1,0 +1,86 @@
+//! The name and the meaning of a property.
+
+use std::fmt;
+
+/// The name of a property, and its meaning for somebody who reads a counterexample.
+///
+/// ```
+/// # use quorate_checker::prelude::*;
+/// const AGREEMENT: Promise = Promise {
+///     name: "agreement",
+///     meaning: "No two nodes decide different values.",
+/// };
+///
+/// # fn example<P: Protocol<Durable = Option<u8>>>(world: WorldOf<P>) -> WorldOf<P> {
+/// world.always(AGREEMENT, |state| {
+///     let decisions: BTreeSet<u8> = state.durable_states().filter_map(|(_, it)| *it).collect();
+///     decisions.len() <= 1
+/// })
+/// # }
+/// ```
+///
+/// A method that takes a promise also takes a plain name, which has no meaning. Only the name
+/// identifies a property, so a change of the meaning changes no verdict.
+#[derive(Clone, Copy)]
+pub struct Promise {
+    /// A few words, which no other property of the world has as its name.
+    pub name: &'static str,
+    /// One sentence that says what is promised.
+    pub meaning: &'static str,
+}
+
+impl From<&'static str> for Promise {
+    fn from(name: &'static str) -> Self {
+        Self { name, meaning: "" }
+    }
+}
+
+impl PartialEq<Promise> for &str {
+    fn eq(&self, promise: &Promise) -> bool {
+        *self == promise.name
+    }
+}
+
+/// Prints the name.
+impl fmt::Display for Promise {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self.name, f)
+    }
+}
+
+/// Prints the name in quotes, as messages cite a property.
+impl fmt::Debug for Promise {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self.name, f)
+    }
+}
+
+/// The names of the properties violated so far, for ghosts that check each event as they record it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub struct Violations(Vec<&'static str>);
+
+impl Violations {
+    /// Records `property` as violated if `violated` is true.
+    pub fn note(&mut self, violated: bool, property: impl Into<Promise>) {
+        let property = property.into();
+        if violated && !self.of(property) {
+            self.0.push(property.name);
+            // Sorted, so that the order of the violations does not make two states differ.
+            self.0.sort_unstable();
+        }
+    }
+
+    /// True if the property was violated.
+    pub fn of(&self, property: impl Into<Promise>) -> bool {
+        self.0.contains(&property.into().name)
+    }
+}
+
+impl fmt::Display for Violations {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.is_empty() {
+            return Ok(());
+        }
+        write!(f, "; violated: {}", self.0.join(", "))
+    }
+}
