@@ -4,7 +4,7 @@
 //! `simulated_worlds.rs`, until they have met all of this:
 //!
 //! - Each [kind](kinds) of the protocol's type of calls, such as `Write level All`.
-//! - Each limit in the settings of a subject. A step *reaches* a limit if it would have gone
+//! - Each limit in the settings of a system under test. A step *reaches* a limit if it would have gone
 //!   otherwise with a higher one: a call would not have been refused, or a record not evicted.
 //!
 //! A limit that is a constant, such as the length of a key, cannot be made tiny. The protocol's own
@@ -36,9 +36,9 @@ use quorate_protocols::storage::gossip::Gossip;
 use quorate_protocols::storage::rebalance::Rebalance;
 use quorate_protocols::storage::sync;
 use quorate_protocols::values::kv;
-use quorate_simulation::{Enlarged, Subject};
+use quorate_simulation::{Enlarged, SystemUnderTest};
 
-use crate::simulated_worlds::{SEEDS, protocols_without_subject};
+use crate::simulated_worlds::{SEEDS, protocols_without_system};
 use kinds::Kinds;
 use limit::{Limit, limits};
 use watched::Watch;
@@ -63,9 +63,13 @@ fn assert_met(protocol: &str, missing: &Kinds) {
     );
 }
 
-fn assert_subject<S: Subject>(subject: S, limits: Vec<Limit<S::Machine>>, exceptions: Exceptions) {
-    let watch = Watch::new(&subject, limits, exceptions);
-    watch.assert_met_by(&[&watch.on(subject)]);
+fn assert_system<S: SystemUnderTest>(
+    system: S,
+    limits: Vec<Limit<S::Machine>>,
+    exceptions: Exceptions,
+) {
+    let watch = Watch::new(&system, limits, exceptions);
+    watch.assert_met_by(&[&watch.on(system)]);
 }
 
 fn raft() {
@@ -117,11 +121,11 @@ fn raft() {
         "Read key Increment",
         "Read key Put",
     ];
-    assert_subject(models::raft::SimulatedRaft, limits, exceptions);
+    assert_system(models::raft::SimulatedRaft, limits, exceptions);
 }
 
 fn pbft() {
-    let limits = limits![<models::pbft::SimulatedPbft as Subject>::Machine:
+    let limits = limits![<models::pbft::SimulatedPbft as SystemUnderTest>::Machine:
         batch_requests_max,
         batch_bytes_max,
         orders_max,
@@ -136,10 +140,10 @@ fn pbft() {
     ];
     // The specification of replies knows only plain operations. The worlds of `keyspace` send
     // batches to PBFT.
-    assert_subject(models::pbft::SimulatedPbft, limits, &["operation Batch"]);
+    assert_system(models::pbft::SimulatedPbft, limits, &["operation Batch"]);
 }
 
-/// The two subjects have one machine, and each makes the calls of one way to write a key.
+/// The two systems have one machine, and each makes the calls of one way to write a key.
 fn database() {
     let mut limits = limits![Rebalance:
         database.clients_max,
@@ -192,12 +196,12 @@ fn swim() {
         name: "neighbours_max",
         raise: |it| it.neighbours_max = None,
     });
-    assert_subject(models::swim::SimulatedSwim, limits, &[]);
+    assert_system(models::swim::SimulatedSwim, limits, &[]);
 }
 
 fn membership() {
     let exceptions = &[
-        // The subject `swim` reaches these.
+        // The system `swim` reaches these.
         "limit neighbours_max",
         "limit updates_max",
         "limit health_max",
@@ -205,7 +209,7 @@ fn membership() {
         // Only worlds set this bound, to keep their search finite.
         "limit requests_max",
     ];
-    assert_subject(models::membership::SimulatedMembership, vec![], exceptions);
+    assert_system(models::membership::SimulatedMembership, vec![], exceptions);
 }
 
 fn batch() {
@@ -218,32 +222,32 @@ fn batch() {
         page_items_max,
         page_bytes_max,
     ];
-    assert_subject(models::batch::SimulatedLog, limits, &[]);
+    assert_system(models::batch::SimulatedLog, limits, &[]);
 }
 
 #[test]
-fn the_runs_of_each_subject_make_every_kind_of_call_and_reach_every_limit() {
-    for subject in models::simulations() {
-        match subject.name() {
-            "register" => assert_subject(models::register::SimulatedRegister, vec![], &[]),
+fn the_runs_of_each_system_make_every_kind_of_call_and_reach_every_limit() {
+    for system in models::simulations() {
+        match system.name() {
+            "register" => assert_system(models::register::SimulatedRegister, vec![], &[]),
             "raft" => raft(),
             "pbft" => pbft(),
             "database" => database(),
             "last-write-wins" => {}
             "gossip" => {
                 let limits = limits![Gossip: batch_max, retries_max, bypassed_max];
-                assert_subject(models::gossip::SimulatedGossip, limits, &[]);
+                assert_system(models::gossip::SimulatedGossip, limits, &[]);
             }
             "causal" => {
                 let limits = limits![Causal: held_max, pushed_max, catch_up_max];
-                assert_subject(models::causal::SimulatedCausal, limits, &[]);
+                assert_system(models::causal::SimulatedCausal, limits, &[]);
             }
             "swim" => swim(),
-            "lease" => assert_subject(models::lease::SimulatedLease, limits![Lease: attempts], &[]),
+            "lease" => assert_system(models::lease::SimulatedLease, limits![Lease: attempts], &[]),
             "membership" => membership(),
             "cache" => {
                 let limits = limits![Cache: waiting_max, lifetime_ticks, kept_ticks];
-                assert_subject(models::cache::SimulatedCache, limits, &[]);
+                assert_system(models::cache::SimulatedCache, limits, &[]);
             }
             "batch" => batch(),
             new => panic!("list the limits of {new} in this test"),
@@ -289,7 +293,7 @@ fn assert_calls<C: quorate_machine::Value>(protocol: &Suite, exceptions: Excepti
 #[test]
 fn the_runs_of_each_other_protocol_make_every_kind_of_call() {
     use quorate_papers::{cap, epidemics, paxos, pbft, raft, store};
-    for protocol in &protocols_without_subject() {
+    for protocol in &protocols_without_system() {
         match protocol.name {
             "paxos_paper" => assert_calls::<paxos::Call>(protocol, &[]),
             "raft_paper" => assert_calls::<raft::Command>(protocol, &[]),
@@ -314,7 +318,7 @@ fn the_runs_of_each_other_protocol_make_every_kind_of_call() {
     }
 }
 
-/// The service is the only protocol without a subject that has limits in its settings. Each of them
+/// The service is the only protocol without a system under test that has limits in its settings. Each of them
 /// has an event of its own.
 #[test]
 fn the_runs_of_the_service_reach_every_limit() {

@@ -30,7 +30,7 @@ fn start<M: Machine>(
 
 fn any_member<M: Machine>(group: &mut Simulation<M>) -> NodeId {
     let members: Vec<NodeId> = group.members.keys().copied().collect();
-    group.dice.any_of(&members)
+    group.rng.any_of(&members)
 }
 
 /// Lets so many random members die, and returns them.

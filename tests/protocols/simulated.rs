@@ -1,4 +1,4 @@
-//! Every protocol that is a subject of the simulation keeps its promises in random runs, and
+//! Every protocol that is a system under test keeps its promises in random runs, and
 //! catches its seeded bugs. `cargo model simulate` runs further seeds.
 
 use std::ops::Range;
@@ -9,26 +9,26 @@ use quorate_models::pbft::SimulatedPbft;
 use quorate_models::raft::SimulatedRaft;
 use quorate_models::rebalance::{SimulatedDatabase, SimulatedLastWriteWins};
 use quorate_models::register::SimulatedRegister;
-use quorate_simulation::{Cluster, Dice, Failure, Options, Plan, Simulated, Subject};
+use quorate_simulation::{Cluster, Failure, Options, Plan, Rng, Simulated, SystemUnderTest};
 
 /// The number of seeds, from the first on, among which one must catch a seeded bug.
 const SEEDS_PER_BUG: u64 = 1_000;
 
-/// Declares a test for each subject, which runs so many seeds.
+/// Declares a test for each system under test, which runs so many seeds.
 macro_rules! first_seeds {
-    ($($name:ident: $subject:path, $count:literal;)+) => {
+    ($($name:ident: $system:path, $count:literal;)+) => {
         $(
             #[test]
             fn $name() {
-                $subject.assert_holds(0..$count);
+                $system.assert_holds(0..$count);
             }
         )+
 
-        /// The seeds that the test of the subject with this name runs.
-        pub(crate) fn first_seeds_of(subject: &str) -> Range<u64> {
-            let mut counts = [$(($subject.name(), $count)),+].into_iter();
-            let count = counts.find_map(|(name, count)| (name == subject).then_some(count));
-            0..count.expect("each subject has a test")
+        /// The seeds that the test of the system with this name runs.
+        pub(crate) fn first_seeds_of(system: &str) -> Range<u64> {
+            let mut counts = [$(($system.name(), $count)),+].into_iter();
+            let count = counts.find_map(|(name, count)| (name == system).then_some(count));
+            0..count.expect("each system under test has a test")
         }
     };
 }
@@ -102,10 +102,10 @@ fn a_search_in_which_nothing_happens_fails() {
     SimulatedRegister.assert_holds(0..0);
 }
 
-/// A subject's promises of time must hold at sizes that no seed draws, too.
+/// A system's promises of time must hold at sizes that no seed draws, too.
 #[test]
 #[ignore = "long: `cargo test-long` runs it"]
-fn each_subject_keeps_its_promises_with_few_and_with_many_members() {
+fn each_system_keeps_its_promises_with_few_and_with_many_members() {
     for protocol in quorate_models::simulations() {
         for (members, seeds) in [(1, 3), (2, 6), (9, 2)] {
             let options = Options {
@@ -123,13 +123,13 @@ fn each_subject_keeps_its_promises_with_few_and_with_many_members() {
 #[test]
 #[ignore = "long: `cargo test-long` runs it"]
 fn the_real_quorums_satisfy_the_axioms_at_every_size() {
-    fn boot_each_size<S: Subject>(subject: &S, largest: usize) {
+    fn boot_each_size<S: SystemUnderTest>(system: &S, largest: usize) {
         for members in 1..=largest {
-            let machines = subject.machines(&mut Dice::new(0), Some(members));
-            drop(Cluster::new(subject, machines, 0));
+            let machines = system.machines(&mut Rng::new(0), Some(members));
+            drop(Cluster::new(system, machines, 0));
         }
     }
-    // PBFT is served with up to 25 members, and the others with up to 64, of which two subjects
+    // PBFT is served with up to 25 members, and the others with up to 64, of which two systems
     // keep one as a spare.
     boot_each_size(&SimulatedPbft, 25);
     boot_each_size(&SimulatedRegister, 64);

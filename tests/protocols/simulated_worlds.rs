@@ -1,4 +1,4 @@
-//! Every protocol that is no subject of the simulation keeps its promises in random runs of its
+//! Every protocol that is no system under test keeps its promises in random runs of its
 //! enlarged worlds. `cargo model simulate PROTOCOL` runs further seeds in the same worlds.
 
 use std::ops::Range;
@@ -62,21 +62,21 @@ fn replicated_state() -> Suite {
             .client([Command::Add(1)])
             .client([read.clone()])
             .crashes(0..3, 1)
-            .random_calls(move |draw| draw.dice.any_of(&[Command::Add(draw.id), read.clone()]))
+            .random_calls(move |draw| draw.rng.any_of(&[Command::Add(draw.id), read.clone()]))
     };
     let bug = Check::violates(LINEARIZABLE, move || world("read-writes", Command::Clear));
     Suite::new(world("replicated", Command::Get).into(), [bug])
 }
 
-fn has_subject(protocol: &Suite) -> bool {
-    let mut subjects = quorate_models::simulations().into_iter();
-    // The subject `database` runs the machine of `rebalance`.
-    protocol.name == "rebalance" || subjects.any(|it| it.name() == protocol.name)
+fn has_system(protocol: &Suite) -> bool {
+    let mut systems = quorate_models::simulations().into_iter();
+    // The system `database` runs the machine of `rebalance`.
+    protocol.name == "rebalance" || systems.any(|it| it.name() == protocol.name)
 }
 
-pub(crate) fn protocols_without_subject() -> Vec<Suite> {
+pub(crate) fn protocols_without_system() -> Vec<Suite> {
     let mut protocols = quorate_models::unpinned_registry();
-    protocols.retain(|it| !has_subject(it));
+    protocols.retain(|it| !has_system(it));
     protocols.push(replicated_state());
     protocols
 }
@@ -102,7 +102,7 @@ fn mistake(protocol: &Suite, check: &Check, sampling: Sampling) -> Option<String
 #[test]
 fn every_protocol_keeps_its_promises_in_random_runs() {
     let mut mistakes = Vec::new();
-    for protocol in protocols_without_subject() {
+    for protocol in protocols_without_system() {
         for check in protocol.worlds_to_simulate(Enlargement::default()) {
             mistakes.extend(mistake(&protocol, check, Sampling::of(SEEDS)));
         }
@@ -116,7 +116,7 @@ fn every_protocol_keeps_its_promises_in_random_runs() {
 fn every_protocol_that_can_grow_keeps_its_promises_with_another_node() {
     let mut grown = Vec::new();
     let mut mistakes = Vec::new();
-    for protocol in protocols_without_subject() {
+    for protocol in protocols_without_system() {
         let first = &protocol.worlds[0];
         let mut sampling = Sampling::of(SEEDS_WITH_ANOTHER_NODE);
         sampling.size.nodes = Some(first.world().len() + 1);
@@ -138,7 +138,7 @@ fn every_protocol_that_can_grow_keeps_its_promises_with_another_node() {
     }
 }
 
-/// A simulation can be asked for any world, also for one of a subject, or one that the rule for a
+/// A simulation can be asked for any world, also for one of a system under test, or one that the rule for a
 /// whole protocol leaves out.
 #[test]
 #[ignore = "long: `cargo test-long` runs it"]
@@ -160,7 +160,7 @@ fn enlarged(check: &Check) -> Enlarged {
 #[test]
 #[ignore = "long: `cargo test-long` runs it"]
 fn as_many_runs_catch_a_seeded_bug_of_every_protocol() {
-    for protocol in protocols_without_subject() {
+    for protocol in protocols_without_system() {
         let is_caught = |bug: &Check| {
             let plan = enlarged(bug);
             SEEDS.into_iter().any(|seed| plan.run(seed).is_err())

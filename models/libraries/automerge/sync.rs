@@ -24,7 +24,7 @@ impl Peer {
 }
 
 impl Library for Glue {
-    type Core = Peer;
+    type Instance = Peer;
     type Call = char;
     type Message = Vec<u8>;
     type Timer = ();

@@ -31,7 +31,7 @@ impl fmt::Debug for Submitted {
     }
 }
 
-pub type Instance = foca::Foca<Address, foca::PostcardCodec, Generator, foca::NoCustomBroadcast>;
+pub type FocaNode = foca::Foca<Address, foca::PostcardCodec, Generator, foca::NoCustomBroadcast>;
 
 /// The state that the runtime keeps between steps.
 #[derive(Default)]

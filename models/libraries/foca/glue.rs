@@ -4,7 +4,7 @@
 use foca::{Codec, Config, Foca, Header, Member, PostcardCodec};
 use quorate_hosting::prelude::*;
 
-use super::environment::{Address, Generator, Instance, Notes, Runtime, Submitted, address};
+use super::environment::{Address, Generator, FocaNode, Notes, Runtime, Submitted, address};
 use super::{Leave, View};
 
 pub struct Glue {
@@ -14,14 +14,14 @@ pub struct Glue {
 }
 
 impl Library for Glue {
-    type Core = (Instance, Notes);
+    type Instance = (FocaNode, Notes);
     type Call = Leave;
     type Message = Vec<u8>;
     type Timer = Submitted;
     type Durable = ();
     type View = View;
 
-    fn start(&self, _: Option<()>, io: &mut Io<Self>) -> Fallible<Self::Core> {
+    fn start(&self, _: Option<()>, io: &mut Io<Self>) -> Fallible<Self::Instance> {
         let config = self.config.clone();
         let mut foca = Foca::new(address(io.id()), config, Generator(io.id()), PostcardCodec);
         let mut notes = Notes::default();
@@ -30,8 +30,8 @@ impl Library for Glue {
         Ok((foca, notes))
     }
 
-    fn step(&self, core: &mut Self::Core, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
-        let (foca, notes) = core;
+    fn step(&self, instance: &mut Self::Instance, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+        let (foca, notes) = instance;
         let result = match input {
             Input::Call(Leave) => foca.leave_cluster(Runtime(io, notes)),
             Input::Message(_, bytes) => foca.handle_data(&bytes, Runtime(io, notes)),
@@ -44,7 +44,7 @@ impl Library for Glue {
         }
     }
 
-    fn view(&self, (foca, notes): &Self::Core) -> View {
+    fn view(&self, (foca, notes): &Self::Instance) -> View {
         let mut view = notes.view.clone();
         view.members = foca.iter_membership_state().cloned().collect();
         view

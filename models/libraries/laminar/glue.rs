@@ -49,7 +49,7 @@ impl ConnectionMessenger<SocketEvent> for Application {
 }
 
 impl Library for Glue {
-    type Core = End;
+    type Instance = End;
     type Call = Call;
     type Message = Vec<u8>;
     type Timer = Tick;
@@ -57,7 +57,7 @@ impl Library for Glue {
     type View = View;
 
     /// A connection has a buffer of 65,535 entries, which takes two megabytes.
-    const KEEPS_CORES_ALIVE: bool = false;
+    const KEEPS_INSTANCES_ALIVE: bool = false;
 
     fn start(&self, _: Option<()>, io: &mut Io<Self>) -> Fallible<End> {
         let mut application = Application::default();

@@ -13,7 +13,7 @@ pub(crate) struct Glue {
 }
 
 impl Library for Glue {
-    type Core = Host;
+    type Instance = Host;
     type Call = Call;
     type Message = Body;
     type Timer = Timer;

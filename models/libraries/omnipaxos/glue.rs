@@ -56,7 +56,7 @@ impl Server {
 }
 
 impl Library for Glue {
-    type Core = Server;
+    type Instance = Server;
     type Call = Call;
     type Message = ByDebug<Message<Value>>;
     type Timer = Timer;

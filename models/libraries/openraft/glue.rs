@@ -18,21 +18,21 @@ pub struct Glue {
     pub reads_locally: bool,
 }
 
-pub struct Core {
+pub struct Instance {
     raft: Raft<Types, Store>,
     store: Store,
     runtime: Runtime<Request, Reply>,
 }
 
 impl Library for Glue {
-    type Core = Core;
+    type Instance = Instance;
     type Call = Call;
     type Message = Packet<Request, Reply>;
     type Timer = Timer;
     type Durable = Disk;
     type View = View;
 
-    fn start(&self, disk: Option<Disk>, io: &mut Io<Self>) -> Fallible<Core> {
+    fn start(&self, disk: Option<Disk>, io: &mut Io<Self>) -> Fallible<Instance> {
         let config = Config {
             enable_tick: false,
             enable_elect: false,
@@ -49,17 +49,17 @@ impl Library for Glue {
         let (runtime, raft) = Runtime::start(io, async move |peers| {
             Ok(Raft::new(id, config, Connector(peers), log, machine).await?)
         })?;
-        let mut core = Core {
+        let mut instance = Instance {
             raft,
             store,
             runtime,
         };
-        finish_step(&mut core, io)?;
-        Ok(core)
+        finish_step(&mut instance, io)?;
+        Ok(instance)
     }
 
-    fn step(&self, core: &mut Core, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
-        let (raft, store, runtime) = (core.raft.clone(), core.store.clone(), &mut core.runtime);
+    fn step(&self, instance: &mut Instance, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+        let (raft, store, runtime) = (instance.raft.clone(), instance.store.clone(), &mut instance.runtime);
         match input {
             Input::Call(call) => {
                 runtime.spawn(io, call_on(raft, store, call, self.reads_locally))?
@@ -81,15 +81,15 @@ impl Library for Glue {
                 runtime.receive(io, from, packet, async |request| serve(raft, request).await)?;
             }
         }
-        finish_step(core, io)
+        finish_step(instance, io)
     }
 
-    fn durable(&self, core: &Core) -> Option<Disk> {
-        Some(core.store.lock().disk.clone())
+    fn durable(&self, instance: &Instance) -> Option<Disk> {
+        Some(instance.store.lock().disk.clone())
     }
 
-    fn view(&self, core: &Core) -> View {
-        let stored = core.store.lock();
+    fn view(&self, instance: &Instance) -> View {
+        let stored = instance.store.lock();
         let committed = stored.applied.iter().map(|entry| {
             let leader = entry.log_id.committed_leader_id();
             match entry.payload {
@@ -102,7 +102,7 @@ impl Library for Glue {
             leads: stored
                 .disk
                 .vote
-                .filter(|_| core.raft.is_leader())
+                .filter(|_| instance.raft.is_leader())
                 .map(own_ballot),
             committed: committed.collect(),
             // The library grants a read only after it has applied all that the read must see.
@@ -125,13 +125,13 @@ impl Library for Glue {
     }
 }
 
-fn finish_step(core: &mut Core, io: &mut Io<Glue>) -> Fallible {
+fn finish_step(instance: &mut Instance, io: &mut Io<Glue>) -> Fallible {
     // The library sleeps for a microsecond before it acts on a finished write, and tokio rounds
     // that up to a millisecond. One write may lead to another.
-    core.runtime.advance(io, Duration::from_millis(5))?;
-    set_timer_of_role(core.raft.is_leader(), io);
+    instance.runtime.advance(io, Duration::from_millis(5))?;
+    set_timer_of_role(instance.raft.is_leader(), io);
     // After a fatal error, the library stops its tasks without a panic.
-    Ok(core.raft.metrics().borrow_watched().running_state.clone()?)
+    Ok(instance.raft.metrics().borrow_watched().running_state.clone()?)
 }
 
 /// By default the library allows several leaders in a term, and orders them by their ids.

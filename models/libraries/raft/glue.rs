@@ -16,7 +16,7 @@ pub(crate) struct Raft {
 }
 
 impl Library for Raft {
-    type Core = Host;
+    type Instance = Host;
     type Call = Call;
     type Message = Message;
     type Timer = Timer;

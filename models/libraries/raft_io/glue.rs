@@ -23,7 +23,7 @@ pub(crate) struct Host {
 }
 
 impl Library for Glue {
-    type Core = Host;
+    type Instance = Host;
     type Call = Call;
     type Message = Message;
     type Timer = Timer;

@@ -19,7 +19,7 @@ pub struct End {
 }
 
 impl Library for Glue {
-    type Core = End;
+    type Instance = End;
     type Call = Call;
     type Message = Vec<u8>;
     type Timer = Tick;

@@ -108,7 +108,7 @@ impl End {
 }
 
 impl Library for Glue {
-    type Core = End;
+    type Instance = End;
     type Call = Call;
     type Message = Vec<u8>;
     type Timer = Timeout;

@@ -47,9 +47,9 @@ pub fn drawn_id(draw: &Draw) -> CallId {
 /// A random operation on one of up to two keys. No two puts have the same value.
 pub fn any_operation(draw: &mut Draw) -> Operation {
     let keys = &["x", "y"][..=draw.shape.any_place(2)];
-    let key = draw.dice.any_of(keys).to_owned();
+    let key = draw.rng.any_of(keys).to_owned();
     let value = (10 * draw.id).to_string();
-    match draw.dice.below(4) {
+    match draw.rng.below(4) {
         0 => Operation::Get { key },
         1 => Operation::Put { key, value },
         2 => Operation::Increment { key, by: 1 },

@@ -26,8 +26,6 @@ pub const PROMPT: Promise = Promise {
     meaning: "In an idle cluster that loses no messages, calls are answered before any timer \
         fires.",
 };
-/// The text of this file, from which a counterexample takes the meaning of [`PROMPT`].
-pub const SOURCE: &str = include_str!("probes.rs");
 
 /// A node that is not a member in any world.
 pub const OUTSIDER: NodeId = NodeId(9);

@@ -10,7 +10,7 @@
 //! the replies by the same oracles.
 
 use quorate_machine::CallId;
-use quorate_simulation::{Attempt, Dice, Subject};
+use quorate_simulation::{Attempt, Rng, SystemUnderTest};
 use quorate_values::kv::{FromOperation, IntoReply, Operation, Presence, Reply, RequestId};
 
 pub mod linearizable;
@@ -142,32 +142,32 @@ struct Mix {
 
 impl Mix {
     /// A random mix of gets, puts and some of the `others`. Gets are rare, common, or almost all.
-    fn any(dice: &mut Dice, others: &[Verb]) -> Self {
-        let mut verbs = vec![Verb::Get; dice.any_of(&[1, 4, 16])];
+    fn any(rng: &mut Rng, others: &[Verb]) -> Self {
+        let mut verbs = vec![Verb::Get; rng.any_of(&[1, 4, 16])];
         verbs.push(Verb::Set);
         for verb in others {
-            verbs.extend(vec![*verb; dice.any_of(&[0, 0, 1, 2])]);
+            verbs.extend(vec![*verb; rng.any_of(&[0, 0, 1, 2])]);
         }
         Self {
             verbs,
-            keys_at_a_time: dice.any_of(&[1, 1, 2]),
+            keys_at_a_time: rng.any_of(&[1, 1, 2]),
         }
     }
 
     /// A random operation, which follows the `earlier` ones.
     fn draw<'a>(
         &self,
-        dice: &mut Dice,
+        rng: &mut Rng,
         earlier: impl ExactSizeIterator<Item = &'a Operation> + DoubleEndedIterator,
     ) -> Operation {
-        let key = key(earlier.len() / OPERATIONS_PER_KEY + dice.any_place(self.keys_at_a_time));
+        let key = key(earlier.len() / OPERATIONS_PER_KEY + rng.any_place(self.keys_at_a_time));
         let number = u32::try_from(earlier.len() + 1).unwrap_or(u32::MAX);
         // Some values are long, to reach limits on bytes.
-        let width = dice.any_of(&[0, 0, 0, 0, 60, 250]);
+        let width = rng.any_of(&[0, 0, 0, 0, 60, 250]);
         // The value that was sent last is the most likely one to match.
         let written = earlier.rev().find(|it| *it.key() == key && !it.is_read());
         let expected = written.and_then(|it| it.values().last()).cloned();
-        let operation = dice
+        let operation = rng
             .any_of(&self.verbs)
             .operation(key, number, width, expected);
         operation.expect("a mix has only the verbs of stores")
@@ -201,7 +201,7 @@ fn gets() -> impl Iterator<Item = Operation> {
 }
 
 /// The request id of an attempt. Each operation is a client of its own, as in the server.
-pub fn request_id<S: Subject>(attempt: &Attempt<'_, S>) -> RequestId {
+pub fn request_id<S: SystemUnderTest>(attempt: &Attempt<'_, S>) -> RequestId {
     RequestId {
         client: attempt.client,
         serial: 1,

@@ -1,6 +1,6 @@
 //! Long random histories of the keyspace, which are compared with its specification.
 //!
-//! The keyspace is no machine, so it is no subject of the simulation. And its worlds execute only a
+//! The keyspace is no machine, so it is no system under test. And its worlds execute only a
 //! few commands, even when they are enlarged.
 
 use quorate_models::keyspace::Specification;
@@ -8,7 +8,7 @@ use quorate_protocols::values::bytes::Bytes;
 use quorate_protocols::values::keyspace::{Keyspace, Limits, Packing};
 use quorate_protocols::values::kv::{Operation, Presence};
 use quorate_protocols::values::transaction::{Action, Batch, Condition, Expiry, Transaction};
-use quorate_simulation::Dice;
+use quorate_simulation::Rng;
 
 use super::limit::{Limit, limits};
 use super::{assert_met, kinds};
@@ -19,53 +19,53 @@ const OPERATIONS_PER_RUN: u64 = 100;
 /// The last key begins with the byte that marks the keyspace's own rows.
 const KEYS: [&[u8]; 6] = [b"", b"a", b"b", b"c", b"a longer key", b"\xff\x01a"];
 
-fn any_limits(dice: &mut Dice) -> Limits {
+fn any_limits(rng: &mut Rng) -> Limits {
     let limits = Limits {
-        expired_max: dice.any_of(&[1, 2, 9]),
-        watches_max: dice.any_of(&[2, 9]),
-        watch_bytes_max: dice.any_of(&[120, 1_000]),
-        value_bytes_max: dice.any_of(&[31, 200]),
+        expired_max: rng.any_of(&[1, 2, 9]),
+        watches_max: rng.any_of(&[2, 9]),
+        watch_bytes_max: rng.any_of(&[120, 1_000]),
+        value_bytes_max: rng.any_of(&[31, 200]),
         packing: Packing {
-            entries_min: dice.any_of(&[1, 4]),
+            entries_min: rng.any_of(&[1, 4]),
             page_bytes_max: 48,
         },
         ..Limits::DEPLOYED
     };
-    if !dice.one_in(3) {
+    if !rng.one_in(3) {
         return limits;
     }
     Limits {
         // The keyspace assumes that a lone write fits a transaction, and does not roll one back. A
         // flush costs 16 for each watch.
         watches_max: 2,
-        transaction_cost_max: dice.any_of(&[50, 90]),
-        batch_cost_max: dice.any_of(&[15, 40]),
+        transaction_cost_max: rng.any_of(&[50, 90]),
+        batch_cost_max: rng.any_of(&[15, 40]),
         ..limits
     }
 }
 
-fn any_value(dice: &mut Dice) -> String {
-    "9".repeat(dice.any_of(&[0, 1, 1, 2, 30, 70]))
+fn any_value(rng: &mut Rng) -> String {
+    "9".repeat(rng.any_of(&[0, 1, 1, 2, 30, 70]))
 }
 
-fn any_condition(dice: &mut Dice) -> Condition {
+fn any_condition(rng: &mut Rng) -> Condition {
     let others = [
         Condition::Absent,
         Condition::Present,
-        Condition::Equals(any_value(dice).into()),
+        Condition::Equals(any_value(rng).into()),
         Condition::Persistent,
         Condition::Expiring,
         Condition::Later,
         Condition::Earlier,
         Condition::ExpiringAndEarlier,
     ];
-    let other = dice.any_of(&others);
-    dice.any_of(&[Condition::Always, other])
+    let other = rng.any_of(&others);
+    rng.any_of(&[Condition::Always, other])
 }
 
-fn any_expiry(dice: &mut Dice, now: u64) -> Expiry {
-    let span = 1 + dice.below(20);
-    dice.any_of(&[
+fn any_expiry(rng: &mut Rng, now: u64) -> Expiry {
+    let span = 1 + rng.below(20);
+    rng.any_of(&[
         Expiry::Never,
         Expiry::Keep,
         Expiry::In(span),
@@ -77,26 +77,26 @@ fn any_expiry(dice: &mut Dice, now: u64) -> Expiry {
     ])
 }
 
-fn any_action(dice: &mut Dice, now: u64, limits: &Limits) -> Action {
-    let value = Bytes::from(any_value(dice));
-    let condition = any_condition(dice);
-    let expiry = any_expiry(dice, now);
+fn any_action(rng: &mut Rng, now: u64, limits: &Limits) -> Action {
+    let value = Bytes::from(any_value(rng));
+    let condition = any_condition(rng);
+    let expiry = any_expiry(rng, now);
     // The specification knows the cost of a scan only roughly.
     let may_scan = limits.batch_cost_max == Limits::DEPLOYED.batch_cost_max;
-    match dice.below(32) {
+    match rng.below(32) {
         0 => Action::Get,
         1 => Action::Length,
         2 => Action::Delete(condition),
         3..6 => Action::Expire(condition, expiry),
-        6 => Action::Increment(dice.any_of(&[1, -10, i64::MAX])),
+        6 => Action::Increment(rng.any_of(&[1, -10, i64::MAX])),
         7 => Action::Append(value),
         8 => Action::TimeToLive,
         9 => Action::Deadline,
         10..14 => Action::Watch,
-        14 => Action::Unchanged(dice.any_of(&[1, 2, 3, 5])),
-        15 if may_scan => Action::Scan(dice.below(5), dice.any_of(&["*", "?", "a*"]).into()),
+        14 => Action::Unchanged(rng.any_of(&[1, 2, 3, 5])),
+        15 if may_scan => Action::Scan(rng.below(5), rng.any_of(&["*", "?", "a*"]).into()),
         16 => Action::Count,
-        17 => dice.any_of(&[Action::Flush, Action::Sweep, Action::Sweep]),
+        17 => rng.any_of(&[Action::Flush, Action::Sweep, Action::Sweep]),
         _ => Action::Set {
             value,
             condition,
@@ -105,44 +105,44 @@ fn any_action(dice: &mut Dice, now: u64, limits: &Limits) -> Action {
     }
 }
 
-fn any_batch(dice: &mut Dice, now: u64, limits: &Limits) -> Batch {
+fn any_batch(rng: &mut Rng, now: u64, limits: &Limits) -> Batch {
     let mut transactions = Vec::<Transaction>::new();
-    for _ in 0..dice.below(4) {
-        let count = dice.any_of(&[1, 1, 2, 4]);
-        let step = |_| (dice.any_of(&KEYS).into(), any_action(dice, now, limits));
+    for _ in 0..rng.below(4) {
+        let count = rng.any_of(&[1, 1, 2, 4]);
+        let step = |_| (rng.any_of(&KEYS).into(), any_action(rng, now, limits));
         transactions.push((0..count).map(step).collect());
     }
     // The server changes the quota in a transaction of its own. Nothing says which quota would
     // bind the other steps.
-    if dice.one_in(12) {
-        let step = ("".into(), Action::SetQuota(dice.any_of(&[200, 500, 5_000])));
-        transactions.insert(dice.any_place(transactions.len() + 1), [step].into());
+    if rng.one_in(12) {
+        let step = ("".into(), Action::SetQuota(rng.any_of(&[200, 500, 5_000])));
+        transactions.insert(rng.any_place(transactions.len() + 1), [step].into());
     }
     Batch {
         now,
-        is_time_trusted: !dice.one_in(6),
-        is_logged: !dice.one_in(6),
+        is_time_trusted: !rng.one_in(6),
+        is_logged: !rng.one_in(6),
         transactions: transactions.into(),
     }
 }
 
-fn any_operation(dice: &mut Dice, now: u64, limits: &Limits) -> Operation {
-    let key = dice.any_of(&["a", "b"]).into();
-    let new = any_value(dice);
-    match dice.below(30) {
+fn any_operation(rng: &mut Rng, now: u64, limits: &Limits) -> Operation {
+    let key = rng.any_of(&["a", "b"]).into();
+    let new = any_value(rng);
+    match rng.below(30) {
         0 => Operation::Get { key },
         1 => Operation::Put { key, value: new },
         2 => Operation::Delete { key },
         3 => {
-            let expected = dice.one_in(2).then(|| any_value(dice));
+            let expected = rng.one_in(2).then(|| any_value(rng));
             Operation::CompareAndSwap { key, expected, new }
         }
         4 => Operation::Increment { key, by: 1 },
         5 => {
-            let presence = dice.any_of(&[Presence::Any, Presence::Absent, Presence::Present]);
+            let presence = rng.any_of(&[Presence::Any, Presence::Absent, Presence::Present]);
             Operation::Exchange { key, new, presence }
         }
-        _ => Operation::Batch(any_batch(dice, now, limits)),
+        _ => Operation::Batch(any_batch(rng, now, limits)),
     }
 }
 
@@ -160,14 +160,14 @@ fn every_kind_of_operation_gets_the_specified_reply_at_every_limit() {
     let mut missing = kinds::of_type::<Operation>();
     missing.extend(Limit::kinds(&limits, &Limits::DEPLOYED));
     for seed in 0..SEEDS {
-        let dice = &mut Dice::of_run(seed);
-        let tiny = any_limits(dice);
+        let rng = &mut Rng::of_run(seed);
+        let tiny = any_limits(rng);
         let mut keyspace = Keyspace::default();
         let mut specification = Specification::default();
         for time in 10..10 + OPERATIONS_PER_RUN {
             // The clocks of members differ, so the time may go back.
-            let now = time + dice.below(4);
-            let operation = any_operation(dice, now, &tiny);
+            let now = time + rng.below(4);
+            let operation = any_operation(rng, now, &tiny);
             let execute = |limits: &Limits| {
                 let mut after = keyspace.clone();
                 (after.execute_within(&operation, limits), after)

@@ -1,4 +1,4 @@
-//! Repeats the random runs of a subject, and watches each input of each node.
+//! Repeats the random runs of a system under test, and watches each input of each node.
 
 use std::fmt;
 use std::sync::{Arc, Mutex};
@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex};
 use quorate_checker::variant::Modification;
 use quorate_machine::{CallId, Input, Machine, NodeSet, Outbox, State, handle};
 use quorate_simulation::{
-    Adversary, Attempt, Bug, Dice, Member, Options, Promises, Simulated, Simulation, Subject,
-    Tolerance, Workload,
+    Adversary, Attempt, Bug, Member, Options, Promises, Rng, Simulated, Simulation,
+    SystemUnderTest, Tolerance, Workload,
 };
 
 use super::kinds::{self, Kinds};
@@ -22,50 +22,50 @@ pub(super) struct Watch<M> {
 }
 
 impl<M: Machine> Watch<M> {
-    /// A watch for all kinds of calls, and for [all limits](Limit::kinds) of this subject.
-    pub(super) fn new<S: Subject<Machine = M>>(
-        subject: &S,
+    /// A watch for all kinds of calls, and for [all limits](Limit::kinds) of this system.
+    pub(super) fn new<S: SystemUnderTest<Machine = M>>(
+        system: &S,
         limits: Vec<Limit<M>>,
         exceptions: Exceptions,
     ) -> Arc<Self> {
         let mut wanted = kinds::of_type::<M::Call>();
-        let machines = subject.machines(&mut Dice::new(0), None);
+        let machines = system.machines(&mut Rng::new(0), None);
         wanted.extend(Limit::kinds(&limits, &machines[0]));
         let missing = Mutex::new(without(wanted, exceptions));
         Arc::new(Self { limits, missing })
     }
 
-    /// The subject under this watch.
-    pub(super) fn on<S: Subject<Machine = M>>(self: &Arc<Self>, subject: S) -> Watched<S> {
+    /// The system under this watch.
+    pub(super) fn on<S: SystemUnderTest<Machine = M>>(self: &Arc<Self>, system: S) -> Watched<S> {
         let watcher = Watcher(Arc::clone(self));
-        Watched { subject, watcher }
+        Watched { system, watcher }
     }
 
-    /// Runs the first seeds of the watched subjects in turn, until nothing is missing.
-    pub(super) fn assert_met_by(&self, subjects: &[&dyn Simulated]) {
-        assert_met_by(&self.missing, subjects);
+    /// Runs the first seeds of the watched systems in turn, until nothing is missing.
+    pub(super) fn assert_met_by(&self, systems: &[&dyn Simulated]) {
+        assert_met_by(&self.missing, systems);
     }
 }
 
-fn assert_met_by(missing: &Mutex<Kinds>, subjects: &[&dyn Simulated]) {
+fn assert_met_by(missing: &Mutex<Kinds>, systems: &[&dyn Simulated]) {
     let options = Options {
         bug: Some(WATCHER),
         ..Options::default()
     };
     let mut runs = Vec::new();
-    for subject in subjects {
-        runs.extend(first_seeds_of(subject.name()).map(|seed| (seed, subject)));
+    for system in systems {
+        runs.extend(first_seeds_of(system.name()).map(|seed| (seed, system)));
     }
     runs.sort_by_key(|(seed, _)| *seed);
-    for (seed, subject) in runs {
+    for (seed, system) in runs {
         if missing.lock().unwrap().is_empty() {
             break;
         }
-        if let Err(failure) = subject.plan(options).run(seed) {
+        if let Err(failure) = system.plan(options).run(seed) {
             panic!("{failure}");
         }
     }
-    assert_met(subjects[0].name(), &missing.lock().unwrap());
+    assert_met(systems[0].name(), &missing.lock().unwrap());
 }
 
 /// The name under which a [`Watcher`] is seeded into the nodes. It changes nothing, but only a
@@ -110,17 +110,17 @@ impl<M: Machine> Modification<M> for Watcher<M> {
     }
 }
 
-/// A subject with the same runs as another. It leaves out the checks of single steps, which take
+/// A system with the same runs as another. It leaves out the checks of single steps, which take
 /// most of the time and have no influence on a run.
-pub(super) struct Watched<S: Subject> {
-    subject: S,
+pub(super) struct Watched<S: SystemUnderTest> {
+    system: S,
     watcher: Watcher<S::Machine>,
 }
 
-type OperationOf<S> = <<S as Subject>::Workload as Workload>::Operation;
-type ReplyOf<S> = <<S as Subject>::Workload as Workload>::Reply;
+type OperationOf<S> = <<S as SystemUnderTest>::Workload as Workload>::Operation;
+type ReplyOf<S> = <<S as SystemUnderTest>::Workload as Workload>::Reply;
 
-impl<S: Subject<Machine = M>, M: Machine> Subject for Watched<S> {
+impl<S: SystemUnderTest<Machine = M>, M: Machine> SystemUnderTest for Watched<S> {
     type Machine = M;
     type Workload = S::Workload;
     type Observer = ();
@@ -131,28 +131,28 @@ impl<S: Subject<Machine = M>, M: Machine> Subject for Watched<S> {
         vec![Bug::new(WATCHER, "nothing changes", self.watcher.clone())]
     }
 
-    fn workload(&self, dice: &mut Dice, machine: &M) -> S::Workload {
-        self.subject.workload(dice, machine)
+    fn workload(&self, rng: &mut Rng, machine: &M) -> S::Workload {
+        self.system.workload(rng, machine)
     }
 
-    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<M> {
-        self.subject.machines(dice, members)
+    fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<M> {
+        self.system.machines(rng, members)
     }
 
     fn promises(&self, machine: &M) -> Promises {
-        self.subject.promises(machine)
+        self.system.promises(machine)
     }
 
     fn accepts(&self, machine: &M, operation: &OperationOf<S>) -> bool {
-        self.subject.accepts(machine, operation)
+        self.system.accepts(machine, operation)
     }
 
     fn position(&self, member: &Member<M>, operation: &OperationOf<S>) -> u64 {
-        self.subject.position(member, operation)
+        self.system.position(member, operation)
     }
 
     fn call(&self, attempt: Attempt<'_, Self>) -> M::Call {
-        self.subject.call(Attempt {
+        self.system.call(Attempt {
             call_id: attempt.call_id,
             now: attempt.now,
             operation: attempt.operation,
@@ -164,34 +164,34 @@ impl<S: Subject<Machine = M>, M: Machine> Subject for Watched<S> {
     }
 
     fn reply(&self, event: M::Event) -> Option<ReplyOf<S>> {
-        self.subject.reply(event)
+        self.system.reply(event)
     }
 
-    fn operate(&self, dice: &mut Dice, member: &Member<M>, call_id: CallId) -> Option<M::Call> {
-        self.subject.operate(dice, member, call_id)
+    fn operate(&self, rng: &mut Rng, member: &Member<M>, call_id: CallId) -> Option<M::Call> {
+        self.system.operate(rng, member, call_id)
     }
 
     fn replaceable(&self, cluster: &Simulation<M>) -> NodeSet {
-        self.subject.replaceable(cluster)
+        self.system.replaceable(cluster)
     }
 
     fn serving(&self, cluster: &Simulation<M>) -> NodeSet {
-        self.subject.serving(cluster)
+        self.system.serving(cluster)
     }
 
     fn tolerance(&self, cluster: &Simulation<M>) -> Tolerance {
-        self.subject.tolerance(cluster)
+        self.system.tolerance(cluster)
     }
 
     fn unfinished(&self, cluster: &Simulation<M>) -> Option<String> {
-        self.subject.unfinished(cluster)
+        self.system.unfinished(cluster)
     }
 
     fn unrepaired(&self, cluster: &Simulation<M>) -> Option<String> {
-        self.subject.unrepaired(cluster)
+        self.system.unrepaired(cluster)
     }
 
     fn adversary(&self, machine: &M) -> Option<Adversary<M>> {
-        self.subject.adversary(machine)
+        self.system.adversary(machine)
     }
 }

@@ -102,7 +102,7 @@ fn any_call(draw: &mut Draw, writers: usize) -> Call {
     if writers <= draw.client {
         return Call::Read {
             call_id,
-            first: draw.dice.below(3),
+            first: draw.rng.below(3),
             count: 9,
         };
     }
@@ -110,7 +110,7 @@ fn any_call(draw: &mut Draw, writers: usize) -> Call {
     let unscripted = ('A'..='Z').chain('0'..='9').chain('e'..='w');
     let own = (1..).zip(unscripted).find(|(id, _)| *id == call_id);
     let value = match own {
-        Some((_, letter)) if !draw.dice.one_in(4) => letter.to_string(),
+        Some((_, letter)) if !draw.rng.one_in(4) => letter.to_string(),
         Some(_) | None => format!("{call_id:02}"),
     };
     Call::Append { call_id, value }

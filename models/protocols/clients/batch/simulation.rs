@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_checker::refinement::Oracle;
 use quorate_clients::batch::{Batch, Call, Event, Outcome};
 use quorate_simulation::{
-    Attempt, Bug, Dice, Observer, Promises, Simulation, Subject, Tolerance, ms,
+    Attempt, Bug, Observer, Promises, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
 use super::{Bug as Seeded, refinement};
@@ -13,11 +13,11 @@ use crate::prelude::*;
 use crate::workload::Log;
 use crate::workload::log::{Operation, Reply};
 
-/// The log, as a subject of simulations. The first node is the server.
+/// The log, as a system under test. The first node is the server.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedLog;
 
-impl Subject for SimulatedLog {
+impl SystemUnderTest for SimulatedLog {
     type Machine = Batch;
     type Workload = Log;
     type Observer = Appends;
@@ -25,21 +25,21 @@ impl Subject for SimulatedLog {
     const NAME: &'static str = "batch";
     const RARE_EVENTS: &'static [&'static str] = &["refusals"];
 
-    fn workload(&self, _: &mut Dice, _: &Batch) -> Log {
+    fn workload(&self, _: &mut Rng, _: &Batch) -> Log {
         Log
     }
 
     /// Some items are too long for the server, and some even for a batch.
-    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Batch> {
-        let members = NodeSet::first(members.unwrap_or_else(|| dice.any_of(&[2, 3, 3])).max(2));
+    fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Batch> {
+        let members = NodeSet::first(members.unwrap_or_else(|| rng.any_of(&[2, 3, 3])).max(2));
         let batch = Batch {
-            items_max: dice.any_of(&[1, 2, 5]),
-            bytes_max: dice.any_of(&[7, 12, 40]),
+            items_max: rng.any_of(&[1, 2, 5]),
+            bytes_max: rng.any_of(&[7, 12, 40]),
             item_bytes_max: 6,
-            room: dice.any_of(&[1, 3, 100]),
-            queue_max: dice.any_of(&[2, 9]),
-            page_items_max: dice.any_of(&[2, 9]),
-            page_bytes_max: dice.any_of(&[5, 12, 100]),
+            room: rng.any_of(&[1, 3, 100]),
+            queue_max: rng.any_of(&[2, 9]),
+            page_items_max: rng.any_of(&[2, 9]),
+            page_bytes_max: rng.any_of(&[5, 12, 100]),
             ..Batch::new(NodeId(0), members)
         };
         members

@@ -156,7 +156,7 @@ fn world(name: &str, caches: usize, scripts: Scripts, make: Make<'_, Cache>) -> 
     });
     world_of(name, machines.collect(), scripts).random_calls(|draw| {
         let operations = [PUT, GET, GET_CURRENT, GET_OR_OLD, GET_OR_FRESH];
-        call(draw.dice.any_of(&operations), draw.id)
+        call(draw.rng.any_of(&operations), draw.id)
     })
 }
 

@@ -8,7 +8,7 @@ use quorate_clients::cache::{
     Age, Cache, Call, Demand, Durable, Event, Fallback, Need, Reach, Timer,
 };
 use quorate_simulation::{
-    Attempt, Bug, Collection, Dice, Observer, Promises, Simulation, Subject, Tolerance, ms,
+    Attempt, Bug, Collection, Observer, Promises, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
 use super::{Bug as Seeded, refinement};
@@ -16,11 +16,11 @@ use crate::prelude::*;
 use crate::workload::ordered::{Access, Freshness, Level, Observed, Order, Rule};
 use crate::workload::{self, WeakStore};
 
-/// The cache, as a subject of simulations. The first node is the store.
+/// The cache, as a system under test. The first node is the store.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedCache;
 
-impl Subject for SimulatedCache {
+impl SystemUnderTest for SimulatedCache {
     type Machine = Cache;
     type Workload = WeakStore;
     type Observer = Ages;
@@ -28,19 +28,19 @@ impl Subject for SimulatedCache {
     const NAME: &'static str = "cache";
     const RARE_EVENTS: &'static [&'static str] = &["event Unanswered", "event Unknown"];
 
-    fn workload(&self, dice: &mut Dice, _: &Cache) -> WeakStore {
-        let mut workload = WeakStore::any_mix(dice, Rule::of(Order::CACHED), false);
+    fn workload(&self, rng: &mut Rng, _: &Cache) -> WeakStore {
+        let mut workload = WeakStore::any_mix(rng, Rule::of(Order::CACHED), false);
         workload.levels = vec![Level::One, Level::Two, Level::Quorum, Level::All];
         workload
     }
 
-    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Cache> {
-        let members = NodeSet::first(members.unwrap_or_else(|| dice.any_of(&[2, 3, 3])).max(2));
+    fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Cache> {
+        let members = NodeSet::first(members.unwrap_or_else(|| rng.any_of(&[2, 3, 3])).max(2));
         let cache = Cache {
-            lifetime_ticks: dice.any_of(&[0, 1, 2]),
-            kept_ticks: dice.any_of(&[2, 4]),
+            lifetime_ticks: rng.any_of(&[0, 1, 2]),
+            kept_ticks: rng.any_of(&[2, 4]),
             tick_ms: 100,
-            waiting_max: dice.any_of(&[2, 4, 12]),
+            waiting_max: rng.any_of(&[2, 4, 12]),
             ..Cache::new(NodeId(0), members)
         };
         members

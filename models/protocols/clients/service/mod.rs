@@ -244,8 +244,8 @@ fn any_call(draw: &mut Draw) -> Call {
     let amounts = draw
         .shape
         .any_of(&[[1, 5, 7], [i64::MAX, i64::MAX, -i64::MAX]]);
-    let serial = 1 + draw.id / 6 + draw.dice.below(3);
-    let place = serial + u64::from(draw.dice.one_in(10));
+    let serial = 1 + draw.id / 6 + draw.rng.below(3);
+    let place = serial + u64::from(draw.rng.one_in(10));
     let new = call(
         1 + draw.client as u64,
         serial,
@@ -254,9 +254,9 @@ fn any_call(draw: &mut Draw) -> Call {
     Call {
         // The calls that check progress have the id 99.
         call_id: 100 + draw.id,
-        tenant: draw.dice.any_of(&[Tenant(0), Tenant(0), Tenant(1)]),
-        again: draw.dice.one_in(5),
-        ..acknowledging(new, serial.saturating_sub(draw.dice.below(4)))
+        tenant: draw.rng.any_of(&[Tenant(0), Tenant(0), Tenant(1)]),
+        again: draw.rng.one_in(5),
+        ..acknowledging(new, serial.saturating_sub(draw.rng.below(4)))
     }
 }
 

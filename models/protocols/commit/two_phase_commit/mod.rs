@@ -156,13 +156,13 @@ pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
     }
     world.random_calls(move |draw| {
         let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
-        if draw.dice.one_in(4) {
+        if draw.rng.one_in(4) {
             // The check of progress needs a transaction on *x* to commit, so no veto is on that.
             return local_call(draw, &["y", "z"]);
         }
         let all = NodeSet::first(participants);
-        let mut chosen = draw.dice.any_subset(all);
-        chosen.insert(NodeId(draw.dice.below(participants as u64)));
+        let mut chosen = draw.rng.any_subset(all);
+        chosen.insert(NodeId(draw.rng.below(participants as u64)));
         transaction(draw, chosen, keys)
     })
 }
@@ -171,8 +171,8 @@ pub(crate) fn with_clients<M: Machine<Call = Call, Event = Event>>(
 fn transaction(draw: &mut Draw, participants: NodeSet, keys: &[&str]) -> Call {
     let call_id = draw.id;
     let branch = |node| {
-        let count = draw.dice.any_of(&[1, 1, 2]);
-        let write = |_| (draw.dice.any_of(keys).to_owned(), call_id.to_string());
+        let count = draw.rng.any_of(&[1, 1, 2]);
+        let write = |_| (draw.rng.any_of(keys).to_owned(), call_id.to_string());
         (node, (0..count).map(write).collect::<Writes>())
     };
     let branches = participants.iter().map(branch).collect();
@@ -182,8 +182,8 @@ fn transaction(draw: &mut Draw, participants: NodeSet, keys: &[&str]) -> Call {
 /// A random call of a node's application, on one of these keys. Most vetoes are soon lifted.
 fn local_call(draw: &mut Draw, keys: &[&str]) -> Call {
     let call_id = draw.id;
-    let key = draw.dice.any_of(keys).to_owned();
-    match draw.dice.below(5) {
+    let key = draw.rng.any_of(keys).to_owned();
+    match draw.rng.below(5) {
         0 => Call::Veto { call_id, key },
         1 | 2 => Call::Get { call_id, key },
         _ => Call::Allow { call_id, key },

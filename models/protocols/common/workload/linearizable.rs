@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_checker::histories::{self, Limits, OperationId, Specification, Verdict};
-use quorate_simulation::{Anomaly, Dice, Record, Workload};
+use quorate_simulation::{Anomaly, Record, Rng, Workload};
 use quorate_values::kv::{Operation, Reply};
 
 use super::{Mix, Verb, delete_of_new_key, gets, probe};
@@ -18,15 +18,15 @@ pub struct KeyValues(Mix);
 
 impl KeyValues {
     /// A random mix of gets and puts.
-    pub fn gets_and_puts(dice: &mut Dice) -> Self {
-        Self(Mix::any(dice, &[]))
+    pub fn gets_and_puts(rng: &mut Rng) -> Self {
+        Self(Mix::any(rng, &[]))
     }
 
     /// The same, with some of the other operations on single keys.
-    pub fn any_mix(dice: &mut Dice) -> Self {
+    pub fn any_mix(rng: &mut Rng) -> Self {
         use Verb::{Add, Create, Delete, Exchange, Increment, Replace, Swap};
         let others = [Delete, Swap, Create, Replace, Exchange, Add, Increment];
-        Self(Mix::any(dice, &others))
+        Self(Mix::any(rng, &others))
     }
 }
 
@@ -34,8 +34,8 @@ impl Workload for KeyValues {
     type Operation = Operation;
     type Reply = Reply;
 
-    fn any(&self, dice: &mut Dice, earlier: &[Operation]) -> Operation {
-        self.0.draw(dice, earlier.iter())
+    fn any(&self, rng: &mut Rng, earlier: &[Operation]) -> Operation {
+        self.0.draw(rng, earlier.iter())
     }
 
     fn write(&self, number: usize) -> Operation {

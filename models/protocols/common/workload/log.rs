@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use quorate_simulation::{Anomaly, Dice, Record, Workload};
+use quorate_simulation::{Anomaly, Record, Rng, Workload};
 use serde::{Deserialize, Serialize};
 
 /// An operation on a log.
@@ -34,13 +34,13 @@ impl Workload for Log {
     type Operation = Operation;
     type Reply = Reply;
 
-    fn any(&self, dice: &mut Dice, earlier: &[Operation]) -> Operation {
-        if dice.one_in(8) {
-            let first = dice.any_place(earlier.len()) as u64;
-            let count = dice.any_of(&[1, 3, u32::MAX]);
+    fn any(&self, rng: &mut Rng, earlier: &[Operation]) -> Operation {
+        if rng.one_in(8) {
+            let first = rng.any_place(earlier.len()) as u64;
+            let count = rng.any_of(&[1, 3, u32::MAX]);
             return Operation::Page { first, count };
         }
-        let width = dice.any_of(&[4, 5, 6, 7, 8]);
+        let width = rng.any_of(&[4, 5, 6, 7, 8]);
         Operation::Append(format!("{:0width$}", earlier.len()))
     }
 

@@ -15,7 +15,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use quorate_simulation::{Anomaly, Dice, Record, Workload};
+use quorate_simulation::{Anomaly, Record, Rng, Workload};
 use quorate_values::kv::{IntoReply, Operation, Reply};
 use serde::{Deserialize, Serialize};
 
@@ -156,13 +156,13 @@ pub struct WeakStore {
 
 impl WeakStore {
     /// A random mix of gets, puts and perhaps deletes, at one replica.
-    pub fn any_mix(dice: &mut Dice, rule: Rule, has_deletes: bool) -> Self {
+    pub fn any_mix(rng: &mut Rng, rule: Rule, has_deletes: bool) -> Self {
         let others = [Verb::Set, Verb::Set, Verb::Delete, Verb::Delete];
         Self {
             rule,
             levels: vec![Level::One],
             has_sessions: rule.order.by_session || rule.order.by_connection,
-            mix: Mix::any(dice, &others[..if has_deletes { 4 } else { 2 }]),
+            mix: Mix::any(rng, &others[..if has_deletes { 4 } else { 2 }]),
             has_deletes,
         }
     }
@@ -177,10 +177,10 @@ impl Workload for WeakStore {
     type Operation = Access;
     type Reply = Observed;
 
-    fn any(&self, dice: &mut Dice, earlier: &[Access]) -> Access {
+    fn any(&self, rng: &mut Rng, earlier: &[Access]) -> Access {
         Access {
-            operation: self.mix.draw(dice, earlier.iter().map(|it| &it.operation)),
-            level: dice.any_of(&self.levels),
+            operation: self.mix.draw(rng, earlier.iter().map(|it| &it.operation)),
+            level: rng.any_of(&self.levels),
         }
     }
 

@@ -164,7 +164,7 @@ fn calls(
 /// A random transaction, which is the first call of a session of its own. No time passes.
 fn any_call(draw: &mut Draw) -> pbft::Call {
     let scripts: [Script; 4] = [&[Transfer], &[GetBoth], &[LoggedGetAt(0)], &[LockAt(0)]];
-    let client = Client::at(N0, draw.dice.any_of(&scripts));
+    let client = Client::at(N0, draw.rng.any_of(&scripts));
     calls(draw.id, client).next().expect("a script of one call")
 }
 

@@ -9,8 +9,8 @@ use quorate_consensus::pbft::{
     View, Watermarks,
 };
 use quorate_simulation::{
-    Adversary, Attempt, Bug, Collection, Dice, Member, Promises, Retries, Simulation, Subject,
-    Tolerance, encoded_bytes, ms,
+    Adversary, Attempt, Bug, Collection, Member, Promises, Retries, Rng, Simulation,
+    SystemUnderTest, Tolerance, encoded_bytes, ms,
 };
 use quorate_values::kv::{CLIENTS_MAX, Operation, Reply, RequestId};
 
@@ -23,11 +23,11 @@ type Replica = Pbft<Symbolic>;
 /// A faulty client, whose key the Byzantine replicas have.
 const OUTSIDER: NodeId = NodeId(63);
 
-/// PBFT, as a subject of simulations. Its last node is only a client.
+/// PBFT, as a system under test. Its last node is only a client.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedPbft;
 
-impl Subject for SimulatedPbft {
+impl SystemUnderTest for SimulatedPbft {
     type Machine = Replica;
     type Workload = KeyValues;
     type Observer = ();
@@ -40,26 +40,26 @@ impl Subject for SimulatedPbft {
         "message Parts",
     ];
 
-    fn workload(&self, dice: &mut Dice, _: &Replica) -> KeyValues {
-        KeyValues::any_mix(dice)
+    fn workload(&self, rng: &mut Rng, _: &Replica) -> KeyValues {
+        KeyValues::any_mix(rng)
     }
 
-    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Replica> {
-        let count = members.unwrap_or_else(|| dice.any_of(&[4, 4, 4, 4, 4, 4, 4, 4, 5, 7]));
+    fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Replica> {
+        let count = members.unwrap_or_else(|| rng.any_of(&[4, 4, 4, 4, 4, 4, 4, 4, 5, 7]));
         let sizes = Sizes::of(count.max(4));
-        let interval = dice.any_of(&[1, 2, 3]);
+        let interval = rng.any_of(&[1, 2, 3]);
         let window = 2 * interval;
         let mut replica = Pbft {
             batch_requests_max: 3,
             batch_bytes_max: 250,
             flight_bytes_max: 300,
-            orders_max: dice.any_of(&[1, 2, 4]),
-            short_bytes_max: dice.any_of(&[90, 1_000]),
-            transfer_bytes: dice.any_of(&[150, 400, 1_000]),
-            reads: dice.any_of(&[Reads::Optimistic, Reads::Optimistic, Reads::Ordered]),
-            clients_max: dice.any_of(&[3, CLIENTS_MAX]),
-            pending_max: dice.any_of(&[3, 100]),
-            waiting_max: dice.any_of(&[2, 100]),
+            orders_max: rng.any_of(&[1, 2, 4]),
+            short_bytes_max: rng.any_of(&[90, 1_000]),
+            transfer_bytes: rng.any_of(&[150, 400, 1_000]),
+            reads: rng.any_of(&[Reads::Optimistic, Reads::Optimistic, Reads::Ordered]),
+            clients_max: rng.any_of(&[3, CLIENTS_MAX]),
+            pending_max: rng.any_of(&[3, 100]),
+            waiting_max: rng.any_of(&[2, 100]),
             timeouts: Timeouts {
                 suspect_ms: 200,
                 resend_ms: 50,
@@ -315,16 +315,16 @@ fn request(client: u64, serial: u64, since: u64) -> Signed<Request> {
 }
 
 /// A request with any id, or a claim to be far ahead.
-fn invent(dice: &mut Dice, me: NodeId) -> Message {
-    match dice.below(3) {
+fn invent(rng: &mut Rng, me: NodeId) -> Message {
+    match rng.below(3) {
         0 => Message::Request(request(
-            dice.below(3),
-            dice.below(4),
-            dice.any_of(&[0, 5, u64::MAX]),
+            rng.below(3),
+            rng.below(4),
+            rng.any_of(&[0, 5, u64::MAX]),
         )),
-        1 => Message::ViewChange(empty_view_change(me, View(dice.below(9)))),
+        1 => Message::ViewChange(empty_view_change(me, View(rng.below(9)))),
         _ => {
-            let sequence = Sequence(6 * dice.below(9));
+            let sequence = Sequence(6 * rng.below(9));
             let digest = Digest([7; 32]);
             Message::Checkpoint(signed(me, Checkpoint { sequence, digest }))
         }

@@ -9,8 +9,8 @@ use quorate_consensus::raft::{
     Role, Snapshots,
 };
 use quorate_simulation::{
-    Attempt, Bug, Collection, Dice, Member, Promises, Retries, Simulation, Subject, Tolerance,
-    encoded_bytes, ms,
+    Attempt, Bug, Collection, Member, Promises, Retries, Rng, Simulation, SystemUnderTest,
+    Tolerance, encoded_bytes, ms,
 };
 
 use super::abstraction::{Voters, reads, refinement};
@@ -21,7 +21,7 @@ use crate::workload::{self, KeyValues};
 /// The most that a message takes besides its entries or pieces, in bytes.
 const HEADER_BYTES: usize = 24;
 
-/// The served Raft, as a subject of simulations.
+/// The served Raft, as a system under test.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedRaft;
 
@@ -36,7 +36,7 @@ fn membership(member: &Member<Server>) -> Membership {
     member.state.volatile.raft.members.membership
 }
 
-impl Subject for SimulatedRaft {
+impl SystemUnderTest for SimulatedRaft {
     type Machine = Server;
     type Workload = KeyValues;
     type Observer = ();
@@ -51,37 +51,37 @@ impl Subject for SimulatedRaft {
         "operator's calls done",
     ];
 
-    fn workload(&self, dice: &mut Dice, _: &Server) -> KeyValues {
-        KeyValues::any_mix(dice)
+    fn workload(&self, rng: &mut Rng, _: &Server) -> KeyValues {
+        KeyValues::any_mix(rng)
     }
 
-    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Server> {
-        let voters = NodeSet::first(members.unwrap_or_else(|| dice.any_of(&[2, 3, 3, 3, 4])));
+    fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Server> {
+        let voters = NodeSet::first(members.unwrap_or_else(|| rng.any_of(&[2, 3, 3, 3, 4])));
         let nodes = NodeSet::first(voters.len() + 1);
         let mut server = Server::new(NodeId(0), voters, 10_000, None);
-        server.snapshot_bytes = dice.any_of(&[150, 10_000]);
-        server.kept_bytes_max = dice.any_of(&[150, 10_000]);
+        server.snapshot_bytes = rng.any_of(&[150, 10_000]);
+        server.kept_bytes_max = rng.any_of(&[150, 10_000]);
         server.timeouts.give_up_ms = 600;
         let raft = &mut server.raft;
         let pipelined = |messages_max| Flow::Pipelined { messages_max };
         raft.spares = nodes.difference(voters);
-        raft.flow = dice.any_of(&[Flow::StopAndWait, pipelined(2), pipelined(16)]);
-        raft.window_bytes_max = dice.any_of(&[NO_WINDOW, 100, 1000]);
-        raft.reads = dice.any_of(&[Reads::ReadIndex, Reads::Lease { drift_ms: 30 }]);
-        raft.changes = dice.any_of(&[MemberChanges::OneByOne, MemberChanges::Joint]);
-        raft.leadership = dice.any_of(&[Leadership::CheckQuorum, Leadership::UntilDeposed]);
+        raft.flow = rng.any_of(&[Flow::StopAndWait, pipelined(2), pipelined(16)]);
+        raft.window_bytes_max = rng.any_of(&[NO_WINDOW, 100, 1000]);
+        raft.reads = rng.any_of(&[Reads::ReadIndex, Reads::Lease { drift_ms: 30 }]);
+        raft.changes = rng.any_of(&[MemberChanges::OneByOne, MemberChanges::Joint]);
+        raft.leadership = rng.any_of(&[Leadership::CheckQuorum, Leadership::UntilDeposed]);
         raft.snapshots = Snapshots::Every {
-            entries: dice.any_of(&[1, 1, 2, 5]),
-            kept: dice.any_of(&[0, 0, 0, 0, 2, 10]),
-            kept_max: dice.any_of(&[0, 0, 0, 20]),
+            entries: rng.any_of(&[1, 1, 2, 5]),
+            kept: rng.any_of(&[0, 0, 0, 0, 2, 10]),
+            kept_max: rng.any_of(&[0, 0, 0, 20]),
             pieces_max: 3,
         };
-        raft.clients_max = dice.any_of(&[4, 12]);
-        raft.batch_entries_max = dice.any_of(&[1, 2, 4]);
+        raft.clients_max = rng.any_of(&[4, 12]);
+        raft.batch_entries_max = rng.any_of(&[1, 2, 4]);
         raft.batch_bytes_max = 200;
         raft.pending_max = 6;
         raft.timeouts.snapshot_resend_ms = 100;
-        raft.election_doublings_max = dice.any_of(&[0, 1, 4]);
+        raft.election_doublings_max = rng.any_of(&[0, 1, 4]);
         let member = |me| {
             server.raft.me = me;
             server.clone()
@@ -128,18 +128,18 @@ impl Subject for SimulatedRaft {
         workload::reply(event).map(batches::reply)
     }
 
-    fn operate(&self, dice: &mut Dice, member: &Member<Server>, call_id: CallId) -> Option<Call> {
+    fn operate(&self, rng: &mut Rng, member: &Member<Server>, call_id: CallId) -> Option<Call> {
         let raft = &member.machine.raft;
         let nodes = raft.members.union(raft.spares);
-        let node = dice.any_node(nodes)?;
+        let node = rng.any_node(nodes)?;
         let Membership {
             voters, learners, ..
         } = membership(member);
-        let change = if dice.one_in(5) {
+        let change = if rng.one_in(5) {
             return Some(Call::Transfer { call_id, to: node });
-        } else if raft.changes == MemberChanges::Joint && dice.one_in(2) {
-            MemberChange::Replace(dice.any_subset(nodes).union(dice.any_subset(nodes)))
-        } else if learners.contains(node) && !dice.one_in(3) {
+        } else if raft.changes == MemberChanges::Joint && rng.one_in(2) {
+            MemberChange::Replace(rng.any_subset(nodes).union(rng.any_subset(nodes)))
+        } else if learners.contains(node) && !rng.one_in(3) {
             MemberChange::Promote(node)
         } else if voters.union(learners).contains(node) {
             MemberChange::Remove(node)

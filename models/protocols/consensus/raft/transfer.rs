@@ -24,7 +24,7 @@ fn transferring(name: &str, cluster: Cluster, clients: &[Script], make: Make<'_,
     world::<History>(name, cluster, clients, make)
         .client([Call::Transfer { call_id, to }])
         .random_calls(move |draw| {
-            if draw.dice.one_in(3) {
+            if draw.rng.one_in(3) {
                 return Call::Transfer {
                     call_id: draw.id,
                     to,

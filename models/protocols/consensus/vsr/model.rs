@@ -40,20 +40,20 @@ type Replica = Variant<Member<Vsr>>;
 /// A call of a random run. Most are increments, whose replies reveal the most.
 fn any_call(draw: &mut Draw) -> Operation {
     let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
-    let key = String::from(draw.dice.any_of(keys));
+    let key = String::from(draw.rng.any_of(keys));
     let new = draw.id.to_string();
-    match draw.dice.below(10) {
+    match draw.rng.below(10) {
         0 | 1 => Operation::Get { key },
         2 => Operation::Put { key, value: new },
         3 => Operation::Delete { key },
         4 => {
             // An increment of an absent key leaves this value.
-            let expected = draw.dice.one_in(2).then(|| "1".into());
+            let expected = draw.rng.one_in(2).then(|| "1".into());
             Operation::CompareAndSwap { key, expected, new }
         }
         5 => {
             let presences = [Presence::Any, Presence::Absent, Presence::Present];
-            let presence = draw.dice.any_of(&presences);
+            let presence = draw.rng.any_of(&presences);
             Operation::Exchange { key, new, presence }
         }
         _ => Operation::Increment { key, by: 1 },

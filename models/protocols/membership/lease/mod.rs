@@ -209,7 +209,7 @@ fn with_successor(
         let mut ops = vec![Acquire, Renew];
         // Only a world whose scripts write has a resource.
         ops.extend(bounds.has(Write).then_some(Write));
-        world = world.random_calls(move |draw| call(draw.dice.any_of(&ops), draw.id));
+        world = world.random_calls(move |draw| call(draw.rng.any_of(&ops), draw.id));
     }
     with_properties(world, bounds)
 }

@@ -7,14 +7,14 @@ use quorate_membership::lease::{
     Call, Durable, Epoch, Event, Holder, Lease, Outcome, VALUE_BYTES_MAX,
 };
 use quorate_simulation::{
-    Attempt, Bug, Dice, Observer, Promises, Requests, Simulation, Subject, Tolerance, ms,
+    Attempt, Bug, Observer, Promises, Requests, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 
 use super::Bug as Seeded;
 use super::abstraction::without_timers;
 use crate::prelude::*;
 
-/// Leases, as a subject of simulations. The last two nodes are the authority and the resource.
+/// Leases, as a system under test. The last two nodes are the authority and the resource.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedLease;
 
@@ -33,7 +33,7 @@ fn holders(cluster: &Simulation<Lease>) -> NodeSet {
     })
 }
 
-impl Subject for SimulatedLease {
+impl SystemUnderTest for SimulatedLease {
     type Machine = Lease;
     type Workload = Requests<Request>;
     type Observer = Holders;
@@ -41,23 +41,23 @@ impl Subject for SimulatedLease {
     const NAME: &'static str = "lease";
     const RARE_EVENTS: &'static [&'static str] = &["event Accepted", "event Extended"];
 
-    fn workload(&self, _: &mut Dice, _: &Lease) -> Requests<Request> {
+    fn workload(&self, _: &mut Rng, _: &Lease) -> Requests<Request> {
         Requests {
-            any: |dice| dice.any_of(&[Request::Acquire, Request::Renew, Request::Write]),
+            any: |rng| rng.any_of(&[Request::Acquire, Request::Renew, Request::Write]),
             probe: Request::Acquire,
         }
     }
 
-    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Lease> {
-        let count = members.unwrap_or_else(|| dice.any_of(&[4, 4, 5])).max(3);
+    fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Lease> {
+        let count = members.unwrap_or_else(|| rng.any_of(&[4, 4, 5])).max(3);
         let lease = Lease {
             me: NodeId(0),
             authority: NodeId(count as u64 - 2),
             resource: NodeId(count as u64 - 1),
             holders: NodeSet::first(count - 2),
-            term_ms: dice.any_of(&[60, 200]),
+            term_ms: rng.any_of(&[60, 200]),
             drift_ms: 5,
-            attempts: dice.any_of(&[1, 2]),
+            attempts: rng.any_of(&[1, 2]),
         };
         let member = |me| Lease {
             me,

@@ -285,7 +285,7 @@ fn without_properties(name: &str, bounds: Bounds, make: Make<'_, Membership>) ->
     world.random_calls(|draw| {
         let call_id = draw.id;
         let value = call_id.to_string();
-        draw.dice
+        draw.rng
             .any_of(&[Call::Write { call_id, value }, Call::Members { call_id }])
     })
 }

@@ -5,8 +5,8 @@ use quorate_membership::singleton::{self, UNANSWERED_MAX};
 use quorate_membership::swim::Status;
 use quorate_membership::{Call, Event, Membership};
 use quorate_simulation::{
-    Attempt, Bug, Collection, Dice, Member, Observer, Promises, Requests, Simulation, Subject,
-    Tolerance, ms,
+    Attempt, Bug, Collection, Member, Observer, Promises, Requests, Rng, Simulation,
+    SystemUnderTest, Tolerance, ms,
 };
 use quorate_values::group::Group;
 
@@ -14,7 +14,7 @@ use super::Bug as Seeded;
 use crate::lease::Holders;
 use crate::prelude::*;
 
-/// The service, as a subject of simulations. Its clients write, and its operator lists the members.
+/// The service, as a system under test. Its clients write, and its operator lists the members.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedMembership;
 
@@ -34,14 +34,14 @@ fn nodes(cluster: &Simulation<Membership>, is_wanted: fn(&Member<Membership>) ->
         .collect()
 }
 
-impl Subject for SimulatedMembership {
+impl SystemUnderTest for SimulatedMembership {
     type Machine = Membership;
     type Workload = Requests<()>;
     type Observer = Holders;
 
     const NAME: &'static str = "membership";
 
-    fn workload(&self, _: &mut Dice, _: &Membership) -> Requests<()> {
+    fn workload(&self, _: &mut Rng, _: &Membership) -> Requests<()> {
         Requests {
             any: |_| (),
             probe: (),
@@ -49,8 +49,8 @@ impl Subject for SimulatedMembership {
     }
 
     /// All times are a fifth of the deployed ones.
-    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Membership> {
-        let count = members.unwrap_or_else(|| dice.any_of(&[3, 4, 5, 5, 6]));
+    fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Membership> {
+        let count = members.unwrap_or_else(|| rng.any_of(&[3, 4, 5, 5, 6]));
         let members = Group::first(count.max(3));
         let member = |me: &NodeId| {
             let mut machine = Membership::new(*me, &members);
@@ -99,7 +99,7 @@ impl Subject for SimulatedMembership {
         Some(())
     }
 
-    fn operate(&self, _: &mut Dice, _: &Member<Membership>, call_id: CallId) -> Option<Call> {
+    fn operate(&self, _: &mut Rng, _: &Member<Membership>, call_id: CallId) -> Option<Call> {
         Some(Call::Members { call_id })
     }
 

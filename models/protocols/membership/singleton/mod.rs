@@ -108,7 +108,7 @@ fn any_call(draw: &mut Draw) -> Call {
     let value = call_id.to_string();
     let write = Call::Write { call_id, value };
     let calls = [sees(&[0]), sees(&[1]), sees(&[0, 1]), write.clone(), write];
-    draw.dice.any_of(&calls)
+    draw.rng.any_of(&calls)
 }
 
 fn world(name: &str, bounds: Bounds, make: Make<'_, Singleton>) -> Model {

@@ -241,7 +241,7 @@ fn with_calls(world: Model) -> Model {
         .client([Call::Members { call_id: 0 }, Call::Leave { call_id: 1 }])
         .random_calls(|draw| {
             let call_id = draw.id;
-            if draw.dice.one_in(8) {
+            if draw.rng.one_in(8) {
                 Call::Leave { call_id }
             } else {
                 Call::Members { call_id }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use quorate_checker::refinement::Oracle;
 use quorate_membership::swim::{Call, Event, Status, Swim};
 use quorate_simulation::{
-    Attempt, Bug, Dice, Member, Promises, Requests, Simulation, Subject, Tolerance, ms,
+    Attempt, Bug, Member, Promises, Requests, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 use quorate_values::group::Group;
 
@@ -13,7 +13,7 @@ use super::Bug as Seeded;
 use super::abstraction::refinement;
 use crate::prelude::*;
 
-/// SWIM, as a subject of simulations. During faults, any member may be believed dead. So its only
+/// SWIM, as a system under test. During faults, any member may be believed dead. So its only
 /// check of safety is refinement, and all others are those of progress.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedSwim;
@@ -28,7 +28,7 @@ fn present(cluster: &Simulation<Swim>) -> impl Iterator<Item = &Member<Swim>> {
     cluster.members.values().filter(|it| !has_left(it))
 }
 
-impl Subject for SimulatedSwim {
+impl SystemUnderTest for SimulatedSwim {
     type Machine = Swim;
     type Workload = Requests<()>;
     type Observer = ();
@@ -41,24 +41,24 @@ impl Subject for SimulatedSwim {
         "message PingRequest",
     ];
 
-    fn workload(&self, _: &mut Dice, _: &Swim) -> Requests<()> {
+    fn workload(&self, _: &mut Rng, _: &Swim) -> Requests<()> {
         Requests {
             any: |_| (),
             probe: (),
         }
     }
 
-    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Swim> {
-        let members = Group::first(members.unwrap_or_else(|| dice.any_of(&[3, 4, 5, 7])));
+    fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Swim> {
+        let members = Group::first(members.unwrap_or_else(|| rng.any_of(&[3, 4, 5, 7])));
         let swim = Swim {
-            neighbours_max: dice.any_of(&[None, None, Some(3)]),
-            helpers: dice.any_of(&[1, 2]),
-            updates_max: dice.any_of(&[1, 4]),
-            update_pings: dice.any_of(&[1, 3]),
-            health_max: dice.any_of(&[0, 2]),
-            period_ms: dice.any_of(&[20, 60]),
-            suspicion_periods: dice.any_of(&[1, 3]),
-            confirmations_max: dice.any_of(&[0, 2]),
+            neighbours_max: rng.any_of(&[None, None, Some(3)]),
+            helpers: rng.any_of(&[1, 2]),
+            updates_max: rng.any_of(&[1, 4]),
+            update_pings: rng.any_of(&[1, 3]),
+            health_max: rng.any_of(&[0, 2]),
+            period_ms: rng.any_of(&[20, 60]),
+            suspicion_periods: rng.any_of(&[1, 3]),
+            confirmations_max: rng.any_of(&[0, 2]),
             ..Swim::new(NodeId(0), members.clone())
         };
         let member = |me: &NodeId| Swim {
@@ -97,8 +97,8 @@ impl Subject for SimulatedSwim {
     }
 
     /// A member that has left returns when it restarts.
-    fn operate(&self, dice: &mut Dice, _: &Member<Swim>, call_id: CallId) -> Option<Call> {
-        dice.one_in(40).then_some(Call::Leave { call_id })
+    fn operate(&self, rng: &mut Rng, _: &Member<Swim>, call_id: CallId) -> Option<Call> {
+        rng.one_in(40).then_some(Call::Leave { call_id })
     }
 
     /// A member learns its last incarnation from the others.

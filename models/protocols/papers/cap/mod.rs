@@ -72,8 +72,8 @@ pub(crate) fn world(name: &str, count: usize, mode: Cap, scripts: &[&[Call]]) ->
         .drop_obsolete(obsolete::for_sender, obsolete::for_receiver)
         .random_calls(|draw| {
             let keys = &[KEY, "y", "z"][..=draw.shape.any_place(3)];
-            let key = String::from(draw.dice.any_of(keys));
-            match draw.dice.below(5) {
+            let key = String::from(draw.rng.any_of(keys));
+            match draw.rng.below(5) {
                 0 => Call::Delete(key),
                 1 | 2 => Call::Get(key),
                 _ => Call::Put(key, draw.id.to_string()),

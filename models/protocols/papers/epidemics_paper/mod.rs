@@ -46,9 +46,9 @@ fn world(name: &str, count: usize, clients: &[(NodeId, &[Call])]) -> Sites {
     let world = promises(world).refines(refinement());
     world.random_calls(|draw| {
         let keys = &["x", "y", "z"][..=draw.shape.any_place(3)];
-        let key = draw.dice.any_of(keys);
+        let key = draw.rng.any_of(keys);
         let write = update(key, &draw.id.to_string());
-        draw.dice
+        draw.rng
             .any_of(&[write.clone(), write, delete(key), read(key)])
     })
 }

@@ -64,7 +64,7 @@ impl Bounds {
         let mut world = World::of(name, self.processes, Paxos)
             .picture(picture::draw)
             .crashes(all, self.crashes)
-            .random_calls(|draw| Call::Propose(draw.dice.any_of(&['A', 'B', 'C', 'D', 'E'])))
+            .random_calls(|draw| Call::Propose(draw.rng.any_of(&['A', 'B', 'C', 'D', 'E'])))
             .drop_obsolete(obsolete::for_sender, obsolete::for_receiver)
             .always(of_nodes(ONE_VALUE), |nodes| {
                 let phases = nodes

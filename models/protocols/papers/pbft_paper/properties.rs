@@ -37,10 +37,7 @@ pub(super) fn replicas(name: &str, bounds: Bounds) -> Model {
         .picture(super::picture::draw)
         .restricted_by(&bounds.describe(), bounds)
         .simulated_from_boot()
-        .random_calls(|draw| {
-            draw.dice
-                .any_of(&[Operation::Add(draw.id), Operation::Read])
-        })
+        .random_calls(|draw| draw.rng.any_of(&[Operation::Add(draw.id), Operation::Read]))
         .fires_only_in_quiet_suffix(late, move |timer| match timer {
             Timer::Retransmit => bounds.timeouts == Timeouts::AtWill,
             Timer::RepeatViewChange => true,

@@ -117,12 +117,12 @@ impl Bounds {
             .drop_obsolete(obsolete::for_sender, obsolete::for_receiver)
             .random_calls(|draw| {
                 let keys = &[KEY, "y", "z"][..=draw.shape.any_place(3)];
-                let key = String::from(draw.dice.any_of(keys));
+                let key = String::from(draw.rng.any_of(keys));
                 let new = draw.id.to_string();
                 // A swap can succeed only if it expects no value, or that of a recent call.
-                let recent = draw.id.saturating_sub(1 + draw.dice.below(3));
-                let expected = draw.dice.any_of(&[None, Some(recent)]);
-                match draw.dice.below(7) {
+                let recent = draw.id.saturating_sub(1 + draw.rng.below(3));
+                let expected = draw.rng.any_of(&[None, Some(recent)]);
+                match draw.rng.below(7) {
                     0 => Call::Delete(key),
                     1 | 2 => Call::Get(key),
                     3 | 4 => Call::Put(key, new),

@@ -174,8 +174,8 @@ fn any_call(draw: &mut Draw) -> Call {
     let call_id = draw.id;
     let token = Vector::new();
     let keys = &["x", "y"][..=draw.shape.any_place(2)];
-    let key = draw.dice.any_of(keys).to_owned();
-    if draw.dice.one_in(3) {
+    let key = draw.rng.any_of(keys).to_owned();
+    if draw.rng.one_in(3) {
         return Call::Get {
             call_id,
             token,

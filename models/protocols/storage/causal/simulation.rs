@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_checker::refinement::Oracle;
 use quorate_simulation::{
-    Attempt, Bug, Collection, Dice, Observer, Promises, Simulation, Subject, Tolerance, ms,
+    Attempt, Bug, Collection, Observer, Promises, Rng, Simulation, SystemUnderTest, Tolerance, ms,
 };
 use quorate_storage::causal::{Call, Causal, Event, Timeouts};
 use quorate_values::clock::Vector;
@@ -15,11 +15,11 @@ use crate::prelude::*;
 use crate::workload::ordered::{Observed, Order, Rule};
 use crate::workload::{self, WeakStore};
 
-/// The causal store, as a subject of simulations.
+/// The causal store, as a system under test.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedCausal;
 
-impl Subject for SimulatedCausal {
+impl SystemUnderTest for SimulatedCausal {
     type Machine = Causal;
     type Workload = WeakStore;
     type Observer = Causes;
@@ -27,14 +27,14 @@ impl Subject for SimulatedCausal {
     const NAME: &'static str = "causal";
     const RARE_EVENTS: &'static [&'static str] = &["message Inquire", "refusals"];
 
-    fn workload(&self, dice: &mut Dice, _: &Causal) -> WeakStore {
-        WeakStore::any_mix(dice, Rule::of(Order::CAUSAL), false)
+    fn workload(&self, rng: &mut Rng, _: &Causal) -> WeakStore {
+        WeakStore::any_mix(rng, Rule::of(Order::CAUSAL), false)
     }
 
-    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Causal> {
-        let members = NodeSet::first(members.unwrap_or_else(|| dice.any_of(&[1, 2, 3, 3, 4, 4])));
-        let held_max = dice.any_of(&[0, 2, 1_024]);
-        let pushed_max = dice.any_of(&[1, 2, 32]);
+    fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Causal> {
+        let members = NodeSet::first(members.unwrap_or_else(|| rng.any_of(&[1, 2, 3, 3, 4, 4])));
+        let held_max = rng.any_of(&[0, 2, 1_024]);
+        let pushed_max = rng.any_of(&[1, 2, 32]);
         let member = |me| Causal {
             held_max,
             pushed_max,

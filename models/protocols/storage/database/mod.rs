@@ -269,7 +269,7 @@ fn write_call(
 pub(crate) fn any_call(draw: &mut Draw, read: Level, write: Level) -> Call {
     let call_id = draw.id;
     let key = KEY.to_owned();
-    if draw.dice.one_in(2) {
+    if draw.rng.one_in(2) {
         return Call::Read {
             call_id,
             key,

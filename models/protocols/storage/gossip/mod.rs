@@ -211,7 +211,7 @@ fn call(op: Op, call_id: CallId) -> Call {
 
 /// A random call like one of these operations.
 fn any_call(draw: &mut Draw, ops: &[Op]) -> Call {
-    let mut call = call(draw.dice.any_of(ops), draw.id);
+    let mut call = call(draw.rng.any_of(ops), draw.id);
     // The history tells writes apart by their values.
     if let Call::Put { value, .. } = &mut call {
         *value = draw.id.to_string();

@@ -4,7 +4,8 @@ use std::sync::Arc;
 
 use quorate_checker::refinement::Oracle;
 use quorate_simulation::{
-    Attempt, Bug, Collection, Dice, Member, Observer, Promises, Simulation, Subject, Tolerance, ms,
+    Attempt, Bug, Collection, Member, Observer, Promises, Rng, Simulation, SystemUnderTest,
+    Tolerance, ms,
 };
 use quorate_storage::gossip::{
     Call, Cell, Conflicts, Durable, Event, Exchange, Gossip, Message, Overwrites, Timeouts, Value,
@@ -18,11 +19,11 @@ use crate::prelude::*;
 use crate::workload::ordered::{Observed, Order, Rule};
 use crate::workload::{self, WeakStore};
 
-/// Gossip, as a subject of simulations.
+/// Gossip, as a system under test.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedGossip;
 
-impl Subject for SimulatedGossip {
+impl SystemUnderTest for SimulatedGossip {
     type Machine = Gossip;
     type Workload = WeakStore;
     type Observer = Writes;
@@ -32,31 +33,31 @@ impl Subject for SimulatedGossip {
 
     /// A client with a session overwrites what it has read, and not what its member has. So the
     /// member's own order binds only the others.
-    fn workload(&self, dice: &mut Dice, _: &Gossip) -> WeakStore {
-        let has_sessions = dice.one_in(2);
+    fn workload(&self, rng: &mut Rng, _: &Gossip) -> WeakStore {
+        let has_sessions = rng.one_in(2);
         let order = Order {
             by_member: !has_sessions,
             ..Order::LOCAL
         };
-        let mut workload = WeakStore::any_mix(dice, Rule::of(order), true);
+        let mut workload = WeakStore::any_mix(rng, Rule::of(order), true);
         workload.has_sessions = has_sessions;
         workload
     }
 
-    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Gossip> {
-        let members = Group::first(members.unwrap_or_else(|| dice.any_of(&[2, 3, 4, 5, 6])));
+    fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Gossip> {
+        let members = Group::first(members.unwrap_or_else(|| rng.any_of(&[2, 3, 4, 5, 6])));
         let gossip = Gossip {
-            conflicts: dice.any_of(&[Conflicts::Siblings, Conflicts::LastWriterWins]),
-            exchange: Some(dice.any_of(&[Exchange::Push, Exchange::Pull, Exchange::PushPull])),
-            batch_max: dice.any_of(&[1, 2, 1_024]),
-            block_size: dice.any_of(&[1, 2, 32]),
-            radix: dice.any_of(&[2, 3]),
-            is_eager: !dice.one_in(4),
-            retries_max: dice.any_of(&[1, 3]),
-            is_partial: dice.one_in(3),
-            bypassed_max: dice.any_of(&[0, 1, usize::MAX]),
+            conflicts: rng.any_of(&[Conflicts::Siblings, Conflicts::LastWriterWins]),
+            exchange: Some(rng.any_of(&[Exchange::Push, Exchange::Pull, Exchange::PushPull])),
+            batch_max: rng.any_of(&[1, 2, 1_024]),
+            block_size: rng.any_of(&[1, 2, 32]),
+            radix: rng.any_of(&[2, 3]),
+            is_eager: !rng.one_in(4),
+            retries_max: rng.any_of(&[1, 3]),
+            is_partial: rng.one_in(3),
+            bypassed_max: rng.any_of(&[0, 1, usize::MAX]),
             // Polls would hide the mistakes of the sweeps along the tree.
-            has_polls: !dice.one_in(3),
+            has_polls: !rng.one_in(3),
             timeouts: Timeouts {
                 bypass_ms: 50,
                 repair_ms: 50,

@@ -221,10 +221,10 @@ impl Scenario {
 
     /// A random read or write, or one of the scenario's changes.
     fn any_call(self, draw: &mut Draw) -> Call {
-        if draw.dice.one_in(4) {
+        if draw.rng.one_in(4) {
             return Call::Change {
                 call_id: draw.id,
-                proposal: draw.dice.any_of(&self.proposals()),
+                proposal: draw.rng.any_of(&self.proposals()),
             };
         }
         Call::Database(crate::database::any_call(draw, self.level, self.level))

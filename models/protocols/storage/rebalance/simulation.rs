@@ -1,12 +1,12 @@
 //! The served database in a [simulation](quorate_simulation), with changes of its ring. There is
-//! one subject for each way to write a key.
+//! one system for each way to write a key.
 
 use std::sync::Arc;
 
 use quorate_checker::refinement::Oracle;
 use quorate_simulation::{
-    Attempt, Bug, Collection, Dice, Member, Observer, Promises, Retries, Simulation, Subject,
-    Tolerance, ms,
+    Attempt, Bug, Collection, Member, Observer, Promises, Retries, Rng, Simulation,
+    SystemUnderTest, Tolerance, ms,
 };
 use quorate_storage::database::{
     self, Accepted, CallContext, Hints, Limits, Phase, Stamp, Task, Tombstones, Turns, moment,
@@ -24,15 +24,15 @@ use crate::workload::{self, KeyValues, WeakStore};
 
 const RETRIES_MAX: u32 = 12;
 
-/// The served database with agreed writes, as a subject of simulations.
+/// The served database with agreed writes, as a system under test.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedDatabase;
 
-/// The served database in which the last write wins, as a subject of simulations.
+/// The served database in which the last write wins, as a system under test.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedLastWriteWins;
 
-impl Subject for SimulatedDatabase {
+impl SystemUnderTest for SimulatedDatabase {
     type Machine = Rebalance;
     type Workload = KeyValues;
     type Observer = Steps;
@@ -45,12 +45,12 @@ impl Subject for SimulatedDatabase {
         "message Database Swept",
     ];
 
-    fn workload(&self, dice: &mut Dice, _: &Rebalance) -> KeyValues {
-        KeyValues::any_mix(dice)
+    fn workload(&self, rng: &mut Rng, _: &Rebalance) -> KeyValues {
+        KeyValues::any_mix(rng)
     }
 
-    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Rebalance> {
-        any_machines(dice, members, Rebalance::with_agreement)
+    fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Rebalance> {
+        any_machines(rng, members, Rebalance::with_agreement)
     }
 
     fn promises(&self, machine: &Rebalance) -> Promises {
@@ -86,8 +86,8 @@ impl Subject for SimulatedDatabase {
         workload::reply(event)
     }
 
-    fn operate(&self, dice: &mut Dice, member: &Member<Rebalance>, id: CallId) -> Option<Call> {
-        any_change(dice, member, id)
+    fn operate(&self, rng: &mut Rng, member: &Member<Rebalance>, id: CallId) -> Option<Call> {
+        any_change(rng, member, id)
     }
 
     fn tolerance(&self, cluster: &Simulation<Rebalance>) -> Tolerance {
@@ -129,7 +129,7 @@ impl Subject for SimulatedDatabase {
     }
 }
 
-impl Subject for SimulatedLastWriteWins {
+impl SystemUnderTest for SimulatedLastWriteWins {
     type Machine = Rebalance;
     type Workload = WeakStore;
     type Observer = Steps;
@@ -137,25 +137,25 @@ impl Subject for SimulatedLastWriteWins {
     const NAME: &'static str = "last-write-wins";
     const RARE_EVENTS: &'static [&'static str] = &["event Streamed", "message Database Swept"];
 
-    fn workload(&self, dice: &mut Dice, machine: &Rebalance) -> WeakStore {
+    fn workload(&self, rng: &mut Rng, machine: &Rebalance) -> WeakStore {
         let rule = Rule {
             order: Order::STAMPS,
             replicas: Some(machine.first.factor()),
             has_moving_replicas: !machine.nodes.is_empty(),
         };
-        let mut workload = WeakStore::any_mix(dice, rule, true);
+        let mut workload = WeakStore::any_mix(rng, rule, true);
         workload.levels = vec![Level::Quorum];
         let others = [Level::One, Level::Two, Level::All].into_iter();
         // Only anti-entropy makes a write at one replica reach every quorum in the end.
         let converges = machine.database.anti_entropy.is_some();
         workload
             .levels
-            .extend(others.filter(|_| converges && dice.one_in(2)));
+            .extend(others.filter(|_| converges && rng.one_in(2)));
         workload
     }
 
-    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Rebalance> {
-        any_machines(dice, members, |machine| machine)
+    fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Rebalance> {
+        any_machines(rng, members, |machine| machine)
     }
 
     fn promises(&self, machine: &Rebalance) -> Promises {
@@ -201,8 +201,8 @@ impl Subject for SimulatedLastWriteWins {
         })
     }
 
-    fn operate(&self, dice: &mut Dice, member: &Member<Rebalance>, id: CallId) -> Option<Call> {
-        any_change(dice, member, id)
+    fn operate(&self, rng: &mut Rng, member: &Member<Rebalance>, id: CallId) -> Option<Call> {
+        any_change(rng, member, id)
     }
 
     fn tolerance(&self, cluster: &Simulation<Rebalance>) -> Tolerance {
@@ -249,11 +249,11 @@ fn view(member: &Member<Rebalance>) -> View {
 
 /// The machines of a cluster. `choose_writes` sets their way to write a key.
 fn any_machines(
-    dice: &mut Dice,
+    rng: &mut Rng,
     members: Option<usize>,
     choose_writes: fn(Rebalance) -> Rebalance,
 ) -> Vec<Rebalance> {
-    let drawn = dice.any_of(&[
+    let drawn = rng.any_of(&[
         (1, 1),
         (2, 2),
         (3, 2),
@@ -267,25 +267,25 @@ fn any_machines(
     let (size, factor) = members.map_or(drawn, |size| (size, size.min(3)));
     let factor = u32::try_from(factor).expect("a small factor");
     let members = NodeSet::first(size);
-    let all = NodeSet::first(size + dice.any_of(&[0, 0, 0, 0, 0, 0, 1, 2]));
+    let all = NodeSet::first(size + rng.any_of(&[0, 0, 0, 0, 0, 0, 1, 2]));
     let limits = Limits {
-        pending_max: dice.any_of(&[4, 8, 8]),
-        commands_max: dice.any_of(&[1, 2, 8]),
-        delivered_max: dice.any_of(&[1, 8]),
-        handover_keys_max: dice.any_of(&[1, 2, 8]),
-        chunk_keys_max: dice.any_of(&[2, 8]),
-        collected_keys_max: dice.any_of(&[1, 2, 8]),
+        pending_max: rng.any_of(&[4, 8, 8]),
+        commands_max: rng.any_of(&[1, 2, 8]),
+        delivered_max: rng.any_of(&[1, 8]),
+        handover_keys_max: rng.any_of(&[1, 2, 8]),
+        chunk_keys_max: rng.any_of(&[2, 8]),
+        collected_keys_max: rng.any_of(&[1, 2, 8]),
     };
-    let hints_max = dice.any_of(&[0, 2, 100]);
-    let clients_max = dice.any_of(&[1, 2, 16]);
-    let collect_ms = dice.any_of(&[20, 60, 300]);
+    let hints_max = rng.any_of(&[0, 2, 100]);
+    let clients_max = rng.any_of(&[1, 2, 16]);
+    let collect_ms = rng.any_of(&[20, 60, 300]);
     // Without hints and anti-entropy, only the streams of a change move data, so nothing covers up
     // for them.
-    let has_repairs = all == members || dice.one_in(2);
+    let has_repairs = all == members || rng.one_in(2);
     // Turns keep ballots apart, and so hide most of what Paxos does when they are interrupted.
-    let turns = dice.any_of(&[Turns::Taken, Turns::Off]);
-    let do_hints_expire = dice.one_in(2);
-    let missed_polls_max = dice.any_of(&[1, 4]);
+    let turns = rng.any_of(&[Turns::Taken, Turns::Off]);
+    let do_hints_expire = rng.one_in(2);
+    let missed_polls_max = rng.any_of(&[1, 4]);
     let member = |me| {
         let served = Rebalance::in_racks(me, members, all.difference(members), factor, vec![all]);
         let mut machine = choose_writes(served.expect("there are enough members"));
@@ -348,8 +348,8 @@ fn promises(machine: &Rebalance) -> Promises {
 
 /// Adds a node to the ring, or removes one. If that node is just joining or leaving, this aborts
 /// the change.
-fn any_change(dice: &mut Dice, member: &Member<Rebalance>, call_id: CallId) -> Option<Call> {
-    let node = dice.any_node(member.machine.nodes)?;
+fn any_change(rng: &mut Rng, member: &Member<Rebalance>, call_id: CallId) -> Option<Call> {
+    let node = rng.any_node(member.machine.nodes)?;
     let proposal = if view(member).next().members().contains(node) {
         Proposal::Leave { node }
     } else {

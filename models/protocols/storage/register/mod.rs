@@ -154,7 +154,7 @@ fn scripts(mut world: Model, scripts: &[Script]) -> Model {
 fn any_call(draw: &mut Draw) -> Call {
     let call_id = draw.id;
     let key = "x".to_owned();
-    if draw.dice.one_in(2) {
+    if draw.rng.one_in(2) {
         return Call::Get { call_id, key };
     }
     Call::Put {

@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use quorate_checker::refinement::Oracle;
 use quorate_machine::Quorums;
-use quorate_simulation::{Attempt, Collection, Dice, Promises, Simulation, Subject, Tolerance, ms};
+use quorate_simulation::{
+    Attempt, Collection, Promises, Rng, Simulation, SystemUnderTest, Tolerance, ms,
+};
 use quorate_storage::register::{Call, Event, Reads, Register, Timeouts};
 use quorate_values::kv::Reply;
 
@@ -12,23 +14,23 @@ use super::refinement;
 use crate::prelude::*;
 use crate::workload::{self, KeyValues};
 
-/// The served register, as a subject of simulations.
+/// The served register, as a system under test.
 #[derive(Clone, Copy, Debug)]
 pub struct SimulatedRegister;
 
-impl Subject for SimulatedRegister {
+impl SystemUnderTest for SimulatedRegister {
     type Machine = Register;
     type Workload = KeyValues;
     type Observer = ();
 
     const NAME: &'static str = "register";
 
-    fn workload(&self, dice: &mut Dice, _: &Register) -> KeyValues {
-        KeyValues::gets_and_puts(dice)
+    fn workload(&self, rng: &mut Rng, _: &Register) -> KeyValues {
+        KeyValues::gets_and_puts(rng)
     }
 
-    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Register> {
-        let members = NodeSet::first(members.unwrap_or_else(|| dice.any_of(&[1, 2, 3, 3, 4, 5])));
+    fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Register> {
+        let members = NodeSet::first(members.unwrap_or_else(|| rng.any_of(&[1, 2, 3, 3, 4, 5])));
         let member = |me| Register {
             me,
             quorums: Quorums::majority(members).expect("there are members"),

@@ -296,7 +296,7 @@ fn register(plan: Plan) -> Model<Register> {
     .random_calls(|draw| {
         let call_id = draw.id;
         let value = call_id.to_string();
-        draw.dice
+        draw.rng
             .any_of(&[Call::Put { call_id, value }, Call::Get { call_id }])
     })
     .outside_specification("a disk is lost, and rebuilt from the other disks")

@@ -119,16 +119,16 @@ fn world(name: &str, line: Line, clients: &[Script], make: Make<'_, Sync<Symboli
         .random_calls(|draw| {
             // The symbolic hash function has four positions, and the protocol assumes a spread.
             let keys = &["a", "b", "c", "d"][..=draw.shape.any_place(4)];
-            let key = draw.dice.any_of(keys).to_owned();
+            let key = draw.rng.any_of(keys).to_owned();
             let call_id = draw.id;
-            if draw.dice.one_in(4) {
+            if draw.rng.one_in(4) {
                 return Call::Get { call_id, key };
             }
             Call::Put {
                 call_id,
                 key,
                 value: draw
-                    .dice
+                    .rng
                     .any_of(&[Some("x"), Some("y"), None])
                     .map(str::to_owned),
             }

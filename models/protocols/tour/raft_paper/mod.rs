@@ -155,8 +155,8 @@ impl Bounds {
             .crashes(all, self.crashes)
             .random_calls(|draw| {
                 let names = &['x', 'y', 'z'][..=draw.shape.any_place(3)];
-                let name = draw.dice.any_of(names);
-                draw.dice.any_of(&[Set(name, draw.id), Get(name)])
+                let name = draw.rng.any_of(names);
+                draw.rng.any_of(&[Set(name, draw.id), Get(name)])
             })
             .timers_fire_if(&timers, move |state, timer| match timer {
                 Timer::Election => state.durable.current_term < self.terms,

@@ -19,8 +19,8 @@ use crate::cli::selection::{names, select};
 use crate::cli::verdict::{Shown, count_runs, failed, not_caught, print_row, sampled};
 use crate::presentation::explorer::Session;
 
-/// The most members of a subject. Some subjects need one more node, which is no member.
-const SUBJECT_MEMBERS_MAX: usize = 63;
+/// The most members of a system under test. Some systems need one more node, which is no member.
+const SYSTEM_MEMBERS_MAX: usize = 63;
 
 #[derive(Args, Debug)]
 pub(super) struct Simulate {
@@ -63,7 +63,7 @@ pub(super) struct Simulate {
 /// The simulation of one protocol.
 enum Chosen<'a> {
     /// The protocol has a simulation of its own, with clusters and clients that each seed draws.
-    Subject(&'a dyn Simulated),
+    SystemUnderTest(&'a dyn Simulated),
     /// The world or the seeded bug that the user has named is enlarged.
     Named(&'a Suite, &'a Check),
     /// Some of the protocol's worlds are enlarged.
@@ -75,15 +75,15 @@ impl Simulate {
     pub(super) fn run(
         &self,
         registry: &[Suite],
-        subjects: &[&dyn Simulated],
+        systems: &[&dyn Simulated],
     ) -> Result<ExitCode, String> {
-        let names = self.names(registry, subjects).into_iter();
-        let chosen = names.map(|name| self.choose(name, registry, subjects));
+        let names = self.names(registry, systems).into_iter();
+        let chosen = names.map(|name| self.choose(name, registry, systems));
         let chosen: Vec<Chosen<'_>> = chosen.collect::<Result<_, _>>()?;
         let mut is_all_well = true;
         for one in chosen {
             is_all_well &= match one {
-                Chosen::Subject(subject) => self.run_subject(subject)?,
+                Chosen::SystemUnderTest(system) => self.run_system(system)?,
                 Chosen::Named(protocol, check) => self.run_worlds(registry, protocol, &[check])?,
                 Chosen::Protocol(protocol) => self.run_protocol(registry, protocol)?,
             };
@@ -92,17 +92,17 @@ impl Simulate {
     }
 
     /// The names of the protocols to simulate.
-    fn names(&self, registry: &[Suite], subjects: &[&dyn Simulated]) -> Vec<&str> {
+    fn names(&self, registry: &[Suite], systems: &[&dyn Simulated]) -> Vec<&str> {
         match &self.protocol {
             Some(name) => vec![name],
-            None if subjects.is_empty() => registry.iter().map(|it| it.name).collect(),
-            None => subjects.iter().map(|it| it.name()).collect(),
+            None if systems.is_empty() => registry.iter().map(|it| it.name).collect(),
+            None => systems.iter().map(|it| it.name()).collect(),
         }
     }
 
-    /// True if the subject has the seeded bug that is named, or if nothing is named.
-    fn suits(&self, subject: &dyn Simulated) -> bool {
-        let has = |bug: &String| subject.bug_names().iter().any(|(name, _)| name == bug);
+    /// True if the system has the seeded bug that is named, or if nothing is named.
+    fn suits(&self, system: &dyn Simulated) -> bool {
+        let has = |bug: &String| system.bug_names().iter().any(|(name, _)| name == bug);
         self.world.as_ref().is_none_or(has)
     }
 
@@ -110,26 +110,26 @@ impl Simulate {
         &self,
         name: &str,
         registry: &'a [Suite],
-        subjects: &[&'a dyn Simulated],
+        systems: &[&'a dyn Simulated],
     ) -> Result<Chosen<'a>, String> {
-        let subject = subjects.iter().copied().find(|it| it.name() == name);
-        if let Some(subject) = subject.filter(|it| self.suits(*it)) {
+        let system = systems.iter().copied().find(|it| it.name() == name);
+        if let Some(system) = system.filter(|it| self.suits(*it)) {
             if self.rounds.is_some() || self.byzantine.is_some() {
                 return Err(format!(
                     "{name} draws its own calls and faults: leave out --rounds and --byzantine, or \
                      name a world"
                 ));
             }
-            if self.nodes.is_some_and(|nodes| nodes > SUBJECT_MEMBERS_MAX) {
+            if self.nodes.is_some_and(|nodes| nodes > SYSTEM_MEMBERS_MAX) {
                 return Err(format!(
-                    "{name} is simulated with at most {SUBJECT_MEMBERS_MAX} nodes: choose fewer"
+                    "{name} is simulated with at most {SYSTEM_MEMBERS_MAX} nodes: choose fewer"
                 ));
             }
-            return Ok(Chosen::Subject(subject));
+            return Ok(Chosen::SystemUnderTest(system));
         }
         let (protocol, check) = select(registry, name, self.world.clone()).map_err(|error| {
             // `list` does not print the seeded bugs that only a simulation has.
-            let bugs = subject.into_iter().flat_map(Simulated::bug_names);
+            let bugs = system.into_iter().flat_map(Simulated::bug_names);
             let lines = bugs.map(|(bug, about)| format!("\nIts simulation has {bug}: {about}"));
             format!("{error}{}", lines.collect::<String>())
         })?;
@@ -221,13 +221,13 @@ impl Simulate {
         Ok(report.mismatch.is_none())
     }
 
-    /// Runs the seeds of a subject, and prints its verdict. Returns true if that is the expected
+    /// Runs the seeds of a system under test, and prints its verdict. Returns true if that is the expected
     /// one.
-    fn run_subject(&self, subject: &dyn Simulated) -> Result<bool, String> {
-        let name = subject.name();
-        let proved = subject.prove();
+    fn run_system(&self, system: &dyn Simulated) -> Result<bool, String> {
+        let name = system.name();
+        let proved = system.prove();
         let proved = proved.map_err(|error| format!("{name} has no verdict: {error}"))?;
-        let plan = subject.plan(Options {
+        let plan = system.plan(Options {
             members: self.nodes,
             bug: self.world.as_deref(),
         });
@@ -294,7 +294,7 @@ impl Simulate {
         Ok(failure.is_none())
     }
 
-    /// Prints the shrunk failure of a subject, and opens it in the Explorer if that is asked for.
+    /// Prints the shrunk failure of a system under test, and opens it in the Explorer if that is asked for.
     fn show(&self, protocol: &str, failure: Failure) -> Result<(), String> {
         println!("{failure}");
         let Some(address) = self.explore else {

@@ -258,7 +258,7 @@ impl Rule {
             }
             Self::CompleteDigest => {
                 "The search would take two different states for one. Find what the two lists of \
-                 inputs leave different in the core, and add it to `Library::digest`."
+                 inputs leave different in the instance, and add it to `Library::digest`."
             }
             Self::ProvedSpecification => {
                 "To follow a specification shows nothing unless that is safe. Mend the \

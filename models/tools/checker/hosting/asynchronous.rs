@@ -1,6 +1,6 @@
 //! Runs one node of an async library on a tokio runtime of its own. Needs the feature `tokio`.
 //!
-//! Keep a [`Runtime`] in the core of your [`Library`], use [`Packet`] as its message, and implement
+//! Keep a [`Runtime`] in the instance of your [`Library`], use [`Packet`] as its message, and implement
 //! the library's network with [`Peers`]. These rules then turn tasks into steps:
 //!
 //! - **A step ends when every task waits**: for a reply, a timer, or another task. A task may wait
@@ -153,7 +153,9 @@ impl<Q: Plain, A: Plain> Runtime<Q, A> {
             Ok(())
         })?;
         let Some(started) = started.take() else {
-            refuse("the start of the core waits for a reply or a timer: do that in a spawned task");
+            refuse(
+                "the start of the instance waits for a reply or a timer: do that in a spawned task",
+            );
         };
         Ok((runtime, started))
     }
@@ -289,7 +291,7 @@ impl<Q: Plain, A: Plain> Runtime<Q, A> {
             });
         });
         if self.has_started_thread.load(Ordering::Relaxed) {
-            refuse("the core calls `spawn_blocking`, but the search cannot schedule threads");
+            refuse("the instance calls `spawn_blocking`, but the search cannot schedule threads");
         }
         if let Some(message) = panic {
             return Err(format!("a task panics: {message}").into());
@@ -326,7 +328,7 @@ impl<Q: Plain, A: Plain> Runtime<Q, A> {
     }
 }
 
-/// Ends the check without a verdict, because the core breaks a rule of this module.
+/// Ends the check without a verdict, because the instance breaks a rule of this module.
 fn refuse(problem: &str) -> ! {
     CheckError::InvalidWorld(problem.to_owned()).raise()
 }

@@ -1,6 +1,6 @@
 //! The interface between the search and a third-party library.
 //!
-//! The user connects the two by implementing `Library`; that implementation is the *glue*. A *core*
+//! The user connects the two by implementing `Library`; that implementation is the *glue*. An *instance*
 //! is one node of the library.
 
 use std::any::TypeId;
@@ -66,11 +66,11 @@ impl<T: Debug> PartialEq for ByDebug<T> {
 /// The glue of a library. `self` holds the settings that all nodes share.
 ///
 /// Every method must be deterministic: it may read no clock, and may draw random numbers only from
-/// [`choose`](crate::choose). Many cores are alive at once, so they may share no mutable state. The
+/// [`choose`](crate::choose). Many instances are alive at once, so they may share no mutable state. The
 /// [crate's documentation](crate) has an example.
 pub trait Library: Sized + Send + Sync + 'static {
     /// One node of the library, with whatever an application keeps beside it.
-    type Core;
+    type Instance;
     /// A request of the local application.
     type Call: Plain;
     /// A message between nodes: the library's own type, or bytes.
@@ -79,54 +79,64 @@ pub trait Library: Sized + Send + Sync + 'static {
     type Timer: Plain;
     /// The data that survives a crash.
     type Durable: Plain;
-    /// The part of a core that properties read and traces show.
+    /// The part of an instance that properties read and traces show.
     type View: Plain + Default;
 
     /// Set this to `true`, instead of implementing [`Library::digest`], for a ready-made digest:
-    /// the list of the core's inputs, without those for which the glue has called
-    /// [`Io::ignore_input`]. This digest needs no access to the core's state. It allows a network
+    /// the list of the instance's inputs, without those for which the glue has called
+    /// [`Io::ignore_input`]. This digest needs no access to the instance's state. It allows a network
     /// that repeats messages if the glue ignores each repetition. The search audits it like any
     /// digest, and the report lists it among the verdict's assumptions.
     const DIGESTS_INPUTS: bool = false;
 
-    /// Set this to `false` if a core takes megabytes. Each thread of the search keeps up to 1,024
-    /// cores alive between their steps. It then keeps none, and replays the inputs for every step.
-    /// A simulation always keeps one core for each node.
-    const KEEPS_CORES_ALIVE: bool = true;
+    /// Set this to `false` if an instance takes megabytes. Each thread of the search keeps up to 1,024
+    /// instances alive between their steps. It then keeps none, and replays the inputs for every step.
+    /// A simulation always keeps one instance for each node.
+    const KEEPS_INSTANCES_ALIVE: bool = true;
 
-    /// Builds a core. `durable` is `None` at the first start; after a crash it is the last result
+    /// Builds an instance. `durable` is `None` at the first start; after a crash it is the last result
     /// of [`Library::durable`].
     ///
     /// # Errors
     ///
     /// If the library refuses its settings or its disk.
-    fn start(&self, durable: Option<Self::Durable>, io: &mut Io<Self>) -> Fallible<Self::Core>;
+    fn start(&self, durable: Option<Self::Durable>, io: &mut Io<Self>) -> Fallible<Self::Instance>;
 
-    /// Gives one input to the core, and carries out everything that the core asks for in return.
+    /// Gives one input to the instance, and carries out everything that the instance asks for in return.
     ///
     /// # Errors
     ///
     /// If the library reports a failure that no valid input should cause.
-    fn step(&self, core: &mut Self::Core, input: Input<Self>, io: &mut Io<Self>) -> Fallible;
+    fn step(
+        &self,
+        instance: &mut Self::Instance,
+        input: Input<Self>,
+        io: &mut Io<Self>,
+    ) -> Fallible;
 
-    /// Tells the core that its connection to `peer` has broken, in a cluster that
+    /// Tells the instance that its connection to `peer` has broken, in a cluster that
     /// [notices that](crate::Cluster::notices_broken_connections). The node's next message to that
     /// peer opens a new connection. Without this method, such a world has no verdict.
     ///
     /// # Errors
     ///
     /// As [`Library::step`].
-    fn on_disconnect(&self, _core: &mut Self::Core, _peer: NodeId, _io: &mut Io<Self>) -> Fallible {
+    fn on_disconnect(
+        &self,
+        _instance: &mut Self::Instance,
+        _peer: NodeId,
+        _io: &mut Io<Self>,
+    ) -> Fallible {
         mistake(
             "the world tells nodes of broken connections: implement `Library::on_disconnect`, or \
              remove `notices_broken_connections`",
         )
     }
 
-    /// Returns what the core has persisted. Nodes crash only between steps, so a step's writes
+    /// Returns what the instance has persisted. Nodes crash only between steps, so a step's writes
     /// count as atomic, and as durable before its messages leave. Only glue whose `Durable` is `()`
     /// may leave this method out, and then nothing survives.
-    fn durable(&self, _core: &Self::Core) -> Option<Self::Durable> {
+    fn durable(&self, _instance: &Self::Instance) -> Option<Self::Durable> {
         if !is_unit::<Self::Durable>() {
             mistake(
                 "the glue has a type for its disk, but stores nothing: implement \
@@ -136,9 +146,9 @@ pub trait Library: Sized + Send + Sync + 'static {
         None
     }
 
-    /// Returns what properties may know about the core. Only glue whose `View` is `()` may leave
+    /// Returns what properties may know about the instance. Only glue whose `View` is `()` may leave
     /// this method out.
-    fn view(&self, _core: &Self::Core) -> Self::View {
+    fn view(&self, _instance: &Self::Instance) -> Self::View {
         if !is_unit::<Self::View>() {
             mistake(
                 "the glue has a type for its view, but shows nothing: implement `Library::view`, \
@@ -148,20 +158,20 @@ pub trait Library: Sized + Send + Sync + 'static {
         Self::View::default()
     }
 
-    /// Prints everything that decides the core's future behaviour, apart from its disk and view.
-    /// Two cores of one node are one state if their digests, disks and views are equal. Only a
+    /// Prints everything that decides the instance's future behaviour, apart from its disk and view.
+    /// Two instances of one node are one state if their digests, disks and views are equal. Only a
     /// search asks for this: a simulation compares no states.
     ///
-    /// With `None`, the default, a core's state is identified by the list of all inputs that it has
+    /// With `None`, the default, an instance's state is identified by the list of all inputs that it has
     /// received. That is always sound, but the number of states is then finite only on a network
     /// that does not repeat messages.
     ///
     /// A digest that omits something hides states. To detect that, the search repeats each step on
-    /// a second core that reached the same digest by different inputs, and ends with an error if
+    /// a second instance that reached the same digest by different inputs, and ends with an error if
     /// the results differ. This is a test, not a proof, so the report lists the digest among the
-    /// verdict's assumptions. Return `Some` either for every core, including a newly started one,
+    /// verdict's assumptions. Return `Some` either for every instance, including a newly started one,
     /// or for none.
-    fn digest(&self, _core: &Self::Core) -> Option<String> {
+    fn digest(&self, _instance: &Self::Instance) -> Option<String> {
         None
     }
 
@@ -174,7 +184,7 @@ pub trait Library: Sized + Send + Sync + 'static {
     }
 }
 
-/// An input of a core.
+/// An input of an instance.
 pub enum Input<L: Library> {
     /// The local application makes a request.
     Call(L::Call),
@@ -184,7 +194,7 @@ pub enum Input<L: Library> {
     Timer(L::Timer),
 }
 
-/// An effect of a step outside its core.
+/// An effect of a step outside its instance.
 #[derive(Clone, Debug, PartialEq)]
 pub(crate) enum Output<M, T> {
     Send(NodeId, M),
@@ -272,7 +282,7 @@ impl<L: Library> Io<L> {
         self.outputs.push(Output::SetTimer(timer, delays));
     }
 
-    /// Declares that this step leaves the core as it was, for example because the message is a
+    /// Declares that this step leaves the instance as it was, for example because the message is a
     /// duplicate. The step may still send messages and set timers. The call has no effect during
     /// `start`, or without [`Library::DIGESTS_INPUTS`].
     pub fn ignore_input(&mut self) {

@@ -6,7 +6,7 @@ use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::{Child, Command, Stdio};
 
-use quorate_checker::world::Dice;
+use quorate_checker::world::Rng;
 use serde_json::Value;
 
 use super::browser::Browser;
@@ -146,14 +146,14 @@ fn each_protocol_offers_a_choice_of_calls_that_raise_no_false_alarm() {
         let is_excused = WITHOUT_CHOICE.iter().any(|(name, _)| *name == protocol);
         assert_eq!(texts.len() < 2, is_excused, "{protocol}: {texts:?}");
 
-        let mut dice = Dice::of_run(1);
+        let mut rng = Rng::of_run(1);
         let mut in_flight = items(&answer["sent"]).to_vec();
         for _ in 0..100 {
             let view = &answer["view"];
-            let chosen = if dice.one_in(8) {
-                dice.pick(&of_kind(view, "new_call"))
-            } else if in_flight.is_empty() || dice.one_in(30) {
-                dice.pick(&of_kind(view, "fire"))
+            let chosen = if rng.one_in(8) {
+                rng.pick(&of_kind(view, "new_call"))
+            } else if in_flight.is_empty() || rng.one_in(30) {
+                rng.pick(&of_kind(view, "fire"))
             } else {
                 Some(in_flight.remove(0))
             };

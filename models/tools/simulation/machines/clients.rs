@@ -1,4 +1,4 @@
-//! The clients of a cluster of any subject, and the checks of their calls and answers.
+//! The clients of a cluster of any system under test, and the checks of their calls and answers.
 
 use std::collections::BTreeMap;
 use std::fmt::Debug;
@@ -10,14 +10,14 @@ use quorate_checker_core::value::AnyValue;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, NodeId, NodeSet};
 
-use crate::Dice;
+use crate::Rng;
 use crate::erased::AnyInput;
 use crate::monitor::Monitor;
 use crate::ms;
 use crate::nemesis::AnyAdversary;
 use crate::network::AnySimulation;
 use crate::recording::Recording;
-use crate::subject::{Promises, Retries, Tolerance};
+use crate::system_under_test::{Promises, Retries, Tolerance};
 use crate::wait::Wait;
 use crate::workload::{AnyWorkload, Record};
 
@@ -56,7 +56,7 @@ struct Open {
     since: Duration,
 }
 
-/// An [`Attempt`](crate::Attempt) of any subject.
+/// An [`Attempt`](crate::Attempt) of any system under test.
 pub(crate) struct AnyAttempt {
     pub(crate) call_id: CallId,
     pub(crate) now: u64,
@@ -129,8 +129,8 @@ impl Clients {
     }
 }
 
-/// A [`Cluster`](crate::Cluster) of any subject. The required methods are those that need the
-/// subject's types. Those without a description ask the [`Subject`](crate::Subject) or its
+/// A [`Cluster`](crate::Cluster) of any system under test. The required methods are those that need the
+/// system's types. Those without a description ask the [`SystemUnderTest`](crate::SystemUnderTest) or its
 /// [`Observer`](crate::Observer), and a node that they are given must be up.
 pub(crate) trait AnyCluster: DerefMut<Target = Clients> {
     fn simulation(&self) -> &(dyn AnySimulation + 'static);
@@ -151,7 +151,7 @@ pub(crate) trait AnyCluster: DerefMut<Target = Clients> {
     fn position(&self, node: NodeId, operation: &AnyValue) -> u64;
     fn call_of(&self, attempt: &AnyAttempt) -> AnyValue;
     fn reply_in(&self, event: &AnyValue) -> Option<AnyValue>;
-    fn operators_call(&self, dice: &mut Dice, node: NodeId, call_id: CallId) -> Option<AnyValue>;
+    fn operators_call(&self, rng: &mut Rng, node: NodeId, call_id: CallId) -> Option<AnyValue>;
     fn replaceable(&self) -> NodeSet;
     fn serving(&self) -> NodeSet;
     fn tolerance(&self) -> Tolerance;
@@ -185,12 +185,12 @@ impl dyn AnyCluster + '_ {
 
     /// Makes a random call at a live node. If the workload has sessions, the call continues one in
     /// which no call is open.
-    pub(crate) fn call_any(&mut self, node: NodeId, dice: &mut Dice) {
-        let operation = self.workload.any(dice);
+    pub(crate) fn call_any(&mut self, node: NodeId, rng: &mut Rng) {
+        let operation = self.workload.any(rng);
         let node = self.taker(node, &operation);
-        let request = self.add_request(node, operation, dice.one_in(2));
+        let request = self.add_request(node, operation, rng.one_in(2));
         if self.workload.has_sessions() {
-            let session = dice.below(SESSIONS);
+            let session = rng.below(SESSIONS);
             let mut open = self.owed().filter_map(|(_, call)| call.request);
             if !open.any(|it| self.requests[it].session == session) {
                 drop(open);
@@ -303,8 +303,8 @@ impl dyn AnyCluster + '_ {
     }
 
     /// Makes a random call of an operator at a live node, if the protocol has any.
-    pub(crate) fn operate(&mut self, node: NodeId, dice: &mut Dice) {
-        if let Some(call) = self.operators_call(dice, node, self.next_call_id()) {
+    pub(crate) fn operate(&mut self, node: NodeId, rng: &mut Rng) {
+        if let Some(call) = self.operators_call(rng, node, self.next_call_id()) {
             self.send(node, None, call);
         }
     }

@@ -1,6 +1,6 @@
 //! A simulated cluster with clients, for directed and random tests alike.
 //!
-//! This file is compiled once for each subject, so it only converts values: see [`crate::clients`].
+//! This file is compiled once for each system under test, so it only converts values: see [`crate::clients`].
 
 use std::fmt::Debug;
 use std::ops::{Deref, DerefMut};
@@ -12,28 +12,30 @@ use quorate_checker_core::value::AnyValue;
 use quorate_machine::protocol::Answer;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet};
 
-use crate::Dice;
+use crate::Rng;
 use crate::clients::{AnyAttempt, AnyCluster, Clients};
 use crate::monitor::Monitor;
 use crate::nemesis::AnyAdversary;
 use crate::network::{AnySimulation, FAST};
 use crate::recording::Recording;
 use crate::simulation::{Rules, Simulation};
-use crate::subject::{Adversary, Attempt, Observer as _, OperationOf, ReplyOf, Subject, Tolerance};
+use crate::system_under_test::{
+    Adversary, Attempt, Observer as _, OperationOf, ReplyOf, SystemUnderTest, Tolerance,
+};
 use crate::tally::Tally;
 use crate::wait::Wait;
 use crate::workload;
 
-/// A simulated cluster of a [`Subject`], with [`Clients`].
+/// A simulated cluster of a [`SystemUnderTest`], with [`Clients`].
 ///
 /// Whatever a test does to the cluster, a [`Monitor`] checks every step. Besides, each call must
 /// get at most one answer, at its own node and within the promised time, and a repeated operation
-/// must get its first reply. The subject's observer sees each call and each event. When the
+/// must get its first reply. The system's observer sees each call and each event. When the
 /// cluster is dropped, the workload's oracle checks all replies.
-pub struct Cluster<'a, S: Subject> {
+pub struct Cluster<'a, S: SystemUnderTest> {
     /// The nodes and their links. Run them only through the methods of the cluster.
     pub simulation: Simulation<S::Machine>,
-    pub(crate) subject: &'a S,
+    pub(crate) system: &'a S,
     observer: S::Observer,
     /// The machines with which the nodes first boot.
     machines: Vec<S::Machine>,
@@ -42,7 +44,7 @@ pub struct Cluster<'a, S: Subject> {
     is_checked_at_drop: bool,
 }
 
-impl<S: Subject> Deref for Cluster<'_, S> {
+impl<S: SystemUnderTest> Deref for Cluster<'_, S> {
     type Target = Clients;
 
     fn deref(&self) -> &Clients {
@@ -50,37 +52,37 @@ impl<S: Subject> Deref for Cluster<'_, S> {
     }
 }
 
-impl<S: Subject> DerefMut for Cluster<'_, S> {
+impl<S: SystemUnderTest> DerefMut for Cluster<'_, S> {
     fn deref_mut(&mut self) -> &mut Clients {
         &mut self.clients
     }
 }
 
-impl<'a, S: Subject> Cluster<'a, S> {
+impl<'a, S: SystemUnderTest> Cluster<'a, S> {
     /// Boots these machines, as n0, n1 and so on. The seed decides the delays of their timers,
     /// and the workload.
-    pub fn new(subject: &'a S, machines: Vec<S::Machine>, seed: u64) -> Self {
-        let mut cluster = Self::unstarted(subject, machines, seed);
+    pub fn new(system: &'a S, machines: Vec<S::Machine>, seed: u64) -> Self {
+        let mut cluster = Self::unstarted(system, machines, seed);
         cluster.is_checked_at_drop = true;
         cluster.start_all();
         cluster
     }
 
     /// A cluster for these machines, in which none has booted yet.
-    pub(crate) fn unstarted(subject: &'a S, machines: Vec<S::Machine>, seed: u64) -> Self {
+    pub(crate) fn unstarted(system: &'a S, machines: Vec<S::Machine>, seed: u64) -> Self {
         let mut simulation = Simulation::new([], FAST, seed);
         simulation.monitor = Some(Monitor::new(NodeSet::first(machines.len())));
         simulation.rules = Rules {
-            oracle: subject.oracle(),
+            oracle: system.oracle(),
             fits: S::fits,
             broken_promise: S::broken_promise,
         };
-        let workload = subject.workload(&mut Dice::of_run(!seed), &machines[0]);
+        let workload = system.workload(&mut Rng::of_run(!seed), &machines[0]);
         Self {
             simulation,
-            subject,
+            system,
             observer: S::Observer::default(),
-            clients: Clients::new(subject.promises(&machines[0]), workload::erase(workload)),
+            clients: Clients::new(system.promises(&machines[0]), workload::erase(workload)),
             machines,
             is_checked_at_drop: false,
         }
@@ -167,7 +169,7 @@ impl<'a, S: Subject> Cluster<'a, S> {
 }
 
 /// No directed test can forget to check its history.
-impl<S: Subject> Drop for Cluster<'_, S> {
+impl<S: SystemUnderTest> Drop for Cluster<'_, S> {
     fn drop(&mut self) {
         if self.is_checked_at_drop && !std::thread::panicking() {
             self.assert_history_is_valid();
@@ -175,7 +177,7 @@ impl<S: Subject> Drop for Cluster<'_, S> {
     }
 }
 
-impl<S: Subject> AnyCluster for Cluster<'_, S> {
+impl<S: SystemUnderTest> AnyCluster for Cluster<'_, S> {
     fn simulation(&self) -> &(dyn AnySimulation + 'static) {
         &self.simulation
     }
@@ -198,7 +200,7 @@ impl<S: Subject> AnyCluster for Cluster<'_, S> {
 
     fn world(&self, recording: &Recording) -> AnyWorld {
         let bug = self.simulation.bug.as_ref();
-        recording.world(&self.machines, bug, self.subject.oracle())
+        recording.world(&self.machines, bug, self.system.oracle())
     }
 
     fn answered(&self, event: &AnyValue) -> Option<(CallId, Answer<()>)> {
@@ -207,12 +209,12 @@ impl<S: Subject> AnyCluster for Cluster<'_, S> {
 
     fn accepts(&self, node: NodeId, operation: &AnyValue) -> bool {
         let machine = &self.simulation.members[&node].machine;
-        self.subject.accepts(machine, operation.typed())
+        self.system.accepts(machine, operation.typed())
     }
 
     fn position(&self, node: NodeId, operation: &AnyValue) -> u64 {
         let member = &self.simulation.members[&node];
-        self.subject.position(member, operation.typed())
+        self.system.position(member, operation.typed())
     }
 
     fn call_of(&self, attempt: &AnyAttempt) -> AnyValue {
@@ -220,7 +222,7 @@ impl<S: Subject> AnyCluster for Cluster<'_, S> {
         for (operation, event) in &attempt.session {
             session.push((operation.typed(), event.typed()));
         }
-        AnyValue::new(self.subject.call(Attempt {
+        AnyValue::new(self.system.call(Attempt {
             call_id: attempt.call_id,
             now: attempt.now,
             operation: attempt.operation.typed::<OperationOf<S>>().clone(),
@@ -233,38 +235,36 @@ impl<S: Subject> AnyCluster for Cluster<'_, S> {
 
     fn reply_in(&self, event: &AnyValue) -> Option<AnyValue> {
         let event: &<S::Machine as Machine>::Event = event.typed();
-        self.subject.reply(event.clone()).map(AnyValue::new)
+        self.system.reply(event.clone()).map(AnyValue::new)
     }
 
-    fn operators_call(&self, dice: &mut Dice, node: NodeId, call_id: CallId) -> Option<AnyValue> {
+    fn operators_call(&self, rng: &mut Rng, node: NodeId, call_id: CallId) -> Option<AnyValue> {
         let member = &self.simulation.members[&node];
-        self.subject
-            .operate(dice, member, call_id)
-            .map(AnyValue::new)
+        self.system.operate(rng, member, call_id).map(AnyValue::new)
     }
 
     fn replaceable(&self) -> NodeSet {
-        self.subject.replaceable(&self.simulation)
+        self.system.replaceable(&self.simulation)
     }
 
     fn serving(&self) -> NodeSet {
-        self.subject.serving(&self.simulation)
+        self.system.serving(&self.simulation)
     }
 
     fn tolerance(&self) -> Tolerance {
-        self.subject.tolerance(&self.simulation)
+        self.system.tolerance(&self.simulation)
     }
 
     fn unfinished(&self) -> Option<String> {
-        self.subject.unfinished(&self.simulation)
+        self.system.unfinished(&self.simulation)
     }
 
     fn unrepaired(&self) -> Option<String> {
-        self.subject.unrepaired(&self.simulation)
+        self.system.unrepaired(&self.simulation)
     }
 
     fn adversary(&self) -> Option<AnyAdversary> {
-        self.subject
+        self.system
             .adversary(&self.machines[0])
             .as_ref()
             .map(erase_adversary)
@@ -293,6 +293,6 @@ fn erase_adversary<M: Machine>(adversary: &Adversary<M>) -> AnyAdversary {
         lie: Rc::new(move |from, message| {
             AnyValue::new(lie(from, message.typed::<M::Message>().clone()))
         }),
-        invent: Rc::new(move |dice, from| AnyValue::new(invent(dice, from))),
+        invent: Rc::new(move |rng, from| AnyValue::new(invent(rng, from))),
     }
 }

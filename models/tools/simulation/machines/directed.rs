@@ -7,11 +7,11 @@ use quorate_machine::{CallId, Machine, NodeId, State};
 
 use crate::cluster::Cluster;
 use crate::ms;
-use crate::subject::{ReplyOf, Subject};
+use crate::system_under_test::{ReplyOf, SystemUnderTest};
 use crate::wait::Wait;
 
 /// # Directed tests
-impl<S: Subject> Cluster<'_, S> {
+impl<S: SystemUnderTest> Cluster<'_, S> {
     /// The state of a live node.
     pub fn state(&self, node: NodeId) -> &State<S::Machine> {
         &self.simulation.members[&node].state
@@ -44,7 +44,7 @@ impl<S: Subject> Cluster<'_, S> {
     pub fn await_reply(&mut self, limit: Duration, call_id: CallId) -> ReplyOf<S> {
         let event = self.await_answer(limit, call_id);
         let is_reply = S::Machine::answered(&event) == Some((call_id, Answer::Reply(())));
-        let reply = is_reply.then(|| self.subject.reply(event.clone()));
+        let reply = is_reply.then(|| self.system.reply(event.clone()));
         reply
             .flatten()
             .unwrap_or_else(|| panic!("{event:?} is no reply"))

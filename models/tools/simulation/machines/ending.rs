@@ -5,11 +5,11 @@ use std::time::Duration;
 use quorate_checker_core::action::Cut;
 use quorate_machine::{NodeId, NodeSet};
 
-use crate::Dice;
+use crate::Rng;
 use crate::clients::AnyCluster;
 use crate::cluster::Cluster;
 use crate::ms;
-use crate::subject::{Subject, Tolerance};
+use crate::system_under_test::{SystemUnderTest, Tolerance};
 
 /// The time for which a cluster at rest is watched.
 const IDLE_TIME: Duration = ms(400);
@@ -21,7 +21,7 @@ const WRITES_PER_PERIOD: u32 = 24;
 const PERIODS_MAX: usize = 10;
 
 /// # Progress
-impl<S: Subject> Cluster<'_, S> {
+impl<S: SystemUnderTest> Cluster<'_, S> {
     /// Requires that all calls so far are answered within the time of a recovery.
     pub fn assert_all_answered(&mut self) {
         self.erased().assert_all_answered();
@@ -36,8 +36,8 @@ impl<S: Subject> Cluster<'_, S> {
 
     /// Requires that the size of all nodes stops growing under a load that adds no live data, if
     /// the cluster promises that.
-    pub fn assert_garbage_levels_off(&mut self, dice: &mut Dice) {
-        self.erased().assert_garbage_levels_off(dice);
+    pub fn assert_garbage_levels_off(&mut self, rng: &mut Rng) {
+        self.erased().assert_garbage_levels_off(rng);
     }
 
     /// Requires that the cluster finishes all its work, and then stays idle: no node writes to its
@@ -99,11 +99,11 @@ impl dyn AnyCluster + '_ {
 
     /// Lets a random node crash, if the others promise to repair that, and requires that they do.
     /// Then the node restarts.
-    pub(crate) fn assert_survivors_repair(&mut self, dice: &mut Dice) {
+    pub(crate) fn assert_survivors_repair(&mut self, rng: &mut Rng) {
         let Some(limit) = self.promises.repair else {
             return;
         };
-        let Some(victim) = dice.any_node(self.simulation().live()) else {
+        let Some(victim) = rng.any_node(self.simulation().live()) else {
             return;
         };
         self.note(|| format!("{victim} crashes until the others have repaired that"));
@@ -118,14 +118,14 @@ impl dyn AnyCluster + '_ {
     /// Garbage is freed in batches, so each period is measured by its least size. Tables fill up at
     /// first, and counters get longer. But a leak costs at least a byte for each write, in every
     /// period.
-    pub(crate) fn assert_garbage_levels_off(&mut self, dice: &mut Dice) {
+    pub(crate) fn assert_garbage_levels_off(&mut self, rng: &mut Rng) {
         let Some(collection) = self.promises.collection else {
             return;
         };
         let all = self.simulation().live();
         if collection.survives_a_broken_link && all.len() >= 3 {
-            let one = dice.any_node(all).expect("three nodes");
-            let other = dice.any_node(all.difference(one.into()));
+            let one = rng.any_node(all).expect("three nodes");
+            let other = rng.any_node(all.difference(one.into()));
             let cut = Cut::Link(one, other.expect("three nodes"));
             self.note(|| format!("during the load, {cut}"));
             self.simulation_mut().cut(&cut);
@@ -139,7 +139,7 @@ impl dyn AnyCluster + '_ {
                 collection.within
             );
             let write = |_| -> usize {
-                self.churn(collection.frees_deleted_keys, dice);
+                self.churn(collection.frees_deleted_keys, rng);
                 self.run(collection.within / WRITES_PER_PERIOD);
                 let nodes = self.simulation().live_nodes().into_iter();
                 nodes.map(|it| self.simulation().footprint(it)).sum()
@@ -154,12 +154,12 @@ impl dyn AnyCluster + '_ {
 
     /// Overwrites a key at a random node, or perhaps deletes a new one. The call has no request id,
     /// since stores remember many of those on purpose.
-    fn churn(&mut self, may_delete: bool, dice: &mut Dice) {
+    fn churn(&mut self, may_delete: bool, rng: &mut Rng) {
         let number = self.request_count();
         let delete = self.workload.delete(number);
-        let operation = delete.filter(|_| may_delete && dice.one_in(2));
+        let operation = delete.filter(|_| may_delete && rng.one_in(2));
         let operation = operation.unwrap_or_else(|| self.workload.write(number));
-        if let Some(node) = dice.any_node(self.correct_serving()) {
+        if let Some(node) = rng.any_node(self.correct_serving()) {
             self.call(node, operation, false);
         }
     }
@@ -221,21 +221,21 @@ impl dyn AnyCluster + '_ {
 
     /// Lets one node fail for good, in a way that the protocol tolerates, and requires that the
     /// nodes which the failure does not touch serve. The node is `preferred` if it can be.
-    pub(crate) fn assert_survives_a_failure(&mut self, preferred: NodeId, dice: &mut Dice) {
+    pub(crate) fn assert_survives_a_failure(&mut self, preferred: NodeId, rng: &mut Rng) {
         let (nodes, may_cut) = match self.tolerance() {
             Tolerance::Nothing => return,
             Tolerance::Crash(nodes) => (nodes, false),
             Tolerance::Cut(nodes) => (nodes, true),
         };
-        let preferred = Some(preferred).filter(|it| nodes.contains(*it) && !dice.one_in(3));
-        let Some(victim) = preferred.or_else(|| dice.any_node(nodes)) else {
+        let preferred = Some(preferred).filter(|it| nodes.contains(*it) && !rng.one_in(3));
+        let Some(victim) = preferred.or_else(|| rng.any_node(nodes)) else {
             return;
         };
         let all = self.simulation().live();
         let mut untouched = all.difference(victim.into());
-        let other = dice.any_node(nodes.intersection(untouched));
-        if let Some(other) = other.filter(|_| may_cut && !dice.one_in(5)) {
-            let cut = dice.any_of(&[
+        let other = rng.any_node(nodes.intersection(untouched));
+        if let Some(other) = other.filter(|_| may_cut && !rng.one_in(5)) {
+            let cut = rng.any_of(&[
                 Cut::Deaf(victim),
                 Cut::Mute(victim.into()),
                 Cut::Link(victim, other),

@@ -35,7 +35,7 @@ use quorate_checker_core::value::{AnyValue, Shared, fingerprint};
 use quorate_machine::{Data, Machine, NodeId, NodeSet, Outbox, State};
 use serde::{Deserialize, Serialize};
 
-use crate::Dice;
+use crate::Rng;
 use crate::ms;
 use crate::nemesis::Nemesis;
 use crate::network::FAST;
@@ -117,11 +117,11 @@ impl Enlarged {
     /// the world lists for them, so that the others must get on without their help.
     fn begin(&self, seed: u64) -> Run {
         let world = self.world_of(seed).clone();
-        let mut dice = Dice::of_run(fingerprint(&("attacker", seed)));
-        if dice.one_in(RUNS_PER_LISTED_ATTACK) {
+        let mut rng = Rng::of_run(fingerprint(&("attacker", seed)));
+        if rng.one_in(RUNS_PER_LISTED_ATTACK) {
             Run::new(world)
         } else {
-            Run::attacked(world, dice)
+            Run::attacked(world, rng)
         }
     }
 
@@ -142,8 +142,8 @@ impl Enlarged {
     }
 
     fn drive(&self, seed: u64, is_kept: &dyn Fn(usize) -> bool) -> SharedStage {
-        let (steps, mut dice) = draw(seed);
-        let mut driver = Driver::new(self, seed, &mut dice);
+        let (steps, mut rng) = draw(seed);
+        let mut driver = Driver::new(self, seed, &mut rng);
         for (place, step) in steps.iter().enumerate() {
             if is_kept(place) {
                 driver.take(step);
@@ -151,16 +151,16 @@ impl Enlarged {
             // A step that is left out counts too, so that the others keep their calls.
             driver.next_call += u32::from(step.action == Action::Call) * driver.burst;
         }
-        driver.simulation.run_for(ms(dice.any_of(&[0, 10, 300])));
+        driver.simulation.run_for(ms(rng.any_of(&[0, 10, 300])));
         driver.stage.lock().check_progress();
         driver.stage
     }
 }
 
 /// The schedule of a seed. Every run meddles, which here also delivers messages out of turn.
-fn draw(seed: u64) -> (Vec<Step>, Dice) {
-    let mut dice = Dice::of_run(seed);
-    (schedule::draw(&mut dice.fork(), true), dice)
+fn draw(seed: u64) -> (Vec<Step>, Rng) {
+    let mut rng = Rng::of_run(seed);
+    (schedule::draw(&mut rng.fork(), true), rng)
 }
 
 impl Plan for Enlarged {
@@ -196,9 +196,9 @@ impl Plan for Enlarged {
 }
 
 /// A random forgery that changes its receiver, if one is soon found.
-fn any_forgery(run: &Run, dice: &mut Dice) -> Option<Move> {
+fn any_forgery(run: &Run, rng: &mut Rng) -> Option<Move> {
     let forgeries = run.forgeries();
-    let mut tried = (0..FORGERIES_TRIED).filter_map(|_| dice.pick(&forgeries));
+    let mut tried = (0..FORGERIES_TRIED).filter_map(|_| rng.pick(&forgeries));
     tried.find(|it| run.has_effect(it))
 }
 
@@ -219,7 +219,7 @@ struct Stage {
     run: Run,
     seed: u64,
     /// Tosses the protocol's coins.
-    dice: Dice,
+    rng: Rng,
     /// The number of messages that were sent.
     tickets: usize,
     /// The timers that were set, by their numbers, each with the factor by which it is too slow.
@@ -249,7 +249,7 @@ impl Stage {
             return;
         };
         self.inputs_left -= 1;
-        let outputs = self.run.take_at_random(action, &mut self.dice);
+        let outputs = self.run.take_at_random(action, &mut self.rng);
         self.emit(outputs, out);
     }
 
@@ -265,7 +265,7 @@ impl Stage {
             self.inputs_left -= 1;
             let outputs = self
                 .run
-                .take_drawn(action, self.seed, number, &mut self.dice);
+                .take_drawn(action, self.seed, number, &mut self.rng);
             self.emit(outputs, out);
         }
     }
@@ -281,7 +281,7 @@ impl Stage {
             let next = self.timers.len();
             let number = *self.timer_numbers.entry(timer.clone()).or_insert(next);
             if number == next {
-                self.timers.push((timer, self.dice.any_of(self.slowness)));
+                self.timers.push((timer, self.rng.any_of(self.slowness)));
             }
             out.set_timer(number);
         }
@@ -310,7 +310,7 @@ impl Stage {
     /// One of the possible actions that are wanted, if there is any.
     fn any(&mut self, is_wanted: impl Fn(&Move) -> bool) -> Option<Move> {
         let possible = self.run.possible(is_wanted);
-        self.dice.pick(&possible)
+        self.rng.pick(&possible)
     }
 }
 
@@ -467,20 +467,20 @@ struct Driver {
 }
 
 impl Driver {
-    fn new(plan: &Enlarged, seed: u64, dice: &mut Dice) -> Self {
+    fn new(plan: &Enlarged, seed: u64, rng: &mut Rng) -> Self {
         let world = plan.world_of(seed);
         let nodes = NodeSet::first(world.len());
-        let is_split_run = world.draws_calls() && dice.below(5) < 3;
+        let is_split_run = world.draws_calls() && rng.below(5) < 3;
         let mut stage = Stage {
             run: plan.begin(seed),
             seed,
-            dice: dice.fork(),
+            rng: rng.fork(),
             tickets: 0,
             timers: Vec::new(),
-            slowness: if dice.one_in(3) { &[1, 1, 30] } else { &[1] },
+            slowness: if rng.one_in(3) { &[1, 1, 30] } else { &[1] },
             timer_numbers: BTreeMap::new(),
             chosen: Vec::new(),
-            delay_max: dice.any_of(&[ms(40), ms(300), HOUR, HOUR]),
+            delay_max: rng.any_of(&[ms(40), ms(300), HOUR, HOUR]),
             haste: 1,
             keeps_exclusions: false,
             inputs_left: INPUTS_PER_NODE_MAX * nodes.len(),
@@ -488,13 +488,13 @@ impl Driver {
         if is_split_run {
             stage.slowness = &[1];
             stage.delay_max = HOUR;
-            stage.haste = dice.any_of(&[1, 2, 4, 4, 8]);
+            stage.haste = rng.any_of(&[1, 2, 4, 4, 8]);
         }
         stage.keeps_exclusions = stage.has_real_delays() && fingerprint(&seed).is_multiple_of(2);
         let stage = SharedStage(Arc::new(Mutex::new(stage)));
         let mut simulation = Simulation::new([], FAST, seed);
-        simulation.jitter = ms(dice.any_of(&[1, 5, 50, 200]));
-        let nemesis = Nemesis::new(&mut simulation, nodes, NodeSet::EMPTY, None, dice.fork());
+        simulation.jitter = ms(rng.any_of(&[1, 5, 50, 200]));
+        let nemesis = Nemesis::new(&mut simulation, nodes, NodeSet::EMPTY, None, rng.fork());
         simulation.start_all(nodes.iter().map(|me| Actor {
             me,
             stage: stage.clone(),
@@ -503,13 +503,13 @@ impl Driver {
             stage,
             simulation,
             nemesis,
-            calls_one_in: dice.any_of(&[1, 1, 2, 6]),
+            calls_one_in: rng.any_of(&[1, 1, 2, 6]),
             next_call: 0,
             burst: if is_split_run { 3 } else { 1 },
             is_split_run,
             split_until: 0,
             down_max: plan.down_max,
-            crashes_one_in: dice.any_of(&[1, 1, 3]),
+            crashes_one_in: rng.any_of(&[1, 1, 3]),
         }
     }
 
@@ -523,8 +523,8 @@ impl Driver {
         if is_fault && self.next_call < self.split_until {
             return;
         }
-        let dice = &mut step.dice.clone();
-        let victim = self.nemesis.victim(dice);
+        let rng = &mut step.rng.clone();
+        let victim = self.nemesis.victim(rng);
         // A world has no operator, so those steps restart nodes in the midst of calls.
         let is_restart = matches!(step.action, Action::Operate | Action::LoseDisk);
         let action = if is_restart {
@@ -534,26 +534,26 @@ impl Driver {
         };
         if action == Action::Call && self.stage.lock().run.world().draws_calls() {
             let numbers = self.next_call..self.next_call + self.burst;
-            return numbers.for_each(|number| self.make_drawn_call(number, dice));
+            return numbers.for_each(|number| self.make_drawn_call(number, rng));
         } else if matches!(action, Action::Call | Action::Retry) {
-            return self.choose(self.any_call(dice), None);
+            return self.choose(self.any_call(rng), None);
         } else if action == Action::Meddle {
-            return self.choose(self.meddling(dice), None);
+            return self.choose(self.meddling(rng), None);
         } else if matches!(action, Action::Crash | Action::Restart) {
-            self.crash_in_world(victim, dice);
+            self.crash_in_world(victim, rng);
         } else if action == Action::Heal {
-            if dice.one_in(4) {
+            if rng.one_in(4) {
                 self.stage.lock().check_progress();
             }
             self.drain_ordered_links();
         }
         self.nemesis
-            .inject(&mut self.simulation, action, victim, dice);
+            .inject(&mut self.simulation, action, victim, rng);
     }
 
     /// The next call of a random client, unless this step is one of those that make none. The
     /// client is drawn before its node, or one that may call any node would make most calls.
-    fn any_call(&self, dice: &mut Dice) -> Option<Move> {
+    fn any_call(&self, rng: &mut Rng) -> Option<Move> {
         let client_of = |action: &Move| {
             if let Move::Call { client, .. } | Move::Retry { client, .. } = action {
                 Some(*client)
@@ -563,18 +563,18 @@ impl Driver {
         };
         let calls = self.stage.lock().run.possible(|it| client_of(it).is_some());
         let by_client = calls.chunk_by(|one, next| client_of(one) == client_of(next));
-        let of_client = dice.pick(&by_client.collect::<Vec<_>>())?;
-        dice.pick(of_client)
-            .filter(|_| dice.one_in(self.calls_one_in))
+        let of_client = rng.pick(&by_client.collect::<Vec<_>>())?;
+        rng.pick(of_client)
+            .filter(|_| rng.one_in(self.calls_one_in))
     }
 
     /// Makes the call that the seed draws with this number, and may split the cluster after it. The
     /// call goes to the nemesis's victim, which is often the leader: others may only refuse.
-    fn make_drawn_call(&mut self, number: u32, dice: &mut Dice) {
+    fn make_drawn_call(&mut self, number: u32, rng: &mut Rng) {
         let calls = self.stage.lock().run.drawn_calls(number);
-        let victim = self.nemesis.victim(dice);
+        let victim = self.nemesis.victim(rng);
         let at_victim = calls.iter().find(|it| it.node() == Some(victim)).cloned();
-        let Some(call @ Move::Call { client, node }) = at_victim.or_else(|| dice.pick(&calls))
+        let Some(call @ Move::Call { client, node }) = at_victim.or_else(|| rng.pick(&calls))
         else {
             return;
         };
@@ -584,8 +584,8 @@ impl Driver {
         let has_sent = self.simulation.traffic.messages > messages_before;
         if self.is_split_run && has_sent && number >= self.split_until && self.splits_after(client)
         {
-            self.split(node, dice);
-            self.split_until = number + dice.any_of(&[24, 48, 128]);
+            self.split(node, rng);
+            self.split_until = number + rng.any_of(&[24, 48, 128]);
         }
     }
 
@@ -598,24 +598,24 @@ impl Driver {
     }
 
     /// Ends all faults, and splits the cluster in two. `node` loses at least one peer.
-    fn split(&mut self, node: NodeId, dice: &mut Dice) {
+    fn split(&mut self, node: NodeId, rng: &mut Rng) {
         let all = NodeSet::first(self.stage.lock().run.world().len());
-        if let Some(lost) = dice.any_node(all.difference(node.into())) {
+        if let Some(lost) = rng.any_node(all.difference(node.into())) {
             self.nemesis
-                .inject(&mut self.simulation, Action::Heal, node, dice);
-            let side = dice.any_subset(all).union(node.into());
+                .inject(&mut self.simulation, Action::Heal, node, rng);
+            let side = rng.any_subset(all).union(node.into());
             self.simulation
                 .cut(&Cut::Split(side.difference(lost.into())));
         }
     }
 
     /// May let the node crash in the world too, if the world permits that.
-    fn crash_in_world(&self, node: NodeId, dice: &mut Dice) {
+    fn crash_in_world(&self, node: NodeId, rng: &mut Rng) {
         let run = &mut self.stage.lock().run;
         let correct = run.world().len() - run.world().fault_budget().byzantine;
         let down = correct - run.state().running().count();
         let crash = Move::Crash(node);
-        if down < self.down_max && dice.one_in(self.crashes_one_in) && run.is_possible(&crash) {
+        if down < self.down_max && rng.one_in(self.crashes_one_in) && run.is_possible(&crash) {
             run.take(crash, &mut |_| 0);
         }
     }
@@ -634,14 +634,14 @@ impl Driver {
     }
 
     /// A forgery that changes its receiver, a break of a link, or the arrival of any message.
-    fn meddling(&self, dice: &mut Dice) -> Option<Move> {
+    fn meddling(&self, rng: &mut Rng) -> Option<Move> {
         let run = &self.stage.lock().run;
-        if let Some(forgery) = any_forgery(run, dice) {
+        if let Some(forgery) = any_forgery(run, rng) {
             return Some(forgery);
         }
         let breaks = run.possible(|it| matches!(it, Move::Reset { .. } | Move::Disconnect(..)));
-        let broken = dice.pick(&breaks).filter(|_| dice.one_in(4));
-        broken.or_else(|| dice.pick(&run.possible(|it| matches!(it, Move::Deliver(_)))))
+        let broken = rng.pick(&breaks).filter(|_| rng.one_in(4));
+        broken.or_else(|| rng.pick(&run.possible(|it| matches!(it, Move::Deliver(_)))))
     }
 
     /// Has an action taken at once, by its own node if it has one.

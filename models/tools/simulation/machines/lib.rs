@@ -7,12 +7,12 @@
 //! | layer | adds | for |
 //! |---|---|---|
 //! | [`Simulation`] | nodes, links, timers, disks and crashes | tests of any machine |
-//! | [`Cluster`] | clients, and a check of every step and answer | directed tests of a [`Subject`] |
+//! | [`Cluster`] | clients, and a check of every step and answer | directed tests of a [`SystemUnderTest`] |
 //! | [`Plan`] | faults and calls that a seed draws; progress; shrinking | random tests |
 //!
 //! A test that needs one exact interleaving stops the time of a simulation, with [`Manual`].
 //!
-//! There are two kinds of plans. A protocol that implements [`Subject`] draws its own limits, and
+//! There are two kinds of plans. A protocol that implements [`SystemUnderTest`] draws its own limits, and
 //! gets clients with a rich workload. Any other protocol has a world, which is [`Enlarged`].
 //!
 //! The simulation is compiled once, in this crate, and handles calls, messages, timers and events
@@ -41,8 +41,8 @@ mod plan;
 mod recording;
 mod schedule;
 mod simulation;
-mod subject;
 mod swarm;
+mod system_under_test;
 mod tally;
 mod wait;
 mod workload;
@@ -55,12 +55,12 @@ pub use monitor::Monitor;
 pub use network::{FAST, Faults, Network, Speed, Traffic};
 pub use plan::{Failure, Path, Plan};
 #[doc(inline)]
-pub use quorate_checker_core::world::Dice;
+pub use quorate_checker_core::world::Rng;
 pub use simulation::{Heartbeats, Interceptor, Member, Rules, Sent, Simulation, encoded_bytes};
-pub use subject::{
-    Adversary, Attempt, Bug, Collection, Observer, Promises, Retries, Subject, Tolerance,
-};
 pub use swarm::{Options, Simulated};
+pub use system_under_test::{
+    Adversary, Attempt, Bug, Collection, Observer, Promises, Retries, SystemUnderTest, Tolerance,
+};
 pub use tally::{Tally, kind_of};
 pub use wait::Wait;
 pub use workload::{Anomaly, Record, Requests, Workload};

@@ -8,7 +8,7 @@ use quorate_checker_core::action::Cut;
 use quorate_checker_core::value::AnyValue;
 use quorate_machine::{NodeId, NodeSet};
 
-use crate::Dice;
+use crate::Rng;
 use crate::erased::{AnyInput, AnySent};
 use crate::ms;
 use crate::network::{AnySimulation, FAST, Faults, Network};
@@ -19,10 +19,10 @@ use crate::tally::kind_of;
 const OLD_MESSAGES_MAX: usize = 300;
 
 /// A cut that hits `node`, unless that is the only one of `all`.
-fn any_cut(dice: &mut Dice, node: NodeId, all: NodeSet) -> Option<Cut> {
-    let other = dice.any_node(all.difference(node.into()))?;
-    let side = dice.any_subset(all).union(node.into());
-    Some(dice.any_of(&[
+fn any_cut(rng: &mut Rng, node: NodeId, all: NodeSet) -> Option<Cut> {
+    let other = rng.any_node(all.difference(node.into()))?;
+    let side = rng.any_subset(all).union(node.into());
+    Some(rng.any_of(&[
         Cut::Isolate(node),
         Cut::Isolate(node),
         Cut::Split(side),
@@ -46,7 +46,7 @@ pub(crate) struct AnyAdversary {
 }
 
 type Lie = dyn Fn(NodeId, &AnyValue) -> AnyValue;
-type Invent = dyn Fn(&mut Dice, NodeId) -> AnyValue;
+type Invent = dyn Fn(&mut Rng, NodeId) -> AnyValue;
 
 /// The way in which the Byzantine nodes treat one receiver.
 #[derive(Clone, Copy, Debug)]
@@ -66,7 +66,7 @@ struct Old {
 
 /// The faults that depend on the content of messages, and what is remembered of the traffic.
 struct Links {
-    dice: Dice,
+    rng: Rng,
     byzantine: NodeSet,
     adversary: Option<AnyAdversary>,
     manners: BTreeMap<NodeId, Manner>,
@@ -95,8 +95,8 @@ impl Links {
         // Few messages replace an old one, so that some outlive many terms.
         if self.old_messages.len() < OLD_MESSAGES_MAX {
             self.old_messages.push(sent());
-        } else if self.dice.one_in(4) {
-            let place = self.dice.any_place(OLD_MESSAGES_MAX);
+        } else if self.rng.one_in(4) {
+            let place = self.rng.any_place(OLD_MESSAGES_MAX);
             self.old_messages[place] = sent();
         }
         let mut lost = self.lost_kinds.iter().filter(|it| it.1.contains(to));
@@ -129,10 +129,10 @@ impl Nemesis {
         nodes: NodeSet,
         byzantine: NodeSet,
         adversary: Option<AnyAdversary>,
-        dice: Dice,
+        rng: Rng,
     ) -> Self {
         let links = Rc::new(RefCell::new(Links {
-            dice,
+            rng,
             byzantine,
             adversary,
             manners: BTreeMap::new(),
@@ -154,8 +154,8 @@ impl Nemesis {
     }
 
     /// A node for a fault to hit. Half of the time it is the busiest.
-    pub(crate) fn victim(&self, dice: &mut Dice) -> NodeId {
-        let any = dice.any_node(self.nodes).filter(|_| dice.one_in(2));
+    pub(crate) fn victim(&self, rng: &mut Rng) -> NodeId {
+        let any = rng.any_node(self.nodes).filter(|_| rng.one_in(2));
         any.unwrap_or_else(|| self.busiest())
     }
 
@@ -166,11 +166,11 @@ impl Nemesis {
         simulation: &mut (dyn AnySimulation + 'static),
         fault: Action,
         node: NodeId,
-        dice: &mut Dice,
+        rng: &mut Rng,
     ) -> Option<String> {
         let all = self.nodes;
         let faults = &mut simulation.faults;
-        let lateness_max = ms(dice.any_of(&[10, 100, 600]));
+        let lateness_max = ms(rng.any_of(&[10, 100, 600]));
         Some(match fault {
             Action::Crash => {
                 simulation.crash(node);
@@ -181,21 +181,21 @@ impl Nemesis {
                 format!("{node} restarts")
             }
             Action::Cut => {
-                let cut = any_cut(dice, node, all)?;
+                let cut = any_cut(rng, node, all)?;
                 simulation.cut(&cut);
                 cut.to_string()
             }
             Action::RandomLinks => {
-                let percent = dice.any_of(&[25, 40, 60]);
+                let percent = rng.any_of(&[25, 40, 60]);
                 let links = all
                     .iter()
                     .flat_map(|from| all.iter().map(move |to| (from, to)));
-                let links = links.filter(|(from, to)| from != to && dice.below(100) < percent);
+                let links = links.filter(|(from, to)| from != to && rng.below(100) < percent);
                 faults.cuts = links.collect();
                 format!("the links {:?} are cut, and no others", faults.cuts)
             }
             Action::BadLinks => {
-                let [lost, repeated, late] = [(); 3].map(|()| dice.any_of(&[0, 10, 25, 50]));
+                let [lost, repeated, late] = [(); 3].map(|()| rng.any_of(&[0, 10, 25, 50]));
                 faults.lost_percent = lost;
                 faults.repeated_percent = repeated;
                 faults.late_percent = late;
@@ -206,7 +206,7 @@ impl Nemesis {
                 )
             }
             Action::HeavyLoss => {
-                faults.lost_percent = dice.any_of(&[25, 35, 50]);
+                faults.lost_percent = rng.any_of(&[25, 35, 50]);
                 format!("{} % of all messages are lost", faults.lost_percent)
             }
             Action::SlowNode => {
@@ -215,20 +215,20 @@ impl Nemesis {
                 format!("the messages from and to {node} are up to {lateness_max:?} late")
             }
             Action::Distance => {
-                simulation.speed.round_trip = ms(dice.any_of(&[4, 10, 40]));
+                simulation.speed.round_trip = ms(rng.any_of(&[4, 10, 40]));
                 format!("a round trip takes {:?}", simulation.speed.round_trip)
             }
             Action::Ambush => {
-                let one_in = dice.any_of(&[2, 2, 2, 4, 8]);
+                let one_in = rng.any_of(&[2, 2, 2, 4, 8]);
                 faults.ambush_one_in = Some(one_in);
                 format!("at one broadcast in {one_in}, the sender is cut off in place of the last")
             }
-            Action::AmbushKinds => self.ambush_kinds(faults, dice)?,
+            Action::AmbushKinds => self.ambush_kinds(faults, rng)?,
             Action::Heal => self.heal(simulation),
-            Action::LoseKind => self.lose_kind(dice)?,
-            Action::OldMessages => self.repeat_old_messages(simulation, dice)?,
-            Action::Equivocate => self.equivocate(dice)?,
-            Action::Meddle => self.meddle(simulation, dice)?,
+            Action::LoseKind => self.lose_kind(rng)?,
+            Action::OldMessages => self.repeat_old_messages(simulation, rng)?,
+            Action::Equivocate => self.equivocate(rng)?,
+            Action::Meddle => self.meddle(simulation, rng)?,
             Action::Call
             | Action::Retry
             | Action::Operate
@@ -255,9 +255,9 @@ impl Nemesis {
         kinds.into_iter().cloned().collect()
     }
 
-    fn ambush_kinds(&self, faults: &mut Faults, dice: &mut Dice) -> Option<String> {
+    fn ambush_kinds(&self, faults: &mut Faults, rng: &mut Rng) -> Option<String> {
         let mut kinds = self.kinds();
-        kinds.retain(|_| dice.one_in(2));
+        kinds.retain(|_| rng.one_in(2));
         if kinds.is_empty() {
             return None;
         }
@@ -270,21 +270,21 @@ impl Nemesis {
         Some(done)
     }
 
-    fn lose_kind(&self, dice: &mut Dice) -> Option<String> {
-        let kind = dice.pick(&self.kinds())?;
+    fn lose_kind(&self, rng: &mut Rng) -> Option<String> {
+        let kind = rng.pick(&self.kinds())?;
         let mut links = self.links.borrow_mut();
-        let spared = dice.any_subset(self.nodes);
-        let spared = spared.intersection(dice.any_subset(self.nodes));
+        let spared = rng.any_subset(self.nodes);
+        let spared = spared.intersection(rng.any_subset(self.nodes));
         let receivers = self.nodes.difference(spared);
         let done = format!("each {kind} to {receivers} is lost");
         links.lost_kinds.push((kind, receivers));
         Some(done)
     }
 
-    fn repeat_old_messages(&self, network: &mut Network, dice: &mut Dice) -> Option<String> {
+    fn repeat_old_messages(&self, network: &mut Network, rng: &mut Rng) -> Option<String> {
         let links = self.links.borrow();
         let mut count = 0;
-        for old in links.old_messages.iter().filter(|_| dice.one_in(6)) {
+        for old in links.old_messages.iter().filter(|_| rng.one_in(6)) {
             let AnySent { from, to, message } = old.sent.clone();
             network.give(to, AnyInput::Message { from, message });
             count += 1;
@@ -292,24 +292,24 @@ impl Nemesis {
         (count > 0).then(|| format!("{count} old messages arrive again"))
     }
 
-    fn equivocate(&self, dice: &mut Dice) -> Option<String> {
+    fn equivocate(&self, rng: &mut Rng) -> Option<String> {
         use Manner::{Both, Lie, Silence, Truth};
         let mut links = self.links.borrow_mut();
         if links.byzantine.is_empty() {
             return None;
         }
-        let manner = |node| (node, dice.any_of(&[Truth, Truth, Lie, Lie, Both, Silence]));
+        let manner = |node| (node, rng.any_of(&[Truth, Truth, Lie, Lie, Both, Silence]));
         links.manners = self.nodes.iter().map(manner).collect();
         Some(format!("{} tell {:?}", links.byzantine, links.manners))
     }
 
-    fn meddle(&self, network: &mut Network, dice: &mut Dice) -> Option<String> {
+    fn meddle(&self, network: &mut Network, rng: &mut Rng) -> Option<String> {
         let links = self.links.borrow();
-        let from = dice.any_node(links.byzantine)?;
-        let to = dice.any_node(self.nodes)?;
-        let message = match dice.pick(&links.old_messages).filter(|_| dice.one_in(2)) {
+        let from = rng.any_node(links.byzantine)?;
+        let to = rng.any_node(self.nodes)?;
+        let message = match rng.pick(&links.old_messages).filter(|_| rng.one_in(2)) {
             Some(overheard) => overheard.sent.message,
-            None => (links.adversary.as_ref()?.invent)(dice, from),
+            None => (links.adversary.as_ref()?.invent)(rng, from),
         };
         let done = format!("{from} sends {to} {message:?}");
         network.give(to, AnyInput::Message { from, message });

@@ -14,7 +14,7 @@ use quorate_checker_core::action::Cut;
 use quorate_checker_core::value::AnyValue;
 use quorate_machine::{Coins, NodeId, NodeSet};
 
-use crate::Dice;
+use crate::Rng;
 use crate::erased::{AnyInput, AnyOutput};
 use crate::monitor::Monitor;
 use crate::recording::{Happening, Recording};
@@ -129,7 +129,7 @@ pub struct Network {
     /// The time since the simulation began.
     pub now: Duration,
     /// Decides the fate of messages and the delays of timers. A test may use it too.
-    pub dice: Dice,
+    pub rng: Rng,
     /// The interceptor of a nemesis. It sees what the interceptor of a test has let pass.
     pub(crate) nemesis: Option<AnyInterceptor>,
     /// The steps of all nodes, if they are to be kept.
@@ -158,7 +158,7 @@ impl Network {
             monitor: None,
             traffic: Traffic::default(),
             now: Duration::ZERO,
-            dice: Dice::new(seed),
+            rng: Rng::new(seed),
             nemesis: None,
             recording: None,
             coins: Coins::seeded(seed),
@@ -211,7 +211,7 @@ impl Network {
     }
 
     fn happens(&mut self, percent: u64) -> bool {
-        percent > 0 && self.dice.below(100) < percent
+        percent > 0 && self.rng.below(100) < percent
     }
 
     /// Decides whether the node of a step with these outputs is ambushed.
@@ -225,7 +225,7 @@ impl Network {
         });
         let kinds = &self.faults.ambushed_kinds;
         let hit = sent.filter(|it| kinds.is_empty() || kinds.contains(&kind_of("message", it)));
-        hit.count() > 1 && self.dice.one_in(count)
+        hit.count() > 1 && self.rng.one_in(count)
     }
 
     /// Lets the `messages` that travel in place of one of so many `bytes` meet the nemesis and the
@@ -260,7 +260,7 @@ impl Network {
         }
         let mut arrival = departure + self.speed.round_trip / 2;
         if !self.jitter.is_zero() {
-            arrival += self.dice.any_duration(Duration::ZERO..self.jitter);
+            arrival += self.rng.any_duration(Duration::ZERO..self.jitter);
         }
         let late = arrival..arrival + self.faults.lateness_max;
         for message in messages {
@@ -269,12 +269,12 @@ impl Network {
             }
             let input = AnyInput::Message { from, message };
             if self.happens(self.faults.repeated_percent) {
-                let time = self.dice.any_duration(late.clone());
+                let time = self.rng.any_duration(late.clone());
                 self.schedule(time, to, input.clone());
             }
             let is_slow = self.faults.slow.contains(from) || self.faults.slow.contains(to);
             let is_late = is_slow || self.happens(self.faults.late_percent);
-            let late_time = is_late.then(|| self.dice.any_duration(late.clone()));
+            let late_time = is_late.then(|| self.rng.any_duration(late.clone()));
             self.schedule(late_time.unwrap_or(arrival), to, input);
         }
     }
@@ -287,7 +287,7 @@ impl Network {
 
     fn set_timer(&mut self, node: NodeId, timer: AnyValue, delay: Range<Duration>) {
         self.cancel_timer(node, &timer);
-        let delay = self.dice.any_duration(delay);
+        let delay = self.rng.any_duration(delay);
         let moment = self.schedule(self.now + delay, node, AnyInput::Timer(timer.clone()));
         self.process(node).timers.insert(timer, moment);
     }

@@ -1,4 +1,4 @@
-//! The run of a subject as a path of a world, so that the Explorer can show it.
+//! The run of a system under test as a path of a world, so that the Explorer can show it.
 //!
 //! The world is made for that one run. Each call is a client of its own, and the Byzantine nodes
 //! can send exactly the messages that they have sent. Everything else is possible in any world: its

@@ -1,17 +1,17 @@
 //! The faults and calls that a seed draws.
 //!
-//! A schedule is a list of steps, each with its own time and its own dice. So any steps can be
+//! A schedule is a list of steps, each with its own time and its own generator. So any steps can be
 //! deleted without changing the others, which is how a failing run is shrunk.
 
 use std::time::Duration;
 
-use crate::Dice;
+use crate::Rng;
 use crate::ms;
 
 /// The number of periods of a run. Each has its own faults.
 const PERIODS: usize = 12;
 
-/// A thing that is done to a cluster. The dice of its step decide the details.
+/// A thing that is done to a cluster. The generator of its step decides the details.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
     Call,
@@ -73,7 +73,7 @@ impl Action {
 pub(crate) struct Step {
     pub(crate) at: Duration,
     pub(crate) action: Action,
-    pub(crate) dice: Dice,
+    pub(crate) rng: Rng,
 }
 
 /// The steps so far, and the time of the next one.
@@ -84,33 +84,33 @@ struct Schedule {
 }
 
 impl Schedule {
-    fn add(&mut self, dice: &mut Dice, action: Action) {
+    fn add(&mut self, rng: &mut Rng, action: Action) {
         // No two steps have the same time, so each sees the immediate effect of the one before.
         self.now += Duration::from_micros(1);
         self.steps.push(Step {
             at: self.now,
             action,
-            dice: dice.fork(),
+            rng: rng.fork(),
         });
     }
 
     /// Lets a random time pass, up to one of these limits.
-    fn pause(&mut self, dice: &mut Dice, limits: &[Duration]) {
-        let longest = dice.any_of(limits);
-        self.now += dice.any_duration(Duration::ZERO..longest);
+    fn pause(&mut self, rng: &mut Rng, limits: &[Duration]) {
+        let longest = rng.any_of(limits);
+        self.now += rng.any_duration(Duration::ZERO..longest);
     }
 }
 
 /// Draws the steps of a run. A run has only some kinds of faults, since all together would suppress
 /// each other. This is swarm testing (Groce, Zhang, Eide, Chen and Regehr, ISSTA 2012).
-pub(crate) fn draw(dice: &mut Dice, has_byzantine: bool) -> Vec<Step> {
+pub(crate) fn draw(rng: &mut Rng, has_byzantine: bool) -> Vec<Step> {
     let mut faults = Action::FAULTS.to_vec();
-    faults.retain(|_| !dice.one_in(3));
-    faults.push(dice.any_of(&[Action::Cut, Action::LoseKind]));
+    faults.retain(|_| !rng.one_in(3));
+    faults.push(rng.any_of(&[Action::Cut, Action::LoseKind]));
     let mut calls = vec![Action::Call; 6];
-    calls.extend([Action::Retry].repeat(dice.any_of(&[0, 1, 2])));
-    calls.extend([Action::Operate].repeat(dice.any_of(&[0, 2, 4])));
-    calls.extend([Action::LoseDisk].repeat(dice.any_of(&[0, 0, 1])));
+    calls.extend([Action::Retry].repeat(rng.any_of(&[0, 1, 2])));
+    calls.extend([Action::Operate].repeat(rng.any_of(&[0, 2, 4])));
+    calls.extend([Action::LoseDisk].repeat(rng.any_of(&[0, 0, 1])));
     if has_byzantine {
         faults.push(Action::Equivocate);
         calls.extend([Action::Meddle; 4]);
@@ -119,8 +119,8 @@ pub(crate) fn draw(dice: &mut Dice, has_byzantine: bool) -> Vec<Step> {
     // done, and then few other faults, or nothing would get far enough.
     let mut lasting = vec![None, None, Some(Action::HeavyLoss)];
     lasting.extend([Some(Action::Ambush), Some(Action::AmbushKinds)].repeat(3));
-    let lasting = dice.any_of(&lasting);
-    let faults_max = dice.any_of(if lasting.is_some() {
+    let lasting = rng.any_of(&lasting);
+    let faults_max = rng.any_of(if lasting.is_some() {
         &[0, 0, 0, 2]
     } else {
         &[2, 2, 4, 4]
@@ -130,41 +130,41 @@ pub(crate) fn draw(dice: &mut Dice, has_byzantine: bool) -> Vec<Step> {
     let heals_one_in = if lasting == Some(Action::AmbushKinds) {
         1
     } else {
-        dice.any_of(&[1, 2, 2])
+        rng.any_of(&[1, 2, 2])
     };
-    let pause_max = ms(dice.any_of(&[60, 150, 300]));
+    let pause_max = ms(rng.any_of(&[60, 150, 300]));
     // Most protocols elect a leader within this time.
     let election = ms(400);
-    let is_patient = dice.one_in(4);
+    let is_patient = rng.one_in(4);
 
     let mut schedule = Schedule {
-        now: dice.any_of(&[Duration::ZERO, election, election]),
+        now: rng.any_of(&[Duration::ZERO, election, election]),
         ..Schedule::default()
     };
-    schedule.add(dice, Action::Equivocate);
+    schedule.add(rng, Action::Equivocate);
     for _ in 0..PERIODS {
-        if dice.one_in(heals_one_in) {
-            schedule.add(dice, Action::Heal);
+        if rng.one_in(heals_one_in) {
+            schedule.add(rng, Action::Heal);
         }
         if let Some(fault) = lasting {
-            schedule.add(dice, fault);
+            schedule.add(rng, fault);
         }
-        for _ in 0..dice.below(faults_max + 1) {
-            let fault = dice.any_of(&faults);
-            schedule.add(dice, fault);
+        for _ in 0..rng.below(faults_max + 1) {
+            let fault = rng.any_of(&faults);
+            schedule.add(rng, fault);
         }
-        let count = 2 + dice.below(9);
-        let slowest = dice.below(count);
+        let count = 2 + rng.below(9);
+        let slowest = rng.below(count);
         for number in 0..count {
-            schedule.pause(dice, &[ms(0), ms(2), ms(20), pause_max]);
+            schedule.pause(rng, &[ms(0), ms(2), ms(20), pause_max]);
             if is_patient && number == slowest {
                 schedule.now += election;
             }
-            let call = dice.any_of(&calls);
-            schedule.add(dice, call);
+            let call = rng.any_of(&calls);
+            schedule.add(rng, call);
         }
         // The next faults often strike while the last call is under way.
-        schedule.pause(dice, &[ms(3), ms(3), pause_max]);
+        schedule.pause(rng, &[ms(3), ms(3), pause_max]);
     }
     schedule.steps
 }

@@ -88,7 +88,7 @@ pub struct Rules<M: Machine> {
     pub oracle: Option<Arc<dyn Oracle<M>>>,
     /// True if the machine may send this message, which must fit its transport.
     pub fits: fn(&M, &M::Message) -> bool,
-    /// The protocol's [own promises](crate::Subject::broken_promise) about a node.
+    /// The protocol's [own promises](crate::SystemUnderTest::broken_promise) about a node.
     pub broken_promise: fn(&M, &M::Durable, &State<M>) -> Option<&'static str>,
 }
 

@@ -1,4 +1,4 @@
-//! The random test of a [`Subject`].
+//! The random test of a [`SystemUnderTest`].
 //!
 //! A seed draws the machines, and a schedule of faults and calls. After those, the cluster must
 //! answer all calls, serve new ones, free its garbage under load, come to rest, and survive a
@@ -11,7 +11,7 @@ use quorate_checker_core::error::CheckError;
 use quorate_checker_core::tooling::quietly;
 use quorate_machine::{NodeId, NodeSet};
 
-use crate::Dice;
+use crate::Rng;
 use crate::clients::AnyCluster;
 use crate::cluster::Cluster;
 use crate::ms;
@@ -19,7 +19,7 @@ use crate::nemesis::{AnyAdversary, Nemesis};
 use crate::plan::{Failure, Plan};
 use crate::recording::Recording;
 use crate::schedule::{self, Action, Step};
-use crate::subject::{Retries, Subject};
+use crate::system_under_test::{Retries, SystemUnderTest};
 use crate::tally::Tally;
 
 /// The number of writes after Byzantine nodes have crashed. It is enough for a replica that was
@@ -37,23 +37,23 @@ pub struct Options<'a> {
     pub bug: Option<&'a str>,
 }
 
-/// A [`Subject`] of any type, as a list of protocols holds it.
+/// A [`SystemUnderTest`] of any type, as a list of protocols holds it.
 pub trait Simulated: Sync {
-    /// The subject's [name](Subject::NAME).
+    /// The system's [name](SystemUnderTest::NAME).
     fn name(&self) -> &'static str;
 
     /// The name and the description of each seeded bug.
     fn bug_names(&self) -> Vec<(&'static str, &'static str)>;
 
-    /// Proves the specification that the subject's steps must refine, and returns its name. Returns
-    /// `None` if the subject has none.
+    /// Proves the specification that the system's steps must refine, and returns its name. Returns
+    /// `None` if the system has none.
     ///
     /// # Errors
     ///
     /// If the specification is not proved.
     fn prove(&self) -> Result<Option<String>, CheckError>;
 
-    /// The subject's random test. If the options name no bug of this subject, none is seeded.
+    /// The system's random test. If the options name no bug of this system, none is seeded.
     fn plan(&self, options: Options<'_>) -> Box<dyn Plan + '_>;
 
     /// Runs these seeds, as a test.
@@ -66,7 +66,7 @@ pub trait Simulated: Sync {
     }
 }
 
-/// The body of [`Simulated::assert_holds`], which would be compiled again for each subject.
+/// The body of [`Simulated::assert_holds`], which would be compiled again for each system under test.
 fn assert_holds(plan: &dyn Plan, seeds: Range<u64>) {
     let tally = plan.search(seeds);
     let tally = tally.unwrap_or_else(|failure| panic!("{failure}"));
@@ -77,7 +77,7 @@ fn assert_holds(plan: &dyn Plan, seeds: Range<u64>) {
     );
 }
 
-impl<S: Subject> Simulated for S {
+impl<S: SystemUnderTest> Simulated for S {
     fn name(&self) -> &'static str {
         S::NAME
     }
@@ -101,8 +101,8 @@ impl<S: Subject> Simulated for S {
         let swarm = Swarm {
             has_bug: bug.is_some(),
             rare_events: S::RARE_EVENTS,
-            cluster: Box::new(move |dice, seed| {
-                let mut cluster = Cluster::unstarted(self, self.machines(dice, members), seed);
+            cluster: Box::new(move |rng, seed| {
+                let mut cluster = Cluster::unstarted(self, self.machines(rng, members), seed);
                 cluster.simulation.bug.clone_from(&bug);
                 Box::new(cluster)
             }),
@@ -111,8 +111,8 @@ impl<S: Subject> Simulated for S {
     }
 }
 
-/// Makes the cluster of a seed, in which no node has booted yet. The dice draw its machines.
-type DrawCluster<'a> = dyn Fn(&mut Dice, u64) -> Box<dyn AnyCluster + 'a> + Sync + 'a;
+/// Makes the cluster of a seed, in which no node has booted yet. The generator draws its machines.
+type DrawCluster<'a> = dyn Fn(&mut Rng, u64) -> Box<dyn AnyCluster + 'a> + Sync + 'a;
 
 struct Swarm<'a> {
     cluster: Box<DrawCluster<'a>>,
@@ -128,7 +128,7 @@ struct Drawn {
     /// The doomed nodes, or none.
     byzantine: NodeSet,
     steps: Vec<Step>,
-    dice: Dice,
+    rng: Rng,
 }
 
 impl<'a> Swarm<'a> {
@@ -139,24 +139,24 @@ impl<'a> Swarm<'a> {
     }
 
     fn draw(&self, seed: u64) -> (Box<dyn AnyCluster + 'a>, Drawn) {
-        let mut dice = Dice::of_run(seed);
-        let cluster = (self.cluster)(&mut dice.fork(), seed);
+        let mut rng = Rng::of_run(seed);
+        let cluster = (self.cluster)(&mut rng.fork(), seed);
         let adversary = cluster.adversary();
         let mut doomed = NodeSet::EMPTY;
         if let Some(adversary) = &adversary {
             for _ in 0..adversary.count {
                 // The first nodes are the first leaders.
                 let candidates = adversary.candidates.difference(doomed).iter().take(3);
-                doomed.extend(dice.any_node(candidates.collect()));
+                doomed.extend(rng.any_node(candidates.collect()));
             }
         }
-        let byzantine = dice.any_of(&[NodeSet::EMPTY, doomed, doomed]);
+        let byzantine = rng.any_of(&[NodeSet::EMPTY, doomed, doomed]);
         let drawn = Drawn {
             adversary,
             doomed,
             byzantine,
-            steps: schedule::draw(&mut dice.fork(), !byzantine.is_empty()),
-            dice,
+            steps: schedule::draw(&mut rng.fork(), !byzantine.is_empty()),
+            rng,
         };
         (cluster, drawn)
     }
@@ -201,7 +201,7 @@ impl Plan for Swarm<'_> {
         let nodes = cluster.monitor().nodes;
         cluster.monitor().checks_invariant = !self.has_bug;
         cluster.monitor().byzantine = drawn.byzantine;
-        cluster.simulation_mut().jitter = drawn.dice.any_of(&[Duration::ZERO, ms(1), ms(1)]);
+        cluster.simulation_mut().jitter = drawn.rng.any_of(&[Duration::ZERO, ms(1), ms(1)]);
         if is_explained {
             let settings = format!("{} nodes like {:?}", nodes.len(), cluster.first_machine());
             cluster.log = Some(vec![settings]);
@@ -213,7 +213,7 @@ impl Plan for Swarm<'_> {
             nodes,
             drawn.byzantine,
             drawn.adversary.clone(),
-            drawn.dice.fork(),
+            drawn.rng.fork(),
         );
         let mut run = Run { cluster, nemesis };
         let outcome = quietly(&mut || {
@@ -221,7 +221,7 @@ impl Plan for Swarm<'_> {
             for (_, step) in drawn.steps.iter().enumerate().filter(|it| is_kept(it.0)) {
                 run.take(step);
             }
-            run.end(drawn.doomed, &mut drawn.dice);
+            run.end(drawn.doomed, &mut drawn.rng);
         });
         let Err(panic) = outcome else {
             let mut tally = run.cluster.monitor().tally.clone();
@@ -250,23 +250,23 @@ impl Run<'_> {
     fn take(&mut self, step: &Step) {
         let pause = step.at.saturating_sub(self.cluster.now());
         self.cluster.run(pause);
-        self.act(step.action, &mut step.dice.clone());
+        self.act(step.action, &mut step.rng.clone());
     }
 
-    fn act(&mut self, action: Action, dice: &mut Dice) {
-        let any = dice.any_node(self.cluster.monitor().nodes);
+    fn act(&mut self, action: Action, rng: &mut Rng) {
+        let any = rng.any_node(self.cluster.monitor().nodes);
         let any = any.unwrap_or(NodeId(0));
-        let victim = self.nemesis.victim(dice);
+        let victim = self.nemesis.victim(rng);
         let is_taken = if action == Action::Call {
-            self.call(any, dice)
+            self.call(any, rng)
         } else if action == Action::Retry {
-            self.retry(any, dice)
+            self.retry(any, rng)
         } else if action == Action::Operate {
-            self.operate(dice)
+            self.operate(rng)
         } else if action == Action::LoseDisk {
-            self.lose_disk(dice)
+            self.lose_disk(rng)
         } else if action == Action::WrongClock {
-            let error = dice.any_of(&[-5_000, -50, 0, 1, 50, 5_000]);
+            let error = rng.any_of(&[-5_000, -50, 0, 1, 50, 5_000]);
             self.cluster.set_clock_error(victim, error);
             self.cluster
                 .note(|| format!("the clock of {victim} is off by {error} ms"));
@@ -274,7 +274,7 @@ impl Run<'_> {
         } else {
             let done = self
                 .nemesis
-                .inject(self.cluster.simulation_mut(), action, victim, dice);
+                .inject(self.cluster.simulation_mut(), action, victim, rng);
             done.map(|line| self.cluster.note(|| line)).is_some()
         };
         if is_taken {
@@ -288,17 +288,17 @@ impl Run<'_> {
             && !self.cluster.monitor().byzantine.contains(node)
     }
 
-    fn call(&mut self, node: NodeId, dice: &mut Dice) -> bool {
+    fn call(&mut self, node: NodeId, rng: &mut Rng) -> bool {
         let is_usable = self.is_usable(node);
         if is_usable {
-            self.cluster.call_any(node, dice);
+            self.cluster.call_any(node, rng);
         }
         is_usable
     }
 
     /// Repeats one of the last few requests.
-    fn retry(&mut self, node: NodeId, dice: &mut Dice) -> bool {
-        let age = dice.any_of(&[1, 2, 3, 5, 8, 20]);
+    fn retry(&mut self, node: NodeId, rng: &mut Rng) -> bool {
+        let age = rng.any_of(&[1, 2, 3, 5, 8, 20]);
         let request = self.cluster.request_count().checked_sub(age);
         let request = request.filter(|_| self.is_usable(node));
         request
@@ -306,21 +306,21 @@ impl Run<'_> {
             .is_some()
     }
 
-    fn operate(&mut self, dice: &mut Dice) -> bool {
+    fn operate(&mut self, rng: &mut Rng) -> bool {
         let node = self.nemesis.busiest();
         let is_usable = self.is_usable(node);
         if is_usable {
-            self.cluster.operate(node, dice);
+            self.cluster.operate(node, rng);
         }
         is_usable
     }
 
     /// Restarts a node with an empty disk. A Byzantine node may always forget what it has said.
-    fn lose_disk(&mut self, dice: &mut Dice) -> bool {
+    fn lose_disk(&mut self, rng: &mut Rng) -> bool {
         let cluster = &mut self.cluster;
         let replaceable = cluster.replaceable();
         let nodes = replaceable.union(cluster.monitor().byzantine);
-        let Some(node) = dice.any_node(nodes.intersection(cluster.simulation().live())) else {
+        let Some(node) = rng.any_node(nodes.intersection(cluster.simulation().live())) else {
             return false;
         };
         cluster.note(|| format!("{node} restarts with an empty disk"));
@@ -331,9 +331,9 @@ impl Run<'_> {
 
     /// Ends the faults, and checks progress and the whole history. Clocks stay wrong. The `doomed`
     /// nodes are as many as a Byzantine protocol tolerates.
-    fn end(&mut self, doomed: NodeSet, dice: &mut Dice) {
-        self.act(Action::Heal, dice);
-        self.act(Action::OldMessages, dice);
+    fn end(&mut self, doomed: NodeSet, rng: &mut Rng) {
+        self.act(Action::Heal, rng);
+        self.act(Action::OldMessages, rng);
         let cluster = &mut self.cluster;
         let all = cluster.simulation().live();
         cluster.simulation_mut().jitter = Duration::ZERO;
@@ -349,13 +349,13 @@ impl Run<'_> {
         }
         let last_arrival = cluster.simulation().last_arrival().unwrap_or_default();
         cluster.run((last_arrival + ms(1)).saturating_sub(cluster.now()));
-        cluster.assert_survivors_repair(dice);
-        if dice.one_in(RUNS_PER_LOAD) {
-            cluster.assert_garbage_levels_off(dice);
+        cluster.assert_survivors_repair(rng);
+        if rng.one_in(RUNS_PER_LOAD) {
+            cluster.assert_garbage_levels_off(rng);
         }
         cluster.assert_comes_to_rest();
         cluster.assert_serves_at_once();
-        cluster.assert_survives_a_failure(self.nemesis.busiest(), dice);
+        cluster.assert_survives_a_failure(self.nemesis.busiest(), rng);
         cluster.assert_history_is_valid();
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_checker_core::value::AnyValue;
 use quorate_machine::{NodeId, Value};
 
-use crate::Dice;
+use crate::Rng;
 
 /// The operations of clients on one kind of object, such as a key-value store, and the oracle for
 /// their replies. All protocols that implement the object share its workload.
@@ -17,7 +17,7 @@ pub trait Workload: 'static {
     type Reply: Value;
 
     /// A random operation, which follows the `earlier` ones.
-    fn any(&self, dice: &mut Dice, earlier: &[Self::Operation]) -> Self::Operation;
+    fn any(&self, rng: &mut Rng, earlier: &[Self::Operation]) -> Self::Operation;
 
     /// An operation that changes the object, and may be repeated at will.
     fn write(&self, number: usize) -> Self::Operation;
@@ -55,7 +55,7 @@ pub trait Workload: 'static {
 pub(crate) trait AnyWorkload {
     /// Adds an operation to the earlier ones.
     fn remember(&mut self, operation: &AnyValue);
-    fn any(&self, dice: &mut Dice) -> AnyValue;
+    fn any(&self, rng: &mut Rng) -> AnyValue;
     fn write(&self, number: usize) -> AnyValue;
     fn delete(&self, number: usize) -> Option<AnyValue>;
     fn reads(&self) -> Vec<AnyValue>;
@@ -87,8 +87,8 @@ impl<W: Workload> AnyWorkload for Remembering<W> {
         self.earlier.push(operation.typed::<W::Operation>().clone());
     }
 
-    fn any(&self, dice: &mut Dice) -> AnyValue {
-        AnyValue::new(self.workload.any(dice, &self.earlier))
+    fn any(&self, rng: &mut Rng) -> AnyValue {
+        AnyValue::new(self.workload.any(rng, &self.earlier))
     }
 
     fn write(&self, number: usize) -> AnyValue {
@@ -138,7 +138,7 @@ impl<W: Workload> AnyWorkload for Remembering<W> {
 #[derive(Clone, Copy, Debug)]
 pub struct Requests<O> {
     /// A random operation.
-    pub any: fn(&mut Dice) -> O,
+    pub any: fn(&mut Rng) -> O,
     /// The operation that shows that a node serves.
     pub probe: O,
 }
@@ -147,8 +147,8 @@ impl<O: Value> Workload for Requests<O> {
     type Operation = O;
     type Reply = ();
 
-    fn any(&self, dice: &mut Dice, _: &[O]) -> O {
-        (self.any)(dice)
+    fn any(&self, rng: &mut Rng, _: &[O]) -> O {
+        (self.any)(rng)
     }
 
     fn write(&self, _: usize) -> O {

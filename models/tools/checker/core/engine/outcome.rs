@@ -1,7 +1,6 @@
 //! The options of a search, and its results.
 //!
-//! A search *by subsumption* skips a state if another one has the same *core* (its nodes, its
-//! environment and the messages to Byzantine nodes) and more messages. The states that remain are
+//! A search *by subsumption* skips a state if another one has the same [core](crate::subsumption) and more messages. The states that remain are
 //! *maximal*. A *quiet suffix* is the fair run, once faults end, that checks a `recovers` property.
 
 use std::collections::BTreeSet;

@@ -27,7 +27,7 @@ use crate::faults::message_tree::{
 };
 use crate::faults::tampering::Tampering;
 use crate::values::permutation::{Content, content, node_id, node_set};
-use crate::values::rng::Dice;
+use crate::values::rng::Rng;
 use crate::values::symbolic_keys::{Symbolic, in_form};
 use crate::values::value::{AnyValue, fingerprint};
 
@@ -174,7 +174,7 @@ pub(crate) fn damaged_copies(
     sender: Sender,
     message: &AnyValue,
     known: &[AnyValue],
-    dice: &mut Dice,
+    rng: &mut Rng,
 ) -> Vec<AnyValue> {
     let tree = tampering.tree(message);
     let others: Vec<Content> = known.iter().map(|it| tampering.tree(it)).collect();
@@ -183,19 +183,19 @@ pub(crate) fn damaged_copies(
         by_kind.entry(site.kind).or_default().push(site.value);
     }
     let sites = Site::all_in(&tree);
-    let defects = possible_defects(&sites, dice);
+    let defects = possible_defects(&sites, rng);
     let count = (COPIES_PER_EDIT * defects.len()).min(VALUES_MAX.div_ceil(sites.len()));
     let mut editor = Editor {
         sender,
         by_kind,
-        dice,
+        rng,
     };
     let mut copies = BTreeSet::new();
     for (edit, candidates) in defects.iter().cycle().take(count) {
         let mut copy = tree.clone();
         editor.edit_any(&mut copy, candidates, *edit);
-        if editor.dice.one_in(COPIES_PER_SECOND_DEFECT) {
-            let (edit, candidates) = &defects[editor.dice.any_place(defects.len())];
+        if editor.rng.one_in(COPIES_PER_SECOND_DEFECT) {
+            let (edit, candidates) = &defects[editor.rng.any_place(defects.len())];
             editor.edit_any(&mut copy, candidates, *edit);
         }
         if copy != tree {
@@ -209,7 +209,7 @@ pub(crate) fn damaged_copies(
 /// Each edit of each field, with the values that stand in that field, in a random order.
 fn possible_defects<'s, 'a>(
     sites: &'s [Site<'a>],
-    dice: &mut Dice,
+    rng: &mut Rng,
 ) -> Vec<(Edit, Vec<&'s Site<'a>>)> {
     let mut by_field: BTreeMap<(u64, Edit), Vec<&Site<'_>>> = BTreeMap::new();
     for site in sites {
@@ -221,7 +221,7 @@ fn possible_defects<'s, 'a>(
         .into_iter()
         .map(|((_, edit), sites)| (edit, sites))
         .collect();
-    defects.sort_by_cached_key(|_| dice.below(1 << 31));
+    defects.sort_by_cached_key(|_| rng.below(1 << 31));
     defects
 }
 
@@ -229,14 +229,14 @@ struct Editor<'a> {
     sender: Sender,
     /// The values of all known messages, by the kinds of their sites.
     by_kind: BTreeMap<u64, Vec<&'a Content>>,
-    dice: &'a mut Dice,
+    rng: &'a mut Rng,
 }
 
 impl<'a> Editor<'a> {
     /// Edits one of the `candidates` in a copy of their message. An earlier edit may have removed
     /// the one that is drawn, and then nothing happens.
     fn edit_any(&mut self, message: &mut Content, candidates: &[&Site<'_>], edit: Edit) {
-        let site = self.dice.any_of(candidates);
+        let site = self.rng.any_of(candidates);
         let found = site.path.iter().try_fold(message, |value, position| {
             parts_mut(value).into_iter().nth(*position)
         });
@@ -261,15 +261,15 @@ impl<'a> Editor<'a> {
     /// A known value of the site's kind, which differs from the site's own if one is soon found.
     fn other_than(&mut self, site: &Site<'_>) -> &'a Content {
         let alike = &self.by_kind[&site.kind];
-        let drawn = [(); 8].map(|()| self.dice.any_of(alike));
+        let drawn = [(); 8].map(|()| self.rng.any_of(alike));
         let different = drawn.into_iter().find(|it| *it != site.value);
         different.unwrap_or(drawn[0])
     }
 
     fn edit_list(&mut self, elements: &mut Vec<Content>, other: &Content, edit: Edit) {
         if edit == Edit::Insert {
-            let place = self.dice.any_place(elements.len() + 1);
-            let new = self.dice.pick(&parts_of(other));
+            let place = self.rng.any_place(elements.len() + 1);
+            let new = self.rng.pick(&parts_of(other));
             elements.splice(place..place, new.cloned());
             return;
         }
@@ -279,9 +279,9 @@ impl<'a> Editor<'a> {
         // A set can hold an element twice only with two signatures, which takes its author's key.
         let is_own = |at: &usize| self.is_own(&elements[*at]);
         let own: Vec<usize> = (0..elements.len()).filter(is_own).collect();
-        let any = self.dice.any_place(elements.len());
-        let source = self.dice.pick(&own).unwrap_or(any);
-        let target = (source + 1 + self.dice.any_place(elements.len() - 1)) % elements.len();
+        let any = self.rng.any_place(elements.len());
+        let source = self.rng.pick(&own).unwrap_or(any);
+        let target = (source + 1 + self.rng.any_place(elements.len() - 1)) % elements.len();
         let mut repeated = elements[source].clone();
         if !own.is_empty() {
             self.sign_anew(&mut repeated);
@@ -296,9 +296,9 @@ impl<'a> Editor<'a> {
     }
 
     fn edit_map(&mut self, entries: &mut Vec<(Content, Content)>, other: &Content, edit: Edit) {
-        let [one, another] = [(); 2].map(|()| self.dice.any_place(entries.len()));
+        let [one, another] = [(); 2].map(|()| self.rng.any_place(entries.len()));
         if let (Edit::Insert, Content::Map(others)) = (edit, other) {
-            entries.extend(self.dice.pick(others));
+            entries.extend(self.rng.pick(others));
         } else if edit == Edit::Drop && !entries.is_empty() {
             entries.remove(one);
         } else if !entries.is_empty() {
@@ -319,7 +319,7 @@ impl<'a> Editor<'a> {
         };
         let mut parts = parts_mut(value);
         if !self.sender.byzantine.contains(by) {
-            let by = self.dice.any_node(self.sender.byzantine);
+            let by = self.rng.any_node(self.sender.byzantine);
             *parts[AUTHOR] = content(&by.unwrap_or(self.sender.id));
         } else if let Some(signature) = decode::<Signature>(parts[SIGNATURE]) {
             *parts[SIGNATURE] = content(&in_form(signature, 1));
@@ -329,18 +329,18 @@ impl<'a> Editor<'a> {
     fn nudge(&mut self, value: &mut Content) {
         let all = self.sender.all;
         if let Some(id) = node_id(value) {
-            let other = self.dice.any_node(all.difference(id.into()));
+            let other = self.rng.any_node(all.difference(id.into()));
             *value = content(&other.unwrap_or(id));
             return;
         } else if let Some(set) = node_set(value) {
-            let toggled = NodeSet::from_iter(self.dice.any_node(all));
+            let toggled = NodeSet::from_iter(self.rng.any_node(all));
             *value = content(&set.union(toggled).difference(set.intersection(toggled)));
             return;
         }
         // Many protocols give each node the same role again after as many rounds as there are
         // nodes.
         let rotation = i8::try_from(all.len()).unwrap_or(i8::MAX);
-        let step = self.dice.any_of(&[1, 1, -1, -1, rotation]);
+        let step = self.rng.any_of(&[1, 1, -1, -1, rotation]);
         match value {
             Content::Number(number) => *number = moved(*number, step),
             Content::Bool(truth) => *truth = !*truth,

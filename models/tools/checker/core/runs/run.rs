@@ -20,7 +20,7 @@ pub use crate::runs::run::shrinking::{Shrunk, shrink};
 use crate::states::action::Action;
 use crate::states::state::{AnyEnvelope, AnyNode, WorldState};
 use crate::steps::choices::CHOICES_MAX;
-use crate::values::rng::Dice;
+use crate::values::rng::Rng;
 use crate::values::value::{AnyValue, Shared};
 use crate::worlds::AnyWorld;
 
@@ -82,8 +82,8 @@ impl Run {
     /// and [damage its messages](attacker). To whoever chooses the steps, they then look like other
     /// nodes: they have timers, and messages are delivered to them and from them. Those steps must
     /// be taken with [`Run::take_at_random`].
-    pub fn attacked(world: AnyWorld, dice: Dice) -> Self {
-        let attacker = world.tampering().map(|_| Attacker::new(&world, dice));
+    pub fn attacked(world: AnyWorld, rng: Rng) -> Self {
+        let attacker = world.tampering().map(|_| Attacker::new(&world, rng));
         Self {
             attacker,
             ..Self::new(world)
@@ -145,19 +145,13 @@ impl Run {
 
     /// Takes one of the [actions](Run::drawn_calls) of the call with this `number` of a `seed`, if
     /// it is still possible. The numbers must ascend from call to call.
-    pub fn take_drawn(
-        &mut self,
-        action: Action,
-        seed: u64,
-        number: u32,
-        dice: &mut Dice,
-    ) -> Outputs {
+    pub fn take_drawn(&mut self, action: Action, seed: u64, number: u32, rng: &mut Rng) -> Outputs {
         if !self.drawn_calls(number).contains(&action) {
             return Outputs::default();
         }
         let steps = self.path.len();
         self.world.draw_call(seed, number);
-        let outputs = self.take_at_random(action, dice);
+        let outputs = self.take_at_random(action, rng);
         // A full link or an assumption may have held the call back.
         if self.path.len() == steps {
             self.world.forget_call(number);
@@ -213,9 +207,9 @@ impl Run {
         self.perform(action)
     }
 
-    /// As [`Run::take`], but `dice` toss each coin when the handler asks for it. So the handler
+    /// As [`Run::take`], but `rng` tosses each coin when the handler asks for it. So the handler
     /// need not run once for each outcome.
-    pub fn take_at_random(&mut self, action: Action, dice: &mut Dice) -> Outputs {
+    pub fn take_at_random(&mut self, action: Action, rng: &mut Rng) -> Outputs {
         let intercepted = match &mut self.attacker {
             Some(attacker) => attacker.intercept(&self.world, &self.state, action),
             None => Intercepted::Step(action),
@@ -232,7 +226,7 @@ impl Run {
             return self.perform(action);
         }
         // An outcome that is too large for its choice wraps around.
-        let outcomes = [(); CHOICES_MAX].map(|()| dice.any_place(1 << 31));
+        let outcomes = [(); CHOICES_MAX].map(|()| rng.any_place(1 << 31));
         self.perform(action.choosing(&outcomes))
     }
 

@@ -1,4 +1,4 @@
-//! The random choices of a run.
+//! The random number generator of a run.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -7,15 +7,15 @@ use quorate_machine::{NodeId, NodeSet};
 
 /// A source of random choices. The same seed gives the same choices in every build.
 #[derive(Clone, Debug)]
-pub struct Dice(u64);
+pub struct Rng(u64);
 
-impl Dice {
-    /// The dice of this seed.
+impl Rng {
+    /// The generator of this seed.
     pub fn new(seed: u64) -> Self {
         Self(seed)
     }
 
-    /// The dice of a run. Those of [`Dice::new`] make related choices for neighbouring seeds, so a
+    /// The generator of a run. Those of [`Rng::new`] make related choices for neighbouring seeds, so a
     /// hundred runs in a row could all lack some combination. The seed is mixed as in `SplitMix64`.
     pub fn of_run(seed: u64) -> Self {
         let mut state = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
@@ -24,10 +24,10 @@ impl Dice {
         Self(state ^ (state >> 31))
     }
 
-    /// Independent dice, whose use does not change the later choices of these.
+    /// An independent generator, whose use does not change the later choices of this one.
     #[must_use]
     pub fn fork(&mut self) -> Self {
-        // The next state alone would only repeat the sequence of these dice.
+        // The next state alone would only repeat the sequence of this generator.
         Self(self.advance().rotate_left(32) ^ 0x9e37_79b9_7f4a_7c15)
     }
 

@@ -14,7 +14,7 @@ use quorate_machine::{CallId, NodeId, NodeSet};
 use crate::nodes::input::NodeInput;
 use crate::states::action::Action;
 use crate::states::state::WorldState;
-use crate::values::rng::Dice;
+use crate::values::rng::Rng;
 use crate::values::value::AnyValue;
 use crate::worlds::AnyWorld;
 use crate::worlds::random_calls::Draw;
@@ -91,8 +91,8 @@ impl AnyWorld {
         if let Some(random_calls) = &self.random_calls {
             for seed in 0..DRAWS {
                 let call = random_calls(&mut Draw {
-                    dice: Dice::of_run(seed),
-                    shape: Dice::of_run(!shape),
+                    rng: Rng::of_run(seed),
+                    shape: Rng::of_run(!shape),
                     id,
                     client,
                     nodes: NodeSet::first(self.len()),

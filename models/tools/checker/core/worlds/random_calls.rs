@@ -16,7 +16,7 @@ use crate::nodes::panics::guarded;
 use crate::states::action::Action;
 use crate::states::ghost::Ghost;
 use crate::states::state::WorldState;
-use crate::values::rng::Dice;
+use crate::values::rng::Rng;
 use crate::values::value::AnyValue;
 use crate::worlds::builder::clients::gets_reply;
 use crate::worlds::{AnyWorld, World};
@@ -27,11 +27,11 @@ const CALLS_PER_ROUND: u32 = 16;
 /// All that the function of [`World::random_calls`] knows about the call that it draws.
 #[derive(Clone, Debug)]
 pub struct Draw {
-    /// The dice of this call alone.
-    pub dice: Dice,
-    /// Dice that fall alike for every call of one run. Use them first, to decide what the run is
+    /// The generator of this call alone.
+    pub rng: Rng,
+    /// A generator that gives the same numbers for every call of one run. Use it first, to decide what the run is
     /// like: whether it has any deletions, for example, or how many keys.
-    pub shape: Dice,
+    pub shape: Rng,
     /// The id of the call, which no other call of the run or of the world's scripts has. It is at
     /// most 128 above the number of scripted calls, and so is also a good value to write.
     pub id: CallId,
@@ -85,8 +85,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// // Some runs have one key, and others up to three. No value is written twice.
     /// world.random_calls(|draw| {
     ///     let keys = 1 + draw.shape.below(3);
-    ///     let key = draw.dice.below(keys);
-    ///     draw.dice.any_of(&[Call::Put(key, draw.id), Call::Get(key)])
+    ///     let key = draw.rng.below(keys);
+    ///     draw.rng.any_of(&[Call::Put(key, draw.id), Call::Get(key)])
     /// })
     /// # }
     /// ```
@@ -194,11 +194,11 @@ impl AnyWorld {
         // The ids of each four calls descend, since no protocol may rely on their order.
         let id = drawn.scripted.iter().sum::<usize>() as CallId + CallId::from(number ^ 3) + 1;
         let client = number as usize % self.scripts.len();
-        // The schedule of the run has the dice of `seed` itself.
-        let shape = Dice::of_run(!seed);
-        let dice = Dice::of_run(shape.clone().below(1 << 31) << 32 | id);
+        // The schedule of the run has the generator of `seed` itself.
+        let shape = Rng::of_run(!seed);
+        let rng = Rng::of_run(shape.clone().below(1 << 31) << 32 | id);
         let call = random_calls(&mut Draw {
-            dice,
+            rng,
             shape,
             id,
             client,

@@ -39,7 +39,7 @@ use crate::nodes::node::{downcast_machines, erase_machines};
 use crate::states::ghost::{AnyGhost, Ghost};
 use crate::states::state::{Snapshot, WorldState};
 pub use crate::states::transition_kind::TransitionKind;
-pub use crate::values::rng::Dice;
+pub use crate::values::rng::Rng;
 use crate::worlds::AnyWorld;
 pub use crate::worlds::any_world::{INVARIANTS, NO_PANIC};
 pub use crate::worlds::random_calls::Draw;

@@ -1,4 +1,4 @@
-//! Wraps a *core*, which is one node of a third-party library, as a [`Machine`].
+//! Wraps an instance of a third-party library, as a [`Machine`].
 //!
 //! A *quiet suffix* is the single fair schedule, without faults, by which the checker tests
 //! progress. Timers have no limits there, and their delays are pseudo-random.
@@ -88,21 +88,21 @@ impl fmt::Debug for Event {
     }
 }
 
-/// Identifies the state of a core.
+/// Identifies the state of an instance.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 enum Identity {
     /// In a search, the key among the known [`States`].
     Known(Key),
-    /// In a simulation, the core's [`Inputs`].
+    /// In a simulation, the instance's [`Inputs`].
     Inputs(Opaque),
 }
 
-/// The volatile state of a node. The core cannot be cloned or hashed, so `core` holds only what
+/// The volatile state of a node. The instance cannot be cloned or hashed, so `instance` holds only what
 /// identifies its state.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volatile {
-    core: Identity,
-    /// The part of the core that properties read. `None` until the core has finished starting.
+    instance: Identity,
+    /// The part of the instance that properties read. `None` until the instance has finished starting.
     pub(crate) view: Option<Opaque>,
     /// The delay of each timer that is set.
     timers: BTreeMap<Opaque, Delays>,
@@ -129,12 +129,12 @@ impl fmt::Debug for Volatile {
 /// The machine that runs a library at one node. [`Cluster`](crate::Cluster) builds it.
 pub struct Hosted<L: Library> {
     pub(crate) id: NodeId,
-    pub(crate) cores: Cores<L>,
+    pub(crate) instances: Instances<L>,
     pub(crate) timing: Timing<L>,
 }
 
 /// The way in which a node's steps are taken.
-pub(crate) enum Cores<L: Library> {
+pub(crate) enum Instances<L: Library> {
     Searched(Arc<Mutex<States>>),
     Live(Arc<Live<L>>),
 }
@@ -173,10 +173,10 @@ impl<L: Library> Hosted<L> {
         }
     }
 
-    /// Takes a step on the core. If the step finishes, `memory` identifies the core after it.
+    /// Takes a step on the instance. If the step finishes, `memory` identifies the instance after it.
     fn take(&self, memory: &mut Volatile, step: &Step, out: &Outbox<Self>) -> Outcome {
-        match (&self.cores, &mut memory.core) {
-            (Cores::Searched(states), Identity::Known(key)) => {
+        match (&self.instances, &mut memory.instance) {
+            (Instances::Searched(states), Identity::Known(key)) => {
                 let mut states = states.lock().unwrap_or_else(PoisonError::into_inner);
                 let outcome = states.step(*key, step);
                 drop(states);
@@ -185,7 +185,7 @@ impl<L: Library> Hosted<L> {
                 }
                 outcome.unwrap_or_else(|error| error.raise())
             }
-            (Cores::Live(live), Identity::Inputs(wrapped)) => {
+            (Instances::Live(live), Identity::Inputs(wrapped)) => {
                 let mut inputs = wrapped.get::<Inputs>().clone();
                 let mut coins = out.nested::<Self>();
                 let toss = move |outcomes| coins.choose(outcomes);
@@ -193,7 +193,8 @@ impl<L: Library> Hosted<L> {
                 *wrapped = inputs.wrapped();
                 outcome
             }
-            (Cores::Searched(_), Identity::Inputs(_)) | (Cores::Live(_), Identity::Known(_)) => {
+            (Instances::Searched(_), Identity::Inputs(_))
+            | (Instances::Live(_), Identity::Known(_)) => {
                 unreachable!("a search and a simulation share no states")
             }
         }
@@ -282,9 +283,9 @@ impl<L: Library> Machine for Hosted<L> {
 
     fn boot(&self, durable: &mut Option<Opaque>, out: &mut Outbox<Self>) -> Volatile {
         let volatile = Volatile {
-            core: match &self.cores {
-                Cores::Searched(_) => Identity::Known(UNSTARTED),
-                Cores::Live(live) => Identity::Inputs(live.no_inputs().wrapped()),
+            instance: match &self.instances {
+                Instances::Searched(_) => Identity::Known(UNSTARTED),
+                Instances::Live(live) => Identity::Inputs(live.no_inputs().wrapped()),
             },
             view: None,
             timers: BTreeMap::new(),
@@ -344,9 +345,9 @@ impl<L: Library> Clone for Hosted<L> {
     fn clone(&self) -> Self {
         Self {
             id: self.id,
-            cores: match &self.cores {
-                Cores::Searched(states) => Cores::Searched(Arc::clone(states)),
-                Cores::Live(live) => Cores::Live(Arc::clone(live)),
+            instances: match &self.instances {
+                Instances::Searched(states) => Instances::Searched(Arc::clone(states)),
+                Instances::Live(live) => Instances::Live(Arc::clone(live)),
             },
             timing: match &self.timing {
                 Timing::Bounded(bounds) => Timing::Bounded(Arc::clone(bounds)),
@@ -365,12 +366,12 @@ impl<L: Library> fmt::Debug for Hosted<L> {
 
 impl<L: Library> PartialEq for Hosted<L> {
     fn eq(&self, other: &Self) -> bool {
-        let has_same_cores = match (&self.cores, &other.cores) {
-            (Cores::Searched(one), Cores::Searched(other)) => Arc::ptr_eq(one, other),
-            (Cores::Live(one), Cores::Live(other)) => Arc::ptr_eq(one, other),
-            (Cores::Searched(_) | Cores::Live(_), _) => false,
+        let has_same_instances = match (&self.instances, &other.instances) {
+            (Instances::Searched(one), Instances::Searched(other)) => Arc::ptr_eq(one, other),
+            (Instances::Live(one), Instances::Live(other)) => Arc::ptr_eq(one, other),
+            (Instances::Searched(_) | Instances::Live(_), _) => false,
         };
-        has_same_cores && discriminant(&self.timing) == discriminant(&other.timing)
+        has_same_instances && discriminant(&self.timing) == discriminant(&other.timing)
     }
 }
 

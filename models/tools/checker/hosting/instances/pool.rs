@@ -1,40 +1,40 @@
-//! Keeps cores alive after their steps, so that a later step need not replay their inputs.
+//! Keeps instances alive after their steps, so that a later step need not replay their inputs.
 //!
-//! A *core* is one node of a third-party library. It cannot be cloned, so it serves only one of the
-//! steps that can follow. It need not be `Send` either, so each thread keeps its own cores.
+//! An *instance* is one node of a third-party library. It cannot be cloned, so it serves only one of the
+//! steps that can follow. It need not be `Send` either, so each thread keeps its own instances.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::instances::replay::Core;
+use crate::instances::replay::Instance;
 
-/// The most cores that a thread keeps, for all nodes together. The oldest is dropped first.
+/// The most instances that a thread keeps, for all nodes together. The oldest is dropped first.
 const CORES_MAX: usize = 1_024;
 
 thread_local! {
-    /// The cores of this thread, oldest first. They are dropped at the latest when the thread ends.
+    /// The instances of this thread, oldest first. They are dropped at the latest when the thread ends.
     static KEPT: RefCell<VecDeque<Kept>> = const { RefCell::new(VecDeque::new()) };
 }
 
 struct Kept {
     owner: u64,
-    /// The hash of the list of all inputs that the core has had.
+    /// The hash of the list of all inputs that the instance has had.
     inputs: u128,
-    /// `None` once the core has been taken out.
-    core: Option<Core>,
+    /// `None` once the instance has been taken out.
+    instance: Option<Instance>,
 }
 
 impl Drop for Kept {
     fn drop(&mut self) {
-        // No run drops a core, so a panic of its destructor is no counterexample. At the end of a
+        // No run drops an instance, so a panic of its destructor is no counterexample. At the end of a
         // thread, that panic would even abort the process.
-        _ = catch_unwind(AssertUnwindSafe(|| drop(self.core.take())));
+        _ = catch_unwind(AssertUnwindSafe(|| drop(self.instance.take())));
     }
 }
 
-/// The living cores of one node of one world.
+/// The living instances of one node of one world.
 pub(crate) struct Alive {
     /// A number that no other node of any world has.
     pub(crate) owner: u64,
@@ -48,8 +48,8 @@ impl Alive {
         }
     }
 
-    /// Keeps a core that has had exactly the list of inputs with this hash.
-    pub(crate) fn keep(&self, inputs: u128, core: Core) {
+    /// Keeps an instance that has had exactly the list of inputs with this hash.
+    pub(crate) fn keep(&self, inputs: u128, instance: Instance) {
         KEPT.with_borrow_mut(|kept| {
             if kept.len() == CORES_MAX {
                 kept.pop_front();
@@ -57,22 +57,22 @@ impl Alive {
             kept.push_back(Kept {
                 owner: self.owner,
                 inputs,
-                core: Some(core),
+                instance: Some(instance),
             });
         });
     }
 
-    /// Takes out a core that has had exactly the list of inputs with this hash, if this thread has
+    /// Takes out an instance that has had exactly the list of inputs with this hash, if this thread has
     /// one.
-    pub(crate) fn take(&self, inputs: u128) -> Option<Core> {
+    pub(crate) fn take(&self, inputs: u128) -> Option<Instance> {
         KEPT.with_borrow_mut(|kept| {
             let matches = |it: &Kept| it.inputs == inputs && it.owner == self.owner;
             let index = kept.iter().rposition(matches)?;
-            kept.remove(index)?.core.take()
+            kept.remove(index)?.instance.take()
         })
     }
 
-    /// Drops the cores that this thread has.
+    /// Drops the instances that this thread has.
     pub(crate) fn clear(&self) {
         _ = KEPT.try_with(|kept| kept.borrow_mut().retain(|it| it.owner != self.owner));
     }

@@ -1,4 +1,4 @@
-//! Takes a step of a *core*, which is one node of a third-party library. A core cannot be cloned,
+//! Takes a step of an instance of a third-party library. An instance cannot be cloned,
 //! so unless one in the right state is still alive, it is built anew and its inputs are replayed.
 
 use std::any::Any;
@@ -68,38 +68,41 @@ pub(crate) enum Outcome {
     Mistake(&'static str),
 }
 
-/// A core without its type.
-pub(crate) struct Core {
+/// An instance without its type.
+pub(crate) struct Instance {
     value: Box<dyn Any>,
     /// With `Library::DIGESTS_INPUTS`, the hash of the list of the inputs that it has not ignored.
     heeded: u128,
 }
 
-impl Core {
-    /// Wraps the core of a simulation, which has no digest.
-    pub(crate) fn new<T: Any>(core: T) -> Self {
-        let value = Box::new(core);
+impl Instance {
+    /// Wraps the instance of a simulation, which has no digest.
+    pub(crate) fn new<T: Any>(instance: T) -> Self {
+        let value = Box::new(instance);
         Self { value, heeded: 0 }
     }
 
     pub(crate) fn typed<T: Any>(self) -> T {
-        *self.value.downcast().expect("the core is of this library")
+        *self
+            .value
+            .downcast()
+            .expect("the instance is of this library")
     }
 }
 
 /// A library without its types, so that the code that drives it is compiled once.
 pub(crate) trait Replay: Send + Sync {
-    /// Takes `steps` on `core`, which is `None` before a start and after an unfinished step,
-    /// and always if the library keeps no cores alive. Returns the outcome of the last step, and
+    /// Takes `steps` on `instance`, which is `None` before a start and after an unfinished step,
+    /// and always if the library keeps no instances alive. Returns the outcome of the last step, and
     /// the text of the digest after it.
     fn resume(
         &self,
         id: NodeId,
-        core: &mut Option<Core>,
+        instance: &mut Option<Instance>,
         steps: &[&Step],
     ) -> (Outcome, Option<String>);
 
-    /// As [`Replay::resume`] on a new core, so the first step is a start.
+    /// As [`Replay::resume`] on a new instance, so the first step is a start.
     fn replay(&self, id: NodeId, steps: &[&Step]) -> (Outcome, Option<String>) {
         self.resume(id, &mut None, steps)
     }
@@ -110,17 +113,17 @@ pub(crate) struct Seeded<L: Library> {
     pub(crate) library: Arc<L>,
     pub(crate) nodes: NodeSet,
     pub(crate) at_restart: fn(&mut L::Durable),
-    pub(crate) before_step: fn(&mut L::Core, &mut Input<L>),
+    pub(crate) before_step: fn(&mut L::Instance, &mut Input<L>),
 }
 
 impl<L: Library> Seeded<L> {
-    /// Gives an input to a core, which is `None` before a start.
+    /// Gives an input to an instance, which is `None` before a start.
     pub(crate) fn take(
         &self,
         cause: &Cause,
-        core: Option<L::Core>,
+        instance: Option<L::Instance>,
         io: &mut Io<L>,
-    ) -> Fallible<L::Core> {
+    ) -> Fallible<L::Instance> {
         io.call = None;
         let mut input = match cause {
             Cause::Start(durable) => {
@@ -136,53 +139,53 @@ impl<L: Library> Seeded<L> {
                 Input::Call(call.clone())
             }
             Cause::Message(peer, sent) if sent.downcast::<ConnectionBroke>().is_some() => {
-                let mut core = core.expect("the first step is a start");
-                self.library.on_disconnect(&mut core, *peer, io)?;
-                return Ok(core);
+                let mut instance = instance.expect("the first step is a start");
+                self.library.on_disconnect(&mut instance, *peer, io)?;
+                return Ok(instance);
             }
             Cause::Message(from, sent) => Input::Message(*from, sent.get::<L::Message>().clone()),
             Cause::Timer(timer) => Input::Timer(timer.get::<L::Timer>().clone()),
         };
-        let mut core = core.expect("the first step is a start");
-        (self.before_step)(&mut core, &mut input);
-        self.library.step(&mut core, input, io)?;
-        Ok(core)
+        let mut instance = instance.expect("the first step is a start");
+        (self.before_step)(&mut instance, &mut input);
+        self.library.step(&mut instance, input, io)?;
+        Ok(instance)
     }
 
     fn run(
         &self,
         id: NodeId,
-        core: Option<Core>,
+        instance: Option<Instance>,
         steps: &[&Step],
-    ) -> Fallible<(Effect, Option<String>, Core)> {
+    ) -> Fallible<(Effect, Option<String>, Instance)> {
         let mut io = Io::new(id, self.nodes);
-        let mut heeded = core.as_ref().map_or(0, |it| it.heeded);
-        let mut core = core.map(Core::typed);
+        let mut heeded = instance.as_ref().map_or(0, |it| it.heeded);
+        let mut instance = instance.map(Instance::typed);
         for step in steps {
             io.outputs.clear();
             io.ignores_input = false;
-            let take = || self.take(&step.cause, core, &mut io);
-            core = Some(with_outcomes(step.draws.clone(), take)?);
+            let take = || self.take(&step.cause, instance, &mut io);
+            instance = Some(with_outcomes(step.draws.clone(), take)?);
             if L::DIGESTS_INPUTS && (!io.ignores_input || matches!(step.cause, Cause::Start(_))) {
                 heeded = fingerprint(&(heeded, step));
             }
         }
-        let core = core.expect("there is at least a start");
-        let digest = self.digest(&core, heeded);
+        let instance = instance.expect("there is at least a start");
+        let digest = self.digest(&instance, heeded);
         let effect = Effect {
             outputs: io.erased_outputs(|it| self.erase_message(it), Opaque::new),
-            view: Opaque::new(self.library.view(&core)),
-            durable: self.library.durable(&core).map(Opaque::new),
+            view: Opaque::new(self.library.view(&instance)),
+            durable: self.library.durable(&instance).map(Opaque::new),
             digest: digest.as_ref().map(fingerprint),
         };
-        let value = Box::new(core);
-        Ok((effect, digest, Core { value, heeded }))
+        let value = Box::new(instance);
+        Ok((effect, digest, Instance { value, heeded }))
     }
 
     /// The glue's own digest, or else the ready-made one. `heeded` is the hash of the list of the
-    /// inputs that the core has not ignored.
-    fn digest(&self, core: &L::Core, heeded: u128) -> Option<String> {
-        let own = self.library.digest(core);
+    /// inputs that the instance has not ignored.
+    fn digest(&self, instance: &L::Instance, heeded: u128) -> Option<String> {
+        let own = self.library.digest(instance);
         if !L::DIGESTS_INPUTS {
             return own;
         }
@@ -212,15 +215,15 @@ impl<L: Library> Replay for Seeded<L> {
     fn resume(
         &self,
         id: NodeId,
-        core: &mut Option<Core>,
+        instance: &mut Option<Instance>,
         steps: &[&Step],
     ) -> (Outcome, Option<String>) {
-        match attempt(|| self.run(id, core.take(), steps)) {
+        match attempt(|| self.run(id, instance.take(), steps)) {
             Ok((effect, digest, after)) => {
-                if L::KEEPS_CORES_ALIVE {
-                    *core = Some(after);
+                if L::KEEPS_INSTANCES_ALIVE {
+                    *instance = Some(after);
                 } else {
-                    // No run drops a core, so a panic of its destructor is no counterexample.
+                    // No run drops an instance, so a panic of its destructor is no counterexample.
                     _ = catch_unwind(AssertUnwindSafe(|| drop(after)));
                 }
                 (Outcome::Finished(effect), digest)

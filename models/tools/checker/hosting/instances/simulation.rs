@@ -1,13 +1,13 @@
-//! The steps of a simulation, which keeps one living *core*, a node of a third-party library, for
+//! The steps of a simulation, which keeps one living *instance*, a node of a third-party library, for
 //! each node of its world.
 //!
 //! A search must recognise a state that it has seen, so it [prints, hashes and
 //! audits](crate::instances::states) what each step leaves behind. A random run only goes forward.
-//! Here a state is simply its list of inputs, and a step is one call of the glue on the core that
+//! Here a state is simply its list of inputs, and a step is one call of the glue on the instance that
 //! the last step has left. No digest is asked for, and neither the view nor the disk is printed.
 //!
 //! Shrinking, a trace and a check of progress do take several steps from one state. Only the first
-//! of them finds the core, and the others replay the list. To test that the library is
+//! of them finds the instance, and the others replay the list. To test that the library is
 //! deterministic, the checker repeats no single step, but takes some whole runs twice.
 
 use std::cell::RefCell;
@@ -19,7 +19,7 @@ use quorate_machine::NodeId;
 
 use crate::instances::pool::Alive;
 use crate::instances::random_draws::{deciding, with_outcomes};
-use crate::instances::replay::{Cause, Core, Effect, Outcome, Seeded, Step, attempt};
+use crate::instances::replay::{Cause, Effect, Instance, Outcome, Seeded, Step, attempt};
 use crate::instances::states::Inputs;
 use crate::{Fallible, Io, Library, Opaque};
 
@@ -28,7 +28,7 @@ const TIMERS_MAX: usize = 16;
 /// The number of a node's messages that are kept, to test that different ones print differently.
 const MESSAGES_COMPARED: usize = 2_000;
 
-/// The core of one node.
+/// The instance of one node.
 pub(crate) struct Live<L: Library> {
     seeded: Arc<Seeded<L>>,
     id: NodeId,
@@ -61,7 +61,7 @@ impl<L: Library> Live<L> {
         #[cfg(feature = "tokio")]
         crate::panics::watch();
         let finished = attempt(|| {
-            let core = self.core_after(inputs)?;
+            let instance = self.instance_after(inputs)?;
             let mut io = Io::new(self.id, self.seeded.nodes);
             let draws = Rc::new(RefCell::new(Vec::new()));
             let noted = Rc::clone(&draws);
@@ -70,39 +70,45 @@ impl<L: Library> Live<L> {
                 noted.borrow_mut().push(outcome);
                 Some(outcome)
             });
-            let core = deciding(decide, || self.seeded.take(cause, core, &mut io))?;
+            let instance = deciding(decide, || self.seeded.take(cause, instance, &mut io))?;
             let longer = inputs.then(&Step {
                 cause: cause.clone(),
                 draws: draws.take(),
             });
-            let effect = self.effect(&core, io, view, &longer);
-            self.alive.keep(longer.hash, Core::new(core));
+            let effect = self.effect(&instance, io, view, &longer);
+            self.alive.keep(longer.hash, Instance::new(instance));
             *inputs = longer;
             Ok(effect)
         });
         finished.map_or_else(|outcome| outcome, Outcome::Finished)
     }
 
-    /// The core that has had these inputs, or `None` if there are none.
-    fn core_after(&self, inputs: &Inputs) -> Fallible<Option<L::Core>> {
-        if let Some(core) = self.alive.take(inputs.hash) {
-            return Ok(Some(core.typed()));
+    /// The instance that has had these inputs, or `None` if there are none.
+    fn instance_after(&self, inputs: &Inputs) -> Fallible<Option<L::Instance>> {
+        if let Some(instance) = self.alive.take(inputs.hash) {
+            return Ok(Some(instance.typed()));
         }
         self.alive.clear();
-        let mut core = None;
+        let mut instance = None;
         for step in inputs.steps() {
             let mut io = Io::new(self.id, self.seeded.nodes);
-            let take = || self.seeded.take(&step.cause, core, &mut io);
-            core = Some(with_outcomes(step.draws.clone(), take)?);
+            let take = || self.seeded.take(&step.cause, instance, &mut io);
+            instance = Some(with_outcomes(step.draws.clone(), take)?);
         }
-        Ok(core)
+        Ok(instance)
     }
 
     /// The effect of the last of `inputs`. The node and its inputs determine the view and the disk,
     /// and so serve as their keys.
-    fn effect(&self, core: &L::Core, io: Io<L>, old: Option<&Opaque>, inputs: &Inputs) -> Effect {
+    fn effect(
+        &self,
+        instance: &L::Instance,
+        io: Io<L>,
+        old: Option<&Opaque>,
+        inputs: &Inputs,
+    ) -> Effect {
         let library = &self.seeded.library;
-        let view = library.view(core);
+        let view = library.view(instance);
         let same = old.filter(|old| *old.get::<L::View>() == view).cloned();
         let message = |message| {
             let description = self.seeded.description(&message);
@@ -116,7 +122,7 @@ impl<L: Library> Live<L> {
             outputs: io.erased_outputs(message, |timer| self.timer(timer)),
             view: same.unwrap_or_else(|| Opaque::keyed(view, inputs.hash ^ 1)),
             durable: library
-                .durable(core)
+                .durable(instance)
                 .map(|disk| Opaque::keyed(disk, inputs.hash ^ 2)),
             digest: None,
         }
@@ -134,7 +140,7 @@ impl<L: Library> Live<L> {
         timer
     }
 
-    /// The list of a core that has not started. Its hash is unlike that of any other node's list,
+    /// The list of an instance that has not started. Its hash is unlike that of any other node's list,
     /// in this world or another, so that no two views or disks have one key.
     pub(crate) fn no_inputs(&self) -> Inputs {
         let mut inputs = Inputs::default();

@@ -1,11 +1,11 @@
-//! The known states of one *core*, which is one node of a third-party library.
+//! The known states of one instance of a third-party library.
 //!
-//! A core cannot be cloned, so a state is reached by a *list* of inputs. A step is taken on a core
+//! An instance cannot be cloned, so a state is reached by a *list* of inputs. A step is taken on an instance
 //! that has had exactly that list and is still [alive](crate::instances::pool), or else on a new
-//! core that replays the list. States are identified by their *digest*, a text that the user
-//! computes from the core. The *audit* in this module tests that the core is deterministic, and
-//! that the digest omits nothing that matters. A step uses its core up, so each repetition has
-//! another core.
+//! instance that replays the list. States are identified by their *digest*, a text that the user
+//! computes from the instance. The *audit* in this module tests that the instance is deterministic, and
+//! that the digest omits nothing that matters. A step uses its instance up, so each repetition has
+//! another instance.
 //!
 //! The first list of inputs that reaches a state defines the state. If the digest is complete,
 //! every other list that reaches the state behaves like the first. The search takes each step only
@@ -38,7 +38,7 @@ const THOROUGH_AUDITS: usize = 1_000;
 /// extends that list. A longer list can reveal a counter that the digest omits, but slows every
 /// replay down.
 const DETOUR_MAX: usize = 6;
-/// The number of times that a list is replayed to distinguish a nondeterministic core from an
+/// The number of times that a list is replayed to distinguish a nondeterministic instance from an
 /// incomplete digest.
 const REPEATS: usize = 20;
 /// A node's first steps, up to this number, are audited more thoroughly: each is repeated
@@ -57,7 +57,7 @@ const LOOPS: usize = 16;
 /// list can grow with the square of its length.
 const INPUTS_MAX: usize = 2_000;
 
-/// Identifies a state of a core.
+/// Identifies a state of an instance.
 pub(crate) type Key = u128;
 /// The state before the start.
 pub(crate) const UNSTARTED: Key = 0;
@@ -206,7 +206,8 @@ impl States {
         }
         let Some(state) = self.known.get(&from) else {
             return Err(CheckError::InvalidWorld(
-                "the ids inside a library's core cannot be renamed: remove `.symmetric(..)`".into(),
+                "the ids inside a library's instance cannot be renamed: remove `.symmetric(..)`"
+                    .into(),
             ));
         };
         if let Some((_, outcome)) = state.taken.iter().find(|(taken, _)| taken == step) {
@@ -239,7 +240,7 @@ impl States {
             for _ in 0..REPEATS {
                 self.retake(from, &self.known[&from].first, index)?;
             }
-            // Cores that share state, such as a thread-local clock, disturb each other while they
+            // Instances that share state, such as a thread-local clock, disturb each other while they
             // are alive. A replay is not interrupted, so it then has another outcome.
             let (replayed, _) = self.library.replay(self.id, &inputs.steps());
             if replayed != outcome {
@@ -253,18 +254,18 @@ impl States {
         Ok(outcome)
     }
 
-    /// Returns the outcome of the last of `inputs`, and keeps the core alive.
+    /// Returns the outcome of the last of `inputs`, and keeps the instance alive.
     fn run(&self, inputs: &Inputs) -> Outcome {
         let (earlier, last) = inputs.split.as_deref().expect("there is at least a start");
-        let mut core = self.alive.take(earlier.hash);
-        let steps = if core.is_some() {
+        let mut instance = self.alive.take(earlier.hash);
+        let steps = if instance.is_some() {
             vec![last]
         } else {
             inputs.steps()
         };
-        let (outcome, _) = self.library.resume(self.id, &mut core, &steps);
-        if let Some(core) = core {
-            self.alive.keep(inputs.hash, core);
+        let (outcome, _) = self.library.resume(self.id, &mut instance, &steps);
+        if let Some(instance) = instance {
+            self.alive.keep(inputs.hash, instance);
         }
         outcome
     }
@@ -283,7 +284,7 @@ impl States {
                 "`digest` returns `Some`, so it must also do so when n0 first starts".to_owned()
             }
             Outcome::Finished(_) if inputs.steps().len() > INPUTS_MAX => format!(
-                "the core has taken over {INPUTS_MAX} inputs without repeating a state. {}",
+                "the instance has taken over {INPUTS_MAX} inputs without repeating a state. {}",
                 inputs.blame()
             ),
             Outcome::Finished(_) | Outcome::Draws(_) | Outcome::Failed(_) | Outcome::Mistake(_) => {
@@ -404,7 +405,7 @@ impl States {
             let mut repeats = (0..REPEATS).map(|_| self.library.replay(id, &steps).0);
             if let Some(other) = repeats.find(|other| other != outcome) {
                 let evidence = format!(
-                    "the core of {id} is not deterministic. The inputs{list}\n  lead once to \
+                    "the instance of {id} is not deterministic. The inputs{list}\n  lead once to \
                      {outcome:?}\n  and once to {other:?}.\nGive the library a generator that \
                      has a fixed seed or calls `choose`, sort what you take from a hash map, and \
                      keep no state in static or thread-local variables."

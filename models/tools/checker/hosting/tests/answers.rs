@@ -30,7 +30,7 @@ struct Timeout;
 /// A register that keeps the highest number that was put. A call first learns the highest number
 /// of a quorum, and returns once a quorum holds that number.
 #[derive(Debug)]
-struct Core {
+struct Instance {
     highest: u8,
     /// For each unanswered call, the number to return and the nodes that hold it.
     open: BTreeMap<CallId, (u8, NodeSet)>,
@@ -54,33 +54,42 @@ enum Kind {
 struct Register(Kind);
 
 impl Register {
-    fn ask(core: &Core, io: &mut Io<Self>) {
-        for (id, (number, holders)) in &core.open {
+    fn ask(instance: &Instance, io: &mut Io<Self>) {
+        for (id, (number, holders)) in &instance.open {
             for to in io.nodes().difference(*holders) {
                 io.send(to, Message::Ask(*id, *number));
             }
         }
     }
 
-    fn on_call(&self, core: &mut Core, call: &Call, io: &mut Io<Self>) {
+    fn on_call(&self, instance: &mut Instance, call: &Call, io: &mut Io<Self>) {
         let id = io.call_id();
         match call {
             _ if self.0 == Kind::Led && io.id() != NodeId(0) => return io.refuse(id),
-            Call::Get if self.0 == Kind::ReadsLocally => return io.reply(id, Held(core.highest)),
+            Call::Get if self.0 == Kind::ReadsLocally => {
+                return io.reply(id, Held(instance.highest));
+            }
             Call::Get => {}
-            Call::Put(number) => core.highest = core.highest.max(*number),
+            Call::Put(number) => instance.highest = instance.highest.max(*number),
         }
-        core.open.insert(id, (core.highest, io.id().into()));
-        Self::ask(core, io);
+        instance.open.insert(id, (instance.highest, io.id().into()));
+        Self::ask(instance, io);
         io.set_timer(Timeout, SECOND);
     }
 
-    fn on_tell(&self, core: &mut Core, from: NodeId, id: CallId, told: u8, io: &mut Io<Self>) {
-        let Some((number, holders)) = core.open.get_mut(&id) else {
+    fn on_tell(
+        &self,
+        instance: &mut Instance,
+        from: NodeId,
+        id: CallId,
+        told: u8,
+        io: &mut Io<Self>,
+    ) {
+        let Some((number, holders)) = instance.open.get_mut(&id) else {
             return;
         };
         if told > *number {
-            core.highest = core.highest.max(told);
+            instance.highest = instance.highest.max(told);
             (*number, *holders) = (told, io.id().into());
         }
         if told == *number {
@@ -94,17 +103,17 @@ impl Register {
         if holders.len() >= quorum {
             io.reply(id, Held(*number));
             if self.0 != Kind::RepliesTwice {
-                core.open.remove(&id);
+                instance.open.remove(&id);
             }
         }
-        if core.open.is_empty() {
+        if instance.open.is_empty() {
             io.cancel_timer(Timeout);
         }
     }
 
-    fn on_timeout(&self, core: &mut Core, io: &mut Io<Self>) {
+    fn on_timeout(&self, instance: &mut Instance, io: &mut Io<Self>) {
         if matches!(self.0, Kind::GivesUp | Kind::RefusesLate) {
-            for id in std::mem::take(&mut core.open).into_keys() {
+            for id in std::mem::take(&mut instance.open).into_keys() {
                 if self.0 == Kind::GivesUp {
                     io.give_up(id);
                 } else {
@@ -112,50 +121,52 @@ impl Register {
                 }
             }
         } else if self.0 != Kind::NeverResends {
-            Self::ask(core, io);
+            Self::ask(instance, io);
             io.set_timer(Timeout, SECOND);
         }
     }
 }
 
 impl Library for Register {
-    type Core = Core;
+    type Instance = Instance;
     type Call = Call;
     type Message = Message;
     type Timer = Timeout;
     type Durable = u8;
     type View = u8;
 
-    fn start(&self, durable: Option<u8>, _: &mut Io<Self>) -> Fallible<Core> {
-        Ok(Core {
+    fn start(&self, durable: Option<u8>, _: &mut Io<Self>) -> Fallible<Instance> {
+        Ok(Instance {
             highest: durable.unwrap_or(0),
             open: BTreeMap::new(),
         })
     }
 
-    fn step(&self, core: &mut Core, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+    fn step(&self, instance: &mut Instance, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
         match input {
-            Input::Call(call) => self.on_call(core, &call, io),
+            Input::Call(call) => self.on_call(instance, &call, io),
             Input::Message(from, Message::Ask(id, number)) => {
-                core.highest = core.highest.max(number);
-                io.send(from, Message::Tell(id, core.highest));
+                instance.highest = instance.highest.max(number);
+                io.send(from, Message::Tell(id, instance.highest));
             }
-            Input::Message(from, Message::Tell(id, told)) => self.on_tell(core, from, id, told, io),
-            Input::Timer(Timeout) => self.on_timeout(core, io),
+            Input::Message(from, Message::Tell(id, told)) => {
+                self.on_tell(instance, from, id, told, io)
+            }
+            Input::Timer(Timeout) => self.on_timeout(instance, io),
         }
         Ok(())
     }
 
-    fn durable(&self, core: &Core) -> Option<u8> {
-        Some(core.highest)
+    fn durable(&self, instance: &Instance) -> Option<u8> {
+        Some(instance.highest)
     }
 
-    fn view(&self, core: &Core) -> u8 {
-        core.highest
+    fn view(&self, instance: &Instance) -> u8 {
+        instance.highest
     }
 
-    fn digest(&self, core: &Core) -> Option<String> {
-        Some(format!("{core:?}"))
+    fn digest(&self, instance: &Instance) -> Option<String> {
+        Some(format!("{instance:?}"))
     }
 }
 
@@ -292,7 +303,7 @@ fn glue_that_answers_needs_a_world_that_waits() {
 struct WriteOnly(bool);
 
 impl Library for WriteOnly {
-    type Core = ();
+    type Instance = ();
     type Call = Call;
     type Message = ();
     type Timer = ();
@@ -321,7 +332,7 @@ impl Answering for WriteOnly {
 fn a_simulation_fails_if_a_kind_of_call_never_gets_a_reply() {
     let clusters: [fn(WriteOnly) -> Cluster<WriteOnly>; 2] = [
         |glue| Cluster::new(1, glue).client([Call::Put(1), Call::Get]),
-        |glue| Cluster::new(1, glue).random_calls(|it| it.dice.any_of(&[Call::Put(1), Call::Get])),
+        |glue| Cluster::new(1, glue).random_calls(|it| it.rng.any_of(&[Call::Put(1), Call::Get])),
     ];
     for cluster in clusters {
         let world = |glue| cluster(glue).answering_world("write-only");

@@ -1,4 +1,4 @@
-//! Async cores: the end of a step, the clock, requests and panics. These tests need the feature
+//! Async instances: the end of a step, the clock, requests and panics. These tests need the feature
 //! `tokio`, so the package `models/libraries` runs them.
 
 use std::cell::Cell;
@@ -27,7 +27,7 @@ struct Tick;
 struct Glue(Task);
 
 impl Library for Glue {
-    type Core = (Runtime<u64, u64>, (Peers<u64, u64>, Shown));
+    type Instance = (Runtime<u64, u64>, (Peers<u64, u64>, Shown));
     type Call = ();
     type Message = Packet<u64, u64>;
     type Timer = Tick;
@@ -36,13 +36,13 @@ impl Library for Glue {
 
     const DIGESTS_INPUTS: bool = true;
 
-    fn start(&self, _: Option<()>, io: &mut Io<Self>) -> Fallible<Self::Core> {
+    fn start(&self, _: Option<()>, io: &mut Io<Self>) -> Fallible<Self::Instance> {
         io.set_timer(Tick, SECOND);
         Runtime::start(io, async |peers| Ok((peers, Shown::default())))
     }
 
-    fn step(&self, core: &mut Self::Core, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
-        let (runtime, (peers, shown)) = (&mut core.0, core.1.clone());
+    fn step(&self, instance: &mut Self::Instance, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+        let (runtime, (peers, shown)) = (&mut instance.0, instance.1.clone());
         match input {
             Input::Call(()) => runtime.spawn(io, (self.0)(peers, shown)),
             Input::Message(from, packet) => runtime.receive(io, from, packet, async move |digit| {
@@ -56,11 +56,11 @@ impl Library for Glue {
         }
     }
 
-    fn on_disconnect(&self, core: &mut Self::Core, peer: NodeId, io: &mut Io<Self>) -> Fallible {
-        core.0.disconnect(io, peer)
+    fn on_disconnect(&self, instance: &mut Self::Instance, peer: NodeId, io: &mut Io<Self>) -> Fallible {
+        instance.0.disconnect(io, peer)
     }
 
-    fn view(&self, (_, (_, shown)): &Self::Core) -> u64 {
+    fn view(&self, (_, (_, shown)): &Self::Instance) -> u64 {
         shown.get()
     }
 }

@@ -13,17 +13,17 @@ use quorate_hosting::prelude::*;
 
 const SECOND: Duration = Duration::from_secs(1);
 
-/// A core that is not `Clone`, `Eq` or `Hash`. Its view shows only one of its two numbers.
+/// An instance that is not `Clone`, `Eq` or `Hash`. Its view shows only one of its two numbers.
 #[derive(Default)]
-struct Core {
+struct Instance {
     shown: usize,
     hidden: usize,
 }
 
-type Handler = fn(&mut Core, Input<Scripted>, &mut Io<Scripted>) -> Fallible;
-type Digest = fn(&Core) -> Option<String>;
+type Handler = fn(&mut Instance, Input<Scripted>, &mut Io<Scripted>) -> Fallible;
+type Digest = fn(&Instance) -> Option<String>;
 
-const COMPLETE: Digest = |core| Some(core.hidden.to_string());
+const COMPLETE: Digest = |instance| Some(instance.hidden.to_string());
 const INCOMPLETE: Digest = |_| Some(String::new());
 const ABSENT: Digest = |_| None;
 
@@ -43,27 +43,27 @@ impl fmt::Debug for Packet {
 }
 
 impl Library for Scripted {
-    type Core = Core;
+    type Instance = Instance;
     type Call = usize;
     type Message = Packet;
     type Timer = u8;
     type Durable = ();
     type View = usize;
 
-    fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<Core> {
-        Ok(Core::default())
+    fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<Instance> {
+        Ok(Instance::default())
     }
 
-    fn step(&self, core: &mut Core, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
-        (self.handler)(core, input, io)
+    fn step(&self, instance: &mut Instance, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+        (self.handler)(instance, input, io)
     }
 
-    fn view(&self, core: &Core) -> usize {
-        core.shown
+    fn view(&self, instance: &Instance) -> usize {
+        instance.shown
     }
 
-    fn digest(&self, core: &Core) -> Option<String> {
-        (self.digest)(core)
+    fn digest(&self, instance: &Instance) -> Option<String> {
+        (self.digest)(instance)
     }
 }
 
@@ -94,9 +94,9 @@ fn broken_rule(world: LibraryWorld<Scripted>) -> (Rule, String) {
 
 /// The hidden number shows only at the third call.
 fn counter(digest: Digest) -> LibraryWorld<Scripted> {
-    let cluster = one_node(digest, |core, _, _| {
-        core.hidden += 1;
-        core.shown = core.hidden / 3;
+    let cluster = one_node(digest, |instance, _, _| {
+        instance.hidden += 1;
+        instance.shown = instance.hidden / 3;
         Ok(())
     });
     shows_exactly(cluster.client([0, 1, 2]), &[0, 1])
@@ -123,10 +123,10 @@ fn a_digest_that_omits_a_counter_is_refuted() {
 
 #[test]
 fn a_digest_is_refuted_by_a_list_that_arrives_after_the_step_was_taken() {
-    let cluster = one_node(INCOMPLETE, |core, input, _| {
+    let cluster = one_node(INCOMPLETE, |instance, input, _| {
         match input {
-            Input::Call(0) => core.shown = core.hidden,
-            Input::Call(_) | Input::Message(..) | Input::Timer(_) => core.hidden = 1,
+            Input::Call(0) => instance.shown = instance.hidden,
+            Input::Call(_) | Input::Message(..) | Input::Timer(_) => instance.hidden = 1,
         }
         Ok(())
     });
@@ -135,11 +135,11 @@ fn a_digest_is_refuted_by_a_list_that_arrives_after_the_step_was_taken() {
 }
 
 #[test]
-fn a_nondeterministic_core_is_not_blamed_on_the_digest() {
+fn a_nondeterministic_instance_is_not_blamed_on_the_digest() {
     static CLOCK: AtomicUsize = AtomicUsize::new(0);
     for digest in [COMPLETE, ABSENT] {
-        let cluster = one_node(digest, |core, _, _| {
-            core.shown = CLOCK.fetch_add(1, Ordering::Relaxed);
+        let cluster = one_node(digest, |instance, _, _| {
+            instance.shown = CLOCK.fetch_add(1, Ordering::Relaxed);
             Ok(())
         });
         let (rule, evidence) = broken_rule(cluster.client([7]).world("test"));
@@ -181,9 +181,9 @@ fn different_messages_that_print_alike_are_refused() {
 
 #[test]
 fn every_outcome_of_dependent_draws_is_tried() {
-    let cluster = one_node(ABSENT, |core, _, _| {
+    let cluster = one_node(ABSENT, |instance, _, _| {
         let first = 1 + choose(3);
-        core.shown = 10 * first + choose(first);
+        instance.shown = 10 * first + choose(first);
         Ok(())
     });
     let world = shows_exactly(cluster.client([0]), &[0, 10, 20, 21, 30, 31, 32]);
@@ -192,12 +192,12 @@ fn every_outcome_of_dependent_draws_is_tried() {
 
 #[test]
 fn no_message_is_lost_while_a_node_draws() {
-    let cluster = one_node(COMPLETE, |core, input, io| {
+    let cluster = one_node(COMPLETE, |instance, input, io| {
         if let Input::Call(_) = input {
             io.send(io.id(), Packet(0));
         } else {
-            core.hidden = choose(2);
-            core.shown += 1;
+            instance.hidden = choose(2);
+            instance.shown += 1;
         }
         Ok(())
     });
@@ -209,8 +209,8 @@ fn no_message_is_lost_while_a_node_draws() {
 
 #[test]
 fn a_quiet_suffix_lifts_the_budget_and_varies_its_draws() {
-    let cluster = one_node(COMPLETE, |core, _, io| {
-        core.shown |= 1 << choose(3);
+    let cluster = one_node(COMPLETE, |instance, _, io| {
+        instance.shown |= 1 << choose(3);
         io.set_timer(0, SECOND);
         Ok(())
     });
@@ -228,12 +228,12 @@ fn a_quiet_suffix_lifts_the_budget_and_varies_its_draws() {
 #[test]
 fn a_timer_that_is_set_again_fires_once_after_its_last_delay() {
     for (seconds, refuted) in [(4, Some("fires")), (6, None)] {
-        let cluster = one_node(COMPLETE, |core, input, io| {
+        let cluster = one_node(COMPLETE, |instance, input, io| {
             if let Input::Call(_) = input {
                 io.set_timer(0, SECOND);
                 io.set_timer(0, SECOND * 5);
             } else {
-                core.shown += 1;
+                instance.shown += 1;
             }
             Ok(())
         });
@@ -253,9 +253,9 @@ fn assert_refused(world: LibraryWorld<Scripted>, reason: &str) {
 
 #[test]
 fn a_digest_that_omits_a_count_of_thirty_ticks_is_refuted() {
-    let cluster = one_node(INCOMPLETE, |core, _, io| {
-        core.hidden += 1;
-        core.shown = 1 + core.hidden / 30;
+    let cluster = one_node(INCOMPLETE, |instance, _, io| {
+        instance.hidden += 1;
+        instance.shown = 1 + instance.hidden / 30;
         io.set_timer(0, SECOND);
         Ok(())
     });
@@ -265,9 +265,9 @@ fn a_digest_that_omits_a_count_of_thirty_ticks_is_refuted() {
 
 #[test]
 fn a_digest_that_omits_the_laps_of_a_longer_cycle_is_refuted() {
-    let cluster = one_node(INCOMPLETE, |core, _, io| {
-        core.hidden += 1;
-        core.shown = 1 + core.hidden % 2 + core.hidden / 10;
+    let cluster = one_node(INCOMPLETE, |instance, _, io| {
+        instance.hidden += 1;
+        instance.shown = 1 + instance.hidden % 2 + instance.hidden / 10;
         io.set_timer(0, SECOND);
         Ok(())
     });
@@ -276,10 +276,10 @@ fn a_digest_that_omits_the_laps_of_a_longer_cycle_is_refuted() {
 }
 
 #[test]
-fn a_core_that_differs_in_one_replay_of_ten_is_not_deterministic() {
+fn an_instance_that_differs_in_one_replay_of_ten_is_not_deterministic() {
     static REPLAYS: AtomicUsize = AtomicUsize::new(0);
-    let cluster = one_node(ABSENT, |core, _, _| {
-        core.shown = usize::from(REPLAYS.fetch_add(1, Ordering::Relaxed) % 10 == 9);
+    let cluster = one_node(ABSENT, |instance, _, _| {
+        instance.shown = usize::from(REPLAYS.fetch_add(1, Ordering::Relaxed) % 10 == 9);
         Ok(())
     });
     let (rule, _) = broken_rule(cluster.client([0]).world("test"));
@@ -288,7 +288,7 @@ fn a_core_that_differs_in_one_replay_of_ten_is_not_deterministic() {
 
 #[test]
 fn a_digest_that_appears_after_the_start_is_refused() {
-    let late: Digest = |core| (core.hidden > 0).then(String::new);
+    let late: Digest = |instance| (instance.hidden > 0).then(String::new);
     assert_refused(counter(late), "when n0 first starts");
 }
 
@@ -310,9 +310,9 @@ fn a_periodic_timer_without_a_delay_ends_the_check() {
 
 #[test]
 fn a_budget_limits_only_the_timers_that_match() {
-    let cluster = one_node(COMPLETE, |core, input, io| {
+    let cluster = one_node(COMPLETE, |instance, input, io| {
         if let Input::Timer(timer) = input {
-            core.shown = timer.into();
+            instance.shown = timer.into();
         } else {
             io.set_timer(1, SECOND);
             io.set_timer(12, SECOND);
@@ -326,9 +326,9 @@ fn a_budget_limits_only_the_timers_that_match() {
 #[test]
 fn the_panic_of_a_timer_counts_only_within_its_budget() {
     for (budget, refuted) in [(1, None), (2, Some(NO_PANIC))] {
-        let cluster = one_node(COMPLETE, |core, _, io| {
-            core.hidden += 1;
-            assert!(core.hidden < 3, "the second timer");
+        let cluster = one_node(COMPLETE, |instance, _, io| {
+            instance.hidden += 1;
+            assert!(instance.hidden < 3, "the second timer");
             io.set_timer(0, SECOND);
             Ok(())
         });
@@ -338,9 +338,9 @@ fn the_panic_of_a_timer_counts_only_within_its_budget() {
 }
 
 #[test]
-fn a_core_that_catches_panics_draws_every_outcome() {
-    let cluster = one_node(ABSENT, |core, _, _| {
-        core.shown = std::panic::catch_unwind(|| 1 + choose(2)).unwrap_or(9);
+fn an_instance_that_catches_panics_draws_every_outcome() {
+    let cluster = one_node(ABSENT, |instance, _, _| {
+        instance.shown = std::panic::catch_unwind(|| 1 + choose(2)).unwrap_or(9);
         Ok(())
     });
     let world = shows_exactly(cluster.client([0]), &[0, 1, 2]);
@@ -367,7 +367,7 @@ fn the_verdict_names_a_comparison_by_debug() {
     struct Wrapped;
 
     impl Library for Wrapped {
-        type Core = ();
+        type Instance = ();
         type Call = ();
         type Message = ByDebug<Packet>;
         type Timer = ();
@@ -392,16 +392,16 @@ fn the_verdict_names_a_comparison_by_debug() {
 }
 
 /// With a state between the draw and the rest of the step, the value would be in neither a message
-/// nor a core.
+/// nor an instance.
 #[test]
 fn a_step_that_draws_has_no_state_in_between() {
-    let handler: Handler = |core, input, io| {
+    let handler: Handler = |instance, input, io| {
         if let Input::Call(_) = input {
             io.send(NodeId(1), Packet(0));
         } else {
-            core.hidden = choose(2);
+            instance.hidden = choose(2);
         }
-        core.shown = 1;
+        instance.shown = 1;
         Ok(())
     };
     Cluster::new(
@@ -423,8 +423,8 @@ fn a_step_that_draws_has_no_state_in_between() {
 
 #[test]
 fn an_echo_that_draws_never_falls_silent() {
-    let handler: Handler = |core, _, io| {
-        core.hidden = choose(2);
+    let handler: Handler = |instance, _, io| {
+        instance.hidden = choose(2);
         io.send(NodeId(1 - io.id().0), Packet(0));
         Ok(())
     };
@@ -446,8 +446,8 @@ fn an_echo_that_draws_never_falls_silent() {
 
 #[test]
 fn the_verdict_says_which_draws_a_quiet_suffix_follows() {
-    let cluster = one_node(COMPLETE, |core, _, _| {
-        core.shown = 1 + choose(2);
+    let cluster = one_node(COMPLETE, |instance, _, _| {
+        instance.shown = 1 + choose(2);
         Ok(())
     });
     let world = shows_exactly(cluster.client([0]), &[0, 1, 2])
@@ -463,20 +463,25 @@ fn the_verdict_says_which_draws_a_quiet_suffix_follows() {
 struct Sets;
 
 impl Library for Sets {
-    type Core = (usize, Vec<NodeId>);
+    type Instance = (usize, Vec<NodeId>);
     type Call = ();
     type Message = Vec<HashSet<String>>;
     type Timer = ();
     type Durable = ();
-    type View = Self::Core;
+    type View = Self::Instance;
 
-    fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<Self::Core> {
+    fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<Self::Instance> {
         Ok(Default::default())
     }
 
-    fn step(&self, core: &mut Self::Core, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+    fn step(
+        &self,
+        instance: &mut Self::Instance,
+        input: Input<Self>,
+        io: &mut Io<Self>,
+    ) -> Fallible {
         if let Input::Message(_, sets) = input {
-            core.0 = sets.iter().map(HashSet::len).sum();
+            instance.0 = sets.iter().map(HashSet::len).sum();
         } else {
             let words = ["a", "b, c", "{", "\"]", "d", "e"].map(String::from);
             io.send(NodeId(1), vec![words.clone().into(), words.into()]);
@@ -484,13 +489,18 @@ impl Library for Sets {
         Ok(())
     }
 
-    fn on_disconnect(&self, core: &mut Self::Core, peer: NodeId, _: &mut Io<Self>) -> Fallible {
-        core.1.push(peer);
+    fn on_disconnect(
+        &self,
+        instance: &mut Self::Instance,
+        peer: NodeId,
+        _: &mut Io<Self>,
+    ) -> Fallible {
+        instance.1.push(peer);
         Ok(())
     }
 
-    fn view(&self, core: &Self::Core) -> Self::Core {
-        core.clone()
+    fn view(&self, instance: &Self::Instance) -> Self::Instance {
+        instance.clone()
     }
 }
 
@@ -522,7 +532,7 @@ fn both_ends_hear_of_a_broken_connection() {
 struct Resends;
 
 impl Library for Resends {
-    type Core = ();
+    type Instance = ();
     type Call = ();
     type Message = ();
     type Timer = ();

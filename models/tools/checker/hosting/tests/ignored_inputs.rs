@@ -3,7 +3,7 @@
 use quorate_checker::error::Rule;
 use quorate_hosting::prelude::*;
 
-/// n0 sends each number that it is given to n1, which ignores duplicates. A core shows only how
+/// n0 sends each number that it is given to n1, which ignores duplicates. An instance shows only how
 /// many numbers it has, until a call of 0 reveals their order.
 #[derive(Default)]
 struct Collector {
@@ -14,7 +14,7 @@ struct Collector {
 
 impl Library for Collector {
     /// The numbers, and their order when it was last revealed.
-    type Core = (Vec<u8>, Vec<u8>);
+    type Instance = (Vec<u8>, Vec<u8>);
     type Call = u8;
     type Message = u8;
     type Timer = ();
@@ -23,12 +23,17 @@ impl Library for Collector {
 
     const DIGESTS_INPUTS: bool = true;
 
-    fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<Self::Core> {
+    fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<Self::Instance> {
         Ok(Default::default())
     }
 
-    fn step(&self, core: &mut Self::Core, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
-        let (numbers, revealed) = core;
+    fn step(
+        &self,
+        instance: &mut Self::Instance,
+        input: Input<Self>,
+        io: &mut Io<Self>,
+    ) -> Fallible {
+        let (numbers, revealed) = instance;
         match input {
             Input::Call(0) => revealed.clone_from(numbers),
             Input::Call(number) => {
@@ -47,11 +52,11 @@ impl Library for Collector {
         Ok(())
     }
 
-    fn view(&self, (numbers, revealed): &Self::Core) -> Self::View {
+    fn view(&self, (numbers, revealed): &Self::Instance) -> Self::View {
         (numbers.len(), revealed.clone())
     }
 
-    fn digest(&self, _: &Self::Core) -> Option<String> {
+    fn digest(&self, _: &Self::Instance) -> Option<String> {
         self.has_own_digest.then(String::new)
     }
 }
@@ -89,7 +94,7 @@ fn the_verdict_names_the_digest() {
 }
 
 #[test]
-fn an_ignored_input_that_changes_the_core_is_refuted() {
+fn an_ignored_input_that_changes_the_instance_is_refuted() {
     let glue = Collector {
         duplicates_move: true,
         ..Collector::default()

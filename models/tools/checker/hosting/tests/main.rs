@@ -1,9 +1,9 @@
-//! Tests with small cores whose mistakes are known.
+//! Tests with small instances whose mistakes are known.
 
 mod answers;
 mod hosting;
 mod ignored_inputs;
-mod living_cores;
+mod living_instances;
 mod methods;
 mod mistakes;
 mod named_faults;

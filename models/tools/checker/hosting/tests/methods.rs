@@ -14,53 +14,53 @@ const VALIDITY: &str = "only a proposed value is accepted";
 struct Witnesses(usize);
 
 #[derive(Debug, Default)]
-struct Core {
+struct Instance {
     proposers: BTreeMap<u8, NodeSet>,
     accepted: Option<u8>,
 }
 
 impl Library for Witnesses {
-    type Core = Core;
+    type Instance = Instance;
     type Call = u8;
     type Message = Vec<u8>;
     type Timer = ();
     type Durable = Option<u8>;
     type View = Option<u8>;
 
-    fn start(&self, durable: Option<Option<u8>>, _: &mut Io<Self>) -> Fallible<Core> {
-        Ok(Core {
+    fn start(&self, durable: Option<Option<u8>>, _: &mut Io<Self>) -> Fallible<Instance> {
+        Ok(Instance {
             accepted: durable.flatten(),
-            ..Core::default()
+            ..Instance::default()
         })
     }
 
-    fn step(&self, core: &mut Core, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+    fn step(&self, instance: &mut Instance, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
         match input {
             Input::Call(value) => io.nodes().iter().for_each(|to| io.send(to, vec![value])),
-            Input::Message(from, bytes) if core.accepted.is_none() => {
-                let proposers = core.proposers.entry(bytes[0]).or_default();
+            Input::Message(from, bytes) if instance.accepted.is_none() => {
+                let proposers = instance.proposers.entry(bytes[0]).or_default();
                 *proposers = proposers.union(from.into());
-                core.accepted = (proposers.len() >= self.0).then_some(bytes[0]);
+                instance.accepted = (proposers.len() >= self.0).then_some(bytes[0]);
             }
             Input::Message(..) | Input::Timer(()) => {}
         }
         Ok(())
     }
 
-    fn on_disconnect(&self, _: &mut Core, _: NodeId, _: &mut Io<Self>) -> Fallible {
+    fn on_disconnect(&self, _: &mut Instance, _: NodeId, _: &mut Io<Self>) -> Fallible {
         Ok(())
     }
 
-    fn durable(&self, core: &Core) -> Option<Option<u8>> {
-        Some(core.accepted)
+    fn durable(&self, instance: &Instance) -> Option<Option<u8>> {
+        Some(instance.accepted)
     }
 
-    fn view(&self, core: &Core) -> Option<u8> {
-        core.accepted
+    fn view(&self, instance: &Instance) -> Option<u8> {
+        instance.accepted
     }
 
-    fn digest(&self, core: &Core) -> Option<String> {
-        Some(format!("{core:?}"))
+    fn digest(&self, instance: &Instance) -> Option<String> {
+        Some(format!("{instance:?}"))
     }
 
     fn describe(&self, bytes: &Vec<u8>) -> String {
@@ -138,7 +138,7 @@ fn a_second_set_of_byzantine_nodes_is_refused() {
 }
 
 /// Makes a node propose a value that it was not given.
-fn miscounts(_: &mut Core, input: &mut Input<Witnesses>) {
+fn miscounts(_: &mut Instance, input: &mut Input<Witnesses>) {
     if let Input::Call(value) = input {
         *value += 1;
     }

@@ -53,7 +53,7 @@ counter!(Applies {
 struct Idle<D, V>(PhantomData<(D, V)>);
 
 impl<D: Plain, V: Plain + Default> Library for Idle<D, V> {
-    type Core = ();
+    type Instance = ();
     type Call = ();
     type Message = ();
     type Timer = ();

@@ -241,7 +241,7 @@ enum Packet {
 }
 
 impl<K: Kind> Library for Stream<K> {
-    type Core = End;
+    type Instance = End;
     type Call = K::Call;
     type Message = Packet;
     type Timer = ();

@@ -43,7 +43,7 @@ struct End {
 }
 
 impl Library for SelectiveRepeat {
-    type Core = End;
+    type Instance = End;
     type Call = Call;
     type Message = Packet;
     type Timer = ();
@@ -174,19 +174,24 @@ fn a_shortened_or_shuffled_message_was_not_sent() {
 struct Halves;
 
 impl Library for Halves {
-    type Core = (Vec<Vec<u8>>, View);
+    type Instance = (Vec<Vec<u8>>, View);
     type Call = Call;
     type Message = Vec<u8>;
     type Timer = ();
     type Durable = ();
     type View = View;
 
-    fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<Self::Core> {
+    fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<Self::Instance> {
         Ok(Default::default())
     }
 
-    fn step(&self, core: &mut Self::Core, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
-        let (halves, view) = core;
+    fn step(
+        &self,
+        instance: &mut Self::Instance,
+        input: Input<Self>,
+        io: &mut Io<Self>,
+    ) -> Fallible {
+        let (halves, view) = instance;
         match input {
             Input::Call(Call::Send(payload)) => {
                 let bytes = payload.bytes();
@@ -206,7 +211,7 @@ impl Library for Halves {
         Ok(())
     }
 
-    fn view(&self, (_, view): &Self::Core) -> View {
+    fn view(&self, (_, view): &Self::Instance) -> View {
         view.clone()
     }
 }
@@ -314,7 +319,7 @@ fn a_simulation_fails_if_no_long_message_or_no_close_arrives() {
 /// The script neither closes the channel nor has a message of 7 bytes.
 fn with_own_draws(bug: Bug) -> ChannelWorld<SelectiveRepeat> {
     let calls = [Call::send(7, 7), Call::send(8, 7), Call::Close];
-    world(ends(bug).random_calls(move |draw| draw.dice.any_of(&calls)))
+    world(ends(bug).random_calls(move |draw| draw.rng.any_of(&calls)))
 }
 
 #[test]

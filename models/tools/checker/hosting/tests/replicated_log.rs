@@ -17,7 +17,7 @@ struct Replica {
 }
 
 impl Library for Pair {
-    type Core = Replica;
+    type Instance = Replica;
     type Call = Call;
     type Message = Vec<Entry>;
     type Timer = ();
@@ -215,7 +215,7 @@ fn each_kind_of_call_that_is_drawn_must_succeed_and_no_other() {
     };
     assert_never_succeeds(&safety(without_reads()), log::READS);
     let drawing = |calls: &'static [Call]| {
-        safety(without_reads().random_calls(|draw| draw.dice.any_of(calls)))
+        safety(without_reads().random_calls(|draw| draw.rng.any_of(calls)))
     };
     assert_all_work_succeeds(&drawing(&[Call::Write(1)]));
     assert_never_succeeds(&drawing(&[Call::Write(1), Call::Read(1)]), log::READS);

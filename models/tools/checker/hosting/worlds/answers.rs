@@ -31,7 +31,7 @@ use crate::{Cluster, History, Hosted, Io, Library, Observer, Opaque, Plain};
 /// struct Counter;
 ///
 /// impl Library for Counter {
-///     type Core = u8;
+///     type Instance = u8;
 ///     type Call = u8;
 /// #   type Message = ();
 /// #   type Timer = ();
@@ -77,7 +77,7 @@ pub type AnsweringWorld<L, H = NoGhost> = World<Hosted<L>, Observer<H, Calls<L>>
 
 impl<L: Answering> Io<L> {
     /// The id of the call that is this step's input. To answer in a later step, keep the id in the
-    /// core, and show it in the digest. A call that was refused may come again with the same id.
+    /// instance, and show it in the digest. A call that was refused may come again with the same id.
     ///
     /// Ends the check with an error if the input is no call, or if no client waits for the answer.
     pub fn call_id(&self) -> CallId {

@@ -263,8 +263,8 @@ fn describe_payloads(lengths: &str, order: Order) -> String {
 /// one call in twenty.
 fn any_call(draw: &mut Draw, scripted: &[Call]) -> Call {
     let payloads: Vec<Payload> = scripted.iter().filter_map(|it| it.payload()).collect();
-    let closes = scripted.contains(&Call::Close) && draw.dice.one_in(20);
-    match draw.dice.pick(&payloads).filter(|_| !closes) {
+    let closes = scripted.contains(&Call::Close) && draw.rng.one_in(20);
+    match draw.rng.pick(&payloads).filter(|_| !closes) {
         Some(payload) => Call::send(draw.id.to_le_bytes()[0], payload.length),
         None => Call::Close,
     }

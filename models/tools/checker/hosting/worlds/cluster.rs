@@ -1,8 +1,8 @@
 //! Builds worlds (finite models for the checker) whose nodes run a third-party library.
 //!
-//! A *core* is one node of the library. The *glue* is the user's implementation of `Library`. A
-//! *view* is the part of a core that properties can read, and a *digest* is a text that identifies
-//! the state of a core.
+//! An *instance* is one node of the library. The *glue* is the user's implementation of `Library`. A
+//! *view* is the part of an instance that properties can read, and a *digest* is a text that identifies
+//! the state of an instance.
 
 use std::fmt::{self, Debug};
 use std::hash::Hash;
@@ -15,10 +15,10 @@ use quorate_checker::scope::observed;
 use quorate_checker::state::{Envelope, Snapshot};
 use quorate_checker::symmetry::Permutation;
 use quorate_checker::tooling::{SampledMachines, simulated_by, with_built_in};
-use quorate_checker::world::{Dice, Draw, World};
+use quorate_checker::world::{Draw, Rng, World};
 use quorate_machine::{CallId, NodeId, NodeSet};
 
-use crate::instances::machine::{Cores, Event, Timer, Timing};
+use crate::instances::machine::{Event, Instances, Timer, Timing};
 use crate::instances::replay::{Cause, ConnectionBroke, Outcome, Replay, Seeded, Step};
 use crate::instances::simulation::Live;
 use crate::instances::states::States;
@@ -108,7 +108,7 @@ impl<L: Library, H: History<L>, C: Ghost<Hosted<L>>> Ghost<Hosted<L>> for Observ
 
     fn permuted(&self, _: &Permutation) -> Self {
         CheckError::InvalidWorld(
-            "the ids inside a library's core cannot be renamed: remove `.symmetric(..)`".into(),
+            "the ids inside a library's instance cannot be renamed: remove `.symmetric(..)`".into(),
         )
         .raise()
     }
@@ -183,7 +183,7 @@ impl<L: Library> Cluster<L> {
     /// ```
     /// # use quorate_hosting::prelude::*;
     /// # fn calls<L: Library<Call = u64>>(cluster: Cluster<L>) -> Cluster<L> {
-    /// cluster.random_calls(|draw| draw.dice.below(10))
+    /// cluster.random_calls(|draw| draw.rng.below(10))
     /// # }
     /// ```
     pub fn random_calls(
@@ -218,8 +218,8 @@ impl<L: Library> Cluster<L> {
             let clients = (0..self.clients.len().max(1)).cycle();
             calls.extend((0..TRIAL_DRAWS).zip(clients).map(|(seed, client)| {
                 draw(&mut Draw {
-                    dice: Dice::of_run(seed),
-                    shape: Dice::of_run(!seed),
+                    rng: Rng::of_run(seed),
+                    shape: Rng::of_run(!seed),
                     // No run draws more than 128 calls.
                     id: 1 + seed % 128,
                     client,
@@ -294,7 +294,7 @@ impl<L: Library> Cluster<L> {
         self
     }
 
-    /// Makes `nodes` Byzantine. They run no core, and may send any of `messages` to any correct
+    /// Makes `nodes` Byzantine. They run no instance, and may send any of `messages` to any correct
     /// node at any time, in their own names.
     ///
     /// ```
@@ -317,7 +317,7 @@ impl<L: Library> Cluster<L> {
         self.byzantine(nodes, move |_, _| forged.clone())
     }
 
-    /// Makes `nodes` Byzantine. They run no core. `forge` gets the id of such a node and the
+    /// Makes `nodes` Byzantine. They run no instance. `forge` gets the id of such a node and the
     /// messages that were sent to it, and lists every message that the node could send next, with
     /// its receiver. The list must depend on nothing else, and must respect the library's
     /// signatures: see [`Byzantine`](quorate_checker::world::Byzantine).
@@ -352,9 +352,9 @@ impl<L: Library> Cluster<L> {
         self
     }
 
-    /// Seeds a bug that changes the core or its input before each step. A second call replaces the
+    /// Seeds a bug that changes the instance or its input before each step. A second call replaces the
     /// bug of the first.
-    pub fn bug_before_step(mut self, bug: fn(&mut L::Core, &mut Input<L>)) -> Self {
+    pub fn bug_before_step(mut self, bug: fn(&mut L::Instance, &mut Input<L>)) -> Self {
         self.seeded.before_step = bug;
         self
     }
@@ -388,7 +388,7 @@ impl<L: Library> Cluster<L> {
             let states = States::new(Arc::clone(&library), id, has_digest);
             Hosted {
                 id,
-                cores: Cores::Searched(Arc::new(Mutex::new(states))),
+                instances: Instances::Searched(Arc::new(Mutex::new(states))),
                 timing: Timing::Bounded(Arc::clone(&bounds)),
             }
         };
@@ -442,7 +442,7 @@ impl<L: Library> Cluster<L> {
     }
 }
 
-/// The machines of a simulation with `count` nodes, which step living cores.
+/// The machines of a simulation with `count` nodes, which step living instances.
 fn live<L: Library>(seeded: &Seeded<L>, count: usize) -> SampledMachines<Hosted<L>> {
     let seeded = Arc::new(Seeded {
         library: Arc::clone(&seeded.library),
@@ -451,7 +451,7 @@ fn live<L: Library>(seeded: &Seeded<L>, count: usize) -> SampledMachines<Hosted<
     });
     let machine = |id| Hosted {
         id,
-        cores: Cores::Live(Arc::new(Live::new(Arc::clone(&seeded), id))),
+        instances: Instances::Live(Arc::new(Live::new(Arc::clone(&seeded), id))),
         timing: Timing::Simulated,
     };
     let in_runs: Vec<_> = seeded.nodes.iter().map(machine).collect();
@@ -527,7 +527,7 @@ fn with_budgets<L: Library, H: History<L>, C: Ghost<Hosted<L>>>(
     world
 }
 
-/// Starts a core to see whether the glue has a digest. If the start fails or needs too many random
+/// Starts an instance to see whether the glue has a digest. If the start fails or needs too many random
 /// draws, the answer is unknown, and the function returns true.
 fn has_digest(library: &dyn Replay) -> bool {
     let start = Step {

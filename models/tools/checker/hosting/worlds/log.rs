@@ -263,7 +263,7 @@ fn only_retries_follow_a_write(script: &[Call]) -> bool {
 /// the kinds anew, and may leave some out.
 fn any_call(draw: &mut Draw, scripted: &BTreeSet<Call>) -> Call {
     let number = u8::try_from(draw.id % u64::from(PROBE)).unwrap_or_default();
-    let node = draw.dice.any_node(draw.nodes).unwrap_or(NodeId(0));
+    let node = draw.rng.any_node(draw.nodes).unwrap_or(NodeId(0));
     let mut kinds = vec![
         Call::Write(number),
         Call::Read(number),
@@ -281,7 +281,7 @@ fn any_call(draw: &mut Draw, scripted: &BTreeSet<Call>) -> Call {
     for kind in kinds {
         weighted.extend(std::iter::repeat_n(kind, draw.shape.any_of(&[0, 1, 1, 3])));
     }
-    draw.dice.any_of(&weighted)
+    draw.rng.any_of(&weighted)
 }
 
 /// Requires of a simulation that each kind among the `calls` succeeds. A search requires more: that

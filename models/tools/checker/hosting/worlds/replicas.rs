@@ -339,27 +339,27 @@ impl<R: Replica> Replicas<R> {
         }
     }
 
-    fn make_edit(&self, core: &mut Core<R>, io: &mut Io<Self>) -> Fallible {
+    fn make_edit(&self, instance: &mut Instance<R>, io: &mut Io<Self>) -> Fallible {
         let edit = self.alphabet[choose(self.alphabet.len())].clone();
-        let causes = core.edits.values().flat_map(|made| &made.after);
-        let after: BTreeSet<u64> = core.edits.keys().chain(causes).copied().collect();
+        let causes = instance.edits.values().flat_map(|made| &made.after);
+        let after: BTreeSet<u64> = instance.edits.keys().chain(causes).copied().collect();
         let own = after.iter().filter(|number| author(**number) == io.id());
         let number = own.max().unwrap_or(&(io.id().0 * NUMBERS_PER_AUTHOR)) + 1;
         if author(number) != io.id() {
             io.ignore_input();
             return Ok(());
         }
-        let Some(operation) = core.replica.edit(&edit, number)? else {
+        let Some(operation) = instance.replica.edit(&edit, number)? else {
             io.ignore_input();
             return Ok(());
         };
         let made = Made { edit, after };
-        core.edits.insert(number, made.clone());
+        instance.edits.insert(number, made.clone());
         if self.delivery != Delivery::StatesOnly {
             let message = Message::Operation(number, made, operation);
             broadcast(&message, io);
             if self.repeats > 0 {
-                core.applied.push(number);
+                instance.applied.push(number);
                 io.send(io.id(), message);
             }
         }
@@ -368,33 +368,38 @@ impl<R: Replica> Replicas<R> {
 
     /// The network may deliver a message at any time and any number of times. So a replica can
     /// ignore one that is early or repeated, and need not keep it for later.
-    fn receive(&self, core: &mut Core<R>, message: MessageOf<R>, io: &mut Io<Self>) -> Fallible {
+    fn receive(
+        &self,
+        instance: &mut Instance<R>,
+        message: MessageOf<R>,
+        io: &mut Io<Self>,
+    ) -> Fallible {
         let (is_early, is_repeated) = match &message {
             Message::Operation(number, made, _) => (
-                !self.is_due(&core.edits, *number, made),
-                core.applied.contains(number),
+                !self.is_due(&instance.edits, *number, made),
+                instance.applied.contains(number),
             ),
-            Message::State(..) => (false, core.merged.contains(&message)),
+            Message::State(..) => (false, instance.merged.contains(&message)),
         };
-        if is_early || (is_repeated && core.repeats + core.echoes == self.repeats) {
+        if is_early || (is_repeated && instance.repeats + instance.echoes == self.repeats) {
             io.ignore_input();
             return Ok(());
         }
         if matches!(&message, Message::Operation(number, ..) if author(*number) == io.id()) {
-            core.echoes += 1;
+            instance.echoes += 1;
         } else {
-            core.repeats += u8::from(is_repeated);
+            instance.repeats += u8::from(is_repeated);
         }
         match message.clone() {
             Message::Operation(number, made, operation) => {
-                core.edits.insert(number, made);
-                core.applied.push(number);
-                core.replica.apply(operation)
+                instance.edits.insert(number, made);
+                instance.applied.push(number);
+                instance.replica.apply(operation)
             }
             Message::State(edits, state) => {
-                core.edits.extend(edits);
-                core.merged.push(message);
-                core.replica.merge(state)
+                instance.edits.extend(edits);
+                instance.merged.push(message);
+                instance.replica.merge(state)
             }
         }
     }
@@ -498,7 +503,7 @@ pub enum Message<E, O, S> {
 type MessageOf<R> = Message<<R as Replica>::Edit, <R as Replica>::Operation, <R as Replica>::State>;
 
 /// A replica, with the records that the world keeps about it.
-pub struct Core<R: Replica> {
+pub struct Instance<R: Replica> {
     replica: R,
     edits: Edits<R::Edit>,
     /// The number of times that the replica has taken a message of another one again.
@@ -519,7 +524,7 @@ fn broadcast<R: Replica>(message: &MessageOf<R>, io: &mut Io<Replicas<R>>) {
 }
 
 impl<R: Replica> Library for Replicas<R> {
-    type Core = Core<R>;
+    type Instance = Instance<R>;
     type Call = Call;
     type Message = MessageOf<R>;
     type Timer = ();
@@ -528,11 +533,11 @@ impl<R: Replica> Library for Replicas<R> {
 
     const DIGESTS_INPUTS: bool = true;
 
-    fn start(&self, durable: Option<()>, io: &mut Io<Self>) -> Fallible<Core<R>> {
+    fn start(&self, durable: Option<()>, io: &mut Io<Self>) -> Fallible<Instance<R>> {
         if durable.is_some() {
             mistake("a replica has no disk: remove `crashes` from the world");
         }
-        Ok(Core {
+        Ok(Instance {
             replica: R::new(io.id())?,
             edits: Edits::new(),
             repeats: 0,
@@ -542,34 +547,34 @@ impl<R: Replica> Library for Replicas<R> {
         })
     }
 
-    fn step(&self, core: &mut Core<R>, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+    fn step(&self, instance: &mut Instance<R>, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
         match input {
-            Input::Call(Call::Edit) => self.make_edit(core, io),
+            Input::Call(Call::Edit) => self.make_edit(instance, io),
             Input::Call(Call::SendState) => {
                 io.ignore_input();
                 // A library need not save the operations that it holds back for a missing cause.
                 // A state without edits is sent too, since merging it must change nothing.
-                if has_all_causes(&core.edits) {
-                    let state = core.replica.save()?;
-                    broadcast(&Message::State(core.edits.clone(), state), io);
+                if has_all_causes(&instance.edits) {
+                    let state = instance.replica.save()?;
+                    broadcast(&Message::State(instance.edits.clone(), state), io);
                 }
                 Ok(())
             }
-            Input::Message(_, message) => self.receive(core, message, io),
+            Input::Message(_, message) => self.receive(instance, message, io),
             Input::Timer(()) => Ok(()),
         }
     }
 
     /// Marks the disk, so that `start` can tell a restart, after which numbers would be used twice.
-    fn durable(&self, _: &Core<R>) -> Option<()> {
+    fn durable(&self, _: &Instance<R>) -> Option<()> {
         Some(())
     }
 
-    fn view(&self, core: &Core<R>) -> Self::View {
+    fn view(&self, instance: &Instance<R>) -> Self::View {
         View {
-            content: core.replica.read(),
-            edits: core.edits.clone(),
-            repeats: core.repeats,
+            content: instance.replica.read(),
+            edits: instance.edits.clone(),
+            repeats: instance.repeats,
         }
     }
 

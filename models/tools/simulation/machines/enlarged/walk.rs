@@ -14,7 +14,7 @@ use quorate_checker_core::value::{Shared, variant};
 use quorate_machine::{NodeId, NodeSet};
 
 use super::{any_forgery, is_ordered};
-use crate::Dice;
+use crate::Rng;
 
 /// The number of turns of a walk, for each node.
 const TURNS_PER_NODE: usize = 100;
@@ -48,7 +48,7 @@ struct Chances {
 struct Walk {
     run: Run,
     seed: u64,
-    dice: Dice,
+    rng: Rng,
     chances: Chances,
     /// The messages that are yet to arrive, unless links are ordered.
     under_way: Vec<Shared<AnyEnvelope>>,
@@ -63,20 +63,20 @@ struct Walk {
 /// Takes the walk of a seed from the beginning of a run. Progress is not checked: after so many
 /// early timeouts, one that doubles may have grown beyond any promised time.
 pub(super) fn walk(run: Run, seed: u64) -> Run {
-    let mut dice = Dice::of_run(seed);
+    let mut rng = Rng::of_run(seed);
     let mut walk = Walk {
         chances: Chances {
-            loss: dice.any_of(&[0, 20, 40, 50]),
-            straggler: dice.any_of(&[0, 5, 30]),
-            split: dice.any_of(&[0, 0, 3]),
-            call: dice.any_of(&[10, 30]),
-            timer: dice.any_of(&[3, 10, 25]),
-            attack: dice.any_of(&[3, 15]),
+            loss: rng.any_of(&[0, 20, 40, 50]),
+            straggler: rng.any_of(&[0, 5, 30]),
+            split: rng.any_of(&[0, 0, 3]),
+            call: rng.any_of(&[10, 30]),
+            timer: rng.any_of(&[3, 10, 25]),
+            attack: rng.any_of(&[3, 15]),
         },
         under_way: run.first_messages(),
         run,
         seed,
-        dice,
+        rng,
         side: NodeSet::EMPTY,
         next_call: 0,
         shapes: BTreeMap::new(),
@@ -91,17 +91,17 @@ pub(super) fn walk(run: Run, seed: u64) -> Run {
 
 impl Walk {
     fn happens(&mut self, percent: u64) -> bool {
-        self.dice.below(100) < percent
+        self.rng.below(100) < percent
     }
 
     fn any(&mut self, is_wanted: impl Fn(&Action) -> bool) -> Option<Action> {
-        self.dice.pick(&self.run.possible(is_wanted))
+        self.rng.pick(&self.run.possible(is_wanted))
     }
 
     fn take_turn(&mut self) {
         let nodes = NodeSet::first(self.run.world().len());
         if self.happens(self.chances.split) {
-            self.side = nodes.iter().filter(|_| self.dice.one_in(2)).collect();
+            self.side = nodes.iter().filter(|_| self.rng.one_in(2)).collect();
         }
         let correct = nodes.len() - self.run.world().fault_budget().byzantine;
         let action = if self.run.state().running().count() < correct {
@@ -126,16 +126,16 @@ impl Walk {
             self.run.possible(is_call)
         };
         // A script is short, so few of its calls should be spent on nodes that only refuse them.
-        if !draws_calls && !self.dice.one_in(16) {
+        if !draws_calls && !self.rng.one_in(16) {
             calls.retain(|call| !self.run.is_refused(call));
         }
         let number = self.next_call;
         self.next_call += 1;
-        let Some(call) = self.dice.pick(&calls) else {
+        let Some(call) = self.rng.pick(&calls) else {
             return false;
         };
         if draws_calls {
-            let outputs = self.run.take_drawn(call, self.seed, number, &mut self.dice);
+            let outputs = self.run.take_drawn(call, self.seed, number, &mut self.rng);
             self.send(outputs);
         } else {
             self.take(call);
@@ -148,8 +148,8 @@ impl Walk {
         if !self.happens(self.chances.attack) {
             return None;
         }
-        let forgery = any_forgery(&self.run, &mut self.dice);
-        let may_break = is_ordered(&self.run) && self.dice.one_in(4);
+        let forgery = any_forgery(&self.run, &mut self.rng);
+        let may_break = is_ordered(&self.run) && self.rng.one_in(4);
         let is_break = |it: &Action| matches!(it, Action::Reset { .. } | Action::Disconnect(..));
         forgery.or_else(|| may_break.then(|| self.any(is_break))?)
     }
@@ -171,7 +171,7 @@ impl Walk {
             return self.any(|it| matches!(it, Action::Deliver(sent) if is_heard(sent)));
         }
         while !self.under_way.is_empty() {
-            let place = self.dice.any_place(self.under_way.len());
+            let place = self.rng.any_place(self.under_way.len());
             let sent = self.under_way.swap_remove(place);
             let delivery = is_heard(&sent).then_some(Action::Deliver(sent));
             if let Some(delivery) = delivery.filter(|it| self.run.is_possible(it)) {
@@ -183,14 +183,14 @@ impl Walk {
 
     fn take(&mut self, action: Action) {
         let steps = self.run.path.len();
-        let outputs = self.run.take_at_random(action.clone(), &mut self.dice);
+        let outputs = self.run.take_at_random(action.clone(), &mut self.rng);
         let has_changed = self.run.path.len() > steps;
         let victim = has_changed.then(|| self.victim(&action, &outputs));
         self.send(outputs);
         if let Some(crash) = victim.flatten().map(Action::Crash)
             && self.run.is_possible(&crash)
         {
-            self.run.take_at_random(crash, &mut self.dice);
+            self.run.take_at_random(crash, &mut self.rng);
         }
     }
 
@@ -224,6 +224,6 @@ impl Walk {
         };
         let times = self.shapes.entry(shape).or_default();
         *times += 1;
-        action.node().filter(|_| self.dice.one_in(3 * *times))
+        action.node().filter(|_| self.rng.one_in(3 * *times))
     }
 }

@@ -1,7 +1,7 @@
 //! Evaluation of the properties in each visited state.
 //!
 //! Most states differ from some other only in their messages, and most properties never look at
-//! those. So a property is evaluated once for each *core*: the nodes and the environment. Once the
+//! those. So a property is evaluated once for each combination of nodes and environment, which is the state's [core](crate::subsumption). Once the
 //! property has read the messages, it is evaluated in every state. Sets of properties are bit sets,
 //! indexed by the position of the property in the world.
 //!

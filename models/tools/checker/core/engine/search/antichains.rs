@@ -1,7 +1,6 @@
 //! The maximal sets of messages of each core, shared by all workers.
 //!
-//! The *core* of a state is its nodes, its environment and the messages to Byzantine nodes. A state
-//! *subsumes* another if it has the same core and all of the other's messages. The *antichain* of a
+//! A state *subsumes* another if it has the same [core](crate::subsumption) and all of the other's messages. The *antichain* of a
 //! core holds the sets of messages of its known states that no other known state subsumes.
 //!
 //! [`crate::subsumption`] explains how the search uses these sets. Here a core is a

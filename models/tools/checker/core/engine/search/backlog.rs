@@ -1,6 +1,6 @@
 //! The states that wait to be expanded in a search by subsumption, ordered by rank.
 //!
-//! Such a search skips a state if another one has the same *core* (nodes and environment) and more
+//! Such a search skips a state if another one has the same [core](crate::subsumption) and more
 //! messages. A state that no other covers in this way is *maximal*.
 //!
 //! The result of the search does not depend on the order of the states, but its cost does. If a

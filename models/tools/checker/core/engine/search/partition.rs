@@ -5,7 +5,7 @@
 //! bytes cross the network, and the state is expanded together with the other successors of its
 //! parent. Those are similar to it, which keeps the worker's caches effective.
 //!
-//! In a search by subsumption each *core* (the nodes and the environment of a state) has an owner,
+//! In a search by subsumption each [core](crate::subsumption) has an owner,
 //! since all states with one core must be compared. A state is sent to that owner, which compares
 //! it, evaluates it and expands it.
 

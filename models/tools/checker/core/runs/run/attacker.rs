@@ -20,7 +20,7 @@ use crate::properties::property::Kind;
 use crate::runs::run::Outputs;
 use crate::states::action::Action;
 use crate::states::state::{AnyEnvelope, AnyNode, WorldState};
-use crate::values::rng::Dice;
+use crate::values::rng::Rng;
 use crate::values::value::{AnyValue, Shared, variant};
 use crate::worlds::AnyWorld;
 
@@ -32,7 +32,7 @@ const TRIAL_SPACING: u32 = 4;
 
 /// The state of the Byzantine nodes in one run.
 pub(super) struct Attacker {
-    dice: Dice,
+    rng: Rng,
     /// The states of their correct machines.
     nodes: BTreeMap<NodeId, AnyNode>,
     /// The messages that those machines have sent when they booted.
@@ -55,10 +55,10 @@ pub(super) enum Intercepted {
 
 impl Attacker {
     /// Boots the machines of the Byzantine nodes.
-    pub(super) fn new(world: &AnyWorld, mut dice: Dice) -> Self {
+    pub(super) fn new(world: &AnyWorld, mut rng: Rng) -> Self {
         let mut attacker = Self {
-            silence: dice.any_of(&[0, 10, 50]),
-            dice,
+            silence: rng.any_of(&[0, 10, 50]),
+            rng,
             nodes: BTreeMap::new(),
             sent_at_boot: Vec::new(),
             known: BTreeMap::new(),
@@ -108,7 +108,7 @@ impl Attacker {
             return Intercepted::Outside(self.step(world, node, &input));
         }
         if let Action::Deliver(real) = action
-            && self.dice.below(100) >= self.silence
+            && self.rng.below(100) >= self.silence
             && world.can_forge(state, &real)
         {
             return Intercepted::Step(self.copy_or_original(world, state, real));
@@ -143,7 +143,7 @@ impl Attacker {
             return;
         }
         if known.len() == KNOWN_PER_VARIANT {
-            known.swap_remove(self.dice.any_place(KNOWN_PER_VARIANT));
+            known.swap_remove(self.rng.any_place(KNOWN_PER_VARIANT));
         }
         known.push(message.clone());
     }
@@ -174,8 +174,8 @@ impl Attacker {
             }
         }
         // A copy that does no harm at once may do some later.
-        let accepted = self.dice.pick(&accepted);
-        accepted.filter(|_| self.dice.one_in(2)).unwrap_or(original)
+        let accepted = self.rng.pick(&accepted);
+        accepted.filter(|_| self.rng.one_in(2)).unwrap_or(original)
     }
 
     /// The arrivals of damaged copies of a message.
@@ -189,7 +189,7 @@ impl Attacker {
             all: NodeSet::first(world.len()),
         };
         let known: Vec<AnyValue> = self.known.values().flatten().cloned().collect();
-        damaged_copies(tampering, sender, &sent.message, &known, &mut self.dice)
+        damaged_copies(tampering, sender, &sent.message, &known, &mut self.rng)
             .into_iter()
             .map(|copy| AnyEnvelope::sent(sent.from, sent.to, copy))
             .filter(|copy| world.can_forge(state, copy))

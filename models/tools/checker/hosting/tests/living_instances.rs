@@ -1,4 +1,4 @@
-//! Cores that stay alive between steps.
+//! Instances that stay alive between steps.
 
 use std::cell::Cell;
 use std::collections::HashSet;
@@ -15,7 +15,7 @@ thread_local! {
     static SHARED: Cell<u8> = const { Cell::new(0) };
 }
 
-/// Counts calls in a core that is not `Send`.
+/// Counts calls in an instance that is not `Send`.
 #[derive(Default)]
 struct Counter {
     /// A mistake: the count is in a thread-local variable, which each start resets.
@@ -24,7 +24,7 @@ struct Counter {
 }
 
 impl Library for Counter {
-    type Core = Rc<u8>;
+    type Instance = Rc<u8>;
     type Call = ();
     type Message = ();
     type Timer = ();
@@ -37,19 +37,19 @@ impl Library for Counter {
         Ok(Rc::new(0))
     }
 
-    fn step(&self, core: &mut Rc<u8>, _: Input<Self>, _: &mut Io<Self>) -> Fallible {
+    fn step(&self, instance: &mut Rc<u8>, _: Input<Self>, _: &mut Io<Self>) -> Fallible {
         let before = if self.shares_count {
             SHARED.get()
         } else {
-            **core
+            **instance
         };
         SHARED.set(before + 1);
-        *core = Rc::new(before + 1);
+        *instance = Rc::new(before + 1);
         Ok(())
     }
 
-    fn view(&self, core: &Rc<u8>) -> u8 {
-        **core
+    fn view(&self, instance: &Rc<u8>) -> u8 {
+        **instance
     }
 }
 
@@ -62,7 +62,7 @@ fn world(glue: Counter) -> LibraryWorld<Counter> {
         })
 }
 
-/// If each run of a step began with a new core, the audits would need over 1,600 starts.
+/// If each run of a step began with a new instance, the audits would need over 1,600 starts.
 #[test]
 fn a_chain_of_steps_needs_fewer_starts_than_steps() {
     let starts = Arc::new(AtomicUsize::new(0));
@@ -76,7 +76,7 @@ fn a_chain_of_steps_needs_fewer_starts_than_steps() {
 }
 
 #[test]
-fn cores_that_share_state_are_not_deterministic() {
+fn instances_that_share_state_are_not_deterministic() {
     let glue = Counter {
         shares_count: true,
         ..Counter::default()
@@ -91,36 +91,36 @@ fn cores_that_share_state_are_not_deterministic() {
 }
 
 thread_local! {
-    /// Each core of [`Large`] holds a copy of this pointer, which thus counts them.
+    /// Each instance of [`Large`] holds a copy of this pointer, which thus counts them.
     static TOKEN: Rc<()> = Rc::default();
 }
 
-/// A library for which a thread has room for only one core.
+/// A library for which a thread has room for only one instance.
 struct Large;
 
 impl Library for Large {
-    type Core = Rc<()>;
+    type Instance = Rc<()>;
     type Call = ();
     type Message = ();
     type Timer = ();
     type Durable = ();
     type View = ();
 
-    const KEEPS_CORES_ALIVE: bool = false;
+    const KEEPS_INSTANCES_ALIVE: bool = false;
 
-    fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<Self::Core> {
-        let core = TOKEN.with(Clone::clone);
-        assert_eq!(Rc::strong_count(&core), 2, "another core is alive");
-        Ok(core)
+    fn start(&self, _: Option<()>, _: &mut Io<Self>) -> Fallible<Self::Instance> {
+        let instance = TOKEN.with(Clone::clone);
+        assert_eq!(Rc::strong_count(&instance), 2, "another instance is alive");
+        Ok(instance)
     }
 
-    fn step(&self, _: &mut Self::Core, _: Input<Self>, _: &mut Io<Self>) -> Fallible {
+    fn step(&self, _: &mut Self::Instance, _: Input<Self>, _: &mut Io<Self>) -> Fallible {
         Ok(())
     }
 }
 
 #[test]
-fn no_core_stays_alive_if_the_glue_says_so() {
+fn no_instance_stays_alive_if_the_glue_says_so() {
     let world = Cluster::new(2, Large).client([(), ()]).world("large");
     world.assert_holds();
 }
@@ -129,7 +129,7 @@ fn no_core_stays_alive_if_the_glue_says_so() {
 struct Ticking(Arc<AtomicUsize>);
 
 impl Library for Ticking {
-    type Core = usize;
+    type Instance = usize;
     type Call = ();
     type Message = ();
     type Timer = ();
@@ -153,7 +153,7 @@ impl Library for Ticking {
     }
 
     fn digest(&self, sum: &usize) -> Option<String> {
-        assert_eq!(*sum, 0, "only a new core is asked for its digest");
+        assert_eq!(*sum, 0, "only a new instance is asked for its digest");
         None
     }
 }
@@ -173,7 +173,7 @@ fn a_simulation_has_no_budgets_and_takes_each_step_once() {
 struct Census;
 
 impl Library for Census {
-    type Core = usize;
+    type Instance = usize;
     type Call = ();
     type Message = ();
     type Timer = ();
@@ -229,7 +229,7 @@ impl Moody {
 }
 
 impl Library for Moody {
-    type Core = u8;
+    type Instance = u8;
     type Call = ();
     type Message = u8;
     type Timer = ();

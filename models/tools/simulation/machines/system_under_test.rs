@@ -7,18 +7,18 @@ use quorate_checker_core::refinement::Oracle;
 use quorate_checker_core::variant::Modification;
 use quorate_machine::{CallId, Machine, NodeId, NodeSet, State};
 
-use crate::Dice;
+use crate::Rng;
 use crate::simulation::{Member, Simulation};
 use crate::workload::Workload;
 
-/// The operations of a subject's clients.
-pub(crate) type OperationOf<S> = <<S as Subject>::Workload as Workload>::Operation;
-/// The replies to a subject's clients.
-pub(crate) type ReplyOf<S> = <<S as Subject>::Workload as Workload>::Reply;
+/// The operations of a system's clients.
+pub(crate) type OperationOf<S> = <<S as SystemUnderTest>::Workload as Workload>::Operation;
+/// The replies to a system's clients.
+pub(crate) type ReplyOf<S> = <<S as SystemUnderTest>::Workload as Workload>::Reply;
 
 /// A protocol, as the simulation knows it: its limits, its calls and answers, its operator's
 /// actions, and its promises. The faults, the clients and the checks are the simulation's.
-pub trait Subject: Sync {
+pub trait SystemUnderTest: Sync {
     /// The machine of a node.
     type Machine: Machine;
     /// The object that the protocol implements.
@@ -32,13 +32,13 @@ pub trait Subject: Sync {
     /// them. List those that take the most to reach.
     const RARE_EVENTS: &'static [&'static str] = &[];
 
-    /// The workload of a cluster with this machine. The dice draw its mix of operations.
-    fn workload(&self, dice: &mut Dice, machine: &Self::Machine) -> Self::Workload;
+    /// The workload of a cluster with this machine. The generator draws its mix of operations.
+    fn workload(&self, rng: &mut Rng, machine: &Self::Machine) -> Self::Workload;
 
-    /// The machines of a cluster, in the order of their ids. The dice draw their features and
-    /// limits, which should be so small that a hundred calls reach them. The dice also draw the
+    /// The machines of a cluster, in the order of their ids. The generator draws their features and
+    /// limits, which should be so small that a hundred calls reach them. The generator also draws the
     /// number of members, unless that is given.
-    fn machines(&self, dice: &mut Dice, members: Option<usize>) -> Vec<Self::Machine>;
+    fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Self::Machine>;
 
     /// The promises of a cluster with this machine.
     fn promises(&self, machine: &Self::Machine) -> Promises;
@@ -68,7 +68,7 @@ pub trait Subject: Sync {
     /// A random call of an operator at this member, such as a change of the members.
     fn operate(
         &self,
-        _: &mut Dice,
+        _: &mut Rng,
         _: &Member<Self::Machine>,
         _: CallId,
     ) -> Option<<Self::Machine as Machine>::Call> {
@@ -141,7 +141,7 @@ pub trait Observer<M: Machine>: Default {
 impl<M: Machine> Observer<M> for () {}
 
 /// One attempt of a client at an operation.
-pub struct Attempt<'a, S: Subject + ?Sized> {
+pub struct Attempt<'a, S: SystemUnderTest + ?Sized> {
     /// The id of the call, which no other attempt has.
     pub call_id: CallId,
     /// The time on the clock of the node that is called, in milliseconds. It may be wrong.
@@ -153,7 +153,7 @@ pub struct Attempt<'a, S: Subject + ?Sized> {
     pub session: Vec<(&'a OperationOf<S>, &'a <S::Machine as Machine>::Event)>,
     /// The number of the operation, which all its attempts share.
     pub client: u64,
-    /// The [position](Subject::position) of the store before the first attempt.
+    /// The [position](SystemUnderTest::position) of the store before the first attempt.
     pub since: u64,
     /// True if the operation may be attempted again, so that the call needs a request id.
     pub may_be_retried: bool,
@@ -175,7 +175,7 @@ pub struct Promises {
     /// The nodes that recognise a repeated operation.
     pub retries: Retries,
     /// The time within which the others get over the crash of any one node, if they promise that:
-    /// see [`Subject::unrepaired`].
+    /// see [`SystemUnderTest::unrepaired`].
     pub repair: Option<Duration>,
     /// The freeing of garbage under load, if all that the nodes keep besides live data is freed.
     pub collection: Option<Collection>,
@@ -241,7 +241,7 @@ pub struct Adversary<M: Machine> {
     /// Another message that this sender can make in place of the given one.
     pub lie: fn(NodeId, M::Message) -> M::Message,
     /// A random message that this sender can make unprompted.
-    pub invent: fn(&mut Dice, NodeId) -> M::Message,
+    pub invent: fn(&mut Rng, NodeId) -> M::Message,
 }
 
 /// A deliberate mistake in a protocol.
