@@ -7,6 +7,7 @@ use quorate_machine::Output;
 use quorate_machine::protocol::{Answer, Member, Numbered, Protocol};
 
 /// Expects `bug` to violate `property` in `world`.
+#[track_caller]
 pub(crate) fn violates<P: Protocol>(
     property: &'static str,
     name: &'static str,

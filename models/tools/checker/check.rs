@@ -22,6 +22,7 @@ mod witness;
 
 use std::error::Error;
 use std::fmt;
+use std::panic::Location;
 use std::sync::Arc;
 
 use crate::property::Promise;
@@ -131,6 +132,9 @@ pub struct Check {
     misfit: Option<Counts>,
     /// The argument of [`Suite::narrated`].
     narrations: &'static str,
+    /// The place in the source that declares a seeded bug. A function that declares bugs for its
+    /// callers passes their place on with `#[track_caller]`.
+    pub(crate) declared_at: Option<&'static Location<'static>>,
     /// The expected result.
     pub expected: Expected,
     /// Whether the check runs by default, or only with `--deep`.
@@ -174,13 +178,16 @@ impl Check {
     /// Until the length of the trace is [pinned](Self::pinned), a large world is searched by
     /// subsumption. That search can find a bug that lies too deep for a breadth-first search, but
     /// its trace may not be a shortest one.
+    #[track_caller]
     pub fn violates<W: Into<AnyWorld> + 'static>(
         property: impl Into<Promise>,
         make: impl Fn() -> W + Send + Sync + 'static,
     ) -> Self {
         let property = property.into().name;
         let steps = None;
-        Self::new(Expected::Violates { property, steps }, Box::new(make))
+        let mut check = Self::new(Expected::Violates { property, steps }, Box::new(make));
+        check.declared_at = Some(Location::caller());
+        check
     }
 
     /// Says that this seeded bug is the world `original` with other settings of the protocol. Its
@@ -247,6 +254,7 @@ impl Check {
             is_for_playground: false,
             misfit: None,
             narrations: "",
+            declared_at: None,
             expected,
             depth: Depth::Default,
             is_cross_checked: false,

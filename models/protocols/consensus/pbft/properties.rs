@@ -170,6 +170,7 @@ impl Safety {
     }
 
     /// As [`Self::violates`], for a cluster whose mistake is the size of a quorum.
+    #[track_caller]
     pub(super) fn violates_by_sizes(self, property: &'static str) -> Check {
         let usual = Cluster {
             sizes: Sizes::of(self.cluster.sizes.replicas.len()),
@@ -180,6 +181,7 @@ impl Safety {
         })
     }
 
+    #[track_caller]
     pub(super) fn violates(self, property: &'static str) -> Check {
         Check::violates(property, move || self.build())
     }

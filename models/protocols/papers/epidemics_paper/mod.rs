@@ -9,6 +9,7 @@ use quorate_checker::action::Cut;
 use quorate_checker::calls::WorldOf;
 use quorate_checker::check::{Check, Suite};
 use quorate_checker::prefix::{N0, N1, N2};
+use quorate_checker::property::Promise;
 use quorate_checker::world::{World, kind};
 use quorate_machine::NodeId;
 use quorate_papers::epidemics::{Call, Epidemics, Timer};
@@ -181,12 +182,20 @@ pub fn protocol() -> Suite {
     .narrated(include_str!("narrations.md"))
 }
 
+#[track_caller]
+fn violates(
+    property: Promise,
+    name: &'static str,
+    bug: Bug,
+    world: fn() -> Sites,
+    summary: &'static str,
+) -> Check {
+    Check::violates(property, move || {
+        world().named(name).describe(summary).with_bug(bug)
+    })
+}
+
 fn seeded_bugs() -> Vec<Check> {
-    let violates = |property, name, bug: Bug, world: fn() -> Sites, summary| {
-        Check::violates(property, move || {
-            world().named(name).describe(summary).with_bug(bug)
-        })
-    };
     vec![
         violates(
             CONVERGE,

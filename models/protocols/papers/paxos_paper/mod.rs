@@ -166,10 +166,18 @@ fn worlds() -> Vec<Check> {
     ]
 }
 
+#[track_caller]
+fn violates(
+    property: Promise,
+    bounds: Bounds,
+    name: &'static str,
+    bug: Bug,
+    summary: &'static str,
+) -> Check {
+    Check::violates(property, move || bounds.with_bug(name, bug, summary))
+}
+
 fn bugs() -> Vec<Check> {
-    let violates = |property, bounds: Bounds, name, bug, summary| {
-        Check::violates(property, move || bounds.with_bug(name, bug, summary))
-    };
     vec![
         violates(
             ONE_VALUE,

@@ -186,6 +186,7 @@ pub(super) fn worlds() -> Vec<Check> {
 
 /// A check that `bug` violates `property`. The world checks no other property, since most of
 /// these bugs violate several.
+#[track_caller]
 fn seeded(
     bug: impl Described,
     property: &'static str,

@@ -93,6 +93,17 @@ struct ListedWorld {
     deep: bool,
     /// The result that `check` expects.
     expected: Expected,
+    /// For a seeded bug, the place in the source that declares it.
+    declared_at: Option<Place>,
+}
+
+/// A line of the source.
+#[derive(Serialize, JsonSchema)]
+struct Place {
+    /// The path of the file, as the compiler was given it.
+    file: &'static str,
+    /// The number of the line, counted from 1.
+    line: u32,
 }
 
 impl Listed {
@@ -128,6 +139,10 @@ impl ListedWorld {
             scenario: check.is_scenario(),
             deep: check.depth == Depth::Deep,
             expected: check.expected,
+            declared_at: check.declared_at.map(|it| Place {
+                file: it.file(),
+                line: it.line(),
+            }),
             name: world.name().to_owned(),
             summary: world.summary().to_owned(),
         }

@@ -78,7 +78,10 @@ pub fn render(out: &Path, repository: Option<&Path>) -> Result<usize> {
             let id = text(&entry["id"]);
             let run = Counterexample::deserialize(&trace)
                 .map_err(|error| RenderError::parse(out.join(format!("{id}.json")), error))?;
-            let code = sources.seeded_bug(text(&entry["name"]));
+            let bug = items(&listed["bugs"])
+                .iter()
+                .find(|it| it["name"] == entry["name"]);
+            let code = bug.and_then(|it| sources.seeded_bug(&it["declared_at"]));
             let context = context! {
                 protocol => shared.clone(),
                 place,

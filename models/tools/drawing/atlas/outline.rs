@@ -29,7 +29,6 @@ pub(crate) struct Outline {
     /// The elements of arrays, and the arguments of macros such as `vec!`.
     pub(crate) elements: Vec<Lines>,
     pub(crate) names: Vec<Name>,
-    pub(crate) strings: Vec<StringLiteral>,
 }
 
 pub(crate) struct Enum {
@@ -66,11 +65,6 @@ pub(crate) enum Qualifier {
     Path(String),
     /// `receiver.name`
     Receiver(String),
-}
-
-pub(crate) struct StringLiteral {
-    pub(crate) value: String,
-    pub(crate) line: usize,
 }
 
 impl Outline {
@@ -118,13 +112,7 @@ impl Outline {
                         Some(TokenTree::Group(next)) if next.delimiter() == Delimiter::Parenthesis
                     ),
                 }),
-                TokenTree::Literal(literal) => {
-                    if let Lit::Str(string) = Lit::new(literal.clone()) {
-                        let value = string.value();
-                        self.strings.push(StringLiteral { value, line });
-                    }
-                }
-                TokenTree::Punct(_) => {}
+                TokenTree::Literal(_) | TokenTree::Punct(_) => {}
             }
         }
     }

@@ -13,10 +13,6 @@ use serde_json::{Value, json};
 use crate::error::{RenderError, Result};
 use crate::outline::{Definition, Lines, Name, Outline, Qualifier};
 
-/// The names of enums whose variants are seeded bugs. In a file called `bugs.rs`, every enum counts
-/// as such, whatever its name.
-const ENUMS: [&str; 5] = ["Regression", "Bug", "Rule", "Early", "Encoding"];
-
 /// The file with the bugs that can be seeded into any machine.
 const SHARED_BUGS: &str = "models/protocols/common/probes.rs";
 
@@ -108,37 +104,20 @@ impl Sources {
         Some((title, text.split("\n#").next()?))
     }
 
-    /// The check that declares the seeded bug with this name, and its file.
-    fn check(&self, name: &str) -> Option<(&File, Lines)> {
-        let named = self.0.iter().find_map(|file| {
-            let mut mentions = file.outline.strings.iter().filter(|it| it.value == name);
-            Some((&**file, mentions.find_map(|it| file.check_around(it.line))?))
-        });
-        // A check without a name of its own is named after the bug's enum variant.
-        let capital = |word: &str| {
-            word.split_at_checked(1)
-                .map(|(first, rest)| first.to_uppercase() + rest)
-        };
-        // The names of bugs in Raft's server begin with `server-`, but their variants do not.
-        let unprefixed = name.strip_prefix("server-").unwrap_or(name);
-        let variant: String = unprefixed.split('-').filter_map(capital).collect();
-        named.or_else(|| {
-            self.0.iter().find_map(|file| {
-                let outline = &file.outline;
-                let is_unnamed = |check: &Lines| {
-                    !outline.mentions(check, "named") || outline.mentions(check, "name_of")
-                };
-                let mentions = outline.names.iter().filter(|it| it.text == variant);
-                let mut checks = mentions.filter_map(|it| file.check_around(it.line));
-                Some((&**file, checks.find(is_unnamed)?))
-            })
-        })
+    /// The check at the place that the checker has exported for a seeded bug, and its file.
+    fn check(&self, place: &Value) -> Option<(&File, Lines)> {
+        let path = Path::new(place["file"].as_str()?);
+        let file = self.0.iter().find(|it| path.ends_with(&it.path))?;
+        let line = usize::try_from(place["line"].as_u64()?)
+            .ok()?
+            .checked_sub(1)?;
+        Some((file, file.check_around(line)?))
     }
 
     /// Returns the source of a seeded bug as JSON: the check that declares the bug, and the
     /// functions in which the buggy machine differs from the correct one.
-    pub(crate) fn seeded_bug(&self, name: &str) -> Option<Value> {
-        let (home, check) = self.check(name)?;
+    pub(crate) fn seeded_bug(&self, place: &Value) -> Option<Value> {
+        let (home, check) = self.check(place)?;
         let all: Vec<&str> = self.0.iter().flat_map(|file| file.bugs()).collect();
         let bugs_in = |lines: &Lines| {
             let names = home.outline.names_in(lines).iter();
@@ -182,32 +161,15 @@ impl File {
             .unwrap_or(usize::MAX)
     }
 
-    /// The smallest piece of code around a line that declares the check of a seeded bug.
+    /// The element of a list that has this line, or else the statement that has it.
     fn check_around(&self, line: usize) -> Option<Lines> {
-        let outline = &self.outline;
-        let functions = outline.functions.iter().map(|it| &it.lines);
-        let pieces = outline
-            .elements
-            .iter()
-            .chain(&outline.statements)
-            .chain(functions);
-        let is_check = |lines: &&Lines| {
-            // History variables have an unrelated method `violates`, so a method call counts as a
-            // check only if it is in an element of a list.
-            let is_listed = outline.elements.contains(lines);
-            let declares = |name: &Name| {
-                name.text.starts_with("violates")
-                    && (is_listed || matches!(name.qualifier, Qualifier::Path(_)))
-            };
-            outline.names_in(lines).iter().any(declares)
-                || is_listed && outline.begins_with(lines, "seeded")
-        };
-        let checks = pieces
-            .filter(|lines| lines.contains(&line))
-            .filter(is_check);
         // The piece that begins last is the innermost. If several begin on that line, take the
         // longest, because an excerpt consists of whole lines.
-        checks.max_by_key(|lines| (lines.start, lines.end)).cloned()
+        let innermost = |pieces: &[Lines]| {
+            let around = pieces.iter().filter(|lines| lines.contains(&line));
+            around.max_by_key(|lines| (lines.start, lines.end)).cloned()
+        };
+        innermost(&self.outline.elements).or_else(|| innermost(&self.outline.statements))
     }
 
     /// The local variable or the function to which a name refers at this line.
@@ -222,25 +184,21 @@ impl File {
             .find(|it| it.name == name)
     }
 
-    /// The names of seeded bugs: variants of [`ENUMS`], and unit structs that implement
-    /// `Modification`.
+    /// The names of seeded bugs: the unit structs and the variants of the enums that implement
+    /// `Modification`, and the variants that an enum has beside one called `Correct`.
     fn bugs(&self) -> impl Iterator<Item = &str> {
         let outline = &self.outline;
-        let variants = outline
-            .enums
-            .iter()
-            .filter(|it| self.path.ends_with("bugs.rs") || ENUMS.contains(&it.name.as_str()))
-            .flat_map(|it| &it.variants);
-        let types = outline
-            .impls
-            .iter()
-            .filter(|it| it.trait_name.as_deref() == Some("Modification"))
-            .map(|it| &it.type_name)
-            .filter(|name| outline.unit_structs.contains(name));
-        variants
-            .chain(types)
-            .map(String::as_str)
-            .filter(|name| *name != "Correct")
+        let modifies = |name: &String| {
+            let mut impls = outline.impls.iter();
+            impls
+                .any(|it| it.type_name == *name && it.trait_name.as_deref() == Some("Modification"))
+        };
+        let enums = outline.enums.iter().filter(move |it| {
+            modifies(&it.name) || it.variants.iter().any(|name| name == "Correct")
+        });
+        let structs = outline.unit_structs.iter().filter(move |it| modifies(it));
+        let names = enums.flat_map(|it| &it.variants).chain(structs);
+        names.map(String::as_str).filter(|name| *name != "Correct")
     }
 
     /// The innermost statements and match arms of a function that mention one of these bugs.

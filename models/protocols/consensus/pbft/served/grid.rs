@@ -15,6 +15,7 @@
 //! [`Fault`], and every pair of features shares a row.
 
 use quorate_checker::check::Check;
+use quorate_checker::property::Promise;
 use quorate_checker::refinement::REFINES;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::variant::{Modification, Variant};
@@ -611,13 +612,21 @@ pub(in crate::pbft) fn has_every_pair() -> Result<(), String> {
     Ok(())
 }
 
+#[track_caller]
+fn check(
+    property: Promise,
+    name: &'static str,
+    bug: Bug,
+    row: Row,
+    summary: &'static str,
+) -> Check {
+    Check::violates(property, move || {
+        row.world(name, Some(bug)).describe(summary)
+    })
+}
+
 pub(super) fn bugs() -> Vec<Check> {
     let busy_primary = row(N0, &[Ordering, Batches], Loss);
-    let check = |property, name, bug, row: Row, summary| {
-        Check::violates(property, move || {
-            row.world(name, Some(bug)).describe(summary)
-        })
-    };
     vec![
         check(
             REFINES,

@@ -56,6 +56,7 @@ enum Bug {
 }
 
 /// A check that `bug` violates `property` in `world`.
+#[track_caller]
 fn seeded(bug: Bug, world: Builder, property: &'static str, description: &'static str) -> Check {
     Check::violates(property, move || {
         world(&format!("server-{}", name_of(bug)), &with(bug)).describe(description)
