@@ -108,7 +108,7 @@ fn each_action_is_taken(registry: &[Suite], built_in: BuiltIn) -> Result<(), Fai
     });
     let mut worlds = checks
         .iter()
-        .filter_map(|it| it.world_with_only(REFINES))
+        .filter_map(|it| it.world_with_only(REFINES.name))
         .filter(|world| {
             let mut names = world
                 .refined_specification()
@@ -160,7 +160,7 @@ fn first_refused(check: &Check, trace: &str) -> Option<(usize, usize)> {
     let Expected::Violates { property, .. } = check.expected else {
         return None;
     };
-    let world = check.world_with_only(REFINES)?;
+    let world = check.world_with_only(REFINES.name)?;
     let path = saved_trace::follow(&check.world(), property, trace)?;
     let mut state = world.initial();
     let mut steps = 0;

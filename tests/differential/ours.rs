@@ -9,6 +9,7 @@ use quorate_machine::{
 use quorate_protocols::consensus::raft::{
     Call, Command, Durable, Elections, Entry, Event, FirstEntry, Index, Leadership, Log,
     MemberChanges, Message, NO_WINDOW, Position, Raft, Reads, Role, Snapshots, Timeouts, Timer,
+    unchecked,
 };
 
 use crate::member::{Effects, Kind, Member, MemberState, Settings};
@@ -208,7 +209,7 @@ impl Ours {
     fn commit(&mut self, until: u64) -> Effects {
         let mut out = Outbox::default();
         let until = Index(until).min(self.last().index);
-        self.machine.commit(&mut self.state, until, &mut out);
+        unchecked::commit(&self.machine, &mut self.state, until, &mut out);
         self.collect(out.drain())
     }
 

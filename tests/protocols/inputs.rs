@@ -4,8 +4,8 @@
 //! `simulated_worlds.rs`, until they have met all of this:
 //!
 //! - Each [kind](kinds) of the protocol's type of calls, such as `Write level All`.
-//! - Each limit in the settings of a system under test. A step *reaches* a limit if it would have gone
-//!   otherwise with a higher one: a call would not have been refused, or a record not evicted.
+//! - Each limit in the settings of a system under test. A step *reaches* a limit if it would have
+//!   gone otherwise with a higher one: a call would not have been refused, or a record not evicted.
 //!
 //! A limit that is a constant, such as the length of a key, cannot be made tiny. The protocol's own
 //! file tests it at its boundary.
@@ -318,8 +318,8 @@ fn the_runs_of_each_other_protocol_make_every_kind_of_call() {
     }
 }
 
-/// The service is the only protocol without a system under test that has limits in its settings. Each of them
-/// has an event of its own.
+/// The service is the only protocol without a system under test that has limits in its settings.
+/// Each of them has an event of its own.
 #[test]
 fn the_runs_of_the_service_reach_every_limit() {
     let exceptions = &[

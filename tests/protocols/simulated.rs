@@ -80,7 +80,7 @@ fn a_failing_run_is_shrunk_and_is_a_counterexample_of_a_world() {
     // A whole run has about a hundred steps, and most of them get an answer too.
     assert!((1..50).contains(&shrunk.log.len()), "{shrunk}");
     let path = shrunk.path.unwrap();
-    assert_eq!(path.violated, Some(REFINES));
+    assert_eq!(path.violated, Some(REFINES.name));
     assert_eq!(
         replay(&path.world, &path.actions).len(),
         path.actions.len() + 1

@@ -138,8 +138,8 @@ fn every_protocol_that_can_grow_keeps_its_promises_with_another_node() {
     }
 }
 
-/// A simulation can be asked for any world, also for one of a system under test, or one that the rule for a
-/// whole protocol leaves out.
+/// A simulation can be asked for any world, also for one of a system under test, or one that the
+/// rule for a whole protocol leaves out.
 #[test]
 #[ignore = "long: `cargo test-long` runs it"]
 fn every_world_keeps_its_promises_in_a_random_run() {

@@ -197,7 +197,7 @@ fn explain_failure(node: usize, steps: &[String]) {
 /// machines are copied now, so any bug must be seeded before this call.
 pub fn always<M: Machine, G: Ghost<Variant<M>>>(
     world: World<Variant<M>, G>,
-    name: &'static str,
+    name: Promise,
     passes: fn(&Probe<M>) -> bool,
 ) -> World<Variant<M>, G> {
     let machines: Vec<Variant<M>> = world.machines().cloned().collect();

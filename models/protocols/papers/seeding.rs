@@ -2,6 +2,7 @@
 
 use quorate_checker::calls::WorldOf;
 use quorate_checker::check::Check;
+use quorate_checker::property::Promise;
 use quorate_checker::variant::Modification;
 use quorate_machine::Output;
 use quorate_machine::protocol::{Answer, Member, Numbered, Protocol};
@@ -9,7 +10,7 @@ use quorate_machine::protocol::{Answer, Member, Numbered, Protocol};
 /// Expects `bug` to violate `property` in `world`.
 #[track_caller]
 pub(crate) fn violates<P: Protocol>(
-    property: &'static str,
+    property: Promise,
     name: &'static str,
     bug: impl Modification<Member<P>> + Copy,
     world: fn() -> WorldOf<P>,

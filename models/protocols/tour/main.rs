@@ -115,7 +115,7 @@ fn remove_a_rule(suite: &Suite) -> Outcome {
     println!("   The rule: a leader counts the copies only of entries from its own term.");
     let bug = find(suite, BUG)?;
     let world = bug.world();
-    let path = example(&world, STATE_MACHINE_SAFETY).ok_or("the bug does no harm")?;
+    let path = example(&world, STATE_MACHINE_SAFETY.name).ok_or("the bug does no harm")?;
     let path = with_mistakes_early(&world, path);
     let given = FIGURE_8.beginning.len();
     println!(
@@ -133,7 +133,7 @@ fn remove_a_rule(suite: &Suite) -> Outcome {
 
 /// The number of the first step of `path` that does not refine the specification, and the reason.
 fn first_refused(bug: &Check, path: &[Action]) -> Option<(usize, String)> {
-    let states = replay(&bug.world_with_only(REFINES)?, path);
+    let states = replay(&bug.world_with_only(REFINES.name)?, path);
     states.iter().enumerate().find_map(|(step, (state, _))| {
         let FailureKind::Refinement(words) = &state.environment.failure.as_ref()?.kind else {
             return None;

@@ -20,7 +20,6 @@ mod vacuity;
 mod verdict;
 mod witness;
 
-use std::error::Error;
 use std::fmt;
 use std::panic::Location;
 use std::sync::Arc;

@@ -192,7 +192,13 @@ fn lasting_cuts() -> Vec<Check> {
             )
             .never(kind!(call Call::Begin))
             .never(kind!(deliver Message::Prepare))
-            .only(&[AC1, AC2, FINISHED, UNDER_CUTS, REFINES])
+            .only(&[
+                AC1.name,
+                AC2.name,
+                FINISHED.name,
+                UNDER_CUTS.name,
+                REFINES.name,
+            ])
             .never(kind!(fire Timer::Lead))
             .describe("the same with five acceptors, and no ballot before the cut")
         }),
@@ -295,7 +301,7 @@ fn leader_bugs() -> Vec<Check> {
         }),
         Check::violates(UNDER_CUTS, || {
             with_lasting_cuts(buggy(Bug::OneLeader, PAIR, &[&[Transact("A")]]))
-                .only(&[UNDER_CUTS, REFINES])
+                .only(&[UNDER_CUTS.name, REFINES.name])
                 .named("one-leader-cut-off")
                 .describe("only the coordinator leads, and a participant cannot hear it")
         }),

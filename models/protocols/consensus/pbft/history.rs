@@ -3,6 +3,7 @@
 use std::fmt;
 
 use quorate_checker::ghost::Ghost;
+use quorate_checker::property::Promise;
 use quorate_checker::property::Violations;
 use quorate_checker::symmetry::Permutation;
 use quorate_checker::variant::Variant;
@@ -59,7 +60,7 @@ impl fmt::Debug for History {
 
 impl History {
     /// True if the property was violated.
-    pub(super) fn violates(&self, property: &'static str) -> bool {
+    pub(super) fn violates(&self, property: Promise) -> bool {
         self.violations.of(property)
     }
 
@@ -82,7 +83,7 @@ impl History {
     fn note(
         &mut self,
         is_violated: bool,
-        property: &'static str,
+        property: Promise,
         node: NodeId,
         action: impl FnOnce() -> String,
     ) {

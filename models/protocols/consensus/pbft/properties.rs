@@ -2,6 +2,7 @@
 //! the history of the correct replicas.
 
 use quorate_checker::check::Check;
+use quorate_checker::property::Promise;
 use quorate_checker::scope::{observed, of_nodes};
 use quorate_checker::state::{NodeState, Snapshot};
 use quorate_checker::variant::Variant;
@@ -171,7 +172,7 @@ impl Safety {
 
     /// As [`Self::violates`], for a cluster whose mistake is the size of a quorum.
     #[track_caller]
-    pub(super) fn violates_by_sizes(self, property: &'static str) -> Check {
+    pub(super) fn violates_by_sizes(self, property: Promise) -> Check {
         let usual = Cluster {
             sizes: Sizes::of(self.cluster.sizes.replicas.len()),
             ..self.cluster.clone()
@@ -182,7 +183,7 @@ impl Safety {
     }
 
     #[track_caller]
-    pub(super) fn violates(self, property: &'static str) -> Check {
+    pub(super) fn violates(self, property: Promise) -> Check {
         Check::violates(property, move || self.build())
     }
 }

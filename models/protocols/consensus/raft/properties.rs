@@ -137,7 +137,7 @@ pub(super) fn with_safety<M: HasRaft, G: HasHistory<M>>(
 
 /// Returns a condition that holds while the history has recorded no violation of `property`.
 pub(super) fn is_unviolated<A: Application, G: AsRef<History<A>>>(
-    property: &'static str,
+    property: Promise,
 ) -> impl Fn(&Observed<'_, G>) -> bool + use<A, G> {
     move |seen| !seen.ghost.as_ref().violated.of(property)
 }

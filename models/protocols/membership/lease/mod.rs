@@ -292,7 +292,13 @@ fn succession(name: &str, bounds: Bounds, make: Make<'_, Lease>) -> Model {
 fn lasting_cuts(name: &str, make: Make<'_, Lease>) -> Model {
     let holders = NodeSet::first(HOLDERS);
     world(name, bounds(&[&[Acquire, Write, Renew, Write]], 1, 0), make)
-        .only(&[ONE_HOLDER, REFINES, STORED, PASSES_ON, CALLS_RETURN])
+        .only(&[
+            ONE_HOLDER.name,
+            REFINES.name,
+            STORED.name,
+            PASSES_ON.name,
+            CALLS_RETURN.name,
+        ])
         .tolerates_cuts(
             SERVES,
             ROUNDS,

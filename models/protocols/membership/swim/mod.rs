@@ -210,7 +210,7 @@ fn lost_disk(name: &str, make: Make<'_, Swim>) -> Model {
     };
     // These properties do not apply: the member reuses incarnations too, and no suspicion becomes a
     // death.
-    [FRESH, BELIEVED_DEAD, REVIVED]
+    [FRESH.name, BELIEVED_DEAD, REVIVED]
         .into_iter()
         .fold(world(name, setting, make), World::except)
         .outside_specification("a member returns with an empty disk")

@@ -100,7 +100,7 @@ pub(super) fn with_properties(mut world: Model, setting: Setting, make: Make<'_,
 /// combination of those states.
 fn recovers(
     world: Model,
-    name: &'static str,
+    name: Promise,
     setting: Setting,
     make: Make<'_, Swim>,
     goal: fn(&Snapshot<'_, Member, History>) -> bool,

@@ -504,7 +504,7 @@ fn broken_available_stores() -> Vec<Check> {
 
 /// A world in which all calls are made while one node is isolated, and every live node must answer.
 /// If `property` is [`BOTH`], the replies must also be linearizable.
-fn during_a_cut(property: &'static str, mode: Cap, scripts: &[&[Call]]) -> Store {
+fn during_a_cut(property: Promise, mode: Cap, scripts: &[&[Call]]) -> Store {
     let make = || {
         without_timeouts(world("", 3, mode, scripts))
             .cuts(isolations(), 1)

@@ -201,8 +201,8 @@ pub(super) fn local(world: Store) -> Store {
 
 /// Adds the promises about the calls of one client.
 pub(super) fn of_sessions(mut world: Store) -> Store {
-    type Promise = fn(&Calls<Cap>) -> bool;
-    let promises: [(&str, Promise); 3] = [
+    type Condition = fn(&Calls<Cap>) -> bool;
+    let promises: [(Promise, Condition); 3] = [
         (READ_YOUR_WRITES, clients_read_their_writes),
         (MONOTONIC_READS, clients_read_monotonically),
         (WRITES_ARE_NEWER, clients_write_newer_records),

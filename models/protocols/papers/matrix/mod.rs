@@ -92,7 +92,7 @@ const PROPERTIES: [Property; 5] = [
 ];
 
 impl Property {
-    fn name(self) -> &'static str {
+    fn promise(self) -> Promise {
         match self {
             Self::Linearizable => LINEARIZABLE,
             Self::Sequential => SEQUENTIAL,
@@ -195,7 +195,7 @@ fn world(place: Place, scripts: &[Vec<Call>], properties: &[Property]) -> Store 
     let make = || {
         // Timeouts would only add refusals, and no property concerns refusals.
         let world = without_timeouts(cap::world("", 3, Cap { reads, writes }, &scripts));
-        let world = world.only(&[ONE_VALUE, RETURNS_ONCE]);
+        let world = world.only(&[ONE_VALUE.name, RETURNS_ONCE.name]);
         match fault {
             Fault::None => world,
             Fault::Crash => world.crashes(0..3, 1),
@@ -203,7 +203,7 @@ fn world(place: Place, scripts: &[Vec<Call>], properties: &[Property]) -> Store 
         }
     };
     let add = |world: Store, property: &Property| {
-        let name = property.name();
+        let name = property.promise();
         match property {
             Property::Linearizable => linearizable(world),
             Property::Sequential => world.always(observed(name), |seen| is_sequential(seen.ghost)),
@@ -257,7 +257,7 @@ impl Cell {
                     continue;
                 };
                 let mut verdicts = verdicts.iter_mut();
-                let verdict = verdicts.find(|one| one.property.name() == finding.property);
+                let verdict = verdicts.find(|one| one.property.promise().name == finding.property);
                 let Some(Verdict { refuted, .. }) = verdict else {
                     panic!("{:?} is violated in {place}", finding.property);
                 };
@@ -307,7 +307,7 @@ pub fn matrix() -> Matrix {
 }
 
 fn bug_name(place: Place, property: Property) -> String {
-    format!("{place}-{}", property.name().replace(' ', "-"))
+    format!("{place}-{}", property.promise().name.replace(' ', "-"))
 }
 
 fn describe(place: Place) -> String {
@@ -334,7 +334,7 @@ pub fn protocol() -> Suite {
         let name = bug_name(place, property);
         let Refutation { script, .. } = REFUTED.iter().find(|row| row.name == name)?;
         let Workload { scripts, .. } = workloads().into_iter().nth(*script)?;
-        Some(Check::violates(property.name(), move || {
+        Some(Check::violates(property.promise(), move || {
             world(place, &scripts, &[property])
                 .named(&name)
                 .describe(&describe(place))
@@ -391,7 +391,8 @@ impl Matrix {
             text.push_str(line.trim_end());
             text.push('\n');
         }
-        let names = PROPERTIES.map(|property| format!("{} {}", property.letter(), property.name()));
+        let names =
+            PROPERTIES.map(|property| format!("{} {}", property.letter(), property.promise().name));
         let _ = writeln!(text, "\n{}; a dot is refuted", names.join(", "));
         text
     }

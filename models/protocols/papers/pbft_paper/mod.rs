@@ -28,7 +28,7 @@ pub use abstraction::SPECIFICATION;
 use bounds::{Bounds, Timeouts, Votes};
 use bugs::Bug;
 use byzantine::{messages, messages_of_reader, with_complete_certificates};
-pub use properties::{AGREEMENT, SERVES};
+use properties::AGREEMENT;
 use properties::{
     Model, answering, carrying_over, equivocating, filling_a_gap, replicas, serving, tolerating,
 };

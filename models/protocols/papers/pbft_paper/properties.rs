@@ -11,11 +11,11 @@ use quorate_papers::pbft::{Digest, Durable, Operation, Pbft, Phase, Timer};
 use super::abstraction::refinement;
 use super::bounds::{Bounds, Timeouts, members};
 
-pub const AGREEMENT: Promise = Promise {
+pub(super) const AGREEMENT: Promise = Promise {
     name: "Agreement",
     meaning: "No two correct replicas execute different requests at one sequence number.",
 };
-pub const SERVES: Promise = Promise {
+pub(super) const SERVES: Promise = Promise {
     name: "a quorum serves",
     meaning: "Once faults end, a new call gets a reply, although the Byzantine replica stays \
         silent.",

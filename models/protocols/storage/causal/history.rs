@@ -142,7 +142,7 @@ impl Ghost<Member> for History {
 }
 
 impl History {
-    fn require(&mut self, property: &'static str, holds: bool) {
+    fn require(&mut self, property: Promise, holds: bool) {
         self.violations.note(!holds, property);
     }
 

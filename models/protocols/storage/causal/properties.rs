@@ -69,7 +69,7 @@ pub(super) fn with_session_properties(world: Model) -> Model {
         })
 }
 
-fn with_observed<const N: usize>(mut world: Model, properties: [&'static str; N]) -> Model {
+fn with_observed<const N: usize>(mut world: Model, properties: [Promise; N]) -> Model {
     for property in properties {
         world = world.always(observed(property), move |seen| {
             !seen.ghost.violations.of(property)
@@ -178,7 +178,7 @@ pub(super) fn with_series(world: Model) -> Model {
 
 /// Requires that some session makes the two operations to which a guarantee applies, so that the
 /// guarantee is not vacuous.
-pub(super) fn with_premise(world: Model, guarantee: &'static str) -> Model {
+pub(super) fn with_premise(world: Model, guarantee: Promise) -> Model {
     type Is = fn(&Operation<String, String>) -> bool;
     let (what, first, second): (_, Is, Is) = match guarantee {
         READ_YOUR_WRITES => ("a session puts and then gets", is_put, is_get),

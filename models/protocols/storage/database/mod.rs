@@ -675,7 +675,7 @@ fn bugs() -> Vec<Check> {
         }),
         Check::violates(SERVES_UNDER_CUTS, || {
             under_cuts("writes-wait-for-all", &with(Bug::WritesWaitForAll))
-                .only(&[SERVES_UNDER_CUTS, REFINES])
+                .only(&[SERVES_UNDER_CUTS.name, REFINES.name])
                 .describe("a write at QUORUM waits for all replicas")
         }),
         Check::violates(CALLS_RETURN, || {

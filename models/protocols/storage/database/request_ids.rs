@@ -470,7 +470,7 @@ fn recall_bugs() -> Vec<Check> {
         }),
         Check::violates(ONCE, move || {
             buggy(Bug::ExcerptHidesGap)
-                .only(&[ONCE])
+                .only(&[ONCE.name])
                 .describe("a restarted replica reports that it remembers all commands")
         }),
     ]
@@ -485,7 +485,7 @@ fn coordination_bugs() -> Vec<Check> {
         }),
         Check::violates(ONE_MOMENT, || {
             buggy(MISSING, &[LATE_RETRY], Bug::MissedRecordsCountAsNone)
-                .only(&[ONE_MOMENT])
+                .only(&[ONE_MOMENT.name])
                 .describe("a replica that has missed a version believes that it saw all records")
         }),
         Check::violates(LINEARIZABLE, || {
@@ -494,7 +494,7 @@ fn coordination_bugs() -> Vec<Check> {
                 &[&[BareIncrement], &[BareIncrement]],
                 Bug::LineageDropped,
             )
-            .only(&[LINEARIZABLE])
+            .only(&[LINEARIZABLE.name])
             .describe("a version does not name the ancestors that other coordinators have made")
         }),
         Check::violates(LINEARIZABLE, || {
@@ -503,7 +503,7 @@ fn coordination_bugs() -> Vec<Check> {
                 &[&[Get], &[BareIncrement, Get]],
                 Bug::JoinsRunningBallot,
             )
-            .only(&[LINEARIZABLE])
+            .only(&[LINEARIZABLE.name])
             .describe("a read shares a ballot that has sent its proposal already")
         }),
     ]

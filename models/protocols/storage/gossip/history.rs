@@ -65,7 +65,7 @@ impl History {
     }
 
     /// True if the property is violated, as far as events show.
-    pub(super) fn violates(&self, property: &'static str) -> bool {
+    pub(super) fn violates(&self, property: Promise) -> bool {
         self.violations.of(property)
     }
 

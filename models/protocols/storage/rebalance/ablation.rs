@@ -58,7 +58,7 @@ fn world(factor: u32, without: Ablation) -> Model<History> {
         factor,
         ..scenario(Change::Join, WRITE_AND_READ_TWICE)
     };
-    buggy("ablation", join, Bug::Without(without)).only(&[REGULAR, MONOTONIC])
+    buggy("ablation", join, Bug::Without(without)).only(&[REGULAR.name, MONOTONIC.name])
 }
 
 /// Replays a trace. Returns the first property that it violates, and the number of steps until

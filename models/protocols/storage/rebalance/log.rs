@@ -188,7 +188,7 @@ fn agree(nodes: &[&NodeState<Variant<Rebalance>>]) -> bool {
 
 /// Adds the property `name`: once faults end, `proposal` leads to a settled ring, even if one
 /// member stays down. That ring must contain node 3 exactly if the proposal is a join.
-fn can_propose(world: Model<History>, name: &'static str, proposal: Proposal) -> Model<History> {
+fn can_propose(world: Model<History>, name: Promise, proposal: Proposal) -> Model<History> {
     let joins = matches!(proposal, Proposal::Join { .. });
     let is_wanted = move |view: &View| {
         view.stage().step == Step::Settled && view.members().contains(SPARE) == joins
@@ -254,7 +254,7 @@ fn dead_spare(name: &str, make: Make<'_, Rebalance>) -> Model<History> {
         &make,
     );
     // These properties need node 3, or the abort that only an operator asks for.
-    let world = [ENDS, OVER, SERVED, CAN_CHANGE]
+    let world = [ENDS.name, OVER, SERVED.name, CAN_CHANGE.name]
         .into_iter()
         .fold(world, Model::except);
     can_propose(world, CAN_ABORT, Proposal::Leave { node: SPARE })

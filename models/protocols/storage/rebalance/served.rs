@@ -189,13 +189,13 @@ pub(super) fn worlds() -> Vec<Check> {
 #[track_caller]
 fn seeded(
     bug: impl Described,
-    property: &'static str,
+    property: Promise,
     world: impl Fn(&str, Make<'_, Rebalance>) -> Model + Send + Sync + 'static,
 ) -> Check {
     Check::violates(property, move || {
         let world = world(&name_of(bug), &with(bug));
-        let refines = world.refined_specification().map(|_| REFINES);
-        let kept: Vec<&str> = refines.into_iter().chain([property]).collect();
+        let refines = world.refined_specification().map(|_| REFINES.name);
+        let kept: Vec<&str> = refines.into_iter().chain([property.name]).collect();
         world.only(&kept).describe(bug.description())
     })
 }

@@ -90,7 +90,7 @@ pub(super) fn world(name: &str, scenario: Scenario, make: Make<'_, Rebalance>) -
 /// or by anti-entropy alone.
 fn repairing(
     name: &str,
-    property: &'static str,
+    property: Promise,
     scenario: Scenario,
     make: Make<'_, Rebalance>,
 ) -> Model<History> {

@@ -20,9 +20,7 @@ mod simulation;
 pub use abstraction::{SPECIFICATION, refinement};
 use bugs::Bug;
 pub use history::History;
-use obsolete_messages::{
-    obsolete_at_receiver, obsolete_at_receiver_except_stores, obsolete_at_sender,
-};
+use obsolete::{obsolete_at_receiver, obsolete_at_receiver_except_stores, obsolete_at_sender};
 pub use simulation::SimulatedRegister;
 
 use crate::prelude::*;

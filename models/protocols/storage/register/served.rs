@@ -133,14 +133,14 @@ pub(super) fn bugs() -> Vec<Check> {
         Check::violates(UNDER_CUTS, || {
             let bug = Bug::AsksOneQuorum;
             with_lasting_cuts(served(3, &[&[Put("A")]], &with(bug)))
-                .only(&[UNDER_CUTS])
+                .only(&[UNDER_CUTS.name])
                 .named(&name_of(bug))
                 .describe("a coordinator asks only the next replica, with which it has a quorum")
         }),
         Check::violates(FREED, || {
             let bug = Bug::AnsweredOperationKept;
             with_lasting_cuts(served(3, &[&[Put("A")]], &with(bug)))
-                .only(&[FREED])
+                .only(&[FREED.name])
                 .named(&name_of(bug))
                 .describe("an operation stays pending after its call has returned")
         }),

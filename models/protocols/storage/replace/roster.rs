@@ -185,9 +185,9 @@ impl Ghost<Roster> for History {
         self.is_swapped |= verdict.is_swapped;
         self.was_evident |= verdict.is_evident;
         if verdict.admits && verdict.is_swapped && self.was_evident {
-            self.violated = Some(REJECTED);
+            self.violated = Some(REJECTED.name);
         } else if !verdict.admits && !self.is_swapped {
-            self.violated = Some(ADMITTED);
+            self.violated = Some(ADMITTED.name);
         }
     }
 }
@@ -237,10 +237,10 @@ pub(super) fn world(name: &str, roster: Roster, journal: u64) -> World<Roster, H
             (0..3).map(Call::OpenSession),
         )
         .always(observed(ADMITTED), |seen| {
-            seen.ghost.violated != Some(ADMITTED)
+            seen.ghost.violated != Some(ADMITTED.name)
         })
         .always(observed(REJECTED), |seen| {
-            seen.ghost.violated != Some(REJECTED)
+            seen.ghost.violated != Some(REJECTED.name)
         })
         .sometimes(observed("a swap shows"), |seen| seen.ghost.was_evident)
 }

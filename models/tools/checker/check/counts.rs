@@ -1,7 +1,5 @@
 //! The numbers that a check can pin, and the search that measures them.
 
-use std::error::Error;
-
 use serde::{Deserialize, Serialize};
 
 use crate::brute_force;
@@ -175,7 +173,7 @@ impl Check {
             return Err(RecountError::NotPinned);
         };
         // Properties change no count, and some take longer than the search.
-        let counts = brute_force::count(self.world().only(&[NO_PANIC]));
+        let counts = brute_force::count(self.world().only(&[NO_PANIC.name]));
         let found = Size::States {
             unique: counts.unique,
             generated: counts.generated,

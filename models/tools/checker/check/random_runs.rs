@@ -10,7 +10,7 @@ use quorate_checker_core::tooling::{AnyWorld, Enlargement, SAMPLES, Sample, guar
 use quorate_simulation::{Enlarged, Failure, Plan as _};
 use serde::Serialize;
 
-use crate::check::{Check, Compared, Expected, RUNS_MIN, Report, SAMPLES_MIN};
+use crate::check::{Check, Compared, Expected, Report, SAMPLES_MIN};
 use crate::engine::{Outcome, Workers};
 use crate::error::{CheckError, Rule};
 use crate::property::Kind;

@@ -236,7 +236,7 @@ fn describe_failure(
         let mut properties = world.properties().iter();
         if properties.any(|it| Some(it.name) == refuted && it.kind == Kind::Always) {
             words += " in a quiet suffix";
-            if refuted == Some(NO_PANIC) {
+            if refuted == Some(NO_PANIC.name) {
                 words += &format!(", where {failure}");
             }
         } else {

@@ -221,8 +221,8 @@ impl Simulate {
         Ok(report.mismatch.is_none())
     }
 
-    /// Runs the seeds of a system under test, and prints its verdict. Returns true if that is the expected
-    /// one.
+    /// Runs the seeds of a system under test, and prints its verdict. Returns true if that is the
+    /// expected one.
     fn run_system(&self, system: &dyn Simulated) -> Result<bool, String> {
         let name = system.name();
         let proved = system.prove();
@@ -294,7 +294,8 @@ impl Simulate {
         Ok(failure.is_none())
     }
 
-    /// Prints the shrunk failure of a system under test, and opens it in the Explorer if that is asked for.
+    /// Prints the shrunk failure of a system under test, and opens it in the Explorer if that is
+    /// asked for.
     fn show(&self, protocol: &str, failure: Failure) -> Result<(), String> {
         println!("{failure}");
         let Some(address) = self.explore else {

@@ -1,7 +1,7 @@
 //! Runs one node of an async library on a tokio runtime of its own. Needs the feature `tokio`.
 //!
-//! Keep a [`Runtime`] in the instance of your [`Library`], use [`Packet`] as its message, and implement
-//! the library's network with [`Peers`]. These rules then turn tasks into steps:
+//! Keep a [`Runtime`] in the instance of your [`Library`], use [`Packet`] as its message, and
+//! implement the library's network with [`Peers`]. These rules then turn tasks into steps:
 //!
 //! - **A step ends when every task waits**: for a reply, a timer, or another task. A task may wait
 //!   across many steps. One that never waits is an endless loop.

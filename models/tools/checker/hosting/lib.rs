@@ -1,15 +1,15 @@
 //! Searches every state of a Rust library that was not written for quorate.
 //!
-//! The library must have an *instance*: one node of its protocol, which takes one input at a time and
-//! does no I/O of its own. You write the *glue*, an implementation of [`Library`], and describe a
-//! [`Cluster`]. The properties are ready-made for a replicated [`log`], for [`replicas`] of a data
-//! type, and for a reliable [`channel`]. Glue that is [`Answering`] replies to clients, so that a
-//! world can require linearizability.
+//! The library must have an *instance*: one node of its protocol, which takes one input at a time
+//! and does no I/O of its own. You write the *glue*, an implementation of [`Library`], and describe
+//! a [`Cluster`]. The properties are ready-made for a replicated [`log`], for [`replicas`] of a
+//! data type, and for a reliable [`channel`]. Glue that is [`Answering`] replies to clients, so
+//! that a world can require linearizability.
 //!
-//! The instance needs no `Clone`, `Eq` or `Hash`. To take a step, the search uses an instance that it has
-//! kept alive in the present state, or builds a new one and replays the inputs that led there. This
-//! is affordable because a world of millions of states has only thousands of distinct steps of
-//! single nodes, and each is computed once.
+//! The instance needs no `Clone`, `Eq` or `Hash`. To take a step, the search uses an instance that
+//! it has kept alive in the present state, or builds a new one and replays the inputs that led
+//! there. This is affordable because a world of millions of states has only thousands of distinct
+//! steps of single nodes, and each is computed once.
 //!
 //! With the feature `tokio`, the module `asynchronous` makes an instance of an async library.
 //!

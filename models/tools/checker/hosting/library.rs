@@ -1,7 +1,7 @@
 //! The interface between the search and a third-party library.
 //!
-//! The user connects the two by implementing `Library`; that implementation is the *glue*. An *instance*
-//! is one node of the library.
+//! The user connects the two by implementing `Library`; that implementation is the *glue*. An
+//! *instance* is one node of the library.
 
 use std::any::TypeId;
 use std::fmt::{self, Debug};
@@ -66,8 +66,8 @@ impl<T: Debug> PartialEq for ByDebug<T> {
 /// The glue of a library. `self` holds the settings that all nodes share.
 ///
 /// Every method must be deterministic: it may read no clock, and may draw random numbers only from
-/// [`choose`](crate::choose). Many instances are alive at once, so they may share no mutable state. The
-/// [crate's documentation](crate) has an example.
+/// [`choose`](crate::choose). Many instances are alive at once, so they may share no mutable state.
+/// The [crate's documentation](crate) has an example.
 pub trait Library: Sized + Send + Sync + 'static {
     /// One node of the library, with whatever an application keeps beside it.
     type Instance;
@@ -84,25 +84,26 @@ pub trait Library: Sized + Send + Sync + 'static {
 
     /// Set this to `true`, instead of implementing [`Library::digest`], for a ready-made digest:
     /// the list of the instance's inputs, without those for which the glue has called
-    /// [`Io::ignore_input`]. This digest needs no access to the instance's state. It allows a network
-    /// that repeats messages if the glue ignores each repetition. The search audits it like any
-    /// digest, and the report lists it among the verdict's assumptions.
+    /// [`Io::ignore_input`]. This digest needs no access to the instance's state. It allows a
+    /// network that repeats messages if the glue ignores each repetition. The search audits it like
+    /// any digest, and the report lists it among the verdict's assumptions.
     const DIGESTS_INPUTS: bool = false;
 
-    /// Set this to `false` if an instance takes megabytes. Each thread of the search keeps up to 1,024
-    /// instances alive between their steps. It then keeps none, and replays the inputs for every step.
-    /// A simulation always keeps one instance for each node.
+    /// Set this to `false` if an instance takes megabytes. Each thread of the search keeps up to
+    /// 1,024 instances alive between their steps. It then keeps none, and replays the inputs for
+    /// every step. A simulation always keeps one instance for each node.
     const KEEPS_INSTANCES_ALIVE: bool = true;
 
-    /// Builds an instance. `durable` is `None` at the first start; after a crash it is the last result
-    /// of [`Library::durable`].
+    /// Builds an instance. `durable` is `None` at the first start; after a crash it is the last
+    /// result of [`Library::durable`].
     ///
     /// # Errors
     ///
     /// If the library refuses its settings or its disk.
     fn start(&self, durable: Option<Self::Durable>, io: &mut Io<Self>) -> Fallible<Self::Instance>;
 
-    /// Gives one input to the instance, and carries out everything that the instance asks for in return.
+    /// Gives one input to the instance, and carries out everything that the instance asks for in
+    /// return.
     ///
     /// # Errors
     ///
@@ -146,8 +147,8 @@ pub trait Library: Sized + Send + Sync + 'static {
         None
     }
 
-    /// Returns what properties may know about the instance. Only glue whose `View` is `()` may leave
-    /// this method out.
+    /// Returns what properties may know about the instance. Only glue whose `View` is `()` may
+    /// leave this method out.
     fn view(&self, _instance: &Self::Instance) -> Self::View {
         if !is_unit::<Self::View>() {
             mistake(
@@ -158,19 +159,19 @@ pub trait Library: Sized + Send + Sync + 'static {
         Self::View::default()
     }
 
-    /// Prints everything that decides the instance's future behaviour, apart from its disk and view.
-    /// Two instances of one node are one state if their digests, disks and views are equal. Only a
-    /// search asks for this: a simulation compares no states.
+    /// Prints everything that decides the instance's future behaviour, apart from its disk and
+    /// view. Two instances of one node are one state if their digests, disks and views are equal.
+    /// Only a search asks for this: a simulation compares no states.
     ///
-    /// With `None`, the default, an instance's state is identified by the list of all inputs that it has
-    /// received. That is always sound, but the number of states is then finite only on a network
-    /// that does not repeat messages.
+    /// With `None`, the default, an instance's state is identified by the list of all inputs that
+    /// it has received. That is always sound, but the number of states is then finite only on a
+    /// network that does not repeat messages.
     ///
     /// A digest that omits something hides states. To detect that, the search repeats each step on
-    /// a second instance that reached the same digest by different inputs, and ends with an error if
-    /// the results differ. This is a test, not a proof, so the report lists the digest among the
-    /// verdict's assumptions. Return `Some` either for every instance, including a newly started one,
-    /// or for none.
+    /// a second instance that reached the same digest by different inputs, and ends with an error
+    /// if the results differ. This is a test, not a proof, so the report lists the digest among the
+    /// verdict's assumptions. Return `Some` either for every instance, including a newly started
+    /// one, or for none.
     fn digest(&self, _instance: &Self::Instance) -> Option<String> {
         None
     }

@@ -184,8 +184,8 @@ impl File {
             .find(|it| it.name == name)
     }
 
-    /// The names of seeded bugs: the unit structs and the variants of the enums that implement
-    /// `Modification`, and the variants that an enum has beside one called `Correct`.
+    /// The names of seeded bugs: the variants of the enums that are called `Bug`, stand in a file
+    /// `bugs.rs` or have a variant `Correct`, and all that implements `Modification`.
     fn bugs(&self) -> impl Iterator<Item = &str> {
         let outline = &self.outline;
         let modifies = |name: &String| {
@@ -194,7 +194,10 @@ impl File {
                 .any(|it| it.type_name == *name && it.trait_name.as_deref() == Some("Modification"))
         };
         let enums = outline.enums.iter().filter(move |it| {
-            modifies(&it.name) || it.variants.iter().any(|name| name == "Correct")
+            it.name == "Bug"
+                || self.path.ends_with("bugs.rs")
+                || modifies(&it.name)
+                || it.variants.iter().any(|name| name == "Correct")
         });
         let structs = outline.unit_structs.iter().filter(move |it| modifies(it));
         let names = enums.flat_map(|it| &it.variants).chain(structs);

@@ -129,9 +129,10 @@ impl Clients {
     }
 }
 
-/// A [`Cluster`](crate::Cluster) of any system under test. The required methods are those that need the
-/// system's types. Those without a description ask the [`SystemUnderTest`](crate::SystemUnderTest) or its
-/// [`Observer`](crate::Observer), and a node that they are given must be up.
+/// A [`Cluster`](crate::Cluster) of any system under test. The required methods are those that need
+/// the system's types. Those without a description ask the
+/// [`SystemUnderTest`](crate::SystemUnderTest) or its [`Observer`](crate::Observer), and a node
+/// that they are given must be up.
 pub(crate) trait AnyCluster: DerefMut<Target = Clients> {
     fn simulation(&self) -> &(dyn AnySimulation + 'static);
     fn simulation_mut(&mut self) -> &mut (dyn AnySimulation + 'static);

@@ -1,6 +1,7 @@
 //! A simulated cluster with clients, for directed and random tests alike.
 //!
-//! This file is compiled once for each system under test, so it only converts values: see [`crate::clients`].
+//! This file is compiled once for each system under test, so it only converts values: see
+//! [`crate::clients`].
 
 use std::fmt::Debug;
 use std::ops::{Deref, DerefMut};

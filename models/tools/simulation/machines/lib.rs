@@ -12,8 +12,9 @@
 //!
 //! A test that needs one exact interleaving stops the time of a simulation, with [`Manual`].
 //!
-//! There are two kinds of plans. A protocol that implements [`SystemUnderTest`] draws its own limits, and
-//! gets clients with a rich workload. Any other protocol has a world, which is [`Enlarged`].
+//! There are two kinds of plans. A protocol that implements [`SystemUnderTest`] draws its own
+//! limits, and gets clients with a rich workload. Any other protocol has a world, which is
+//! [`Enlarged`].
 //!
 //! The simulation is compiled once, in this crate, and handles calls, messages, timers and events
 //! as the checker's erased values. [`Simulation`] and [`Cluster`] are typed views of it. They hold

@@ -16,8 +16,8 @@ const SHRINKING_RUNS_MAX: usize = 300;
 pub struct Failure {
     /// The seed of the run.
     pub seed: u64,
-    /// The promise that was broken, and after a colon what was seen. For a system under test that has
-    /// panicked, this is the message of the panic.
+    /// The promise that was broken, and after a colon what was seen. For a system under test that
+    /// has panicked, this is the message of the panic.
     pub violation: String,
     /// The settings, faults, calls and answers of a system's run, a line each, once it is shrunk.
     pub log: Vec<String>,
@@ -46,8 +46,8 @@ pub struct Path {
     pub world: AnyWorld,
     /// The steps, from the world's initial state on.
     pub actions: Vec<Action>,
-    /// The property of the world that the steps violate. The world of a system under test has only the
-    /// properties of single steps, so this is `None` if its clients have seen the failure.
+    /// The property of the world that the steps violate. The world of a system under test has only
+    /// the properties of single steps, so this is `None` if its clients have seen the failure.
     pub violated: Option<&'static str>,
 }
 

@@ -66,7 +66,8 @@ pub trait Simulated: Sync {
     }
 }
 
-/// The body of [`Simulated::assert_holds`], which would be compiled again for each system under test.
+/// The body of [`Simulated::assert_holds`], which would be compiled again for each system under
+/// test.
 fn assert_holds(plan: &dyn Plan, seeds: Range<u64>) {
     let tally = plan.search(seeds);
     let tally = tally.unwrap_or_else(|failure| panic!("{failure}"));

@@ -36,8 +36,8 @@ pub trait SystemUnderTest: Sync {
     fn workload(&self, rng: &mut Rng, machine: &Self::Machine) -> Self::Workload;
 
     /// The machines of a cluster, in the order of their ids. The generator draws their features and
-    /// limits, which should be so small that a hundred calls reach them. The generator also draws the
-    /// number of members, unless that is given.
+    /// limits, which should be so small that a hundred calls reach them. The generator also draws
+    /// the number of members, unless that is given.
     fn machines(&self, rng: &mut Rng, members: Option<usize>) -> Vec<Self::Machine>;
 
     /// The promises of a cluster with this machine.

@@ -5,6 +5,7 @@ use std::fmt;
 
 use quorate_checker::clocks::{Timed, TimedEvent};
 use quorate_checker::ghost::Ghost;
+use quorate_checker::property::Promise;
 use quorate_consensus::raft::{Application, Call, Event, KeyValues, Reply, Timer};
 use quorate_machine::{Machine, NodeId};
 
@@ -85,7 +86,7 @@ impl<A: Application> LeaseHistory<A> {
         }
     }
 
-    pub(super) fn has_violated(&self, property: &'static str) -> bool {
+    pub(super) fn has_violated(&self, property: Promise) -> bool {
         self.clients.cluster.violated.of(property)
     }
 

@@ -4,6 +4,7 @@
 //! Their names begin with `server-`, since they need a whole [`Server`] and not Raft alone.
 
 use quorate_checker::check::Check;
+use quorate_checker::property::Promise;
 use quorate_checker::variant::Modification;
 use quorate_consensus::raft::server::{Call, Event, Message, Server, Timer};
 use quorate_consensus::raft::{self, Leadership, MemberChange, Reply, Role, unchecked};
@@ -57,7 +58,7 @@ enum Bug {
 
 /// A check that `bug` violates `property` in `world`.
 #[track_caller]
-fn seeded(bug: Bug, world: Builder, property: &'static str, description: &'static str) -> Check {
+fn seeded(bug: Bug, world: Builder, property: Promise, description: &'static str) -> Check {
     Check::violates(property, move || {
         world(&format!("server-{}", name_of(bug)), &with(bug)).describe(description)
     })

@@ -1,7 +1,8 @@
 //! The options of a search, and its results.
 //!
-//! A search *by subsumption* skips a state if another one has the same [core](crate::subsumption) and more messages. The states that remain are
-//! *maximal*. A *quiet suffix* is the fair run, once faults end, that checks a `recovers` property.
+//! A search *by subsumption* skips a state if another one has the same [core](crate::subsumption)
+//! and more messages. The states that remain are *maximal*. A *quiet suffix* is the fair run, once
+//! faults end, that checks a `recovers` property.
 
 use std::collections::BTreeSet;
 use std::fmt;

@@ -1,9 +1,9 @@
 //! The search of one worker: expand a chunk of the level, look its successors up, keep the new
 //! ones.
 //!
-//! A search *by subsumption* skips a state if a known state has the same [core](crate::subsumption) and more messages. The states that remain are
-//! *maximal*. They are stored in the shared antichains, and expanded in rounds, lowest *rank* first
-//! (see [`backlog`]).
+//! A search *by subsumption* skips a state if a known state has the same [core](crate::subsumption)
+//! and more messages. The states that remain are *maximal*. They are stored in the shared
+//! antichains, and expanded in rounds, lowest *rank* first (see [`backlog`]).
 //!
 //! # Submodules
 //!

@@ -21,7 +21,7 @@ use std::fmt;
 ///
 /// A method that takes a promise also takes a plain name, which has no meaning. Only the name
 /// identifies a property, so a change of the meaning changes no verdict.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Promise {
     /// A few words, which no other property of the world has as its name.
     pub name: &'static str,
@@ -32,6 +32,12 @@ pub struct Promise {
 impl From<&'static str> for Promise {
     fn from(name: &'static str) -> Self {
         Self { name, meaning: "" }
+    }
+}
+
+impl AsRef<str> for Promise {
+    fn as_ref(&self) -> &str {
+        self.name
     }
 }
 

@@ -15,8 +15,9 @@ impl Rng {
         Self(seed)
     }
 
-    /// The generator of a run. Those of [`Rng::new`] make related choices for neighbouring seeds, so a
-    /// hundred runs in a row could all lack some combination. The seed is mixed as in `SplitMix64`.
+    /// The generator of a run. Those of [`Rng::new`] make related choices for neighbouring seeds,
+    /// so a hundred runs in a row could all lack some combination. The seed is mixed as in
+    /// `SplitMix64`.
     pub fn of_run(seed: u64) -> Self {
         let mut state = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);
         state = (state ^ (state >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);

@@ -29,8 +29,8 @@ const CALLS_PER_ROUND: u32 = 16;
 pub struct Draw {
     /// The generator of this call alone.
     pub rng: Rng,
-    /// A generator that gives the same numbers for every call of one run. Use it first, to decide what the run is
-    /// like: whether it has any deletions, for example, or how many keys.
+    /// A generator that gives the same numbers for every call of one run. Use it first, to decide
+    /// what the run is like: whether it has any deletions, for example, or how many keys.
     pub shape: Rng,
     /// The id of the call, which no other call of the run or of the world's scripts has. It is at
     /// most 128 above the number of scripted calls, and so is also a good value to write.

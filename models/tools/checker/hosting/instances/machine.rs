@@ -97,12 +97,13 @@ enum Identity {
     Inputs(Opaque),
 }
 
-/// The volatile state of a node. The instance cannot be cloned or hashed, so `instance` holds only what
-/// identifies its state.
+/// The volatile state of a node. The instance cannot be cloned or hashed, so `instance` holds only
+/// what identifies its state.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Volatile {
     instance: Identity,
-    /// The part of the instance that properties read. `None` until the instance has finished starting.
+    /// The part of the instance that properties read. `None` until the instance has finished
+    /// starting.
     pub(crate) view: Option<Opaque>,
     /// The delay of each timer that is set.
     timers: BTreeMap<Opaque, Delays>,
@@ -173,7 +174,8 @@ impl<L: Library> Hosted<L> {
         }
     }
 
-    /// Takes a step on the instance. If the step finishes, `memory` identifies the instance after it.
+    /// Takes a step on the instance. If the step finishes, `memory` identifies the instance after
+    /// it.
     fn take(&self, memory: &mut Volatile, step: &Step, out: &Outbox<Self>) -> Outcome {
         match (&self.instances, &mut memory.instance) {
             (Instances::Searched(states), Identity::Known(key)) => {

@@ -1,7 +1,8 @@
 //! Keeps instances alive after their steps, so that a later step need not replay their inputs.
 //!
-//! An *instance* is one node of a third-party library. It cannot be cloned, so it serves only one of the
-//! steps that can follow. It need not be `Send` either, so each thread keeps its own instances.
+//! An *instance* is one node of a third-party library. It cannot be cloned, so it serves only one
+//! of the steps that can follow. It need not be `Send` either, so each thread keeps its own
+//! instances.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -14,7 +15,8 @@ use crate::instances::replay::Instance;
 const CORES_MAX: usize = 1_024;
 
 thread_local! {
-    /// The instances of this thread, oldest first. They are dropped at the latest when the thread ends.
+    /// The instances of this thread, oldest first. They are dropped at the latest when the thread
+    /// ends.
     static KEPT: RefCell<VecDeque<Kept>> = const { RefCell::new(VecDeque::new()) };
 }
 
@@ -28,8 +30,8 @@ struct Kept {
 
 impl Drop for Kept {
     fn drop(&mut self) {
-        // No run drops an instance, so a panic of its destructor is no counterexample. At the end of a
-        // thread, that panic would even abort the process.
+        // No run drops an instance, so a panic of its destructor is no counterexample. At the end
+        // of a thread, that panic would even abort the process.
         _ = catch_unwind(AssertUnwindSafe(|| drop(self.instance.take())));
     }
 }
@@ -62,8 +64,8 @@ impl Alive {
         });
     }
 
-    /// Takes out an instance that has had exactly the list of inputs with this hash, if this thread has
-    /// one.
+    /// Takes out an instance that has had exactly the list of inputs with this hash, if this thread
+    /// has one.
     pub(crate) fn take(&self, inputs: u128) -> Option<Instance> {
         KEPT.with_borrow_mut(|kept| {
             let matches = |it: &Kept| it.inputs == inputs && it.owner == self.owner;

@@ -93,8 +93,8 @@ impl Instance {
 /// A library without its types, so that the code that drives it is compiled once.
 pub(crate) trait Replay: Send + Sync {
     /// Takes `steps` on `instance`, which is `None` before a start and after an unfinished step,
-    /// and always if the library keeps no instances alive. Returns the outcome of the last step, and
-    /// the text of the digest after it.
+    /// and always if the library keeps no instances alive. Returns the outcome of the last step,
+    /// and the text of the digest after it.
     fn resume(
         &self,
         id: NodeId,

@@ -1,10 +1,11 @@
-//! The steps of a simulation, which keeps one living *instance*, a node of a third-party library, for
-//! each node of its world.
+//! The steps of a simulation, which keeps one living *instance*, a node of a third-party library,
+//! for each node of its world.
 //!
 //! A search must recognise a state that it has seen, so it [prints, hashes and
 //! audits](crate::instances::states) what each step leaves behind. A random run only goes forward.
-//! Here a state is simply its list of inputs, and a step is one call of the glue on the instance that
-//! the last step has left. No digest is asked for, and neither the view nor the disk is printed.
+//! Here a state is simply its list of inputs, and a step is one call of the glue on the instance
+//! that the last step has left. No digest is asked for, and neither the view nor the disk is
+//! printed.
 //!
 //! Shrinking, a trace and a check of progress do take several steps from one state. Only the first
 //! of them finds the instance, and the others replay the list. To test that the library is
@@ -140,8 +141,8 @@ impl<L: Library> Live<L> {
         timer
     }
 
-    /// The list of an instance that has not started. Its hash is unlike that of any other node's list,
-    /// in this world or another, so that no two views or disks have one key.
+    /// The list of an instance that has not started. Its hash is unlike that of any other node's
+    /// list, in this world or another, so that no two views or disks have one key.
     pub(crate) fn no_inputs(&self) -> Inputs {
         let mut inputs = Inputs::default();
         inputs.hash = self.alive.owner.into();

@@ -1,11 +1,11 @@
 //! The known states of one instance of a third-party library.
 //!
-//! An instance cannot be cloned, so a state is reached by a *list* of inputs. A step is taken on an instance
-//! that has had exactly that list and is still [alive](crate::instances::pool), or else on a new
-//! instance that replays the list. States are identified by their *digest*, a text that the user
-//! computes from the instance. The *audit* in this module tests that the instance is deterministic, and
-//! that the digest omits nothing that matters. A step uses its instance up, so each repetition has
-//! another instance.
+//! An instance cannot be cloned, so a state is reached by a *list* of inputs. A step is taken on an
+//! instance that has had exactly that list and is still [alive](crate::instances::pool), or else on
+//! a new instance that replays the list. States are identified by their *digest*, a text that the
+//! user computes from the instance. The *audit* in this module tests that the instance is
+//! deterministic, and that the digest omits nothing that matters. A step uses its instance up, so
+//! each repetition has another instance.
 //!
 //! The first list of inputs that reaches a state defines the state. If the digest is complete,
 //! every other list that reaches the state behaves like the first. The search takes each step only
@@ -240,8 +240,8 @@ impl States {
             for _ in 0..REPEATS {
                 self.retake(from, &self.known[&from].first, index)?;
             }
-            // Instances that share state, such as a thread-local clock, disturb each other while they
-            // are alive. A replay is not interrupted, so it then has another outcome.
+            // Instances that share state, such as a thread-local clock, disturb each other while
+            // they are alive. A replay is not interrupted, so it then has another outcome.
             let (replayed, _) = self.library.replay(self.id, &inputs.steps());
             if replayed != outcome {
                 return Err(self.explain([(&inputs, &outcome), (&inputs, &replayed)]));

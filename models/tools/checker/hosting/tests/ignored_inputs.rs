@@ -3,8 +3,8 @@
 use quorate_checker::error::Rule;
 use quorate_hosting::prelude::*;
 
-/// n0 sends each number that it is given to n1, which ignores duplicates. An instance shows only how
-/// many numbers it has, until a call of 0 reveals their order.
+/// n0 sends each number that it is given to n1, which ignores duplicates. An instance shows only
+/// how many numbers it has, until a call of 0 reveals their order.
 #[derive(Default)]
 struct Collector {
     /// A mistake: a duplicate is declared to be ignored, but moves to the front.

@@ -77,7 +77,8 @@ pub type AnsweringWorld<L, H = NoGhost> = World<Hosted<L>, Observer<H, Calls<L>>
 
 impl<L: Answering> Io<L> {
     /// The id of the call that is this step's input. To answer in a later step, keep the id in the
-    /// instance, and show it in the digest. A call that was refused may come again with the same id.
+    /// instance, and show it in the digest. A call that was refused may come again with the same
+    /// id.
     ///
     /// Ends the check with an error if the input is no call, or if no client waits for the answer.
     pub fn call_id(&self) -> CallId {
@@ -133,7 +134,7 @@ impl<L: Answering> Cluster<L> {
         let kinds: BTreeSet<String> = self.typical_calls().iter().map(kind_of).collect();
         let mut world = self.build(name, history, calls).expects_answers();
         for kind in kinds {
-            let name = format!("some {kind} gets a reply").leak();
+            let name: &str = format!("some {kind} gets a reply").leak();
             world = with_work(world, Required::InSimulations, observed(name), move |it| {
                 let operations = it.ghost.operations();
                 let mut answered = operations.iter().filter(|one| one.reply.is_some());

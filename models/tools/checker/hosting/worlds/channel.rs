@@ -26,6 +26,7 @@ use std::iter::{once, repeat_with};
 use std::time::Duration;
 
 use quorate_checker::ghost::NoGhost;
+use quorate_checker::property::Promise;
 use quorate_checker::state::Snapshot;
 use quorate_checker::tooling::{Required, reworded_in_simulations, with_work};
 

@@ -1,8 +1,8 @@
 //! Builds worlds (finite models for the checker) whose nodes run a third-party library.
 //!
-//! An *instance* is one node of the library. The *glue* is the user's implementation of `Library`. A
-//! *view* is the part of an instance that properties can read, and a *digest* is a text that identifies
-//! the state of an instance.
+//! An *instance* is one node of the library. The *glue* is the user's implementation of `Library`.
+//! A *view* is the part of an instance that properties can read, and a *digest* is a text that
+//! identifies the state of an instance.
 
 use std::fmt::{self, Debug};
 use std::hash::Hash;
@@ -11,6 +11,7 @@ use std::sync::{Arc, Mutex};
 use quorate_checker::error::CheckError;
 use quorate_checker::ghost::{Ghost, NoGhost};
 use quorate_checker::prefix::{Pattern, PrefixStep};
+use quorate_checker::property::Promise;
 use quorate_checker::scope::observed;
 use quorate_checker::state::{Envelope, Snapshot};
 use quorate_checker::symmetry::Permutation;
@@ -352,8 +353,8 @@ impl<L: Library> Cluster<L> {
         self
     }
 
-    /// Seeds a bug that changes the instance or its input before each step. A second call replaces the
-    /// bug of the first.
+    /// Seeds a bug that changes the instance or its input before each step. A second call replaces
+    /// the bug of the first.
     pub fn bug_before_step(mut self, bug: fn(&mut L::Instance, &mut Input<L>)) -> Self {
         self.seeded.before_step = bug;
         self
@@ -508,7 +509,7 @@ fn with_budgets<L: Library, H: History<L>, C: Ghost<Hosted<L>>>(
             name: "`assuming` is not called again",
             meaning: "The assumption that bounds the timers is still in place.",
         };
-        world = with_built_in(world, &[ASSUMED, NOT_REPLACED])
+        world = with_built_in(world, &[ASSUMED, NOT_REPLACED.name])
             .assuming(ASSUMED, |observer| !observer.is_excluded)
             .always(observed(NOT_REPLACED), |it| !it.ghost.is_excluded);
         lifted.push(ASSUMED.to_owned());
@@ -520,15 +521,15 @@ fn with_budgets<L: Library, H: History<L>, C: Ghost<Hosted<L>>>(
         lifted.extend([name.clone(), bound.clone()]);
         world = world
             .bounded_by(&bound)
-            .sometimes(observed(name.leak()), move |state| {
+            .sometimes(observed(&*name.leak()), move |state| {
                 state.ghost.budgets[index] == 0
             });
     }
     world
 }
 
-/// Starts an instance to see whether the glue has a digest. If the start fails or needs too many random
-/// draws, the answer is unknown, and the function returns true.
+/// Starts an instance to see whether the glue has a digest. If the start fails or needs too many
+/// random draws, the answer is unknown, and the function returns true.
 fn has_digest(library: &dyn Replay) -> bool {
     let start = Step {
         cause: Cause::Start(None),

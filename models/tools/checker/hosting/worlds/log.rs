@@ -32,6 +32,7 @@ use std::fmt;
 use std::mem::discriminant;
 use std::time::Duration;
 
+use quorate_checker::property::Promise;
 use quorate_checker::property::Violations;
 use quorate_checker::scope::observed;
 use quorate_checker::state::NodeState;
@@ -343,7 +344,7 @@ impl<L: Library<Call = Call, View = View>> Cluster<L> {
         world = world.always(observed(VALIDITY), |it| it.ghost.history.is_valid());
         calls.remove(&Call::Compact);
         for call in calls {
-            let name = format!("{call:?} succeeds").leak();
+            let name: &str = format!("{call:?} succeeds").leak();
             world = world.sometimes(observed(name), move |it| it.ghost.history.has_served(call));
         }
         world = with_work(world, Required::Everywhere, observed(ELECTS), |it| {

@@ -43,6 +43,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use quorate_checker::property::Promise;
 use quorate_checker::tooling::Required::Everywhere;
 use quorate_checker::tooling::{reworded_in_simulations, with_work};
 use quorate_machine::{NodeId, NodeSet};

@@ -41,7 +41,7 @@ impl<'a> Describer<'a> {
 
     /// Describes a step of a quiet suffix.
     pub(super) fn quiet_suffix_step(&mut self, taken: &Taken) -> Step {
-        self.is_refining &= !self.world.only_within_bounds.contains(&REFINES);
+        self.is_refining &= !self.world.only_within_bounds.contains(&REFINES.name);
         let world = self.world.for_quiet_suffixes();
         let last = &taken.before;
         let mut step = match &taken.cause {

@@ -154,7 +154,8 @@ pub(in crate::rebalance) fn soundness_check() -> SoundnessCheck {
     })
 }
 
-fn seeded(bug: impl Described, property: &'static str, row: Row) -> Check {
+#[track_caller]
+fn seeded(bug: impl Described, property: Promise, row: Row) -> Check {
     crate::rebalance::served::seeded(bug, property, move |name, make| row.world(name, make))
 }
 

@@ -1,9 +1,10 @@
 //! Evaluation of the properties in each visited state.
 //!
 //! Most states differ from some other only in their messages, and most properties never look at
-//! those. So a property is evaluated once for each combination of nodes and environment, which is the state's [core](crate::subsumption). Once the
-//! property has read the messages, it is evaluated in every state. Sets of properties are bit sets,
-//! indexed by the position of the property in the world.
+//! those. So a property is evaluated once for each combination of nodes and environment, which is
+//! the state's [core](crate::subsumption). Once the property has read the messages, it is evaluated
+//! in every state. Sets of properties are bit sets, indexed by the position of the property in the
+//! world.
 //!
 //! A property is *decided* once a state violates it, or is an example of it in the case of a
 //! `sometimes`. Until then it is *open*. A *quiet suffix* is the fair run, once faults end, that

@@ -1,7 +1,8 @@
 //! The maximal sets of messages of each core, shared by all workers.
 //!
-//! A state *subsumes* another if it has the same [core](crate::subsumption) and all of the other's messages. The *antichain* of a
-//! core holds the sets of messages of its known states that no other known state subsumes.
+//! A state *subsumes* another if it has the same [core](crate::subsumption) and all of the other's
+//! messages. The *antichain* of a core holds the sets of messages of its known states that no other
+//! known state subsumes.
 //!
 //! [`crate::subsumption`] explains how the search uses these sets. Here a core is a
 //! fingerprint, and a message is a number that all workers agree on. Many cores have the same sets,

@@ -1,9 +1,9 @@
 //! One worker's role in a [search by subsumption](crate::subsumption): it turns states
 //! into canonical cores and sets of messages for the shared [`Antichains`].
 //!
-//! A state *subsumes* another if it has the same [core](crate::subsumption) and all of the other's messages. With symmetry, node
-//! ids are permuted so that the core becomes canonical, and the messages are permuted with it; the
-//! result is called an *image*.
+//! A state *subsumes* another if it has the same [core](crate::subsumption) and all of the other's
+//! messages. With symmetry, node ids are permuted so that the core becomes canonical, and the
+//! messages are permuted with it; the result is called an *image*.
 
 use std::sync::Arc;
 

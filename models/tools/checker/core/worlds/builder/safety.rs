@@ -180,8 +180,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
 
     /// Removes the property with this name, if the world has one.
     #[must_use]
-    pub fn except(self, property: impl Into<Promise>) -> Self {
-        let name = property.into().name;
+    pub fn except(self, property: impl AsRef<str>) -> Self {
+        let name = property.as_ref();
         let guards = self.preconditions_of(&[name]);
         let is_kept =
             |it: &Property| it.name != name && guards.iter().all(|guard| guard != it.name);
