@@ -308,11 +308,10 @@ fn the_runs_of_each_other_protocol_make_every_kind_of_call() {
             "singleton" => assert_calls::<singleton::Call>(protocol, &[]),
             "service" => assert_calls::<service::Call>(protocol, &[]),
             "backoff" => assert_calls::<backoff::Call>(protocol, &[]),
-            // These have no clients.
-            "clock" | "merkle" | "detector" | "split_brain" => {}
-            // These have calls that only their models define. The module `keyspace` makes all
-            // operations of that protocol.
-            "keyspace" | "replace" | "replicated" => {}
+            // The first four have no clients. The others have calls that only their models define.
+            // The module `keyspace` makes all operations of that protocol.
+            "clock" | "merkle" | "detector" | "split_brain" | "keyspace" | "replace"
+            | "replicated" => {}
             new => panic!("name the type of the calls of {new} in this test"),
         }
     }

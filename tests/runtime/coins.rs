@@ -20,10 +20,10 @@ const SIDES: usize = 1 << 30;
 
 state! {
     /// Throws once at each start, and as often as a call says. Keeps all results.
-    struct Rng;
+    struct Dice;
 }
 
-impl Protocol for Rng {
+impl Protocol for Dice {
     type Call = usize;
     type Reply = Vec<usize>;
     type Message = ();
@@ -43,13 +43,13 @@ impl Protocol for Rng {
     fn on_message(&self, _: &mut Node<Self>, _: NodeId, (): ()) {}
 }
 
-fn throw(node: &mut Node<Rng>) {
+fn throw(node: &mut Node<Dice>) {
     let result = node.choose(SIDES);
     node.durable.push(result);
 }
 
-fn member() -> Member<Rng> {
-    Member::new(Rng, ME, NodeSet::first(1))
+fn member() -> Member<Dice> {
+    Member::new(Dice, ME, NodeSet::first(1))
 }
 
 /// Boots a node, and lets it throw in two steps of one batch, not at all in the next batch, in a
@@ -59,7 +59,7 @@ fn serve(seed: u64) -> (Vec<usize>, Recording) {
     let socket = UdpSocket::bind("127.0.0.1:0").unwrap();
     let members = [(ME, socket.local_addr().unwrap())].into();
     let io = Io {
-        transport: Transport::new(socket, &Identity::new(0, "rng", &(), ME), members).unwrap(),
+        transport: Transport::new(socket, &Identity::new(0, "dice", &(), ME), members).unwrap(),
         flush: Box::new(Inline::new(NoDisk)),
         recorder: Recorder::begin(file.reopen().unwrap(), String::new(), 0).unwrap(),
     };
@@ -93,7 +93,7 @@ fn a_replay_has_the_recorded_outcomes() {
 fn only_a_boot_or_a_batch_that_chooses_has_an_entry_for_it() {
     let (_, mut recording) = serve(7);
     let mut lengths = Vec::new();
-    while let Some(entry) = recording.entry::<Member<Rng>, (), ()>().unwrap() {
+    while let Some(entry) = recording.entry::<Member<Dice>, (), ()>().unwrap() {
         if let Entry::Choices(outcomes) = entry {
             lengths.push(outcomes.len());
         }

@@ -1,6 +1,6 @@
 //! The world of a user's own state machine finds the mistakes in that state machine.
 
-use quorate::checker::{check::Settings, engine::ignore_progress, obsolete};
+use quorate::checker::{check::Settings, engine::ignore_progress, obsolete_messages};
 use quorate::prelude::*;
 use quorate::state_machine::{RESTORES, TRANSFERS};
 
@@ -57,7 +57,7 @@ fn each_property_is_violated_by_some_mistake() {
     assert!(error.to_string().contains("is_marked"), "{error}");
     let seeded = run(Check::violates(RESTORES, move || world(1, &[Mark])));
     assert_eq!(seeded.unwrap().refuted, Some(RESTORES));
-    obsolete::check_soundness(|| world(1, &[a()]).crashes(0..3, 1)).unwrap();
+    obsolete_messages::check_soundness(|| world(1, &[a()]).crashes(0..3, 1)).unwrap();
 }
 
 state! {

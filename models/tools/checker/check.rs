@@ -24,7 +24,6 @@ use std::fmt;
 use std::panic::Location;
 use std::sync::Arc;
 
-use crate::property::Promise;
 use quorate_checker_core::tooling::AnyWorld;
 use serde::Serialize;
 
@@ -38,6 +37,7 @@ pub use crate::check::second_opinion::Confirmation;
 pub use crate::check::soundness::SoundnessCheck;
 pub use crate::check::suite::{KinderNetwork, Suite};
 use crate::engine::{Outcome, Subsumed};
+use crate::property::Promise;
 pub use crate::traces::trace::Trace;
 
 /// The least number of steps that a check [samples](Options::samples) to test them thoroughly, for

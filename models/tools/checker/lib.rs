@@ -58,25 +58,31 @@
 //! This is the way of `check raft` through the source. Each folder's own file says what else is in
 //! that folder. The folders in `core/` are the crate that runs once for each state.
 //!
-//! 1. **`cli`** parses the command, and `cli/check.rs` runs each chosen [`Check`](check::Check).
+//! 1. **`cli`** has a file for each command, with its output and its exit status. Their flags are
+//!    in `cli/arguments.rs`. `cli/check.rs` runs each chosen [`Check`](check::Check).
 //! 2. **`core/worlds`** builds that check's world, by the methods in `builder`, and validates it.
 //!    The world says what may go wrong (**`core/faults`**) and what must hold
-//!    (**`core/properties`**).
-//! 3. `check/search.rs` starts **`core/engine`**, which visits every state, level by level. The
+//!    (**`core/properties`**, and `core/worlds/linearizability.rs`).
+//! 3. `check/search.rs` starts **`core/engine`**. Its `workers.rs` goes from level to level, and
+//!    stops at a limit of states or of memory. Its `search.rs` expands one worker's states. The
 //!    states that it may skip, and the tests that this is sound, are in **`core/reductions`**.
-//! 4. For each state (**`core/states`**), **`core/steps`** defines the possible actions and their
-//!    results. It also has the fair schedule that tests progress, and the tests of determinism.
-//! 5. Most actions give one node an input. **`core/nodes`** calls the user's handler, with any
-//!    seeded bug, bound or clock around it. **`core/values`** holds and hashes the results.
+//! 4. For each state (**`core/states`**), `core/steps/transitions.rs` lists the possible actions,
+//!    and applies one. **`core/steps`** also has the quiet suffix, which is the fair schedule that
+//!    tests progress, and the inspector, which tests determinism.
+//! 5. Most actions concern one node. `core/nodes/node.rs` calls the user's handler, and keeps the
+//!    node's disk across a crash. The rest of **`core/nodes`** puts a seeded bug, a bound or a
+//!    clock around the handler. **`core/values`** holds and hashes the results.
 //! 6. **`check`** judges the outcome: `verdict.rs` compares it with the expected one, and
 //!    `vacuity.rs` refuses a world in which nothing happened. The result is a
-//!    [`Report`](check::Report).
-//! 7. **`traces`** describes the path to a violation, and `cli/verdict.rs` prints the report.
-//!    **`presentation`** has the Explorer, the playground and the JSON.
+//!    [`Report`](check::Report), which `cli/verdict.rs` prints.
+//! 7. **`traces`** describes the path to a violation as data, and reads a saved one. The crate in
+//!    `../drawing` lays it out: `text.rs` writes the text that is printed and saved, and `html.rs`
+//!    the diagram. **`presentation`** has the Explorer, the playground and the JSON.
 //!
 //! Three other searches can replace step 3. The crate in `stateright/` hands the same steps to
-//! stateright. **`core/oracles`** searches by brute force, to test the engine. `simulate` takes
-//! random runs (**`core/runs`**) of a larger copy of the world, from `check/random_runs.rs`.
+//! stateright. **`core/oracles`** searches by brute force, to test the engine. For `simulate`,
+//! `check/random_runs.rs` takes runs (**`core/runs`**) of a larger copy of the world. Their steps
+//! and faults are drawn in another crate, by `../simulation/machines/enlarged/walk.rs`.
 
 // Each of these modules imports only from those above it. A test in `tests/tidy` holds that.
 mod traces;

@@ -14,7 +14,8 @@ use crate::prelude::*;
 pub(super) const FREED: Promise = Promise {
     name: "expired keys are freed",
     meaning: "After a key's deadline, any later write removes that key at every running member.",
-    // A command on another key removes all of its rows, after any failure that Raft tolerates.
+    // Even a command on another key removes all rows of the expired key, after any failure that
+    // Raft tolerates.
 };
 pub(super) const FREED_UNDER_CUTS: Promise = Promise {
     name: "expired keys are freed while a cut lasts",

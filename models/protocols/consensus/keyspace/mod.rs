@@ -62,7 +62,7 @@ const DURABLE: Promise = Promise {
 const ONE_HOLDER: Promise = Promise {
     name: "a lock has one holder",
     meaning: "Of two clients that ask for a lock at the same time, at most one gets it.",
-    // The time is the real time.
+    // This is real time, and not that of the members' clocks.
 };
 
 /// The error of a clock from which on the other members do not confirm it.

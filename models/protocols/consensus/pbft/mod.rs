@@ -125,13 +125,13 @@ pub const MEMORY: Promise = Promise {
     name: "memory is bounded",
     meaning: "A replica stores no more requests, batches, votes and states than its settings \
         allow.",
-    // None is larger than they allow, and a stable checkpoint frees what led to it.
+    // No item is larger than the settings allow, and a stable checkpoint frees what led to it.
 };
 pub const SPARES_LINKS: Promise = Promise {
     name: "a primary does not flood its links",
     meaning: "A primary limits the bytes of its batches in flight, and rarely repeats a long \
         batch.",
-    // It does not repeat one each time that its resend timer fires.
+    // The primary does not repeat a long batch each time that its resend timer fires.
 };
 pub const NOT_DEPOSED: Promise = Promise {
     name: "no client deposes a correct primary",

@@ -94,7 +94,7 @@ pub(super) const ONCE: Promise = Promise {
     name: "a command has one result",
     meaning: "A command and its retries all get the same reply, unless its request id has \
         expired.",
-    // A reply then says so.
+    // If the id has expired, the reply says so.
 };
 pub(super) const ONE_MOMENT: Promise = Promise {
     name: "a command takes effect at one moment",

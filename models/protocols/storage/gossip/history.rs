@@ -18,7 +18,7 @@ use super::KEY;
 pub(super) const CLIENT_NOT_BACK: Promise = Promise {
     name: "reads of a client do not go back",
     meaning: "A client never gets an older value than before, whichever nodes it calls.",
-    // Gossip does not guarantee it.
+    // Gossip does not keep this promise.
 };
 pub(super) const EFFECTS_WIN: Promise = Promise {
     name: "effects win",

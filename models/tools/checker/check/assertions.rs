@@ -1,12 +1,12 @@
 //! Checks a world inside a `#[test]`.
 
-use crate::property::Promise;
 use quorate_checker_core::tooling::{AnyWorld, Enlargement};
 use quorate_drawing::{Counterexample, text};
 
 use crate::check::{Check, Report, Sampling, Settings};
 use crate::engine::ignore_progress;
 use crate::error::CheckError;
+use crate::property::Promise;
 use crate::traces::saved_trace::{self, Ending};
 
 const SIMULATED_SEEDS: u64 = 200;

@@ -4,6 +4,7 @@
 
 pub mod action;
 pub mod ghost;
+mod network_cut;
 pub mod state;
 pub(crate) mod symmetry_signature;
 pub(crate) mod transition_kind;

@@ -8,6 +8,7 @@ pub(crate) mod any_world;
 pub(crate) mod bounds_in_words;
 pub(crate) mod builder;
 pub mod calls;
+mod linearizability;
 pub mod picture;
 pub(crate) mod playground_calls;
 pub mod prefix;

@@ -87,7 +87,7 @@ pub mod prelude {
     pub use quorate_checker::error::CheckError;
     pub use quorate_checker::prefix::pattern;
     pub use quorate_checker::prelude::{
-        Assertions, Check, Cut, Main, Network, observed, of_clients, of_nodes,
+        Assertions, Check, Cut, Main, Network, Promise, observed, of_clients, of_nodes,
     };
     pub use quorate_machine::{CallId, NodeId, NodeSet};
 

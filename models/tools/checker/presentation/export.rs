@@ -131,7 +131,7 @@ impl ListedWorld {
             crashes: world.faults.crashes,
             cuts: world.faults.cut_budget,
             byzantine: world.faults.byzantine.len(),
-            properties: properties.map(|it| named(it)).collect(),
+            properties: properties.map(named).collect(),
             bounds: match check.expected {
                 Expected::Unpinned | Expected::Holds(_) => world.bounds(),
                 Expected::Violates { .. } => Vec::new(),

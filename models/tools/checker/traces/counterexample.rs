@@ -65,7 +65,7 @@ pub fn describe(
         protocol: protocol.to_owned(),
         world: world.name().to_owned(),
         summary: world.summary().to_owned(),
-        property: property.map(|property| named(property)),
+        property: property.map(named),
         headline: headline(property, path.len(), source, cycle.is_some()),
         shortest: matches!(source, Source::Search | Source::Property),
         command: property.and_then(|it| command(protocol, world.name(), it.name, source)),

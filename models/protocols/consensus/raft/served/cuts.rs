@@ -31,7 +31,7 @@ pub(super) const FREED: Promise = Promise {
     name: "unanswered calls are freed",
     meaning: "While one link or node is cut off, every member eventually frees the state of its \
         calls.",
-    // This holds even if it cannot reach a leader.
+    // This holds even for a member that cannot reach a leader.
 };
 
 /// The time for which a leader must stay in office. This is three times the longest timeout that

@@ -4,8 +4,9 @@
 //!
 //! - [`quiet_suffix`] answers it whether a `recovers` property holds in a state.
 //! - [`cycles`] checks `eventually`, after the search, on the whole state graph.
-//! - [`dropped`] checks, in a search of its own, that the world drops only messages that no longer
-//!   matter.
+//! - [`obsolescence_audit`] checks, in a search of its own, that the world drops only messages that
+//!   no longer matter.
+//! - [`symmetry_audit`] checks that the properties treat symmetric nodes alike.
 
 pub(super) mod cycles;
 pub(super) mod evaluator;

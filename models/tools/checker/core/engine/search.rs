@@ -9,7 +9,7 @@
 //!
 //! Begin with [`Search`], in this file.
 //!
-//! - [`retrace`] walks back from a violation to find a shortest trace.
+//! - [`traces`] walks back from a violation to find a shortest trace.
 //! - [`subsumer`], [`antichains`] and [`backlog`] serve a search by subsumption.
 //! - [`partition`] decides which process owns a state, if there are several.
 

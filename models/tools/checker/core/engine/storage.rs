@@ -2,8 +2,8 @@
 //!
 //! Begin with [`numbers`], which defines state vectors and fingerprints.
 //!
-//! - [`interned`] gives each distinct value a small number, and [`memo`] remembers results that are
-//!   keyed by such numbers.
+//! - [`interning`] gives each distinct value a small number, and [`memo`] remembers results that
+//!   are keyed by such numbers.
 //! - [`table`] is the set of visited states.
 //! - [`level`] packs the states that wait to be expanded, and spills them to disk.
 //! - [`state_vectors`] keeps whole states, for the searches that cannot rely on fingerprints.

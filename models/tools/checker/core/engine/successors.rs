@@ -6,10 +6,10 @@
 //!
 //! # Submodules
 //!
-//! This file holds the batch. To see how it is filled, begin with [`expand`].
+//! This file holds the batch. To see how it is filled, begin with [`expansion`].
 //!
 //! - [`moves`] lists the steps that one node can take.
-//! - [`expand`] applies those steps to a state, and [`queues`] does so on a network with queues.
+//! - [`expansion`] applies those steps to a state, and [`queues`] does so on a network with queues.
 //! - [`fusion`] defers invisible steps, in a world that asks for it.
 
 mod expansion;

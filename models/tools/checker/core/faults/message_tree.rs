@@ -3,6 +3,7 @@
 use quorate_machine::{NodeId, Value};
 use serde_content::Data;
 
+use crate::faults::message_shape::SIGNED_FIELDS;
 use crate::values::permutation::{Content, content, node_id};
 
 /// The positions of the parts of a `Signed`.
@@ -70,11 +71,15 @@ pub(super) fn parts_mut(value: &mut Content) -> Vec<&mut Content> {
 
 /// The author of `value`, if that is a `Signed`.
 pub(super) fn author(value: &Content) -> Option<NodeId> {
-    if matches!(value, Content::Struct(it) if it.name == "Signed") {
-        node_id(parts_of(value).get(AUTHOR)?)
-    } else {
-        None
-    }
+    let Content::Struct(it) = value else {
+        return None;
+    };
+    // A user may have a type of the same name.
+    let Data::Struct { fields } = &it.data else {
+        return None;
+    };
+    let has_its_fields = fields.iter().map(|(name, _)| name).eq(SIGNED_FIELDS);
+    (it.name == "Signed" && has_its_fields).then(|| node_id(&fields[AUTHOR].1))?
 }
 
 /// Calls `visit` with every `Signed` in `value` and its author, including those inside another.
@@ -85,5 +90,19 @@ pub(crate) fn each_signed<'a>(value: &'a Content, visit: &mut dyn FnMut(NodeId, 
     }
     for part in parts_of(value) {
         each_signed(part, visit);
+    }
+}
+
+/// The signatures in `value` that stand outside a `Signed`, as in a compact certificate.
+pub(crate) fn bare_signatures(value: &Content) -> Vec<&Content> {
+    if matches!(value, Content::Struct(it) if it.name == "Signature") {
+        vec![value]
+    } else if author(value).is_some() {
+        bare_signatures(parts_of(value)[STATEMENT])
+    } else {
+        parts_of(value)
+            .into_iter()
+            .flat_map(bare_signatures)
+            .collect()
     }
 }

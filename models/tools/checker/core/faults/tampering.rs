@@ -19,7 +19,7 @@ pub(super) type IsUnsigned = Arc<dyn Fn(&Content) -> bool + Send + Sync>;
 pub(crate) struct Tampering {
     tree: fn(&AnyValue) -> Content,
     decode: fn(&[u8]) -> Option<AnyValue>,
-    /// The conditions of [`Domains::never_signs`](crate::faults::derivation::Domains::never_signs).
+    /// The conditions of [`Domains::never_signs`](crate::world::Domains::never_signs).
     pub(crate) unsigned: Vec<IsUnsigned>,
     /// The forged messages of one run. A replay finds each step among the listed actions, so the
     /// world of a saved run lists these beside the messages of its forger.

@@ -1,7 +1,8 @@
-//! Type-erased nodes, and the computation of a node's step.
+//! The state of a node, and the computation of its step: a handler, a crash, or a restart from a
+//! disk that may have lost writes.
 //!
 //! The search and the printing of traces are not generic over the machine, so they are compiled
-//! only once. The code that is compiled for each machine is in this file: one step, equality,
+//! only once. This file has the code that is compiled for each machine: one step, equality,
 //! hashing and printing.
 
 use std::any::Any;

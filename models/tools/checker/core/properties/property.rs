@@ -13,10 +13,10 @@ use std::marker::PhantomData;
 use std::sync::Arc;
 use std::time::Duration;
 
-pub use crate::properties::promise::{Promise, Violations};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::nodes::node::NodeState;
+pub use crate::properties::promise::{Promise, Violations};
 pub(crate) use crate::properties::property::any_property::{
     Condition, NewCall, Pairs, Plan, Property, Scope, Steadiness, precondition_of,
 };

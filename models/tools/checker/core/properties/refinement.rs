@@ -12,13 +12,13 @@
 
 use std::sync::Arc;
 
-use crate::properties::promise::Promise;
 pub use quorate_drawing::{BrokenRule, Refusal};
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::error::CheckError;
 use crate::nodes::clocks::{Timed, TimedEvent, Timing};
 use crate::nodes::variant::Variant;
+use crate::properties::promise::Promise;
 #[cfg(doc)]
 use crate::worlds::World;
 

@@ -17,10 +17,10 @@
 //! also [need a narrow scope](World::fuse_invisible_steps). A condition cannot read beyond its
 //! scope, since it gets nothing else.
 
-use crate::properties::promise::Promise;
 use quorate_machine::Machine;
 
 use crate::nodes::node::NodeState;
+use crate::properties::promise::Promise;
 use crate::properties::property::Condition;
 use crate::properties::property::any_property::NamedCondition;
 use crate::states::ghost::Ghost;

@@ -1,11 +1,9 @@
 //! Actions: the single steps of a world.
 
-use std::fmt;
-
-use quorate_machine::{NodeId, NodeSet};
+use quorate_machine::NodeId;
 
 use crate::nodes::input::{AnyEnvelope, Notice};
-use crate::values::permutation::Permutation;
+pub use crate::states::network_cut::Cut;
 use crate::values::value::{AnyValue, Shared};
 
 /// One step of a world. The adversary chooses among those that are possible.
@@ -151,169 +149,6 @@ impl Action {
     }
 }
 
-/// A partition of the network.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub enum Cut {
-    /// No message passes between these nodes and the others, in either direction.
-    Split(NodeSet),
-    /// Messages from these nodes to the others are lost. Messages in the other direction arrive.
-    Mute(NodeSet),
-    /// No message passes between this node and the others, in either direction.
-    Isolate(NodeId),
-    /// Two sides cannot reach each other, but both can exchange messages with one bridge node.
-    Bridge {
-        /// The nodes of one side. All remaining nodes, except the bridge, form the other side.
-        side: NodeSet,
-        /// The node that both sides reach.
-        bridge: NodeId,
-    },
-    /// This node receives nothing, but what it sends arrives.
-    Deaf(NodeId),
-    /// These two nodes do not reach each other. Both reach all other nodes.
-    Link(NodeId, NodeId),
-    /// One direction of one link is down.
-    OneWay {
-        /// The node whose messages are lost.
-        from: NodeId,
-        /// The node that does not receive them.
-        to: NodeId,
-    },
-}
-
-impl Cut {
-    /// True if nothing gets from `from` to `to`.
-    pub fn blocks(&self, from: NodeId, to: NodeId) -> bool {
-        match self {
-            Self::Split(side) => side.contains(from) != side.contains(to),
-            Self::Mute(side) => side.contains(from) && !side.contains(to),
-            Self::Isolate(node) => (from == *node) != (to == *node),
-            Self::Bridge { side, bridge } => {
-                from != *bridge && to != *bridge && side.contains(from) != side.contains(to)
-            }
-            Self::Deaf(node) => to == *node && from != *node,
-            Self::Link(one, other) => [(*one, *other), (*other, *one)].contains(&(from, to)),
-            Self::OneWay {
-                from: sender,
-                to: receiver,
-            } => from == *sender && to == *receiver,
-        }
-    }
-
-    /// True if messages get through between the two nodes in both directions.
-    pub fn connects(&self, one: NodeId, other: NodeId) -> bool {
-        !self.blocks(one, other) && !self.blocks(other, one)
-    }
-
-    /// The `members` that are [connected](Cut::connects) to a majority of `members`, counting
-    /// themselves. These are the nodes that could lead, or gather a quorum.
-    pub fn with_majority(&self, members: NodeSet) -> NodeSet {
-        let has_majority = |node: &NodeId| {
-            let connected = members.iter().filter(|other| self.connects(*node, *other));
-            connected.count() >= members.majority()
-        };
-        members.iter().filter(has_majority).collect()
-    }
-
-    /// The members [with a majority](Cut::with_majority) that are also connected to every other
-    /// member with a majority. Whichever node leads, these nodes can follow it.
-    ///
-    /// ```
-    /// # use quorate_checker::prelude::*;
-    /// let [a, b, c] = [0, 1, 2].map(NodeId);
-    /// let members = NodeSet::first(3);
-    /// assert_eq!(Cut::Link(a, b).with_majority(members), members);
-    /// assert_eq!(Cut::Link(a, b).well_connected(members), NodeSet::from_iter([c]));
-    /// assert_eq!(Cut::Deaf(a).well_connected(members), NodeSet::from_iter([b, c]));
-    /// ```
-    pub fn well_connected(&self, members: NodeSet) -> NodeSet {
-        let able = self.with_majority(members);
-        let reaches_all = |node: &NodeId| able.iter().all(|other| self.connects(*node, other));
-        able.iter().filter(reaches_all).collect()
-    }
-
-    /// Lists every cut that affects a single link or a single node among `nodes`: each link down,
-    /// each direction of a link down, and each node deaf, mute or cut off. Three nodes have 18 such
-    /// cuts, and five have 45. The list is meant for
-    /// [`World::tolerates_cuts`](crate::world::World::tolerates_cuts).
-    pub fn partial(nodes: NodeSet) -> Vec<Self> {
-        let mut cuts = Vec::new();
-        for node in nodes {
-            cuts.push(Self::Deaf(node));
-            cuts.push(Self::Mute(NodeSet::from_iter([node])));
-            cuts.push(Self::Isolate(node));
-        }
-        for from in nodes {
-            for to in nodes.iter().filter(|to| *to != from) {
-                cuts.push(Self::OneWay { from, to });
-                if from < to {
-                    cuts.push(Self::Link(from, to));
-                }
-            }
-        }
-        cuts
-    }
-
-    /// Lists every [`Cut::Isolate`], [`Cut::Split`], [`Cut::Mute`] and [`Cut::Bridge`] of `count`
-    /// nodes, for a world that lets the adversary choose the partition. Naming either side of a
-    /// split or a bridge gives the same partition, so only one of the two is listed. A split with a
-    /// single node on one side is listed as `Isolate`.
-    ///
-    /// Fewer than two nodes have no cuts. More than 16 have millions, and get an empty list too,
-    /// which [`World::cuts`](crate::world::World::cuts) refuses.
-    pub fn all(count: u64) -> Vec<Self> {
-        if !(2..=16).contains(&count) {
-            return Vec::new();
-        }
-        let sides = |sizes: std::ops::RangeInclusive<usize>| {
-            (1..(1_u64 << count) - 1)
-                .map(move |bits| {
-                    (0..count)
-                        .map(NodeId)
-                        .filter(|n| bits >> n.0 & 1 == 1)
-                        .collect()
-                })
-                .filter(move |side: &NodeSet| sizes.contains(&side.len()))
-        };
-        let members = usize::try_from(count).unwrap_or(usize::MAX);
-        // To isolate either of two nodes is the same cut.
-        let isolated = if count == 2 { 1 } else { count };
-        let mut cuts: Vec<Self> = (0..isolated).map(|n| Self::Isolate(NodeId(n))).collect();
-        let canonical = |side: &NodeSet| side.contains(NodeId(0));
-        cuts.extend(
-            sides(2..=members.saturating_sub(2))
-                .filter(canonical)
-                .map(Self::Split),
-        );
-        cuts.extend(sides(1..=members - 1).map(Self::Mute));
-        for bridge in (0..count).map(NodeId) {
-            let first = NodeId(u64::from(bridge.0 == 0));
-            let halves = sides(1..=members.saturating_sub(2))
-                .filter(|side| side.contains(first) && !side.contains(bridge));
-            cuts.extend(halves.map(|side| Self::Bridge { side, bridge }));
-        }
-        cuts
-    }
-}
-
-impl fmt::Display for Cut {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Split(side) => write!(f, "{side} and the others are cut off from each other"),
-            Self::Mute(side) => write!(f, "the others receive nothing from {side}"),
-            Self::Isolate(node) => write!(f, "{node} is cut off"),
-            Self::Bridge { side, bridge } => {
-                write!(
-                    f,
-                    "{side} and the others reach each other through {bridge} alone"
-                )
-            }
-            Self::Deaf(node) => write!(f, "{node} receives nothing"),
-            Self::Link(one, other) => write!(f, "{one} and {other} do not reach each other"),
-            Self::OneWay { from, to } => write!(f, "{to} receives nothing from {from}"),
-        }
-    }
-}
-
 impl Action {
     /// Describes the action in a sentence without a full stop. `cuts` is the world's list of cuts,
     /// into which [`Action::Cut`] is an index.
@@ -360,20 +195,5 @@ impl Action {
             }
             Self::Choosing { action, .. } => action.sentence(cuts) + &self.choosing_clause(),
         }
-    }
-}
-
-impl Permutation {
-    /// Permutes the nodes of `cut`, and returns the index of the result among `cuts`, if it is
-    /// there.
-    pub(crate) fn find_cut(&self, cuts: &[Cut], cut: &Cut) -> Option<usize> {
-        let all = NodeSet::first(self.len());
-        cuts.iter().position(|other| {
-            all.iter().all(|from| {
-                let agrees =
-                    |to| cut.blocks(from, to) == other.blocks(self.node(from), self.node(to));
-                all.iter().all(agrees)
-            })
-        })
     }
 }

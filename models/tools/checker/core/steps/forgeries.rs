@@ -3,7 +3,9 @@
 
 use quorate_machine::Signature;
 
-use crate::faults::message_tree::{SIGNATURE, STATEMENT, decode, each_signed, parts_of};
+use crate::faults::message_tree::{
+    SIGNATURE, STATEMENT, bare_signatures, decode, each_signed, parts_of,
+};
 use crate::faults::tampering::Tampering;
 use crate::states::action::Action;
 use crate::states::state::{AnyEnvelope, AnyNode, WorldState};
@@ -32,7 +34,8 @@ impl AnyWorld {
             && state.node(forged.to).is_some_and(AnyNode::is_up)
             && state.environment.is_running()
             && !self.is_cut_off(state, forged);
-        each_signed(&tampering.tree(&forged.message), &mut |by, signed| {
+        let tree = tampering.tree(&forged.message);
+        each_signed(&tree, &mut |by, signed| {
             is_possible = is_possible
                 && if byzantine.contains(by) {
                     let statement = parts_of(signed)[STATEMENT];
@@ -41,7 +44,9 @@ impl AnyWorld {
                     self.has_received(tampering, state, signature_of(signed))
                 };
         });
-        is_possible
+        // A bare signature names no author, so it cannot be known as the node's own.
+        let mut bare = bare_signatures(&tree).into_iter();
+        is_possible && bare.all(|it| self.has_received(tampering, state, identity(it)))
     }
 
     /// True if a message with this signature has been sent to some Byzantine node.
@@ -50,8 +55,9 @@ impl AnyWorld {
         let mut received = network.filter(|sent| self.faults.byzantine.contains(sent.to));
         received.any(|sent| {
             let signatures = || {
-                let mut all = Vec::new();
-                each_signed(&tampering.tree(&sent.message), &mut |_, signed| {
+                let tree = tampering.tree(&sent.message);
+                let mut all = Vec::from_iter(bare_signatures(&tree).into_iter().map(identity));
+                each_signed(&tree, &mut |_, signed| {
                     all.push(signature_of(signed));
                 });
                 all
@@ -107,7 +113,11 @@ impl AnyWorld {
 
 /// Stands for the signature of a `Signed`, and so for its author and its statement.
 fn signature_of(signed: &Content) -> u64 {
-    fingerprint(&decode::<Signature>(parts_of(signed)[SIGNATURE]))
+    identity(parts_of(signed)[SIGNATURE])
+}
+
+fn identity(signature: &Content) -> u64 {
+    fingerprint(&decode::<Signature>(signature))
 }
 
 /// The distinct messages that Byzantine nodes send on a path.

@@ -15,8 +15,8 @@ impl Rng {
         Self(seed)
     }
 
-    /// The generator of a run. Those of [`Rng::new`] make related choices for neighbouring seeds,
-    /// so a hundred runs in a row could all lack some combination. The seed is mixed as in
+    /// The generator of a run. Generators from [`Rng::new`] make related choices for neighbouring
+    /// seeds, so a hundred runs in a row could all lack some combination. The seed is mixed as in
     /// `SplitMix64`.
     pub fn of_run(seed: u64) -> Self {
         let mut state = seed.wrapping_add(0x9e37_79b9_7f4a_7c15);

@@ -7,7 +7,6 @@ use std::fmt;
 use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 
-use crate::properties::promise::Promise;
 use quorate_machine::encoding::Unencodable;
 use quorate_machine::{Machine, NodeId, NodeSet};
 
@@ -15,6 +14,7 @@ use crate::faults::budget::Faults;
 use crate::nodes::byte_machine::EncodedMachine;
 use crate::nodes::node::{AnyMachine, AnyNode};
 use crate::nodes::suspension::{Part, without};
+use crate::properties::promise::Promise;
 use crate::properties::property::{Condition, Kind, Plan, Property, Scope};
 use crate::properties::refinement::REFINES;
 use crate::states::ghost::AnyGhost;

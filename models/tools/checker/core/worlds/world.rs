@@ -7,7 +7,7 @@
 //! | network | lose, repeat and reorder messages, unless the world has a kinder [`Network`](crate::Network) |
 //! | crash | stop nodes and restart them from their disks; a budget over all nodes and time |
 //! | amnesia | lose any number of the last acknowledged writes at a restart |
-//! | partition | cut links and heal them: [`Cut`](action::Cut) |
+//! | partition | cut links and heal them: [`Cut`](crate::action::Cut) |
 //! | Byzantine | control some nodes, which send whatever their [`Byzantine`] can forge, to whomever |
 //!
 //! Two terms recur below. A *ghost* is a history variable: a record of past calls and events that
@@ -49,8 +49,8 @@ pub use crate::worlds::random_calls::Draw;
 ///
 /// The methods that build a world are grouped by subject: [clients](#clients), [faults](#faults),
 /// [safety](#safety), [refinement](#refinement), [progress](#progress), [bounds](#bounds),
-/// [calls and answers](#calls-and-answers), [random calls](#random-calls),
-/// [reductions](#reductions) and [seeded bugs](#seeded-bugs).
+/// [calls and answers](#calls-and-answers), [linearizability](#linearizability), [random
+/// calls](#random-calls), [reductions](#reductions) and [seeded bugs](#seeded-bugs).
 ///
 /// No method of the builder panics. A mistake, such as two properties with one name, is reported
 /// when the world is checked: see [`AnyWorld::validate`].

@@ -81,7 +81,7 @@ fn world(cluster: Cluster<Pair>) -> LogWorld<Pair> {
     cluster.log_world("pair", TIMEOUT).crashes(0..2, 1)
 }
 
-fn assert_violates(cluster: Cluster<Pair>, property: &'static str) {
+fn assert_violates(cluster: Cluster<Pair>, property: Promise) {
     let report = world(cluster).only(&[property]).report().unwrap();
     assert_eq!(report.violated, [property]);
 }

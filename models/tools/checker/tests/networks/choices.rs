@@ -8,7 +8,7 @@ use crate::{RELIABLE, exhaust};
 
 state! {
     /// Each node keeps one number. The variant says when it chooses that number.
-    enum Rng {
+    enum Dice {
         /// When its timer fires, a node throws `a` below 3, then `b` below `a + 1`, and keeps
         /// `10 * (a + 1) + b`.
         Dependent,
@@ -23,7 +23,7 @@ state! {
     }
 }
 
-impl Protocol for Rng {
+impl Protocol for Dice {
     type Call = ();
     type Reply = ();
     type Message = ();
@@ -69,13 +69,13 @@ impl Protocol for Rng {
 
 #[test]
 fn a_step_is_one_transition_for_each_outcome() {
-    let outcome = exhaust(&World::of("rng", 1, Rng::Dependent));
+    let outcome = exhaust(&World::of("dice", 1, Dice::Dependent));
     assert_eq!((outcome.unique, outcome.generated), (1 + 6, 1 + 6));
 }
 
 #[test]
 fn a_trace_gives_the_outcomes() {
-    let world = World::of("rng", 1, Rng::Dependent)
+    let world = World::of("dice", 1, Dice::Dependent)
         .always("not 32", |it| it.durable_states().all(|(_, it)| *it != 32));
     let trace = world.report().unwrap().trace.unwrap();
     assert!(trace.contains("and `choose` returns 2, then 2"), "{trace}");
@@ -83,12 +83,12 @@ fn a_trace_gives_the_outcomes() {
 
 #[test]
 fn a_panic_after_one_outcome_is_found() {
-    World::of("rng", 1, Rng::Fragile).assert_violates(NO_PANIC);
+    World::of("dice", 1, Dice::Fragile).assert_violates(NO_PANIC);
 }
 
 #[test]
 fn no_property_sees_a_node_that_has_yet_to_choose_how_it_starts() {
-    let world = || World::of("rng", 2, Rng::AtStart).network(RELIABLE);
+    let world = || World::of("dice", 2, Dice::AtStart).network(RELIABLE);
     world()
         .always("both run", |it| it.running().count() == 2)
         .sometimes("they differ", |it| {
@@ -111,14 +111,14 @@ fn no_property_sees_a_node_that_has_yet_to_choose_how_it_starts() {
 
 #[test]
 fn a_prefix_names_its_outcomes() {
-    let world = || World::of("rng", 1, Rng::Dependent);
+    let world = || World::of("dice", 1, Dice::Dependent);
     let throws = fire(N0, pattern!(()));
     let error = world()
-        .begins_after("the generator are thrown", &[throws])
+        .begins_after("the dice are thrown", &[throws])
         .report()
         .unwrap_err();
     assert!(error.to_string().contains("add `.choosing(..)`"), "{error}");
-    let thrown = world().begins_after("the generator are thrown", &[throws.choosing(&[1, 0])]);
+    let thrown = world().begins_after("the dice are thrown", &[throws.choosing(&[1, 0])]);
     let number = thrown.view(&thrown.initial(), |it| {
         it.durable_states().map(|(_, it)| *it).sum::<usize>()
     });
@@ -126,17 +126,15 @@ fn a_prefix_names_its_outcomes() {
     let starts = [restart(N0).choosing(&[0]), restart(N1).choosing(&[1])];
     // Each node has received its own message or not.
     assert_eq!(
-        exhaust(
-            &World::of("rng", 2, Rng::AtStart).begins_after("the generator are thrown", &starts)
-        )
-        .unique,
+        exhaust(&World::of("dice", 2, Dice::AtStart).begins_after("the dice are thrown", &starts))
+            .unique,
         2 * 2
     );
 }
 
 #[test]
 fn a_quiet_suffix_varies_its_outcomes_and_the_verdict_says_so() {
-    let world = World::of("rng", 3, Rng::Gossip).recovers("all are marked", 50, |it| {
+    let world = World::of("dice", 3, Dice::Gossip).recovers("all are marked", 50, |it| {
         it.durable_states().all(|(_, it)| *it == 1)
     });
     let report = world.report().unwrap();
@@ -151,8 +149,8 @@ fn a_quiet_suffix_varies_its_outcomes_and_the_verdict_says_so() {
 
 #[test]
 fn too_many_outcomes_give_no_verdict() {
-    for (rng, reason) in [(Rng::Wide, "1024 outcomes"), (Rng::Endless, "16 times")] {
-        let error = World::of("rng", 1, rng).report().unwrap_err();
+    for (dice, reason) in [(Dice::Wide, "1024 outcomes"), (Dice::Endless, "16 times")] {
+        let error = World::of("dice", 1, dice).report().unwrap_err();
         assert!(error.to_string().contains(reason), "{error}");
     }
 }
@@ -160,13 +158,13 @@ fn too_many_outcomes_give_no_verdict() {
 #[test]
 #[should_panic(expected = "n0's timer fires")]
 fn a_test_of_a_refuted_world_fails_with_the_trace() {
-    World::of("rng", 1, Rng::Fragile).assert_holds();
+    World::of("dice", 1, Dice::Fragile).assert_holds();
 }
 
 #[test]
-#[should_panic(expected = "generator: ")]
+#[should_panic(expected = "dice: ")]
 fn a_test_of_a_bug_that_does_no_harm_fails() {
-    World::of("rng", 1, Rng::Dependent).assert_violates(NO_PANIC);
+    World::of("dice", 1, Dice::Dependent).assert_violates(NO_PANIC);
 }
 
 state! {

@@ -26,7 +26,7 @@ impl Cluster {
 
     fn step(mut self, case: &Case, node: NodeId, stimulus: Stimulus) -> Option<Self> {
         let reaction = case
-            .rng
+            .dice
             .react(node, case.nodes, self.disks[&node], stimulus);
         self.disks.insert(node, reaction.disk);
         self.timers.extend(reaction.sets_timer.then_some(node));

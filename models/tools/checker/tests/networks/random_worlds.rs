@@ -17,7 +17,7 @@ use crate::{RELIABLE, RESETTING, exhaust, oracle};
 state! {
     /// A protocol whose handlers are drawn from a seed. It treats all nodes alike. With `tosses`,
     /// some steps choose between two such handlers.
-    pub(crate) struct Rng { seed: u64, tosses: bool }
+    pub(crate) struct Dice { seed: u64, tosses: bool }
 }
 
 #[derive(Clone, Copy)]
@@ -33,7 +33,7 @@ pub(crate) struct Reaction {
     pub(crate) sets_timer: bool,
 }
 
-impl Rng {
+impl Dice {
     pub(crate) fn react(&self, me: NodeId, all: NodeSet, disk: u8, stimulus: Stimulus) -> Reaction {
         let (code, sender) = match stimulus {
             Stimulus::Start => (10, me),
@@ -59,11 +59,11 @@ impl Rng {
 
     fn run(&self, node: &mut Node<Self>, stimulus: Stimulus) {
         let tosses = self.tosses && fingerprint(&(self.seed, node.durable)).is_multiple_of(2);
-        let rng = Self {
+        let dice = Self {
             seed: self.seed + 5_000 * node.choose(if tosses { 2 } else { 1 }) as u64,
             tosses,
         };
-        let reaction = rng.react(node.id, node.members, node.durable, stimulus);
+        let reaction = dice.react(node.id, node.members, node.durable, stimulus);
         node.durable = reaction.disk;
         for (to, message) in reaction.sent {
             node.send(to, message);
@@ -74,7 +74,7 @@ impl Rng {
     }
 }
 
-impl Protocol for Rng {
+impl Protocol for Dice {
     type Call = ();
     type Reply = u8;
     type Message = u8;
@@ -102,7 +102,7 @@ impl Protocol for Rng {
 
 #[derive(Clone, Debug)]
 pub(crate) struct Case {
-    pub(crate) rng: Rng,
+    pub(crate) dice: Dice,
     pub(crate) nodes: NodeSet,
     pub(crate) network: Network,
     pub(crate) capacity: Option<u8>,
@@ -116,7 +116,7 @@ impl Case {
     fn new(seed: u64, network: Network) -> Self {
         let mut rng = Rng::with_seed(seed);
         Self {
-            rng: Rng {
+            dice: Dice {
                 seed,
                 tosses: false,
             },
@@ -140,8 +140,8 @@ impl Case {
     }
 
     /// The world without clients and properties.
-    pub(crate) fn world(&self) -> WorldOf<Rng> {
-        let world = World::of("rng", self.nodes.len(), self.rng.clone())
+    pub(crate) fn world(&self) -> WorldOf<Dice> {
+        let world = World::of("dice", self.nodes.len(), self.dice.clone())
             .except(RETURNS)
             .network(self.network)
             .crashes(self.nodes, self.crashes)
@@ -158,11 +158,11 @@ impl Case {
         }
     }
 
-    fn with_client(&self) -> WorldOf<Rng> {
+    fn with_client(&self) -> WorldOf<Dice> {
         self.world().client([()])
     }
 
-    fn with_safety(&self) -> WorldOf<Rng> {
+    fn with_safety(&self) -> WorldOf<Dice> {
         self.with_client().always("some disk is below 2", |it| {
             it.durable_states().any(|(_, durable)| *durable < 2)
         })
@@ -196,14 +196,14 @@ fn is_suitable(world: &AnyWorld) -> bool {
 
 /// The first `count` suitable cases on each network, half as many whose steps make choices, and, on
 /// ordered links, half as many whose nodes notice broken connections.
-fn cases(networks: &[Network], count: usize, make: fn(&Case) -> WorldOf<Rng>) -> Vec<Case> {
+fn cases(networks: &[Network], count: usize, make: fn(&Case) -> WorldOf<Dice>) -> Vec<Case> {
     let ordered = networks
         .iter()
         .filter(|it| matches!(it, Network::Ordered { .. }));
     let ordered: Vec<Network> = ordered.copied().collect();
     [
         varied_cases(networks, count, make, |_| {}),
-        varied_cases(networks, count / 2, make, |case| case.rng.tosses = true),
+        varied_cases(networks, count / 2, make, |case| case.dice.tosses = true),
         varied_cases(&ordered, count / 2, make, |case| case.notices = true),
     ]
     .concat()
@@ -213,7 +213,7 @@ fn cases(networks: &[Network], count: usize, make: fn(&Case) -> WorldOf<Rng>) ->
 fn varied_cases(
     networks: &[Network],
     count: usize,
-    make: fn(&Case) -> WorldOf<Rng>,
+    make: fn(&Case) -> WorldOf<Dice>,
     vary: fn(&mut Case),
 ) -> Vec<Case> {
     let of_network = |&network| {
@@ -230,7 +230,7 @@ fn varied_cases(
 }
 
 #[track_caller]
-fn assert_equals_brute_force(case: &Case, world: WorldOf<Rng>) -> Counts {
+fn assert_equals_brute_force(case: &Case, world: WorldOf<Dice>) -> Counts {
     world.validate().unwrap();
     let options = Options {
         blames_quiet_suffixes: true,
@@ -257,7 +257,7 @@ fn brute_force_and_stateright_agree_with_the_engine() {
     for case in cases(&NETWORKS, 25, Case::with_safety) {
         let counts = assert_equals_brute_force(&case, case.with_safety());
         let check = Check::holds(move || case.with_client());
-        let report = check.run_by_stateright("rng", &Settings::default(), &mut ignore_progress);
+        let report = check.run_by_stateright("dice", &Settings::default(), &mut ignore_progress);
         let report = report.unwrap();
         assert_eq!(
             (report.unique, report.generated),
@@ -380,7 +380,7 @@ fn several_workers_resume_from_a_checkpoint() {
 
 #[test]
 fn subsumption_and_fused_steps_keep_every_outcome() {
-    let tosses = |case: &mut Case| case.rng.tosses = true;
+    let tosses = |case: &mut Case| case.dice.tosses = true;
     for case in varied_cases(&NETWORKS[..1], 20, Case::with_safety, tosses) {
         let counts = subsumption::compare(&case.with_safety(), Subsumption::Always, 1).unwrap();
         assert!(counts.is_some(), "{case:?}");

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-use crate::properties::promise::Promise;
 use quorate_machine::{Machine, NodeId, NodeSet};
 
 use crate::nodes::input::AnyEnvelope;
 use crate::nodes::node::{AnyNode, NodeState};
 use crate::nodes::watchdog::{Code, Running};
+use crate::properties::promise::Promise;
 #[cfg(doc)]
 use crate::properties::property::QuietSuffix;
 use crate::properties::property::{Kind, Within};

@@ -146,7 +146,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// A world in which some timer never fires is a world about the runs without that timeout, and
     /// its goals and deadlines were chosen for those. So a random run, which lifts the bounds,
     /// checks the world's own progress properties only until such a timer has fired, and some runs
-    /// hold those timers back. Safety, and that every call returns, are checked in any case.
+    /// hold those timers back. Safety and the built-in [`RETURNS`](crate::calls::RETURNS) are
+    /// checked in any case.
     ///
     /// A [search by subsumption](crate::subsumption) may overlook a step of this kind if the step
     /// only sends messages that other steps also send.

@@ -3,10 +3,10 @@
 use std::marker::PhantomData;
 use std::sync::Arc;
 
-use crate::properties::promise::Promise;
 use quorate_machine::Machine;
 
 use crate::nodes::node::erase_machines;
+use crate::properties::promise::Promise;
 use crate::properties::property::{
     Condition, Kind, Plan, Property, QuietSuffix, Within, precondition_of,
 };

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use crate::properties::promise::Promise;
 use quorate_machine::{Machine, Value};
 
+use crate::properties::promise::Promise;
 use crate::properties::property::any_property::NamedCondition;
 use crate::properties::property::{Condition, Kind, Pairs, Property};
 use crate::properties::scope::Name;

@@ -1,0 +1,76 @@
+//! The property that the history of the clients' calls is linearizable.
+//!
+//! `calls.rs` records that history, and the crate `quorate-linearizability` searches for an order.
+
+use std::hash::Hash;
+use std::sync::Arc;
+
+use quorate_linearizability::{Limits, Verdict, check_function};
+use quorate_machine::Machine;
+
+use crate::properties::explanation::explain;
+use crate::properties::scope::observed;
+use crate::values::value::AnyValue;
+use crate::worlds::World;
+use crate::worlds::builder::work::Required;
+use crate::worlds::calls::{HistoryCheck, LINEARIZABLE, REPLIES, RecordsCalls};
+
+/// # Linearizability
+impl<M: Machine, G: RecordsCalls<M>> World<M, G> {
+    /// Requires the history to be linearizable: the replies must be those of a single object that
+    /// starts as `S::default()` and executes each call with `apply`, at some instant between the
+    /// call and its return (Herlihy and Wing, TOPLAS 12(3), 1990).
+    ///
+    /// Derive `Eq` and `Hash` for the object. If they ignore a field, a correct history may be
+    /// refuted.
+    ///
+    /// ```
+    /// # use quorate_checker::prelude::*;
+    /// # state! { enum Call { Put(u8), Get } }
+    /// # fn example<P: Protocol<Call = Call, Reply = u8>>(world: WorldOf<P>) -> WorldOf<P> {
+    /// // The object is a register that starts at 0. Each call returns the register's new value.
+    /// world.linearizable(|register: &mut u8, call| {
+    ///     if let Call::Put(value) = call {
+    ///         *register = value;
+    ///     }
+    ///     *register
+    /// })
+    /// # }
+    /// ```
+    #[must_use]
+    pub fn linearizable<S: Clone + Default + Eq + Hash>(
+        self,
+        apply: impl Fn(&mut S, G::Call) -> G::Reply + Send + Sync + 'static,
+    ) -> Self {
+        let check: HistoryCheck<G::StoredCall, G::StoredReply> =
+            Arc::new(move |operations, form, limits| {
+                let apply = |object: &mut S, call: &G::StoredCall| {
+                    form(G::store(apply(object, G::load(call))))
+                };
+                check_function(S::default(), apply, |_| (), operations, limits)
+            });
+        self.with(|world| world.specification = Some(Arc::new(Arc::clone(&check))))
+            .except(REPLIES)
+            .work(Required::Everywhere, observed(REPLIES), |world| {
+                let operations = world.ghost.calls().operations();
+                operations.iter().any(|one| one.reply.is_some())
+            })
+            .always(observed(LINEARIZABLE), move |world| {
+                let operations = world.ghost.calls().operations();
+                let replies: Vec<_> = operations
+                    .iter()
+                    .map(|one| one.reply.cloned().map(AnyValue::new))
+                    .collect();
+                let erased = operations
+                    .iter()
+                    .zip(&replies)
+                    .map(|(one, reply)| one.with(one.call, reply.as_ref()));
+                let erased: Vec<_> = erased.collect();
+                let verdict = check(&erased, AnyValue::new, Limits::default()).verdict();
+                if matches!(verdict, Verdict::Unknown(_)) {
+                    explain(|| "The history is too hard to decide, so it may be correct.".into());
+                }
+                verdict == Verdict::Valid
+            })
+    }
+}
