@@ -111,7 +111,7 @@ fn a_bug_that_needs_more_nodes_more_calls_and_a_coin_is_found_and_replayed() {
     let world = counter(5);
     world.assert_holds();
     let report = simulate(&world, &sampling(Some(9), None, 0..5_000)).unwrap();
-    assert_eq!(report.refuted, Some(LINEARIZABLE));
+    assert_eq!(report.refuted, Some(LINEARIZABLE.name));
     let text = report.trace.unwrap();
     assert!(
         text.starts_with("# test/counter+9-nodes-8-rounds"),

@@ -203,10 +203,15 @@ fn correct_counters() -> World<Counter, NoGhost> {
 fn a_panic_is_a_violation_with_a_trace() {
     let world = counters(2);
     let outcome = refute(&world);
-    assert_eq!(outcome.verdict, Verdict::Refuted { property: NO_PANIC });
+    assert_eq!(
+        outcome.verdict,
+        Verdict::Refuted {
+            property: NO_PANIC.name
+        }
+    );
     let path = outcome.trace.as_ref().expect("a violation has a trace");
     assert_eq!(path.len(), 3, "two timers, and the message of the second");
-    let page = page("counters", &world, NO_PANIC, path, Source::Search);
+    let page = page("counters", &world, NO_PANIC.name, path, Source::Search);
     assert!(page.contains("n1 panics: assertion"), "{page}");
     let (end, _) = replay(&world, path).pop().expect("a path has an end");
     let failure = end.environment.failure.expect("the panic is in the state");

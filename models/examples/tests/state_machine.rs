@@ -43,7 +43,7 @@ fn each_property_is_violated_by_some_mistake() {
     let run = |check: Check| check.run("text", &Settings::default(), &mut ignore_progress);
     for (world, property) in [
         (world(2, &[a(), Get]), None),
-        (world(1, &[a(), Clear, Get]), Some(LINEARIZABLE)),
+        (world(1, &[a(), Clear, Get]), Some(LINEARIZABLE.name)),
         (world(1, &[Get]), Some(TRANSFERS)),
     ] {
         let world = quorate::checker::tooling::AnyWorld::from(world);

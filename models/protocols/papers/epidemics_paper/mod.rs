@@ -105,13 +105,6 @@ fn death_certificate() -> Sites {
         .describe("a key is written and deleted, and nothing crashes")
 }
 
-fn two_updates() -> Sites {
-    let first = [update("x", "a")];
-    let second = [update("x", "b")];
-    world("two-updates", 2, &[(N0, &first), (N1, &second)])
-        .describe("two sites update one key, and nothing crashes")
-}
-
 fn deletion() -> Sites {
     world("deletion", 2, &[(N0, &[update("x", "a"), delete("x")])])
         .describe("a key is written and deleted, while old copies of it are on their way")
@@ -168,7 +161,6 @@ pub fn protocol() -> Suite {
             Check::holds(pull),
             Check::holds(crash),
             Check::holds_by_subsumption(death_certificate),
-            Check::holds_by_subsumption(two_updates),
             Check::holds_by_subsumption(deletion),
             Check::holds_by_subsumption(conflict),
             Check::holds_by_subsumption(overwrite),

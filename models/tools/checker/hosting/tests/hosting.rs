@@ -158,7 +158,7 @@ fn a_panic_or_an_error_is_a_counterexample_with_its_message() {
             .world("test")
             .report()
             .unwrap();
-        assert_eq!(report.refuted, Some(NO_PANIC));
+        assert_eq!(report.refuted, Some(NO_PANIC.name));
         assert!(report.trace.unwrap().contains("overheated"));
     }
 }
@@ -325,7 +325,7 @@ fn a_budget_limits_only_the_timers_that_match() {
 
 #[test]
 fn the_panic_of_a_timer_counts_only_within_its_budget() {
-    for (budget, refuted) in [(1, None), (2, Some(NO_PANIC))] {
+    for (budget, refuted) in [(1, None), (2, Some(NO_PANIC.name))] {
         let cluster = one_node(COMPLETE, |instance, _, io| {
             instance.hidden += 1;
             assert!(instance.hidden < 3, "the second timer");

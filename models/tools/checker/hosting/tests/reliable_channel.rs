@@ -129,7 +129,7 @@ fn the_correct_channel_has_every_property_even_with_equal_and_empty_messages() {
 #[test]
 fn without_sequence_numbers_messages_are_repeated_and_reordered() {
     for property in [channel::AT_MOST_ONCE, channel::IN_ORDER] {
-        let world = world(ends(Bug::NoSequenceCheck)).only(&[property]);
+        let world = world(ends(Bug::NoSequenceCheck)).only(&[property.name]);
         world.assert_violates(property);
     }
 }
@@ -223,7 +223,7 @@ fn halves_that_are_joined_as_they_arrive_are_refuted_at_any_size() {
             .client_at(NodeId(0), [Call::send(1, length)])
             .channel_world("halves", Order::AsSent, PERIOD)
             .network(Network::AtMostOnce)
-            .only(&[channel::INTEGRITY])
+            .only(&[channel::INTEGRITY.name])
             .assert_violates(channel::INTEGRITY);
     }
 }
@@ -328,7 +328,7 @@ fn a_close_that_is_only_drawn_is_checked() {
     crate::assert_all_work_succeeds(&with_own_draws(Bug::None));
     crate::assert_never_succeeds(&with_own_draws(Bug::IgnoresClose), channel::CLOSE_ARRIVES);
     let report = crate::simulate_briefly(&with_own_draws(Bug::ClosesAtOnce));
-    assert_eq!(report.refuted, Some(channel::CLOSE_COMES_LAST));
+    assert_eq!(report.refuted, Some(channel::CLOSE_COMES_LAST.name));
 }
 
 #[test]

@@ -82,7 +82,7 @@ fn world(cluster: Cluster<Pair>) -> LogWorld<Pair> {
 }
 
 fn assert_violates(cluster: Cluster<Pair>, property: Promise) {
-    let report = world(cluster).only(&[property]).report().unwrap();
+    let report = world(cluster).only(&[property.name]).report().unwrap();
     assert_eq!(report.violated, [property]);
 }
 

@@ -161,7 +161,7 @@ fn check(world: WorldOf<Register>) -> Report {
 fn a_client_retries_a_refused_call() {
     assert_eq!(check(write_and_read(Register::RefusesOnce)).mismatch, None);
     let report = check(write_and_read(Register::AcknowledgesRetry));
-    assert_eq!(report.refuted, Some(LINEARIZABLE));
+    assert_eq!(report.refuted, Some(LINEARIZABLE.name));
     let trace = report.trace.unwrap();
     assert!(
         trace.contains("2  client 0 retries at n0: Put(1)"),
@@ -172,7 +172,7 @@ fn a_client_retries_a_refused_call() {
 #[test]
 fn a_client_may_also_give_a_refused_call_up() {
     let report = check(write_and_read(Register::ExecutesRefused));
-    assert_eq!(report.refuted, Some(LINEARIZABLE));
+    assert_eq!(report.refuted, Some(LINEARIZABLE.name));
     assert!(!report.trace.unwrap().contains("retries"));
 }
 
@@ -234,7 +234,7 @@ fn safety_is_checked_under_a_lasting_cut() {
         .except(RETURNS)
         .serves_despite(vec![Cut::Link(N0, N1)], Duration::from_secs(5), Call::Get);
     let report = check(world);
-    assert_eq!(report.refuted, Some(LINEARIZABLE));
+    assert_eq!(report.refuted, Some(LINEARIZABLE.name));
     assert!(report.trace.unwrap().contains("do not reach each other"));
 }
 
@@ -371,7 +371,12 @@ fn every_search_names_the_safety_property_that_a_quiet_suffix_violates() {
                     without_trace,
                     ..Options::default()
                 };
-                let expected = (Verdict::Refuted { property }, vec![property]);
+                let expected = (
+                    Verdict::Refuted {
+                        property: property.name,
+                    },
+                    vec![property.name],
+                );
                 assert_eq!(violated(&world, options), expected);
             }
         }
@@ -380,7 +385,7 @@ fn every_search_names_the_safety_property_that_a_quiet_suffix_violates() {
         let mut sampling = Sampling::of(0..1_000);
         sampling.size.rounds = Some(1);
         let sampled = Check::holds(move || world.clone()).simulate("test", &sampling);
-        assert_eq!(sampled.unwrap().refuted, Some(property));
+        assert_eq!(sampled.unwrap().refuted, Some(property.name));
     }
 }
 
@@ -487,7 +492,7 @@ fn a_violation_that_the_search_can_reach_gets_its_own_trace() {
     let world =
         write_and_read(Register::AcknowledgesRetry).timers_fire_if("no timers", |_, ()| false);
     let report = world.report().unwrap();
-    assert_eq!(report.refuted, Some(LINEARIZABLE));
+    assert_eq!(report.refuted, Some(LINEARIZABLE.name));
     assert!(!report.trace.unwrap().contains("No further fault happens"));
     // Even a search that keeps going does not blame progress.
     assert_eq!(violated(&world, Options::default()).1, [LINEARIZABLE]);
@@ -496,7 +501,7 @@ fn a_violation_that_the_search_can_reach_gets_its_own_trace() {
 #[test]
 fn giving_up_is_no_tolerance() {
     let report = check(remote_read(Register::GivesUp).tolerates(0..3, 1));
-    assert_eq!(report.refuted, Some(TOLERATES));
+    assert_eq!(report.refuted, Some(TOLERATES.name));
     assert!(report.trace.unwrap().contains("a new client calls n1"));
     // A call may be given up, as long as a later attempt gets a reply.
     assert_eq!(
@@ -512,13 +517,13 @@ fn each_client_must_be_served_at_its_own_contacts() {
         .client_at(N1, [Call::Get])
         .client_at(N2, [Call::Get])
         .tolerates(N1, 1);
-    assert_eq!(check(world).refuted, Some(TOLERATES));
+    assert_eq!(check(world).refuted, Some(TOLERATES.name));
 }
 
 #[test]
 fn a_choice_of_properties_hides_no_panic() {
-    let world = write_and_read(Register::Panics).only(&[LINEARIZABLE]);
-    assert_eq!(check(world).refuted, Some(NO_PANIC));
+    let world = write_and_read(Register::Panics).only(&[LINEARIZABLE.name]);
+    assert_eq!(check(world).refuted, Some(NO_PANIC.name));
 }
 
 #[test]
@@ -576,7 +581,7 @@ fn a_verdict_names_each_goal_filter_and_attacker_without_an_effect() {
             world.fires_only_in_quiet_suffix("retries", move |()| acts)
         }),
         ("the assumption \"no reply\"", |world, acts| {
-            let world = world.only(&[LINEARIZABLE]);
+            let world = world.only(&[LINEARIZABLE.name]);
             world.assuming("no reply", move |calls| !acts || !calls.has_reply(1))
         }),
         ("the Byzantine node n2", |world, acts| {

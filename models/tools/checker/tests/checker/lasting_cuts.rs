@@ -116,7 +116,7 @@ fn a_majority_serves_under_every_partial_cut_and_a_quorum_of_all_does_not() {
     assert_eq!(under_cuts(2).unwrap().refuted, None);
     assert_eq!(check(world(3, false)).unwrap().refuted, None);
     let report = under_cuts(3).unwrap();
-    assert_eq!(report.refuted, Some(SERVES_WHILE_CUT));
+    assert_eq!(report.refuted, Some(SERVES_WHILE_CUT.name));
     let trace = report.trace.unwrap();
     assert!(
         trace.contains("From here on, n0 receives nothing."),
@@ -306,7 +306,10 @@ fn each_of_several_new_calls_must_be_served() {
     assert_eq!(calling(&[1, 2]).unwrap().refuted, None);
     // The isolated node cannot serve, wherever its call stands in the list.
     for nodes in [[0, 1, 2], [1, 0, 2], [1, 2, 0]] {
-        assert_eq!(calling(&nodes).unwrap().refuted, Some(SERVES_WHILE_CUT));
+        assert_eq!(
+            calling(&nodes).unwrap().refuted,
+            Some(SERVES_WHILE_CUT.name)
+        );
     }
 }
 
@@ -342,9 +345,9 @@ fn a_seeded_bug_reaches_the_machines_of_quiet_suffixes() {
         world(2, false)
             .bounded_by("the search has the correct machines")
             .quiet_suffix_machines(machines)
-            .only(&[RETURNS])
+            .only(&[RETURNS.name])
     };
     assert_eq!(check(correct()).unwrap().refuted, None);
     let buggy = correct().with_bug(NeverAnswers);
-    assert_eq!(check(buggy).unwrap().refuted, Some(RETURNS));
+    assert_eq!(check(buggy).unwrap().refuted, Some(RETURNS.name));
 }

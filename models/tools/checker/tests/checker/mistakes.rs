@@ -463,7 +463,7 @@ fn a_panic_is_no_lack_of_progress_and_a_quiet_suffix_takes_any_delay() {
             .unwrap()
     };
     assert!(mismatch(Mistake::PanickingTimer).starts_with("\"no machine panics\" is violated"));
-    assert!(mismatch(Mistake::HugeDelay).contains(RETURNS));
+    assert!(mismatch(Mistake::HugeDelay).contains(RETURNS.name));
 }
 
 #[test]
@@ -666,7 +666,10 @@ fn a_failure_at_the_first_boot_is_not_hidden_by_the_next_boot() {
         still_holds: true,
     });
     let world = World::new("invariants", machines.into(), NoGhost).client([()]);
-    assert_eq!(run(&check_of(world), 1).unwrap().refuted, Some(INVARIANTS));
+    assert_eq!(
+        run(&check_of(world), 1).unwrap().refuted,
+        Some(INVARIANTS.name)
+    );
 }
 
 #[derive(Clone, Debug)]

@@ -176,9 +176,9 @@ fn safety_comes_before_progress() {
     let held_back = lock(Lock::PanicsAtRetry).timers_fire_if("no retries", |_, ()| false);
     for (world, worst) in [
         (lock(Lock::GrantsAllOnce), EXCLUSION),
-        (lock(Lock::PanicsOnce), NO_PANIC),
-        (lock(Lock::PanicsAtRetry), NO_PANIC),
-        (held_back, NO_PANIC),
+        (lock(Lock::PanicsOnce), NO_PANIC.name),
+        (lock(Lock::PanicsAtRetry), NO_PANIC.name),
+        (held_back, NO_PANIC.name),
     ] {
         for report in both(world.clone()) {
             let report = report.unwrap();
@@ -187,14 +187,14 @@ fn safety_comes_before_progress() {
         }
     }
     let report = lock(Lock::GrantsAllOnce).report().unwrap();
-    assert_eq!(report.violated, [EXCLUSION, RETURNS]);
+    assert_eq!(report.violated, [EXCLUSION, RETURNS.name]);
 }
 
 #[test]
 fn a_protocol_that_relies_on_the_order_of_call_ids_fails() {
     let world = lock(Lock::OrdersCalls);
     let [searched, sampled] = both(world.clone()).map(Result::unwrap);
-    assert_eq!([searched.refuted, sampled.refuted], [Some(RETURNS); 2]);
+    assert_eq!([searched.refuted, sampled.refuted], [Some(RETURNS.name); 2]);
     assert!(searched.mismatch.as_ref().unwrap().contains("descend"));
     assert_replays(&world, &searched);
 }
@@ -234,7 +234,7 @@ fn the_verdict_does_not_depend_on_the_order_in_which_clients_are_declared() {
                 *is_set |= is_write;
                 *is_set
             });
-        assert_eq!(world.report().unwrap().refuted, Some(LINEARIZABLE));
+        assert_eq!(world.report().unwrap().refuted, Some(LINEARIZABLE.name));
     }
 }
 
@@ -429,5 +429,5 @@ fn a_new_node_may_fail_if_each_old_one_may() {
     let world = world.tolerates(0..3, 1);
     world.assert_holds();
     let report = simulate_at(&world, with_nodes(5), 100).unwrap();
-    assert_eq!(report.refuted, Some(TOLERATES));
+    assert_eq!(report.refuted, Some(TOLERATES.name));
 }

@@ -121,20 +121,26 @@ fn each_property_is_violated_by_some_bug() {
     let anywhere = || World::of("echo", 2, Echo::RefusesAtN1).client([(), ()]);
     for (world, property) in [
         (world(Echo::Correct).linearizable(|(): &mut (), ()| 0), None),
-        (world(Echo::Correct).linearizable(count), Some(LINEARIZABLE)),
+        (
+            world(Echo::Correct).linearizable(count),
+            Some(LINEARIZABLE.name),
+        ),
         (world(Echo::Correct).tolerates(NodeId(1), 1), None),
-        (world(Echo::Correct).tolerates(0..2, 1), Some(TOLERATES)),
-        (world(Echo::RepliesTwice), Some(RETURNS_ONCE)),
-        (world(Echo::RepliesElsewhere), Some(RETURNS_ONCE)),
-        (world(Echo::Refuses), Some(RETURNS)),
+        (
+            world(Echo::Correct).tolerates(0..2, 1),
+            Some(TOLERATES.name),
+        ),
+        (world(Echo::RepliesTwice), Some(RETURNS_ONCE.name)),
+        (world(Echo::RepliesElsewhere), Some(RETURNS_ONCE.name)),
+        (world(Echo::Refuses), Some(RETURNS.name)),
         (world(Echo::RefusesAtFirst), None),
         (anywhere(), None),
-        (anywhere().tolerates(0..2, 1), Some(TOLERATES)),
+        (anywhere().tolerates(0..2, 1), Some(TOLERATES.name)),
         (
             anywhere().client_at(NodeId(1), [()]).except(RETURNS),
             Some("() [call 3] gets a reply"),
         ),
-        (world(Echo::AsksOnce), Some(RETURNS)),
+        (world(Echo::AsksOnce), Some(RETURNS.name)),
     ] {
         assert_eq!(check(world).unwrap().refuted, property);
     }
@@ -314,9 +320,9 @@ fn a_search_that_keeps_going_names_every_property_that_fails() {
     };
     assert_eq!(run(false).violated, ["n0 is never ready"]);
     assert!(run(false).unreached.is_empty());
-    assert_eq!(run(true).violated, ["n0 is never ready", RETURNS_ONCE]);
+    assert_eq!(run(true).violated, ["n0 is never ready", RETURNS_ONCE.name]);
     assert_eq!(run(true).unreached, ["a retry is counted"]);
-    let trace = check.trace_to("echo", RETURNS_ONCE).unwrap().unwrap();
+    let trace = check.trace_to("echo", RETURNS_ONCE.name).unwrap().unwrap();
     assert_eq!(trace.text.matches("n1 emits Reply(0) [call 1]").count(), 2);
 }
 
@@ -324,14 +330,14 @@ fn a_search_that_keeps_going_names_every_property_that_fails() {
 fn a_seeded_bug_needs_no_number_of_steps() {
     let run = |check: Check| check.run("echo", &Settings::default(), &mut ignore_progress);
     let violates = |property, echo| run(Check::violates(property, move || world(echo)));
-    let caught = violates(RETURNS_ONCE, Echo::RepliesTwice).unwrap();
+    let caught = violates(RETURNS_ONCE.name, Echo::RepliesTwice).unwrap();
     assert_eq!(caught.mismatch, None);
     assert_eq!(caught.counterexample.unwrap().steps.len(), 5);
-    let missed = violates(RETURNS_ONCE, Echo::Correct).unwrap();
+    let missed = violates(RETURNS_ONCE.name, Echo::Correct).unwrap();
     assert!(missed.mismatch.unwrap().contains("which holds"));
     let misspelled = violates("returns once", Echo::RepliesTwice).unwrap_err();
     assert!(
-        misspelled.to_string().contains(RETURNS_ONCE),
+        misspelled.to_string().contains(RETURNS_ONCE.name),
         "{misspelled}"
     );
 }
@@ -348,7 +354,7 @@ fn a_world_that_holds_has_traces_to_its_replies_and_to_each_sometimes() {
     );
     let example = check.trace_to("echo", "() [call 1] gets a reply").unwrap();
     assert_eq!(example.unwrap().data.steps.len(), 5);
-    assert!(check.trace_to("echo", RETURNS_ONCE).unwrap().is_none());
+    assert!(check.trace_to("echo", RETURNS_ONCE.name).unwrap().is_none());
 }
 
 #[test]
@@ -434,10 +440,10 @@ fn a_call_whose_outcome_is_unknown_may_take_effect_later_and_a_refused_one_may_n
                 *count += 1;
                 *count
             });
-        check(world.only(&[LINEARIZABLE, RETURNS_ONCE]))
+        check(world.only(&[LINEARIZABLE.name, RETURNS_ONCE.name]))
             .unwrap()
             .refuted
     };
     assert_eq!(refuted(true), None);
-    assert_eq!(refuted(false), Some(LINEARIZABLE));
+    assert_eq!(refuted(false), Some(LINEARIZABLE.name));
 }

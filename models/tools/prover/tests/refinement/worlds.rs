@@ -51,7 +51,7 @@ fn search(world: impl Into<AnyWorld>) -> Report {
 #[track_caller]
 fn violation(world: impl Into<AnyWorld>) -> String {
     let report = search(world);
-    assert_eq!(report.refuted, Some(REFINES), "{:?}", report.trace);
+    assert_eq!(report.refuted, Some(REFINES.name), "{:?}", report.trace);
     report.trace.expect("a violation has a trace")
 }
 
@@ -109,7 +109,7 @@ fn a_wrong_threshold_fails_by_the_axiom() {
 #[test]
 fn stateright_and_the_simulation_give_the_same_verdicts() {
     for election in BUGS.into_iter().chain([Election::Correct]) {
-        let expected = (election != Election::Correct).then_some(REFINES);
+        let expected = (election != Election::Correct).then_some(REFINES.name);
         let check = holds(world(election));
         let theirs =
             check.run_by_stateright("election", &Settings::default(), &mut ignore_progress);
