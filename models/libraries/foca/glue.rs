@@ -4,7 +4,7 @@
 use foca::{Codec, Config, Foca, Header, Member, PostcardCodec};
 use quorate_hosting::prelude::*;
 
-use super::environment::{Address, Generator, FocaNode, Notes, Runtime, Submitted, address};
+use super::environment::{Address, FocaNode, Generator, Notes, Runtime, Submitted, address};
 use super::{Leave, View};
 
 pub struct Glue {
@@ -30,7 +30,12 @@ impl Library for Glue {
         Ok((foca, notes))
     }
 
-    fn step(&self, instance: &mut Self::Instance, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+    fn step(
+        &self,
+        instance: &mut Self::Instance,
+        input: Input<Self>,
+        io: &mut Io<Self>,
+    ) -> Fallible {
         let (foca, notes) = instance;
         let result = match input {
             Input::Call(Leave) => foca.leave_cluster(Runtime(io, notes)),

@@ -59,7 +59,11 @@ impl Library for Glue {
     }
 
     fn step(&self, instance: &mut Instance, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
-        let (raft, store, runtime) = (instance.raft.clone(), instance.store.clone(), &mut instance.runtime);
+        let (raft, store, runtime) = (
+            instance.raft.clone(),
+            instance.store.clone(),
+            &mut instance.runtime,
+        );
         match input {
             Input::Call(call) => {
                 runtime.spawn(io, call_on(raft, store, call, self.reads_locally))?
@@ -131,7 +135,12 @@ fn finish_step(instance: &mut Instance, io: &mut Io<Glue>) -> Fallible {
     instance.runtime.advance(io, Duration::from_millis(5))?;
     set_timer_of_role(instance.raft.is_leader(), io);
     // After a fatal error, the library stops its tasks without a panic.
-    Ok(instance.raft.metrics().borrow_watched().running_state.clone()?)
+    Ok(instance
+        .raft
+        .metrics()
+        .borrow_watched()
+        .running_state
+        .clone()?)
 }
 
 /// By default the library allows several leaders in a term, and orders them by their ids.

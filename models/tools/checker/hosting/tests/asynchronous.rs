@@ -41,7 +41,12 @@ impl Library for Glue {
         Runtime::start(io, async |peers| Ok((peers, Shown::default())))
     }
 
-    fn step(&self, instance: &mut Self::Instance, input: Input<Self>, io: &mut Io<Self>) -> Fallible {
+    fn step(
+        &self,
+        instance: &mut Self::Instance,
+        input: Input<Self>,
+        io: &mut Io<Self>,
+    ) -> Fallible {
         let (runtime, (peers, shown)) = (&mut instance.0, instance.1.clone());
         match input {
             Input::Call(()) => runtime.spawn(io, (self.0)(peers, shown)),
@@ -56,7 +61,12 @@ impl Library for Glue {
         }
     }
 
-    fn on_disconnect(&self, instance: &mut Self::Instance, peer: NodeId, io: &mut Io<Self>) -> Fallible {
+    fn on_disconnect(
+        &self,
+        instance: &mut Self::Instance,
+        peer: NodeId,
+        io: &mut Io<Self>,
+    ) -> Fallible {
         instance.0.disconnect(io, peer)
     }
 
