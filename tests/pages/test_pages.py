@@ -2,6 +2,7 @@
 
 import contextlib
 import io
+import signal
 import sys
 import tempfile
 import unittest
@@ -10,6 +11,10 @@ from unittest import mock
 
 import run
 from page import BadPage, is_excerpt, steps_of
+
+# A shell starts a background job with SIGINT ignored, and the servers of these tests would inherit
+# that. They inherit no handler, so with one they can be stopped by Ctrl-C again.
+signal.signal(signal.SIGINT, signal.default_int_handler)
 
 SERVER = f"{sys.executable} -u -m http.server --bind 127.0.0.1 0"
 # A member is up while its file exists, and repeats what is typed.

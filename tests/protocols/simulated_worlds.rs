@@ -117,12 +117,18 @@ fn every_protocol_that_can_grow_keeps_its_promises_with_another_node() {
     let mut grown = Vec::new();
     let mut mistakes = Vec::new();
     for protocol in protocols_without_system() {
-        let first = &protocol.worlds[0];
-        let mut sampling = Sampling::of(SEEDS_WITH_ANOTHER_NODE);
-        sampling.size.nodes = Some(first.world().len() + 1);
-        if first.world().enlarged(sampling.size).is_ok() {
+        let first_that_grows = protocol.worlds.iter().find_map(|check| {
+            let mut sampling = Sampling::of(SEEDS_WITH_ANOTHER_NODE);
+            let world = check.world();
+            sampling.size.nodes = Some(world.len() + 1);
+            world
+                .enlarged(sampling.size)
+                .is_ok()
+                .then_some((check, sampling))
+        });
+        if let Some((check, sampling)) = first_that_grows {
             grown.push(protocol.name);
-            mistakes.extend(mistake(&protocol, first, sampling));
+            mistakes.extend(mistake(&protocol, check, sampling));
         }
     }
     assert!(mistakes.is_empty(), "{}", mistakes.join("\n\n"));
