@@ -63,21 +63,25 @@
 //! 2. **`core/worlds`** builds that check's world, by the methods in `builder`, and validates it.
 //!    The world says what may go wrong (**`core/faults`**) and what must hold
 //!    (**`core/properties`**, and `core/worlds/linearizability.rs`).
-//! 3. `check/search.rs` starts **`core/engine`**. Its `workers.rs` goes from level to level, and
-//!    stops at a limit of states or of memory. Its `search.rs` expands one worker's states. The
-//!    states that it may skip, and the tests that this is sound, are in **`core/reductions`**.
-//! 4. For each state (**`core/states`**), `core/steps/transitions.rs` lists the possible actions,
-//!    and applies one. **`core/steps`** also has the quiet suffix, which is the fair schedule that
-//!    tests progress, and the inspector, which tests determinism.
+//! 3. `check/search.rs` starts **`core/engine`**. Its `workers.rs` shares each level of the search
+//!    among threads, and stops at a limit. Its `search.rs` expands one worker's states, and
+//!    `storage/level.rs` spills those that wait to disk. The states that the engine may skip, and
+//!    the tests that this is sound, are in **`core/reductions`**.
+//! 4. For each state (**`core/states`**), `core/steps/transitions.rs` defines the possible actions
+//!    and their results. **`core/steps`** also has the quiet suffix, which is the fair schedule
+//!    that tests progress, and the inspector, which tests determinism. The engine's `successors`
+//!    and `properties` implement the same rules again for speed, so a change must be made in both.
 //! 5. Most actions concern one node. `core/nodes/node.rs` calls the user's handler, and keeps the
 //!    node's disk across a crash. The rest of **`core/nodes`** puts a seeded bug, a bound or a
 //!    clock around the handler. **`core/values`** holds and hashes the results.
 //! 6. **`check`** judges the outcome: `verdict.rs` compares it with the expected one, and
 //!    `vacuity.rs` refuses a world in which nothing happened. The result is a
 //!    [`Report`](check::Report), which `cli/verdict.rs` prints.
-//! 7. **`traces`** describes the path to a violation as data, and reads a saved one. The crate in
-//!    `../drawing` lays it out: `text.rs` writes the text that is printed and saved, and `html.rs`
-//!    the diagram. **`presentation`** has the Explorer, the playground and the JSON.
+//! 7. **`traces`** describes the path to a violation as data, and follows a saved one.
+//!    `core/steps/narration.rs` words each step. The crate in `../drawing` lays the path out:
+//!    `text.rs` has the format that is printed and saved, and `html.rs` the diagram.
+//!    **`presentation`** has the JSON, and the Explorer and the playground with their `.js` and
+//!    `.css` files.
 //!
 //! Three other searches can replace step 3. The crate in `stateright/` hands the same steps to
 //! stateright. **`core/oracles`** searches by brute force, to test the engine. For `simulate`,

@@ -7,10 +7,10 @@
 pub(crate) mod choices;
 pub(crate) mod connections;
 pub(crate) mod deviation;
-pub(crate) mod forgeries;
 pub(crate) mod inspector;
 pub(crate) mod narration;
 pub(crate) mod queues;
 pub mod quiet_suffix;
+pub(crate) mod random_forgeries;
 pub(crate) mod rerun;
 pub(crate) mod transitions;

@@ -11,11 +11,11 @@
 //!
 //! - [`traces`] walks back from a violation to find a shortest trace.
 //! - [`subsumer`], [`antichains`] and [`backlog`] serve a search by subsumption.
-//! - [`partition`] decides which process owns a state, if there are several.
+//! - [`process_ownership`] decides which process owns a state, if there are several.
 
 pub(super) mod antichains;
 pub(super) mod backlog;
-pub(super) mod partition;
+pub(super) mod process_ownership;
 pub(super) mod subsumer;
 mod traces;
 
@@ -28,7 +28,7 @@ use crate::engine::outcome::{Options, Subsumption, SubsumptionBug, Tally};
 use crate::engine::properties::evaluator::Evaluator;
 use crate::engine::search::antichains::Standing;
 use crate::engine::search::backlog::Backlog;
-use crate::engine::search::partition::Partition;
+use crate::engine::search::process_ownership::Partition;
 use crate::engine::search::subsumer::Subsumer;
 use crate::engine::space::Space;
 use crate::engine::space::symmetry::Symmetry;

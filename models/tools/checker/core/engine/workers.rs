@@ -3,7 +3,7 @@
 //! Each worker is an engine of its own, and the workers of a process share the set of visited keys.
 //! The worker that finds a state also expands it, because similar states then stay together and the
 //! worker's caches stay effective. A worker that runs out of states asks the others for some of
-//! theirs (see [`exchange`]). `search/partition.rs` divides the states among processes.
+//! theirs (see [`exchange`]). `search/process_ownership.rs` divides the states among processes.
 //!
 //! After each level the workers exchange their *tallies* (their counts and findings), and all reach
 //! the same decision on whether to continue. So counts, verdict and trace are the same for any
@@ -46,7 +46,7 @@ use crate::engine::coverage;
 use crate::engine::outcome::{Options, Progress, Stop, Subsumed, Tally, Watch};
 use crate::engine::search::Search;
 use crate::engine::search::antichains::Antichains;
-use crate::engine::search::partition::Partition;
+use crate::engine::search::process_ownership::Partition;
 use crate::engine::storage::table::{Key, Table, fingerprints_of};
 use crate::engine::workers::checkpoint::{Checkpoint, Kept};
 use crate::engine::workers::exchange::{Decoder, Encoder, Parcel};

@@ -1,8 +1,8 @@
 //! Byzantine nodes whose messages are derived from the protocol's message type.
 //!
 //! `message_shape.rs` finds out once how the type is composed, through its `Deserialize`. For each
-//! set of messages that a Byzantine node has received, `message_values.rs` then builds all values
-//! of that type from the bottom up, within the bounds in `domains.rs`.
+//! set of messages that a Byzantine node has received, `forgeable_messages.rs` then builds all
+//! values of that type from the bottom up, within the bounds in `domains.rs`.
 
 use std::collections::VecDeque;
 use std::sync::{Mutex, PoisonError};
@@ -14,9 +14,9 @@ use quorate_machine::{NodeId, NodeSet, Value};
 use crate::error::CheckError;
 use crate::faults::byzantine::Byzantine;
 use crate::faults::domains::Domains;
+use crate::faults::forgeable_messages::Builder;
 use crate::faults::message_shape::Shape;
 use crate::faults::message_tree::{decode, each_signed};
-use crate::faults::message_values::Builder;
 use crate::nodes::variant::Variant;
 use crate::states::state::Envelope;
 use crate::values::permutation::{Content, content};

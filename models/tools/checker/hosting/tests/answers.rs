@@ -150,7 +150,7 @@ impl Library for Register {
                 io.send(from, Message::Tell(id, instance.highest));
             }
             Input::Message(from, Message::Tell(id, told)) => {
-                self.on_tell(instance, from, id, told, io)
+                self.on_tell(instance, from, id, told, io);
             }
             Input::Timer(Timeout) => self.on_timeout(instance, io),
         }

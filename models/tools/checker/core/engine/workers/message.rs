@@ -10,7 +10,7 @@ use crate::error::SearchError;
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) enum Message {
     /// Asks which of these state fingerprints have not been visited yet. The receiver's process
-    /// owns them (see `search/partition.rs`).
+    /// owns them (see `search/process_ownership.rs`).
     Query(Vec<Key>),
     /// Answers the oldest unanswered `Query`, with the indices of the new keys.
     New(Vec<usize>),

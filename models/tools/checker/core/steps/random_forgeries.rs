@@ -56,7 +56,7 @@ impl AnyWorld {
         received.any(|sent| {
             let signatures = || {
                 let tree = tampering.tree(&sent.message);
-                let mut all = Vec::from_iter(bare_signatures(&tree).into_iter().map(identity));
+                let mut all: Vec<u64> = bare_signatures(&tree).into_iter().map(identity).collect();
                 each_signed(&tree, &mut |_, signed| {
                     all.push(signature_of(signed));
                 });
