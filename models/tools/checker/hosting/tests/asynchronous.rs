@@ -211,7 +211,7 @@ fn a_panic_of_a_detached_task_or_a_late_error_is_a_counterexample() {
     };
     for task in [panics, fails] {
         let report = shows(cluster(0, task), 0, &[0]).report().unwrap();
-        assert_eq!(report.refuted, Some(NO_PANIC));
+        assert_eq!(report.refuted, Some(NO_PANIC.name));
         assert!(report.trace.unwrap().contains("overheated"));
     }
 }
