@@ -196,7 +196,8 @@ fn server_layer(path: &Path) -> Option<usize> {
 
 /// Requires that each file of a crate is in one of its `layers`, and imports from no later one.
 /// `others` are the files that all layers share, and the folders that are no part of the crate.
-fn assert_layered(folder: &str, layers: &[&str], others: &[&str]) {
+/// Returns the number of imports from earlier layers, which shows that imports were found at all.
+fn assert_layered(folder: &str, layers: &[&str], others: &[&str]) -> usize {
     let mut downward = 0;
     for (path, text) in sources(folder) {
         let is_in = |other: &&str| path.starts_with(root().join(folder).join(other));
@@ -220,13 +221,14 @@ fn assert_layered(folder: &str, layers: &[&str], others: &[&str]) {
             downward += usize::from(other < own);
         }
     }
-    assert!(downward > 30, "imports are found");
+    downward
 }
 
 #[test]
 fn the_layers_of_the_server_use_only_those_below() {
     let shared = ["lib.rs", "clock.rs", "parse_error.rs"];
-    assert_layered("src/server", &SERVER_LAYERS, &shared);
+    let downward = assert_layered("src/server", &SERVER_LAYERS, &shared);
+    assert!(downward > 100, "imports are found");
 }
 
 /// The `lib.rs` of each crate declares its modules from the bottom up.
@@ -242,7 +244,8 @@ fn the_layers_of_the_checker_use_only_those_below() {
         let layers = text.lines().filter_map(declared);
         let layers: Vec<&str> = layers.map(|it| it.trim_end_matches(';')).collect();
         let others: Vec<&str> = others.split_whitespace().chain(["lib.rs"]).collect();
-        assert_layered(folder, &layers, &others);
+        let downward = assert_layered(folder, &layers, &others);
+        assert!(downward > 30, "imports are found");
     }
 }
 
