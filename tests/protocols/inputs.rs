@@ -317,7 +317,7 @@ fn the_runs_of_each_other_protocol_make_every_kind_of_call() {
     }
 }
 
-/// The service is the only protocol without a system under test that has limits in its settings.
+/// Of the protocols without a simulation of their own, only the service has limits in its settings.
 /// Each of them has an event of its own.
 #[test]
 fn the_runs_of_the_service_reach_every_limit() {

@@ -1,4 +1,4 @@
-//! Every protocol that is no system under test keeps its promises in random runs of its
+//! Every protocol without a simulation of its own keeps its promises in random runs of its
 //! enlarged worlds. `cargo model simulate PROTOCOL` runs further seeds in the same worlds.
 
 use std::ops::Range;

@@ -1,6 +1,6 @@
 //! Long random histories of the keyspace, which are compared with its specification.
 //!
-//! The keyspace is no machine, so it is no system under test. And its worlds execute only a
+//! The keyspace is no machine, so it has no simulation of its own. And its worlds execute only a
 //! few commands, even when they are enlarged.
 
 use quorate_models::keyspace::Specification;

@@ -28,7 +28,7 @@ pub use crate::runs::run::{Outputs, Run, Shrunk, shrink};
 
 // The material of reports and counterexamples.
 pub use crate::nodes::suspension::as_correct;
-pub use crate::properties::explanation::notes::explanations;
+pub use crate::properties::explanation::collection::explanations;
 pub use crate::states::transition_kind::expression_for;
 pub use crate::steps::deviation::Conduct;
 pub use crate::steps::narration::{failure, network_changes, outputs, sentence_in};

@@ -1,6 +1,6 @@
 //! Lets a property say why it is violated at the end of a trace.
 
-pub(crate) mod notes;
+pub(crate) mod collection;
 
 use std::cell::RefCell;
 

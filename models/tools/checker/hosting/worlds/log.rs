@@ -285,8 +285,8 @@ fn any_call(draw: &mut Draw, scripted: &BTreeSet<Call>) -> Call {
     draw.rng.any_of(&weighted)
 }
 
-/// Requires of a simulation that each kind among the `calls` succeeds. A search requires more: that
-/// each scripted call does. A compaction is left out, since no view shows one.
+/// Makes a simulation fail unless each kind of call in `calls` succeeds in some run. A search
+/// requires that of every scripted call. Compactions are exempt, since no view shows their success.
 fn with_kinds_of_work<L: Library<Call = Call, View = View>>(
     mut world: LogWorld<L>,
     calls: &[Call],
