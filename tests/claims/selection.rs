@@ -98,15 +98,15 @@ fn is_small(check: &Check, size: Size) -> bool {
     size.states() <= states_max
 }
 
-/// A property of one machine. The settings of `quorate serve` make another machine, so the worlds
-/// that have them are counted apart.
+/// A property that a world covers for one machine. The settings of `quorate serve` make another
+/// machine, so the worlds that have them are counted apart.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Promise {
+struct Covered {
     property: &'static str,
     is_served: bool,
 }
 
-fn promises(check: &Check) -> BTreeSet<Promise> {
+fn promises(check: &Check) -> BTreeSet<Covered> {
     let world = check.world();
     let is_served = world.name().starts_with("served");
     world
@@ -114,7 +114,7 @@ fn promises(check: &Check) -> BTreeSet<Promise> {
         .iter()
         // A `sometimes` property promises nothing. It shows that its world is not vacuous.
         .filter(|it| it.kind != Kind::Sometimes)
-        .map(|it| Promise {
+        .map(|it| Covered {
             property: it.name,
             is_served,
         })

@@ -134,7 +134,7 @@ fn recovering(world: Model, deployment: &Deployment) -> Model {
     // its retries before, or if a collection or another ballot has overtaken it.
     let causes = [Timers::Retries, Timers::Turns, Timers::Collections];
     let may_fail = causes.iter().any(|it| deployment.timers.contains(it));
-    let world = world
+    world
         .recovers_with(
             RESTS,
             QUIET_SUFFIX_MAX,
@@ -157,13 +157,7 @@ fn recovering(world: Model, deployment: &Deployment) -> Model {
                     Call::Database(new_call(deployment.conflicts)),
                     |event| matches!(event, Event::Database(event) if is_served(event)),
                 )
-        });
-    if may_fail {
-        world
-    } else {
-        // Beyond the bounds, those timers fire in any world.
-        world.only_within_bounds(RESTS)
-    }
+        })
 }
 
 /// Adds a `sometimes` property: the disk of some node satisfies `is_so`.

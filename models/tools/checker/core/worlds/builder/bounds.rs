@@ -258,6 +258,8 @@ impl<M: Machine, G: Ghost<M>> World<M, G> {
     /// message, or asks for one to be resent. The network can repeat any message anyway, so no
     /// state of the nodes is lost.
     ///
+    /// A random run treats these timers as it does those that [never](World::never) fire.
+    ///
     /// ```
     /// # use quorate_checker::prelude::*;
     /// # state! { enum Timer { Election, Resend } }
@@ -320,16 +322,26 @@ impl AnyWorld {
             .is_none_or(|late| !(late.contains)(timer))
     }
 
-    /// True if the world declares that timers of this kind [never](World::never) fire.
+    /// True if the world declares that such a timer [never](World::never) fires. In an enlarged
+    /// copy, also true if the world from which it was made fires the timer [only in quiet
+    /// suffixes](World::fires_only_in_quiet_suffix).
     pub fn excludes(&self, timer: &AnyValue) -> bool {
         let is_kind = |never: &TransitionKind| never.name() == kind_of("fire", timer);
-        self.never.iter().filter(|it| it.is_timer()).any(is_kind)
+        self.formerly_late.iter().any(|late| (late.contains)(timer))
+            || self.never.iter().filter(|it| it.is_timer()).any(is_kind)
     }
 
-    /// The kinds of timers that the world [excludes](Self::excludes), each in quotes.
+    /// The timers that the world [excludes](Self::excludes), each kind or group in quotes.
     pub(crate) fn excluded_timers(&self) -> Vec<String> {
-        let timers = self.never.iter().filter(|it| it.is_timer());
-        timers.map(|it| format!("{:?}", it.name())).collect()
+        let never = self.never.iter().filter(|it| it.is_timer());
+        let late = self
+            .formerly_late
+            .iter()
+            .map(|it| format!("{:?}", it.words));
+        never
+            .map(|it| format!("{:?}", it.name()))
+            .chain(late)
+            .collect()
     }
 
     /// True if the world has a boundary: see [`World::within`].
