@@ -31,6 +31,8 @@ pub struct Counterexample {
     pub network: Option<String>,
     /// The name of the specification whose actions the steps name, if the world refines one.
     pub specification: Option<String>,
+    /// The names that a foreign program has for the nodes n0, n1 and so on. Usually empty.
+    pub names: Vec<String>,
     /// The nodes after their first boot.
     pub nodes: Vec<Node>,
     /// The scripted steps after which the search begins.
@@ -52,6 +54,14 @@ pub struct Counterexample {
     pub notation: String,
     /// The history variable in the last state. Empty if the world has none.
     pub history: String,
+    /// True if the world's only node simulates a whole cluster with a common clock.
+    pub is_cluster: bool,
+    /// For such a cluster, the same run as the steps of its members. Diagrams show that run. Its
+    /// step `5.2` is the second thing that happens in step 5 of the cluster.
+    pub members: Option<Box<Counterexample>>,
+    /// True in the run of the members. Each of its steps says where its message comes from, and
+    /// which of its own messages are lost.
+    pub is_timed: bool,
     /// The file, line and column of the panic with which the run ends, if it ends with one.
     #[serde(skip)]
     pub panic_location: Option<String>,
@@ -93,14 +103,13 @@ pub enum WitnessKind {
 }
 
 impl Witness {
-    /// The witness as a clause that follows the name of its node. `print` formats each value.
-    pub(crate) fn clause(&self, print: impl Fn(&str) -> String) -> String {
-        let subject = &self.subject;
-        let value = print(&self.value);
+    /// The witness as a clause that follows the name of its node.
+    pub(crate) fn clause(&self) -> String {
+        let Self { subject, value, .. } = self;
         match self.kind {
             WitnessKind::Field => format!("has {subject} = {value}"),
             WitnessKind::Event if subject.is_empty() => format!("emits {value}"),
-            WitnessKind::Event => format!("answers {} with {value}", print(subject)),
+            WitnessKind::Event => format!("answers {subject} with {value}"),
             WitnessKind::Message => format!("sends {subject} {value}"),
             WitnessKind::Unanswered => format!("has not answered {value}"),
         }
@@ -141,6 +150,18 @@ pub struct Property {
     pub meaning: String,
     /// The kind, which says in which states or runs the property must hold.
     pub kind: PropertyKind,
+}
+
+impl Property {
+    /// The meaning with a label, so that nobody takes it for a fact about a run that violates it.
+    /// Empty if the property has no meaning.
+    pub fn promise(&self) -> String {
+        if self.meaning.is_empty() {
+            String::new()
+        } else {
+            format!("The promise: {}", self.meaning)
+        }
+    }
 }
 
 /// The kind of a property.
@@ -191,7 +212,7 @@ pub struct Step {
     pub kind: StepKind,
     /// The action as a sentence.
     pub text: String,
-    /// The node at which the action happens. Null for a cut, its healing and a reset.
+    /// The node at which the action happens. Null for a cut, its healing, a reset and a tick.
     pub node: Option<u64>,
     /// The sender of a message that is delivered or forged, or the peer that a notice is about.
     pub from: Option<u64>,
@@ -213,6 +234,10 @@ pub struct Step {
     pub remarks: Vec<String>,
     /// The history variable after the action, if the action changes it.
     pub history: Option<String>,
+    /// In a timed cluster, the id of the step that has sent the message which arrives here.
+    pub sent_in: Option<String>,
+    /// In a timed cluster, the members that the messages of this step cannot reach.
+    pub lost_to: Vec<u64>,
 }
 
 /// The reason why a specification does not allow a step.
@@ -319,6 +344,8 @@ pub enum StepKind {
     Cut,
     Heal,
     Reset,
+    /// The common clock of a timed cluster advances.
+    Tick,
 }
 
 impl StepKind {
@@ -419,13 +446,24 @@ impl Counterexample {
         step.expect("a place is that of a step of the run")
     }
 
+    /// The run that a diagram shows: that of the [members](Self::members), or else this one.
+    pub fn drawn(&self) -> &Self {
+        self.members.as_deref().unwrap_or(self)
+    }
+
     /// Such as `n0`.
-    pub(crate) fn name_of(&self, node: usize) -> String {
-        if self.is_cluster() {
-            "cluster".to_owned()
+    pub(crate) fn name_of(&self, node: u64) -> String {
+        if self.is_cluster {
+            "the cluster".to_owned()
         } else {
             format!("n{node}")
         }
+    }
+
+    /// True if the step emits one of the values that violate the property.
+    pub(crate) fn is_witness(&self, step: &Step) -> bool {
+        let mut witnesses = self.witnesses.iter();
+        witnesses.any(|it| it.step.as_ref() == Some(&step.id))
     }
 
     /// Every state of a node that the run has, or would have without the seeded bug.
@@ -441,7 +479,11 @@ impl Counterexample {
     }
 
     /// The kind of a node, such as "client" or "Byzantine replica". Empty if it is like the others.
+    /// A node with a name of its own has that name instead.
     pub(crate) fn kind_of(&self, node: usize) -> String {
+        if let Some(name) = self.names.get(node) {
+            return name.clone();
+        }
         let node = &self.nodes[node];
         let kind = node.picture.as_ref().map_or("", Picture::kind);
         match node.status {
@@ -450,17 +492,16 @@ impl Counterexample {
         }
     }
 
-    /// True if the world's only node stands for a whole cluster, whose members' steps it takes as
-    /// timers.
-    pub(crate) fn is_cluster(&self) -> bool {
-        self.nodes.len() == 1 && self.kind_of(0) == "cluster"
-    }
-
     /// The place in [`Self::all_steps`] of the step that has last sent the message which the step
     /// at `place` receives. Returns `None` if that step may be folded away.
     pub(crate) fn sender_of(&self, place: usize) -> Option<usize> {
         let steps: Vec<&Step> = self.all_steps().take(place + 1).collect();
         let step = steps.get(place).filter(|it| it.kind == StepKind::Deliver)?;
+        if self.is_timed {
+            return steps
+                .iter()
+                .rposition(|it| Some(&it.id) == step.sent_in.as_ref());
+        }
         let sender = steps[..place]
             .iter()
             .rposition(|it| it.sends_input_of(step))?;
@@ -470,10 +511,13 @@ impl Counterexample {
 
     /// True if the step at `place` receives a message that has arrived since it was last sent.
     pub(crate) fn is_duplicate(&self, place: usize) -> bool {
+        // On the other networks, two equal messages may be in flight.
+        if self.network.is_some() || self.is_timed {
+            return false;
+        }
         let steps: Vec<&Step> = self.all_steps().take(place + 1).collect();
         let since = &steps[self.sender_of(place).unwrap_or(place)..place];
-        // On the other networks, two equal messages may be in flight.
-        self.network.is_none() && since.iter().any(|it| it.text == steps[place].text)
+        since.iter().any(|it| it.text == steps[place].text)
     }
 
     /// True if the run shows a property to be false.
@@ -487,6 +531,13 @@ impl Counterexample {
     pub(crate) fn headings(&self, place: usize) -> Vec<(&'static str, &str)> {
         let searched = place.checked_sub(self.prefix.len());
         let mut headings = Vec::new();
+        if place == 0 && self.is_timed {
+            headings.push((
+                "A common clock.",
+                "The numbers are those of the steps of the whole cluster. Such a step may have \
+                 several lines here, as 5.1 and 5.2, or none.",
+            ));
+        }
         if place == 0 && !self.prefix.is_empty() {
             headings.push(("The prefix.", "These steps are given, and set the scene."));
         } else if self.cycle.is_some() && self.cycle == searched.map(|it| it + 1) {

@@ -1,20 +1,25 @@
 //! A run as a sequence diagram: a lane for each node, and a line for each step.
 //!
-//! The terminal, the Explorer, the atlas and the book all draw this one [`Diagram`]. It keeps two
+//! The terminal, the Explorer, the atlas and the book all draw this one [`Diagram`]. It keeps three
 //! rules, so that a reader can trust it:
 //!
 //! - A line shows the change that its own steps make, and no other.
 //! - No step is missing without a mark. In a long run, consecutive routine steps are *folded* into
 //!   one line, which says so and shows their joint change.
+//! - Long values are shortened last, and two that differ are never shortened to the same words.
 
 mod change;
+pub(crate) mod fields;
 mod sentences;
 
+use std::collections::HashSet;
 use std::ops::Range;
 
-use crate::counterexample::{Counterexample, Status, Step, StepKind};
-use crate::picture::{Painter, Picture};
+use crate::counterexample::{Counterexample, Node, Status, Step, StepKind};
+use crate::words::{KEY_VALUE_MAX, abbreviate};
 pub use change::Piece;
+pub use fields::{Clause, Fields};
+use sentences::Values;
 
 /// A run of up to so many steps is never folded.
 const UNFOLDED_MAX: usize = 16;
@@ -106,11 +111,13 @@ pub struct Row {
     pub from: Option<usize>,
     /// The name of the message or of the timer, or a word such as "crash", for the lane.
     pub label: String,
+    /// The call, the message or the timer, as [`Row::sentence`] has it.
+    pub input: Option<String>,
     /// The step in full, such as `n0→n1 Vote(term=2)`.
     pub sentence: String,
     /// The events that the node emits.
     pub events: Vec<String>,
-    /// The difference between the pictures of the node before and after this step.
+    /// The difference between the states of the node before and after this step.
     pub change: Vec<Piece>,
     /// The status of each node after the step.
     pub statuses: Vec<Status>,
@@ -158,50 +165,74 @@ impl Arrow {
 }
 
 /// The nodes at one moment.
-#[derive(Clone)]
-struct Frame {
-    pictures: Vec<Picture>,
-    statuses: Vec<Status>,
-}
+type Frame<'a> = Vec<&'a Node>;
 
 /// The nodes around one step.
-struct Frames {
+struct Frames<'a> {
     /// After the steps that are omitted right before this one.
-    before: Frame,
-    after: Frame,
+    before: Frame<'a>,
+    after: Frame<'a>,
 }
 
 impl Diagram {
-    /// Lays a run out.
+    /// Lays a run out, or the run of its [members](Counterexample::members) if it has one.
     pub fn of(run: &Counterexample) -> Self {
+        let run = run.drawn();
         let steps: Vec<&Step> = run.all_steps().collect();
-        let painter = Painter::new(run.all_states());
-        let (first, frames) = frames(run, &painter);
-        let mut mistakes = sentences::mistakes(run, &painter);
-        let rows = steps.iter().zip(&frames).enumerate();
-        let rows = rows.map(|(place, (step, frames))| {
-            let mistake = std::mem::take(&mut mistakes[place]);
-            row(run, place, step, frames, mistake)
-        });
-        let rows: Vec<Row> = rows.collect();
+        let first: Frame<'_> = run.nodes.iter().collect();
+        let frames = frames(run, &first);
+        let words = sentences::values(run)
+            .into_iter()
+            .zip(sentences::mistakes(run));
+        let rows: Vec<Row> = words
+            .enumerate()
+            .map(|(place, (values, mistake))| row(run, place, &frames[place], values, mistake))
+            .collect();
         let lanes = (0..run.nodes.len()).map(|node| Lane {
-            name: run.name_of(node),
+            name: run.name_of(node as u64),
             kind: run.kind_of(node),
         });
+        let marked = (0..rows.len()).filter(|it| !rows[*it].mistake.is_empty());
         let layout = Layout {
             run,
             steps: &steps,
             rows: &rows,
             first: &first,
             frames: &frames,
+            causes: marked.map(|it| run.sender_of(it)).collect(),
         };
-        Self {
+        let mut diagram = Self {
             lanes: lanes.collect(),
             lines: layout.lines(),
             arrows: arrows(run, &steps),
             evidence: sentences::evidence(run),
             rows,
+        };
+        diagram.abbreviate_fields();
+        diagram
+    }
+
+    /// Shortens the values of all fields together, so that those which differ stay different.
+    fn abbreviate_fields(&mut self) {
+        let cells = self.lines.iter_mut().flat_map(|line| match line {
+            Line::Folded { changes: cells, .. }
+            | Line::Omitted { changes: cells, .. }
+            | Line::State { cells, .. } => cells.as_mut_slice(),
+            Line::Step(_) | Line::Heading { .. } => &mut [],
+        });
+        let of_rows = self.rows.iter_mut().flat_map(|row| &mut row.change);
+        let mut values = Vec::new();
+        for piece in cells.flat_map(|cell| &mut cell.pieces).chain(of_rows) {
+            if let Piece::Fields(fields) = piece {
+                values.extend(fields.values().map(|value| (value, KEY_VALUE_MAX)));
+            }
         }
+        abbreviate(values);
+    }
+
+    /// The most characters of the id of a step.
+    pub(crate) fn id_width(&self) -> usize {
+        self.rows.iter().map(|row| row.id.len()).max().unwrap_or(0)
     }
 
     /// The kinds of the nodes, as in `n0 client, n3 Byzantine`. Empty if all are of one kind.
@@ -231,16 +262,11 @@ fn lane(run: &Counterexample, node: u64) -> Option<usize> {
     node.filter(|node| *node < run.nodes.len())
 }
 
-/// The first frame, and those around each step.
-fn frames(run: &Counterexample, painter: &Painter) -> (Frame, Vec<Frames>) {
-    let first = Frame {
-        pictures: run.nodes.iter().map(|it| painter.picture(it)).collect(),
-        statuses: run.nodes.iter().map(|it| it.status).collect(),
-    };
-    let update = |frame: &mut Frame, node, state| {
+/// The frames around each step.
+fn frames<'a>(run: &'a Counterexample, first: &Frame<'a>) -> Vec<Frames<'a>> {
+    let update = |frame: &mut Frame<'a>, node, state| {
         if let Some(lane) = lane(run, node) {
-            frame.pictures[lane] = painter.picture(state);
-            frame.statuses[lane] = state.status;
+            frame[lane] = state;
         }
     };
     let mut now = first.clone();
@@ -256,36 +282,35 @@ fn frames(run: &Counterexample, painter: &Painter) -> (Frame, Vec<Frames>) {
         let after = now.clone();
         all.push(Frames { before, after });
     }
-    (first, all)
+    all
 }
 
 fn row(
     run: &Counterexample,
     place: usize,
-    step: &Step,
-    Frames { before, after }: &Frames,
+    Frames { before, after }: &Frames<'_>,
+    Values { input, events }: Values,
     mistake: Vec<Charge>,
 ) -> Row {
+    let step = run.step(place);
     let node = step.node.and_then(|node| lane(run, node));
-    let change = node.map(|it| change::between(&before.pictures[it], &after.pictures[it]));
+    let change = node.map(|it| change::between(before[it], after[it]));
     let remarks = run.narration.iter().flat_map(|it| &it.remarks);
     let remarks = remarks.filter(|remark| remark.step == step.id);
-    let mut witnesses = run.witnesses.iter();
-    let is_witness = witnesses.any(|it| it.step.as_ref() == Some(&step.id));
-    let is_key = is_witness || !mistake.is_empty();
     Row {
         id: step.id.clone(),
         kind: step.kind,
         node,
         from: step.sender().and_then(|from| lane(run, from)),
         label: sentences::label(step),
-        sentence: sentences::of_step(run, place, is_key),
-        events: sentences::events(step, is_key),
+        sentence: sentences::of_step(run, place, input.as_deref()),
+        input,
+        events,
         change: change.unwrap_or_default(),
-        statuses: after.statuses.clone(),
+        statuses: after.iter().map(|node| node.status).collect(),
         mistake,
         remarks: remarks.map(|remark| remark.text.clone()).collect(),
-        is_witness,
+        is_witness: run.is_witness(step),
     }
 }
 
@@ -294,13 +319,19 @@ struct Layout<'a> {
     run: &'a Counterexample,
     steps: &'a [&'a Step],
     rows: &'a [Row],
-    first: &'a Frame,
-    frames: &'a [Frames],
+    first: &'a Frame<'a>,
+    frames: &'a [Frames<'a>],
+    /// For each step that is a mistake, the place of the step that has sent its input.
+    causes: Vec<Option<usize>>,
 }
 
 impl Layout<'_> {
     fn lines(&self) -> Vec<Line> {
-        let mut lines = Vec::from_iter(state("At first.", self.first));
+        let constant = self.constant_fields();
+        // It goes without saying that a collection is empty at first.
+        let mut evident = common_fields(self.first.iter().copied());
+        evident.retain(|it| !self.steps.is_empty() && fields::is_absent(it));
+        let mut lines = Vec::from_iter(state("At first.", self.first, &(&constant | &evident)));
         let mut place = 0;
         loop {
             let headings = self.run.headings(place).into_iter();
@@ -329,8 +360,20 @@ impl Layout<'_> {
             }
         }
         let last = self.frames.last();
-        lines.extend(last.and_then(|it| state("In the end.", &it.after)));
+        lines.extend(last.and_then(|it| state("In the end.", &it.after, &constant)));
         lines
+    }
+
+    /// The fields that are not worth a line in a whole state: those that have one value at all
+    /// nodes, both at first and in the end. A run without steps has nothing else to show, and keeps
+    /// them.
+    fn constant_fields(&self) -> HashSet<Fields> {
+        let last = self.frames.last().map(|it| &it.after);
+        common_fields(
+            last.into_iter()
+                .flat_map(|last| self.first.iter().chain(last))
+                .copied(),
+        )
     }
 
     /// The routine steps from `start` on, up to the next line of another kind.
@@ -349,36 +392,41 @@ impl Layout<'_> {
     fn is_routine(&self, place: usize) -> bool {
         let row = &self.rows[place];
         let Frames { before, after } = &self.frames[place];
-        let marked = || (0..self.rows.len()).filter(|it| !self.rows[*it].mistake.is_empty());
         let searched = self.run.prefix.len()..self.run.prefix.len() + self.run.steps.len();
         // If no step is known to be wrong, then the mistake may be just that this one does nothing.
         let is_suspect =
-            self.run.is_violation() && searched.contains(&place) && marked().next().is_none();
+            self.run.is_violation() && searched.contains(&place) && self.causes.is_empty();
         let is_notable = row.is_witness
             || !row.events.is_empty()
             || !row.mistake.is_empty()
             || !row.remarks.is_empty()
             || place + 1 == self.rows.len()
-            || row.node.is_some_and(|it| {
-                change::is_more_than_counting(&before.pictures[it], &after.pictures[it])
-            });
+            || row
+                .node
+                .is_some_and(|it| change::is_more_than_counting(before[it], after[it]));
         self.rows.len() > UNFOLDED_MAX
-            && matches!(row.kind, StepKind::Deliver | StepKind::Timer)
+            && matches!(
+                row.kind,
+                StepKind::Deliver | StepKind::Timer | StepKind::Tick
+            )
             && !is_suspect
             && !is_notable
             && sentences::lateness(self.run, place).is_none()
-            && marked().all(|it| self.run.sender_of(it) != Some(place))
+            && !self.causes.contains(&Some(place))
     }
 
     fn folded(&self, places: Range<usize>) -> Line {
         let rows = &self.rows[places.clone()];
         let last = places.end - 1;
         let mut labels: Vec<&str> = Vec::new();
-        for row in rows {
+        for row in rows.iter().filter(|row| row.kind != StepKind::Tick) {
             if !labels.contains(&row.label.as_str()) {
                 labels.push(&row.label);
             }
         }
+        let last_tick = rows.iter().rfind(|row| row.kind == StepKind::Tick);
+        let time = last_tick.map(|row| format!("time passes until {}", row.sentence));
+        labels.extend(time.as_deref());
         Line::Folded {
             text: format!(
                 "Steps {} to {} are folded: {}",
@@ -408,15 +456,27 @@ fn cells(of_nodes: impl Iterator<Item = Vec<Piece>>) -> Vec<Cell> {
     cells
 }
 
-fn changes(before: &Frame, after: &Frame) -> Vec<Cell> {
-    let pictures = before.pictures.iter().zip(&after.pictures);
-    cells(pictures.map(|(old, new)| change::between(old, new)))
+fn changes(before: &Frame<'_>, after: &Frame<'_>) -> Vec<Cell> {
+    let nodes = before.iter().zip(after);
+    cells(nodes.map(|(old, new)| change::between(old, new)))
 }
 
-/// The line of a whole state, unless its pictures are all blank.
-fn state(title: &'static str, frame: &Frame) -> Option<Line> {
-    let nodes = frame.pictures.iter().zip(&frame.statuses);
-    let cells = cells(nodes.map(|(picture, status)| change::whole(picture, *status)));
+/// The fields that have one value in all these states, of those that run and have no picture.
+fn common_fields<'a>(states: impl Iterator<Item = &'a Node>) -> HashSet<Fields> {
+    states
+        .filter(|node| node.status == Status::Up && node.picture.is_none())
+        .map(|node| HashSet::from_iter(fields::whole(node)))
+        .reduce(|all: HashSet<Fields>, next| &all & &next)
+        .unwrap_or_default()
+}
+
+/// The line of a whole state without the `hidden` fields, unless it would be blank.
+fn state(title: &'static str, frame: &Frame<'_>, hidden: &HashSet<Fields>) -> Option<Line> {
+    let cells = cells(frame.iter().map(|node| {
+        let mut pieces = change::whole(node);
+        pieces.retain(|it| !matches!(it, Piece::Fields(line) if hidden.contains(line)));
+        pieces
+    }));
     (!cells.is_empty()).then_some(Line::State { title, cells })
 }
 
@@ -443,7 +503,9 @@ fn arrows(run: &Counterexample, steps: &[&Step]) -> Vec<Arrow> {
     // A fair schedule loses nothing, though the steps in which its messages arrive may be omitted.
     // And the messages of the last step have had no time to arrive.
     // A run that decides no property leaves out the messages that would change nothing.
+    // The members of a timed cluster say for themselves which messages are lost.
     let may_be_lost = match &run.quiet_suffix {
+        _ if run.is_timed => steps.len(),
         _ if run.property.is_none() => 0,
         Some(suffix) if suffix.delivers && suffix.cut.is_none() => 0,
         Some(_) => run.prefix.len() + run.steps.len(),
@@ -462,7 +524,12 @@ fn arrows(run: &Counterexample, steps: &[&Step]) -> Vec<Arrow> {
                 };
                 // A Byzantine node hears every message without a step.
                 let receiver = lane(run, to).map(|it| run.nodes[it].status);
-                if receiver != Some(Status::Byzantine) && !steps[place + 1..].iter().any(receives) {
+                let is_lost = if run.is_timed {
+                    step.lost_to.contains(&to)
+                } else {
+                    receiver != Some(Status::Byzantine) && !steps[place + 1..].iter().any(receives)
+                };
+                if is_lost {
                     add(from, to, &sent.message, place, None);
                 }
             }

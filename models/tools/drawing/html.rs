@@ -7,6 +7,7 @@ mod sequence;
 use crate::counterexample::{Counterexample, Narration};
 use crate::diagram::Diagram;
 use crate::escape;
+pub use panel::pictures;
 
 /// The style sheet of a [`page`].
 pub const STYLE: &str = include_str!("drawing.css");
@@ -16,6 +17,7 @@ pub const SCRIPT: &str = include_str!("drawing.js");
 /// Draws a run as one element of the class `story`. Its second part, of the class `run`, is the
 /// sequence diagram.
 pub fn page(run: &Counterexample) -> String {
+    let run = run.drawn();
     let diagram = Diagram::of(run);
     let narration = run.narration.as_ref();
     let summary = if run.summary.is_empty() {
@@ -64,7 +66,7 @@ fn verdict(run: &Counterexample, diagram: &Diagram) -> String {
         "<div class=\"verdict violation\"><h2><small>Violated</small> {}</h2><p>{}</p>\
          <ul>{}</ul></div><p class=headline>{}.</p>",
         escape(&capitalized(&property.name)),
-        escape(&property.meaning),
+        escape(&property.promise()),
         evidence.collect::<String>(),
         escape(&run.headline)
     )

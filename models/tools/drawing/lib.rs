@@ -3,9 +3,10 @@
 //!
 //! The checker describes each step once, and this crate only lays the description out. Each form
 //! draws the same sequence [`diagram`]. States and messages arrive as the strings that `Debug`
-//! prints, so a protocol has nothing to implement. It may add a [`Picture`] of a node's state. The
-//! default picture has the fields that change.
+//! prints, so a protocol has nothing to implement. Each step is then drawn with the fields that it
+//! changes, by their paths. A protocol may add a [`Picture`] of a node's state instead.
 
+mod contrast;
 mod counterexample;
 pub mod diagram;
 pub mod html;
@@ -15,17 +16,17 @@ pub mod text;
 mod value;
 mod words;
 
+pub use contrast::without_the_bug;
 pub use counterexample::{
     BrokenRule, Counterexample, Fold, Narration, Node, Outcome, Property, PropertyKind,
     QuietSuffix, Refusal, Remark, Sent, Status, Step, StepKind, Updated, Witness, WitnessKind,
 };
-pub use picture::{Painter, Picture, Tile};
-pub use value::{Change, Field, changes, fields};
+pub use picture::{Picture, Tile};
+pub use value::{Change, Edit, Element, Field, changes, differing_fields, fields};
 pub use words::name;
 
-/// Escapes text for the content of an element of HTML or SVG, and abbreviates its digests.
+/// Escapes text for the content of an element of HTML or SVG.
 fn escape(text: &str) -> String {
-    let text = words::without_digests(text);
     let text = text.replace('&', "&amp;").replace('<', "&lt;");
     // XML allows `>` in any other place.
     text.replace("]]>", "]]&gt;")

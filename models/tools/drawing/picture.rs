@@ -1,13 +1,10 @@
 //! A protocol's own picture of a node's state.
 
-mod default;
-
 use std::fmt::{self, Display};
 
 use serde::{Deserialize, Serialize};
 
 use crate::escape;
-pub use default::Painter;
 
 /// The number of colours that the style sheet has for tiles.
 const COLOURS: u64 = 8;
@@ -49,6 +46,8 @@ pub struct Tile {
     pub(crate) colour: Option<u64>,
     /// True if the content is final, as a committed entry is.
     pub(crate) settled: bool,
+    /// The tile's share of the width of its row. Null if the tile is as wide as its text.
+    span: Option<u32>,
 }
 
 impl Picture {
@@ -108,7 +107,7 @@ impl Picture {
     }
 
     /// Draws the picture as the content of an element of the class `picture`.
-    pub fn html(&self) -> String {
+    pub(crate) fn html(&self) -> String {
         let mut html = format!("<em>{}</em>", escape(&self.caption));
         for Row { label, tiles } in &self.rows {
             let tiles: String = tiles.iter().map(Tile::html).collect();
@@ -146,6 +145,13 @@ impl Tile {
         Self { settled, ..self }
     }
 
+    /// Makes the tile as wide as so many columns, where the tiles of a row fill its whole width. A
+    /// tree is drawn as a row for each level, in which each tile spans the leaves below it.
+    pub fn span(self, columns: u32) -> Self {
+        let span = Some(columns);
+        Self { span, ..self }
+    }
+
     /// The text with its small print.
     pub(crate) fn content(&self) -> String {
         format!("{} {}", self.text, self.note).trim().to_owned()
@@ -154,9 +160,11 @@ impl Tile {
     pub(crate) fn html(&self) -> String {
         let colour = self.colour.map(|number| format!(" data-c={number}"));
         let tag = if self.settled { "b" } else { "i" };
+        let span = self.span.map(|columns| format!(" style=--span:{columns}"));
         format!(
-            "<{tag}{}>{}<small>{}</small></{tag}>",
+            "<{tag}{}{}>{}<small>{}</small></{tag}>",
             colour.unwrap_or_default(),
+            span.unwrap_or_default(),
             escape(&self.text),
             escape(&self.note)
         )

@@ -11,8 +11,8 @@ use crate::text::wrap;
 
 const STYLE: &str = include_str!("svg.css");
 
-/// The width of the column with the numbers of the steps.
-const GUTTER: usize = 30;
+/// The least width of the column with the numbers of the steps.
+const GUTTER_MIN: usize = 30;
 /// The width of all lanes together, unless that leaves less than `LANE_MIN` to each.
 const LANES: usize = 112;
 const LANE_MIN: usize = 22;
@@ -30,11 +30,14 @@ const BESIDE: usize = 15;
 
 /// Draws a run, and below it the violated property with the evidence.
 pub fn file(run: &Counterexample) -> String {
+    let run = run.drawn();
     let diagram = Diagram::of(run);
+    let gutter = GUTTER_MIN.max(diagram.id_width() * TEN_CHARACTERS / 10 + GAP);
     let lane = LANE_MIN.max(LANES / diagram.lanes.len().max(1));
-    let left = GUTTER + lane * diagram.lanes.len() + GAP;
+    let left = gutter + lane * diagram.lanes.len() + GAP;
     let mut canvas = Canvas {
         diagram: &diagram,
+        gutter,
         lane,
         left,
         width: left + CHARACTERS * TEN_CHARACTERS / 10 + GAP,
@@ -48,7 +51,7 @@ pub fn file(run: &Counterexample) -> String {
     let arrows: String = diagram.arrows.iter().map(|it| canvas.arrow(it)).collect();
     if let Some(property) = run.property.as_ref().filter(|_| run.is_violation()) {
         let top = canvas.top;
-        let verdict = format!("Violated: {}. {}", property.name, property.meaning);
+        let verdict = format!("Violated: {}. {}", property.name, property.promise());
         let characters = (canvas.width - 2 * GAP) * 10 / TEN_CHARACTERS;
         canvas.top += GAP;
         canvas.text("verdict", GAP, characters, &verdict);
@@ -87,6 +90,8 @@ fn width_of(text: &str) -> usize {
 /// A diagram while it is drawn from top to bottom.
 struct Canvas<'a> {
     diagram: &'a Diagram,
+    /// The width of the column with the numbers of the steps.
+    gutter: usize,
     /// The width of one lane.
     lane: usize,
     /// The left edge of the words.
@@ -103,7 +108,7 @@ struct Canvas<'a> {
 
 impl Canvas<'_> {
     fn middle(&self, lane: usize) -> usize {
-        GUTTER + lane * self.lane + self.lane / 2
+        self.gutter + lane * self.lane + self.lane / 2
     }
 
     fn put(&mut self, class: &str, x: usize, y: usize, text: &str) {
@@ -206,7 +211,7 @@ impl Canvas<'_> {
     }
 
     fn step(&mut self, row: &Row, top: usize) {
-        self.put("id", GUTTER - GAP, top + DOT + 4, &row.id);
+        self.put("id", self.gutter - GAP, top + DOT + 4, &row.id);
         let class = if row.kind.is_fault() { "fault" } else { "" };
         if let Some(node) = row.node {
             let (x, y) = (self.middle(node), top + DOT);
@@ -254,6 +259,7 @@ impl Canvas<'_> {
             Piece::Tile(tile) => ("content", tile.content(), Some(tile)),
             Piece::KeptTile(tile) => ("kept", tile.content(), Some(tile)),
             Piece::LostTile(tile) => ("gone", tile.content(), Some(tile)),
+            Piece::Fields(fields) => ("fact", fields.text(), None),
         });
         let mut x = self.width;
         let mut items = names.into_iter().chain(items).peekable();

@@ -15,7 +15,8 @@
 
 mod story;
 
-use crate::counterexample::{Counterexample, Node, Nodes, Outcome, Status, Step};
+use crate::contrast::without_the_bug;
+use crate::counterexample::{Counterexample, Node, Nodes, Status, Step};
 use crate::value::{changes, summary};
 pub use story::story;
 
@@ -121,8 +122,8 @@ pub fn page(run: &Counterexample) -> String {
     }
     page.paragraph("The last state:");
     page.0.pop();
-    for (id, node) in nodes.now.iter().enumerate() {
-        add_node(&mut page, id, node);
+    for (id, node) in (0..).zip(&nodes.now) {
+        add_node(&mut page, &run.name_of(id), node);
     }
     if !run.history.is_empty() {
         page.line("  history: ", &run.history);
@@ -136,8 +137,8 @@ pub fn page(run: &Counterexample) -> String {
     }
     for witness in &run.witnesses {
         let step = witness.step.as_ref().map(|id| format!(" (step {id})"));
-        let clause = witness.clause(str::to_owned) + &step.unwrap_or_default();
-        page.line("  - ", &format!("n{} {clause}", witness.node));
+        let clause = witness.clause() + &step.unwrap_or_default();
+        page.line("  - ", &format!("{} {clause}", run.name_of(witness.node)));
     }
     add_forgeries(&mut page, &run.forgeries);
     page.0.trim_end().to_owned() + "\n"
@@ -178,14 +179,16 @@ fn add_step<'a>(page: &mut Page, run: &Counterexample, step: &'a Step, nodes: &m
         page.line("... ", &fold.text);
         for updated in &fold.updated {
             let before = nodes.update(updated.node, &updated.state);
-            let line = before.and_then(|it| changed(updated.node, it, &updated.state));
+            let line =
+                before.and_then(|it| changed(&run.name_of(updated.node), it, &updated.state));
             line.inspect(|line| page.line(DETAIL, line));
         }
     }
     page.line(&format!("{:>2}  ", step.id), &step.text);
     let state = step.node.zip(step.result.as_ref());
     let before = state.and_then(|(node, result)| nodes.update(node, &result.state));
-    for line in effects(step, before) {
+    let name = step.node.map(|node| run.name_of(node)).unwrap_or_default();
+    for line in effects(step, &name, before) {
         page.line(DETAIL, &line);
     }
     if let Some(specification) = &run.specification {
@@ -205,25 +208,25 @@ fn add_step<'a>(page: &mut Page, run: &Counterexample, step: &'a Step, nodes: &m
     if first_deviation.is_some_and(|it| it.id == step.id)
         && let Some((actual, correct)) = step.result.as_ref().zip(step.correct.as_ref())
     {
-        let instead = without_the_bug(actual, correct, str::to_owned).join("; ");
+        let instead = without_the_bug(actual, correct).join("; ");
         let line = format!("* The bug acts here. Without it there would be {instead}.");
         page.line(DETAIL, &line);
     }
 }
 
 /// The effects of a step, one line for each: its events, its messages, the fields in which the node
-/// now differs from `before`, and a failure.
-pub fn effects(step: &Step, before: Option<&Node>) -> Vec<String> {
+/// now differs from `before`, and a failure. `node` is the name of the step's node.
+pub fn effects(step: &Step, node: &str, before: Option<&Node>) -> Vec<String> {
     let mut lines = step.remarks.clone();
-    let Some((node, result)) = step.node.zip(step.result.as_ref()) else {
+    let Some(result) = &step.result else {
         return lines;
     };
     for event in &result.events {
-        lines.push(format!("n{node} emits {event}"));
+        lines.push(format!("{node} emits {event}"));
     }
     for sent in &result.sent {
         lines.push(format!(
-            "n{node} sends {}: {}",
+            "{node} sends {}: {}",
             sent.receivers(),
             sent.message
         ));
@@ -238,70 +241,13 @@ pub fn effects(step: &Step, before: Option<&Node>) -> Vec<String> {
     lines
 }
 
-fn changed(node: u64, before: &Node, after: &Node) -> Option<String> {
+fn changed(node: &str, before: &Node, after: &Node) -> Option<String> {
     let changes = changes(before, after);
     let words: Vec<String> = changes.iter().map(ToString::to_string).collect();
-    (!words.is_empty()).then(|| format!("n{node}'s state: {}", words.join("; ")))
+    (!words.is_empty()).then(|| format!("{node}'s state: {}", words.join("; ")))
 }
 
-/// The events and the messages in which a `correct` node would differ from the `actual` one, each
-/// as a noun phrase. `print` formats each value.
-pub(crate) fn outputs_without_the_bug(
-    actual: &Outcome,
-    correct: &Outcome,
-    print: fn(&str) -> String,
-) -> Vec<String> {
-    let events =
-        |outcome: &Outcome| -> Vec<String> { outcome.events.iter().map(|it| print(it)).collect() };
-    let sent = |outcome: &Outcome| -> Vec<String> {
-        let sent = outcome.sent.iter();
-        sent.map(|it| format!("{} to {}", print(&it.message), it.receivers()))
-            .collect()
-    };
-    let events = contrast("event", &events(actual), &events(correct));
-    [events, contrast("message", &sent(actual), &sent(correct))].concat()
-}
-
-fn contrast(noun: &str, actual: &[String], correct: &[String]) -> Vec<String> {
-    let wrong = actual.iter().filter(|it| !correct.contains(it));
-    let missing = correct.iter().filter(|it| !actual.contains(it));
-    let missing = missing.map(|it| format!("the {noun} {it}"));
-    let wrong = wrong.map(|it| format!("no {noun} {it}"));
-    wrong.chain(missing).collect()
-}
-
-/// All effects in which a `correct` node would differ, each as a noun phrase.
-pub fn without_the_bug(
-    actual: &Outcome,
-    correct: &Outcome,
-    print: fn(&str) -> String,
-) -> Vec<String> {
-    let mut clauses = outputs_without_the_bug(actual, correct, print);
-    for change in changes(&actual.state, &correct.state) {
-        let field = change.field;
-        let values = [change.old, change.new].map(|it| it.as_deref().map(print));
-        clauses.extend(match values.into() {
-            (Some(actual), Some(correct)) => {
-                Some(format!("{field} = {correct} instead of {actual}"))
-            }
-            (None, Some(correct)) => Some(format!("{correct} in {field}")),
-            (Some(actual), None) => Some(format!("no {actual} in {field}")),
-            (None, None) => None,
-        });
-    }
-    if actual.failure.is_some() && correct.failure.is_none() {
-        clauses.push("no failure".to_owned());
-    }
-    if clauses.is_empty() {
-        clauses = contrast("start of the timer", &actual.timers, &correct.timers);
-    }
-    if clauses.is_empty() {
-        clauses.push("the same outputs in another order or number".to_owned());
-    }
-    clauses
-}
-
-fn add_node(page: &mut Page, id: usize, node: &Node) {
+fn add_node(page: &mut Page, name: &str, node: &Node) {
     let status = match node.status {
         Status::Up => "",
         Status::Down => " is down",
@@ -311,7 +257,7 @@ fn add_node(page: &mut Page, id: usize, node: &Node) {
     let picture = picture.map(|it| format!(": {it}"));
     page.line(
         "  ",
-        &format!("n{id}{status}{}", picture.unwrap_or_default()),
+        &format!("{name}{status}{}", picture.unwrap_or_default()),
     );
     for (part, text) in node.parts() {
         let fields = text.map(summary).unwrap_or_default();

@@ -2,14 +2,13 @@
 //!
 //! The text is split at brackets and commas. Text that cannot be parsed this way is left whole.
 
+use std::collections::{HashMap, VecDeque};
 use std::fmt;
 
 use crate::counterexample::Node;
 
 /// A value of up to this many bytes is always shown in full.
 const SHORT: usize = 50;
-/// The most characters of one value that a [`Change`] shows.
-const SHOWN_MAX: usize = 160;
 
 /// A parsed value. Its text consists of `head` (up to and including any opening bracket), the
 /// children, and `tail`.
@@ -28,7 +27,7 @@ pub(crate) struct Tree<'a> {
 ///
 /// Every text is scanned once for each level of its brackets, and this crate is not optimised. With
 /// the adapters of iterators in place of this loop, the scan took most of the time of the atlas.
-fn outermost(text: &str, wanted: &[u8]) -> Vec<usize> {
+pub(crate) fn outermost(text: &str, wanted: &[u8]) -> Vec<usize> {
     let bytes = text.as_bytes();
     let mut offsets = Vec::new();
     let mut depth = 0;
@@ -137,32 +136,65 @@ impl<'a> Tree<'a> {
         }
     }
 
-    /// Finds the child of `self` that corresponds to child number `at` of `other`, which is an
-    /// earlier or a later version of the same value.
-    pub(crate) fn counterpart(&self, other: &Self, at: usize) -> Option<&Self> {
-        let child = &other.children[at];
-        if child.key.is_empty() && self.children.len() == other.children.len() {
-            return self.children.get(at);
+    /// True for a list in square brackets, in which the order matters.
+    pub(crate) fn is_list(&self) -> bool {
+        self.head.ends_with('[')
+    }
+
+    /// True for a list, a set or a map.
+    pub(crate) fn is_collection(&self) -> bool {
+        self.head.ends_with(['[', '{'])
+    }
+
+    /// For each child, the index of the corresponding child of `other`, which is an earlier or a
+    /// later version of the same value.
+    ///
+    /// Fields and entries of maps correspond by their keys. The elements of two equally long lists
+    /// correspond by their places, and any other elements only if they are equal.
+    pub(crate) fn counterparts(&self, other: &Self) -> Vec<Option<usize>> {
+        if !self.head.contains('{') && self.children.len() == other.children.len() {
+            return (0..self.children.len()).map(Some).collect();
         }
-        let is_same =
-            |own: &&Self| own.key == child.key && (!own.key.is_empty() || own.text == child.text);
-        let repeats = other.children[..at].iter().filter(is_same).count();
-        self.children.iter().filter(is_same).nth(repeats)
+        self.equal_counterparts(other)
+    }
+
+    /// As [`Self::counterparts`], but no elements correspond by their places.
+    fn equal_counterparts(&self, other: &Self) -> Vec<Option<usize>> {
+        let identity = |child: &Self| {
+            if child.key.is_empty() {
+                child.text
+            } else {
+                child.key
+            }
+        };
+        let mut unmatched: HashMap<&str, VecDeque<usize>> = HashMap::new();
+        for (at, child) in other.children.iter().enumerate() {
+            unmatched.entry(identity(child)).or_default().push_back(at);
+        }
+        self.children
+            .iter()
+            .map(|child| unmatched.get_mut(identity(child))?.pop_front())
+            .collect()
+    }
+
+    /// The children that are not among these [`counterparts`](Self::counterparts).
+    pub(crate) fn children_except(&self, matched: &[Option<usize>]) -> Vec<&Self> {
+        let mut children: Vec<Option<&Self>> = self.children.iter().map(Some).collect();
+        for at in matched.iter().flatten() {
+            children[*at] = None;
+        }
+        children.into_iter().flatten().collect()
+    }
+
+    /// True if the value is `None`, `()` or an empty collection.
+    pub(crate) fn is_absent(&self) -> bool {
+        ["{}", "[]", "()", "None"].contains(&self.text)
     }
 
     /// True if the value is zero, false, absent or empty, or a struct of such values.
     pub(crate) fn is_empty(&self) -> bool {
         ["", "{}", "[]", "()", "None", "false", "0"].contains(&self.text)
             || self.is_struct() && self.children.iter().all(Self::is_empty)
-    }
-
-    /// The text without the fields of structs that are empty, cut after [`SHOWN_MAX`] characters.
-    fn brief(&self) -> String {
-        let text = self.without_empty_fields();
-        match text.char_indices().nth(SHOWN_MAX) {
-            Some((end, _)) => format!("{}...", &text[..end]),
-            None => text,
-        }
     }
 
     fn without_empty_fields(&self) -> String {
@@ -182,29 +214,76 @@ impl<'a> Tree<'a> {
     }
 }
 
-/// One field in which two states of a node differ.
+/// One field in which two states of a node differ. Values and keys are whole, as `Debug` prints
+/// them.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
     /// The part of the node that has the field: `durable`, `volatile` or `timers`.
     pub part: &'static str,
-    /// The path of the field, such as `log.entries`.
+    /// The path of the field, such as `log.entries` or `votes[n1].term`.
     pub field: String,
-    /// The value in the first state. `None` for an element that only the second state has.
-    pub old: Option<String>,
-    /// The value in the second state. `None` for an element that only the first state has.
-    pub new: Option<String>,
+    /// The way in which the field differs.
+    pub edit: Edit,
+}
+
+/// The way in which a field differs between a first and a second state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Edit {
+    /// The field has another value.
+    Replaced {
+        /// The value in the first state.
+        old: String,
+        /// The value in the second state.
+        new: String,
+    },
+    /// The field is a collection, and has this element only in the second state.
+    Gained(Element),
+    /// The field is a collection, and has this element only in the first state.
+    Lost(Element),
+}
+
+/// An element of a collection.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Element {
+    /// The key, if the collection is a map.
+    pub key: Option<String>,
+    /// The index, if the element was inserted into a list, and not appended.
+    pub index: Option<usize>,
+    /// The element itself, or the value of its key.
+    pub value: String,
+}
+
+impl Element {
+    fn of(child: &Tree<'_>, index: Option<usize>) -> Self {
+        Self {
+            key: (!child.key.is_empty()).then(|| child.key.to_owned()),
+            index,
+            value: child.text.to_owned(),
+        }
+    }
+
+    /// The element in words, such as `n1: 3` or `B at index 1`. `print` formats each value.
+    pub(crate) fn words(&self, print: &dyn Fn(&str) -> String) -> String {
+        let key = self.key.as_ref().map(|key| format!("{}: ", print(key)));
+        let index = self.index.map(|index| format!(" at index {index}"));
+        key.unwrap_or_default() + &print(&self.value) + &index.unwrap_or_default()
+    }
 }
 
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let field = &self.field;
-        match (&self.old, &self.new) {
-            (Some(old), Some(new)) => write!(f, "{field}: {old} -> {new}"),
-            (None, Some(new)) => write!(f, "{field} gains {new}"),
-            (Some(old), None) => write!(f, "{field} loses {old}"),
-            (None, None) => f.write_str(field),
+        match &self.edit {
+            Edit::Replaced { old, new } => write!(f, "{field}: {} -> {}", brief(old), brief(new)),
+            Edit::Gained(element) => write!(f, "{field} gains {}", element.words(&brief)),
+            Edit::Lost(element) => write!(f, "{field} loses {}", element.words(&brief)),
         }
     }
+}
+
+/// A value as `Debug` prints it, but a long one without its empty fields.
+pub(crate) fn brief(text: &str) -> String {
+    Tree::parse("", text).without_empty_fields()
 }
 
 /// The innermost fields in which two states differ. A part that only one state has, such as the
@@ -220,65 +299,119 @@ impl fmt::Display for Change {
 /// assert_eq!(words, ["term: 1 -> 2", "log gains B"]);
 /// ```
 pub fn changes(old: &Node, new: &Node) -> Vec<Change> {
-    let mut found = Vec::new();
+    compare_nodes(old, new, false)
+}
+
+/// As [`changes`], but a collection whose elements differ is one [`Edit::Replaced`] of the whole
+/// collection. So each result has the value of its field in both states.
+pub fn differing_fields(one: &Node, other: &Node) -> Vec<Change> {
+    compare_nodes(one, other, true)
+}
+
+fn compare_nodes(old: &Node, new: &Node, has_whole_collections: bool) -> Vec<Change> {
+    let mut comparison = Comparison {
+        has_whole_collections,
+        ..Comparison::default()
+    };
     for ((part, old), (_, new)) in old.parts().into_iter().zip(new.parts()) {
         // The earlier durable states only repeat the changes of the durable state.
-        if let Some((old, new)) = old.zip(new).filter(|_| part != "unflushed") {
+        if let Some((old, new)) = old
+            .zip(new)
+            .filter(|(old, new)| part != "unflushed" && old != new)
+        {
             let old = Tree::parse("", old);
             let new = Tree::parse("", new);
             let has_fields = new.is_struct() && old.head == new.head && old.tail == new.tail;
-            let field = if has_fields { "" } else { part };
-            compare(part, field, &old, &new, &mut found);
+            comparison.part = part;
+            comparison.compare(if has_fields { "" } else { part }, &old, &new);
         }
     }
-    found
+    comparison.found
 }
 
-fn compare(
+#[derive(Default)]
+struct Comparison {
     part: &'static str,
-    field: &str,
-    old: &Tree<'_>,
-    new: &Tree<'_>,
-    found: &mut Vec<Change>,
-) {
-    let change = |old: Option<String>, new: Option<String>| Change {
-        part,
-        field: field.to_owned(),
-        old,
-        new,
-    };
-    if old.text == new.text {
-        return;
+    has_whole_collections: bool,
+    found: Vec<Change>,
+}
+
+impl Comparison {
+    fn add(&mut self, field: &str, edit: Edit) {
+        self.found.push(Change {
+            part: self.part,
+            field: field.to_owned(),
+            edit,
+        });
     }
-    let is_collection = new.head.ends_with(['[', '{']);
-    let is_short = old.text.len().max(new.text.len()) <= SHORT / 2;
-    // `None -> Some(1)` and `Some(1) -> Some(2)` read best as a whole.
-    if (old.head, old.tail) != (new.head, new.tail)
-        || is_short && !is_collection && !new.is_struct()
-    {
-        return found.push(change(Some(old.brief()), Some(new.brief())));
+
+    fn add_whole(&mut self, field: &str, old: &Tree<'_>, new: &Tree<'_>) {
+        let [old, new] = [old, new].map(|tree| tree.text.to_owned());
+        self.add(field, Edit::Replaced { old, new });
     }
-    let element = |child: &Tree<'_>| Some(child.label() + &child.brief());
-    for (at, child) in old.children.iter().enumerate() {
-        if new.counterpart(old, at).is_none() {
-            found.push(change(element(child), None));
+
+    /// Adds at least one change, unless the two values are equal.
+    fn compare(&mut self, field: &str, old: &Tree<'_>, new: &Tree<'_>) {
+        if old.text == new.text {
+            return;
+        }
+        let is_short = old.text.len().max(new.text.len()) <= SHORT / 2;
+        // `None -> Some(1)` and `Some(1) -> Some(2)` read best as a whole.
+        let is_whole = (old.head, old.tail) != (new.head, new.tail)
+            || is_short && !new.is_collection() && !new.is_struct();
+        let count = self.found.len();
+        if !is_whole {
+            self.compare_children(field, old, new);
+        }
+        if self.found.len() == count {
+            self.add_whole(field, old, new);
         }
     }
-    for (at, child) in new.children.iter().enumerate() {
-        let Some(before) = old.counterpart(new, at) else {
-            found.push(change(None, element(child)));
-            continue;
+
+    /// Adds nothing if the elements have changed their order, which only the whole value shows.
+    fn compare_children(&mut self, field: &str, old: &Tree<'_>, new: &Tree<'_>) {
+        // The timers are printed as a list, but are a set.
+        let is_timers = field == "timers" && self.part == "timers";
+        let counterparts = if is_timers {
+            new.equal_counterparts(old)
+        } else {
+            new.counterparts(old)
         };
-        let inner = match child.key {
-            "" if is_collection && new.children.len() > 1 && field != "timers" => {
-                format!("{field}[{at}]")
+        if !counterparts.iter().flatten().is_sorted() {
+            return;
+        }
+        let lost = old.children_except(&counterparts);
+        if !self.has_whole_collections {
+            for child in lost {
+                self.add(field, Edit::Lost(Element::of(child, None)));
             }
-            "" => field.to_owned(),
-            key if !new.is_struct() => format!("{field}[{key}]"),
-            key if field.is_empty() => key.to_owned(),
-            key => format!("{field}.{key}"),
-        };
-        compare(part, &inner, before, child, found);
+        } else if !lost.is_empty() || counterparts.contains(&None) {
+            self.add_whole(field, old, new);
+        }
+        let is_ordered = new.is_list() && !is_timers;
+        let last_kept = counterparts.iter().rposition(Option::is_some);
+        for (at, (child, before)) in new.children.iter().zip(counterparts).enumerate() {
+            let Some(before) = before else {
+                let index = Some(at).filter(|_| is_ordered && Some(at) < last_kept);
+                if !self.has_whole_collections {
+                    self.add(field, Edit::Gained(Element::of(child, index)));
+                }
+                continue;
+            };
+            let inner = match child.key {
+                "" if is_ordered && new.children.len() > 1 => format!("{field}[{at}]"),
+                // Without their places, the changes of two members of a tuple could look alike.
+                "" if !new.is_collection() && new.children.len() > 1 && field.is_empty() => {
+                    at.to_string()
+                }
+                "" if !new.is_collection() && new.children.len() > 1 => format!("{field}.{at}"),
+                "" => field.to_owned(),
+                key if !new.is_struct() => format!("{field}[{key}]"),
+                key if field.is_empty() => key.to_owned(),
+                key => format!("{field}.{key}"),
+            };
+            self.compare(&inner, &old.children[before], child);
+        }
     }
 }
 
@@ -334,10 +467,9 @@ pub fn fields(node: &Node) -> Vec<Field<'_>> {
 
 /// The innermost fields in which two values differ. They belong to no part of a node.
 pub(crate) fn differences(old: &str, new: &str) -> Vec<Change> {
-    let mut found = Vec::new();
-    let [old, new] = [old, new].map(|text| Tree::parse("", text));
-    compare("", "", &old, &new, &mut found);
-    found
+    let mut comparison = Comparison::default();
+    comparison.compare("", &Tree::parse("", old), &Tree::parse("", new));
+    comparison.found
 }
 
 /// The fields of one part of a state that are not empty, as in `term: 2, log: [A]`.
@@ -385,6 +517,17 @@ mod tests {
                 "{}",
                 "{1: a, b, 2: c}",
                 "volatile gains 1: a, b; volatile gains 2: c",
+            ),
+            ("S { a: {n0} }", "S { a: {n1} }", "a loses n0; a gains n1"),
+            (
+                "S { a: [1, 2] }",
+                "S { a: [1, 3, 2] }",
+                "a gains 3 at index 1",
+            ),
+            (
+                "S { a: [1, 2] }",
+                "S { a: [2, 1, 3] }",
+                "a: [1, 2] -> [2, 1, 3]",
             ),
             ("Idle", "Busy { a: 1 }", "volatile: Idle -> Busy { a: 1 }"),
             (r#"S { a: "}, " }"#, r#"S { a: "{" }"#, r#"a: "}, " -> "{""#),

@@ -5,8 +5,14 @@
 //! name:   Raft:Append
 //! plain:  Raft:Append(term=3, entries=[Entry(Put(x, A))])
 //! ```
+//!
+//! That notation leaves things out, so two values that differ may get the same words. A drawing
+//! therefore gives all its values to [`abbreviate`] at once, which never cuts what tells them
+//! apart.
 
-use crate::value::{Tree, is_in_name};
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::value::{Tree, is_in_name, outermost};
 
 /// Fields that only tie an answer to its call. A diagram shows that tie by its order.
 const PLUMBING: [&str; 1] = ["call_id"];
@@ -30,6 +36,9 @@ const DIGEST_MIN: usize = 12;
 const NUMBER_END: usize = 3;
 /// The number of digits that remain of a digest.
 const DIGEST_SHOWN: usize = 5;
+/// The most characters of a value that matters: that of a field, or that in a step which is a
+/// mistake, has a value that conflicts, or belongs to a protocol without pictures.
+pub(crate) const KEY_VALUE_MAX: usize = 180;
 /// The deepest level of a value that [`plain`] shows.
 const DEPTH_MAX: usize = 6;
 
@@ -43,7 +52,7 @@ fn cut(text: &str, limit: usize) -> String {
 }
 
 /// Keeps only the beginning of each digest, and both ends of each number that is as long as one.
-pub(crate) fn without_digests(text: &str) -> String {
+fn without_digests(text: &str) -> String {
     if text.len() < DIGEST_MIN {
         return text.to_owned();
     }
@@ -70,11 +79,17 @@ fn leading_name(text: &str) -> &str {
     if is_type { name } else { "" }
 }
 
+/// Splits the text of a call or an answer into its value and its end, such as ` [call 1]`.
+fn split_call_id(text: &str) -> (&str, &str) {
+    let start = text.rfind(" [call ").filter(|_| text.ends_with(']'));
+    text.split_at(start.unwrap_or(text.len()))
+}
+
 /// Removes the variants that only wrap another one. Returns their names, each followed by a colon,
 /// and the wrapped value. With `opens_envelopes`, so are those that add a number to a message,
 /// such as a session or an epoch.
 fn unwrapped(text: &str, opens_envelopes: bool) -> (String, Tree<'_>) {
-    let text = text.rsplit_once(" [call ").map_or(text, |(value, _)| value);
+    let (text, _) = split_call_id(text);
     let mut wrappers = String::new();
     let mut tree = Tree::parse("", text);
     loop {
@@ -109,83 +124,218 @@ pub fn name(text: &str) -> String {
 }
 
 /// A value in at most `limit` characters. The innermost parts are left out first.
-pub(crate) fn plain(text: &str, limit: usize) -> String {
+fn plain(text: &str, limit: usize) -> String {
     let text = without_digests(text);
-    let is_long = print(&unwrapped(&text, false).1, DEPTH_MAX).len() > limit;
+    let short = |tree: &Tree<'_>, depth| print(tree, depth, &[], Style::Short);
+    let is_long = short(&unwrapped(&text, false).1, DEPTH_MAX).len() > limit;
     let (wrappers, tree) = unwrapped(&text, is_long);
-    let mut forms = (1..=DEPTH_MAX).rev().map(|depth| print(&tree, depth));
+    let depth_max = if is_long { DEPTH_MAX } else { usize::MAX };
+    let depths = [depth_max].into_iter().chain((1..=DEPTH_MAX).rev());
+    let mut forms = depths.map(|depth| short(&tree, depth));
     let fitting = forms.find(|form| wrappers.len() + form.chars().count() <= limit);
-    let form = fitting.unwrap_or_else(|| print(&tree, 2));
+    let form = fitting.unwrap_or_else(|| short(&tree, 2));
     cut(&(wrappers + &form), limit)
 }
 
-/// A value with all its levels, in the notation of [`plain`].
-pub(crate) fn whole(text: &str) -> String {
-    let text = without_digests(text);
-    let (wrappers, tree) = unwrapped(&text, false);
-    wrappers + &print(&tree, usize::MAX)
+/// A value with all its levels and all its fields, in the notation of [`plain`].
+pub(crate) fn exact(text: &str) -> String {
+    let (value, call_id) = split_call_id(text);
+    print(&Tree::parse("", value), usize::MAX, &[], Style::Exact) + call_id
 }
 
-/// Prints a value down to `depth` levels of brackets.
-fn print(tree: &Tree<'_>, depth: usize) -> String {
+/// The path of a field, such as `log[Id { slot: 1 }].deps`, with its keys in the notation of
+/// [`plain`]. No key is shortened.
+pub(crate) fn path(field: &str) -> String {
+    let mut words = String::new();
+    let mut done = 0;
+    for brackets in outermost(field, b"[]").chunks_exact(2) {
+        let (open, close) = (brackets[0], brackets[1]);
+        words += &field[done..=open];
+        words += &exact(&field[open + 1..close]);
+        done = close;
+    }
+    words + &field[done..]
+}
+
+/// Replaces each value, as `Debug` prints it, by its words in about so many characters.
+///
+/// Values that differ get different words. Where the short words of several would be equal, the
+/// parts in which those values differ are shown in any case, even beyond the limit.
+pub(crate) fn abbreviate<'a>(values: impl IntoIterator<Item = (&'a mut String, usize)>) {
+    let values: Vec<(&mut String, usize)> = values.into_iter().collect();
+    let distinct = values.iter().map(|(text, limit)| (text.as_str(), *limit));
+    let mut forms: BTreeMap<(&str, usize), String> = BTreeMap::new();
+    for (text, limit) in distinct.clone() {
+        forms
+            .entry((text, limit))
+            .or_insert_with(|| plain(text, limit));
+    }
+    // The last of these prints the text itself, so that no two forms remain alike.
+    let attempts: [fn(&str, usize, &[&str]) -> String; 3] = [
+        with_differences,
+        |text, _, _| exact(text),
+        |text, _, _| text.to_owned(),
+    ];
+    for attempt in attempts {
+        let mut alike: BTreeMap<String, BTreeSet<&str>> = BTreeMap::new();
+        for ((text, _), form) in &forms {
+            alike.entry(form.clone()).or_default().insert(text);
+        }
+        for ((text, limit), form) in &mut forms {
+            let mut rivals: Vec<&str> = alike[form.as_str()].iter().copied().collect();
+            rivals.retain(|rival| rival != text);
+            if !rivals.is_empty() {
+                *form = attempt(text, *limit, &rivals);
+            }
+        }
+    }
+    let words: Vec<String> = distinct.map(|key| forms[&key].clone()).collect();
+    for ((text, _), words) in values.into_iter().zip(words) {
+        *text = words;
+    }
+}
+
+/// A value with the parts in which it differs from its `rivals`, and with as much of the rest as
+/// fits. If those parts alone are far too long, only the first difference from each rival is shown.
+fn with_differences(text: &str, limit: usize, rivals: &[&str]) -> String {
+    let (_, call_id) = split_call_id(text);
+    let text = without_digests(text);
+    let (wrappers, tree) = unwrapped(&text, false);
+    let texts: Vec<String> = rivals.iter().map(|it| without_digests(it)).collect();
+    let trees: Vec<Tree<'_>> = texts.iter().map(|it| unwrapped(it, false).1).collect();
+    let has_twin = trees.iter().any(|rival| rival.text == tree.text);
+    let rivals: Vec<&Tree<'_>> = trees.iter().filter(|it| it.text != tree.text).collect();
+    let form = |depth, style| wrappers.clone() + &print(&tree, depth, &rivals, style);
+    let fitting = |depth_max: usize, limit: usize| {
+        let mut forms = (0..=depth_max).rev().map(|depth| form(depth, Style::Short));
+        forms.find(|form| form.chars().count() <= limit)
+    };
+    let form = fitting(DEPTH_MAX, limit.saturating_add(limit / 2))
+        .or_else(|| fitting(0, limit.saturating_mul(4)))
+        .unwrap_or_else(|| form(0, Style::FirstDifferences));
+    form + if has_twin { call_id } else { "" }
+}
+
+/// The parts of a value that [`print`] shows.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Style {
+    /// The fields that are of interest, and all that differ from those of a rival.
+    Short,
+    /// The same, but only the first field that differs from that of each rival.
+    FirstDifferences,
+    /// All fields.
+    Exact,
+}
+
+/// Prints a value down to `depth` levels of brackets, and further down to the parts in which it
+/// differs from its `rivals`.
+fn print(tree: &Tree<'_>, depth: usize, rivals: &[&Tree<'_>], style: Style) -> String {
     if tree.children.is_empty() {
         return without_quotes(tree.text);
     }
     if let Some(name) = tree.text.strip_suffix("(())") {
         return name.to_owned();
     }
+    let differences = differences(tree, rivals, style);
     if let ("Some(", [only]) = (tree.head, tree.children.as_slice()) {
-        return print(only, depth) + &without_quotes(&tree.tail.trim_start()[1..]);
+        let rivals = differences[0].as_deref().unwrap_or_default();
+        return print(only, depth, rivals, style) + &without_quotes(&tree.tail.trim_start()[1..]);
     }
     let is_struct = tree.is_struct();
     let (head, tail) = match tree.tail.strip_prefix(" }").filter(|_| is_struct) {
         Some(rest) => (tree.head.replace(" { ", "("), format!("){rest}")),
         None => (tree.head.to_owned(), tree.tail.to_owned()),
     };
-    let content = if depth == 0 {
-        "…".to_owned()
-    } else {
-        let is_needed = |child: &&Tree<'_>| !(is_struct && PLUMBING.contains(&child.key));
-        let children: Vec<&Tree<'_>> = tree.children.iter().filter(is_needed).collect();
-        // The first field is the main one, so it is shown even if it is empty.
-        let is_shown = |(place, child): &(usize, &&Tree<'_>)| {
-            let is_absent = ["{}", "[]", "()", "None"].contains(&child.text);
-            let is_idle = is_absent || child.is_struct() && child.is_empty();
-            !is_struct || !is_idle || *place == 0 || children.len() < 3
-        };
-        let shown = children
-            .iter()
-            .enumerate()
-            .filter(is_shown)
-            .map(|(_, child)| {
-                let value = print(child, depth - 1);
-                // In `token: Token { .. }` the type only repeats the field.
-                let type_name = leading_name(&value);
-                let is_repeated = type_name.eq_ignore_ascii_case(&child.key.replace('_', ""));
-                let is_repeated = is_repeated || type_name == leading_name(tree.head);
-                let rest = value
-                    .strip_prefix(type_name)
-                    .filter(|it| is_repeated && it.starts_with('('));
-                let value = rest.unwrap_or(&value);
-                match child.key {
-                    "" => value.to_owned(),
-                    // A number is never evident.
-                    key if is_struct
-                        && EVIDENT.contains(&key)
-                        && !value.starts_with(char::is_numeric) =>
-                    {
-                        value.to_owned()
-                    }
-                    key => format!("{}={value}", without_quotes(key)),
+    let mut shown: Vec<String> = Vec::new();
+    let are_of_interest = are_of_interest(tree);
+    for ((child, rivals), is_of_interest) in
+        tree.children.iter().zip(differences).zip(are_of_interest)
+    {
+        let below = depth.saturating_sub(1);
+        let value = match rivals {
+            // The rivals lack this element, so some of its content is shown too.
+            Some(rivals) if rivals.is_empty() => print(child, below.max(1), &[], style),
+            Some(rivals) => print(child, below, &rivals, style),
+            None if depth == 0 => {
+                if shown.last().is_none_or(|last| last != "…") {
+                    shown.push("…".to_owned());
                 }
-            });
-        shown.collect::<Vec<_>>().join(", ")
-    };
-    let whole = without_quotes(&head) + &content + &without_quotes(&tail);
+                continue;
+            }
+            None if is_of_interest || style == Style::Exact => print(child, below, &[], style),
+            None => continue,
+        };
+        shown.push(labelled(tree, child, &value, style));
+    }
+    let whole = without_quotes(&head) + &shown.join(", ") + &without_quotes(&tail);
     whole
         .strip_suffix("()")
         .filter(|_| is_struct)
         .map_or(whole.clone(), str::to_owned)
+}
+
+/// For each child of `tree`, the corresponding parts of those `rivals` that differ there. `None` if
+/// no rival does, and an empty list if the only difference is that some rival lacks the child.
+fn differences<'a, 't>(
+    tree: &Tree<'t>,
+    rivals: &[&'a Tree<'t>],
+    style: Style,
+) -> Vec<Option<Vec<&'a Tree<'t>>>> {
+    let mut differences = vec![None; tree.children.len()];
+    // A rival with another name differs visibly.
+    for rival in rivals.iter().filter(|rival| rival.head == tree.head) {
+        for (at, counterpart) in tree.counterparts(rival).into_iter().enumerate() {
+            let theirs = counterpart.map(|it| &rival.children[it]);
+            if theirs.is_none_or(|theirs| theirs.text != tree.children[at].text) {
+                differences[at].get_or_insert_with(Vec::new).extend(theirs);
+                if style == Style::FirstDifferences {
+                    break;
+                }
+            }
+        }
+    }
+    differences
+}
+
+/// For each child, false if it is a field that a reader can usually do without.
+fn are_of_interest(tree: &Tree<'_>) -> Vec<bool> {
+    if !tree.is_struct() {
+        return vec![true; tree.children.len()];
+    }
+    let is_needed = |child: &&Tree<'_>| !PLUMBING.contains(&child.key);
+    let needed: Vec<&Tree<'_>> = tree.children.iter().filter(is_needed).collect();
+    let is_of_interest = |child: &Tree<'_>| {
+        let is_idle = child.is_absent() || child.is_struct() && child.is_empty();
+        // The first field is the main one, so it is shown even if it is empty.
+        is_needed(&child) && (!is_idle || needed[0].key == child.key || needed.len() < 3)
+    };
+    tree.children.iter().map(is_of_interest).collect()
+}
+
+/// The printed `value` of a child of `tree`, with its key unless that is evident.
+fn labelled(tree: &Tree<'_>, child: &Tree<'_>, value: &str, style: Style) -> String {
+    // In `token: Token { .. }` the type only repeats the field.
+    let type_name = leading_name(value);
+    let is_repeated = type_name.eq_ignore_ascii_case(&child.key.replace('_', ""))
+        || type_name == leading_name(tree.head);
+    let rest = value
+        .strip_prefix(type_name)
+        .filter(|it| is_repeated && it.starts_with('('));
+    let value = rest.unwrap_or(value);
+    match child.key {
+        "" => value.to_owned(),
+        // A number is never evident.
+        key if EVIDENT.contains(&key)
+            && tree.is_struct()
+            && !value.starts_with(char::is_numeric) =>
+        {
+            value.to_owned()
+        }
+        key => {
+            let key = print(&Tree::parse("", key), usize::MAX, &[], style);
+            format!("{key}={value}")
+        }
+    }
 }
 
 /// Removes the quotes of strings and of characters. An empty string keeps them, and would vanish
@@ -222,6 +372,70 @@ mod tests {
         assert_eq!(plain("Reply(Value(None)) [call 2]", 80), "Value(None)");
     }
 
+    fn abbreviated(texts: &[&str], limit: usize) -> Vec<String> {
+        let mut texts: Vec<String> = texts.iter().map(|text| (*text).to_owned()).collect();
+        abbreviate(texts.iter_mut().map(|text| (text, limit)));
+        texts
+    }
+
+    #[test]
+    fn the_part_that_tells_two_values_apart_is_never_cut() {
+        let accept = |dep| {
+            format!(
+                "Accept {{ id: Id {{ owner: n2, slot: 0 }}, proof: Proof {{ signers: [n0, n1, n2], \
+                 deps: [Id {{ owner: {dep}, slot: 0 }}] }} }}"
+            )
+        };
+        assert_eq!(
+            abbreviated(&[&accept("n0"), &accept("n1")], 36),
+            [
+                "Accept(id=(…), proof=(…, deps=[Id(owner=n0, …)]))",
+                "Accept(id=(…), proof=(…, deps=[Id(owner=n1, …)]))"
+            ]
+        );
+    }
+
+    #[test]
+    fn nothing_that_the_notation_leaves_out_makes_two_values_alike() {
+        for pair in [
+            ["Get(1) [call 1]", "Get(1) [call 2]"],
+            [
+                "Ack { call_id: 1, ok: true }",
+                "Ack { call_id: 2, ok: true }",
+            ],
+            ["At(1700000100042)", "At(1700000200042)"],
+            ["Value(None)", "Value(Some(None))"],
+            [r#"Keys(["a, b"])"#, r#"Keys(["a", "b"])"#],
+            [
+                "In(1, Ping { from: n0, to: n1 })",
+                "In(2, Ping { from: n0, to: n1 })",
+            ],
+            [
+                "S { a: 1, b: A { n: 0 }, c: 1 }",
+                "S { a: 1, b: B { n: 0 }, c: 1 }",
+            ],
+        ] {
+            for limit in [8, 20, 100] {
+                let words = abbreviated(&pair, limit);
+                assert_ne!(words[0], words[1], "{pair:?} in {limit} characters");
+            }
+        }
+    }
+
+    #[test]
+    fn a_large_value_is_told_apart_in_a_line() {
+        let list = |odd| {
+            format!(
+                "{:?}",
+                (0..5_000)
+                    .map(|it| it + u32::from(it == odd))
+                    .collect::<Vec<_>>()
+            )
+        };
+        let words = abbreviated(&[&list(700), &list(4_000)], 40);
+        assert_eq!(words, ["[…, 701, …, 4000, …]", "[…, 700, …, 4001, …]"]);
+    }
+
     #[test]
     fn no_digest_is_printed_in_full() {
         assert_eq!(
@@ -239,7 +453,8 @@ mod tests {
         ];
         for text in crate::texts_of(&pieces) {
             name(&text);
-            plain(&text, 3);
+            path(&text);
+            abbreviated(&[&text, "Ab { a: é }", "Some(é)"], 3);
         }
     }
 }

@@ -1,6 +1,7 @@
 //! The picture of a node, and the difference between two of them, as a list of pieces.
 
-use crate::counterexample::Status;
+use super::fields::{self, Fields};
+use crate::counterexample::{Node, Status};
 use crate::picture::{Picture, Row, Tile};
 
 /// An element of a picture or of a change. The facts of the caption come first. Each row follows
@@ -19,20 +20,29 @@ pub enum Piece {
     KeptTile(Tile),
     /// A tile that is no longer there.
     LostTile(Tile),
+    /// A line about the fields of a node that has no picture.
+    Fields(Fields),
 }
 
 impl Piece {
-    /// Splits pieces into the facts, if there are any, and the rows. A row begins with its label.
+    /// Splits pieces into the facts, if there are any, the rows, and the lines of fields. A row
+    /// begins with its label.
     pub(crate) fn parts(pieces: &[Self]) -> impl Iterator<Item = &[Self]> {
-        pieces.chunk_by(|_, next| !matches!(next, Self::Label(_)))
+        pieces.chunk_by(|_, next| !matches!(next, Self::Label(_) | Self::Fields(_)))
     }
 }
 
-/// A whole picture.
-pub(super) fn whole(picture: &Picture, status: Status) -> Vec<Piece> {
-    let down = (status == Status::Down).then_some("down");
-    let facts = down.into_iter().chain(picture.facts());
+/// The whole picture of a node, or else all its fields.
+pub(super) fn whole(node: &Node) -> Vec<Piece> {
+    let down = (node.status == Status::Down).then_some("down");
+    let facts = down
+        .into_iter()
+        .chain(node.picture.iter().flat_map(Picture::facts));
     let mut pieces: Vec<Piece> = facts.map(|fact| Piece::Fact(fact.to_owned())).collect();
+    let Some(picture) = &node.picture else {
+        pieces.extend(fields::whole(node).into_iter().map(Piece::Fields));
+        return pieces;
+    };
     for Row { label, tiles } in &picture.rows {
         // That a node has nothing is often the point, so an empty row stays.
         pieces.push(Piece::Label(label.clone()));
@@ -41,8 +51,16 @@ pub(super) fn whole(picture: &Picture, status: Status) -> Vec<Piece> {
     pieces
 }
 
+/// The difference between the pictures of two states of a node, or else between their fields.
+pub(super) fn between(old: &Node, new: &Node) -> Vec<Piece> {
+    match (&old.picture, &new.picture) {
+        (Some(old), Some(new)) => between_pictures(old, new),
+        (None, _) | (_, None) => fields::between(old, new),
+    }
+}
+
 /// The facts and the rows in which `new` differs from `old`.
-pub(super) fn between(old: &Picture, new: &Picture) -> Vec<Piece> {
+fn between_pictures(old: &Picture, new: &Picture) -> Vec<Piece> {
     let gained: Vec<&str> = new.facts().filter(|fact| !old.has_fact(fact)).collect();
     // "term 3" replaces "term 2" without saying so, and a new role the old one. A caption begins
     // with the role, if it has one.
@@ -71,11 +89,15 @@ pub(super) fn between(old: &Picture, new: &Picture) -> Vec<Piece> {
 /// The facts and the rows of `correct` that differ from `actual`. This is no change over time, so
 /// nothing is struck out.
 pub(super) fn instead(actual: &Picture, correct: &Picture) -> Vec<Piece> {
-    let pieces = between(actual, correct).into_iter();
+    let pieces = between_pictures(actual, correct).into_iter();
     let pieces = pieces.filter_map(|piece| match piece {
         Piece::LostFact(fact) => Some(Piece::Fact(format!("not “{fact}”"))),
         Piece::LostTile(_) => None,
-        Piece::Fact(_) | Piece::Label(_) | Piece::Tile(_) | Piece::KeptTile(_) => Some(piece),
+        Piece::Fact(_)
+        | Piece::Label(_)
+        | Piece::Tile(_)
+        | Piece::KeptTile(_)
+        | Piece::Fields(_) => Some(piece),
     });
     pieces.collect()
 }
@@ -113,8 +135,12 @@ fn shape(fact: &str) -> String {
     fact.replace(|letter: char| letter.is_ascii_digit(), "")
 }
 
-/// True if two pictures differ in a tile, or in a fact without a number, such as a role.
-pub(super) fn is_more_than_counting(old: &Picture, new: &Picture) -> bool {
+/// True if the pictures of two states differ in a tile, or in a fact without a number, such as a
+/// role. Without pictures, any field may matter.
+pub(super) fn is_more_than_counting(old: &Node, new: &Node) -> bool {
+    let (Some(old), Some(new)) = (&old.picture, &new.picture) else {
+        return fields::is_more_than_timers(old, new);
+    };
     let is_new_role = |fact: &str| shape(fact) == fact && !old.has_fact(fact);
     old.rows != new.rows || new.facts().any(is_new_role)
 }

@@ -1,25 +1,56 @@
 //! The words of a diagram: for its steps, for their mistakes, and for the evidence.
 
 use super::{Charge, change};
+use crate::contrast::{self, Notation};
 use crate::counterexample::{
     BrokenRule, Counterexample, Outcome, Refusal, Step, StepKind, Witness, WitnessKind,
 };
-use crate::picture::Painter;
-use crate::text::{outputs_without_the_bug, without_the_bug};
-use crate::value::differences;
-use crate::words::{name, plain, whole};
+use crate::value::{Edit, differences};
+use crate::words::{self, KEY_VALUE_MAX, abbreviate, name};
 
 /// The most characters of the input or of an event in an ordinary step.
 const VALUE_MAX: usize = 76;
-/// The same in a *key* step: one that is a mistake, or has a value that conflicts.
-const KEY_VALUE_MAX: usize = 180;
 /// The most differences from a correct node that are listed. Further ones are counted.
 const DIFFERENCES_MAX: usize = 4;
-/// Two witnesses of at least so many characters are too long to be compared by eye.
-const COMPARED_MIN: usize = 60;
+/// A witness of at least so many characters is too long to be compared with another by eye.
+const COMPARED_MIN: usize = 50;
 
-fn value(text: &str, is_key: bool) -> String {
-    plain(text, if is_key { KEY_VALUE_MAX } else { VALUE_MAX })
+/// The values of one step, in words.
+pub(super) struct Values {
+    pub(super) input: Option<String>,
+    pub(super) events: Vec<String>,
+}
+
+/// The values of each step. They are shortened together, so that those which differ stay different.
+pub(super) fn values(run: &Counterexample) -> Vec<Values> {
+    let has_pictures = run.nodes.iter().any(|node| node.picture.is_some());
+    let mut all: Vec<Values> = run
+        .all_steps()
+        .map(|step| Values {
+            input: step.input.clone(),
+            events: step
+                .result
+                .iter()
+                .flat_map(|it| it.events.clone())
+                .collect(),
+        })
+        .collect();
+    abbreviate(
+        all.iter_mut()
+            .zip(run.all_steps())
+            .flat_map(|(values, step)| {
+                let is_key =
+                    step.correct.is_some() || step.refusal.is_some() || run.is_witness(step);
+                let limit = if has_pictures && !is_key {
+                    VALUE_MAX
+                } else {
+                    KEY_VALUE_MAX
+                };
+                let texts = values.input.iter_mut().chain(&mut values.events);
+                texts.map(move |text| (text, limit))
+            }),
+    );
+    all
 }
 
 /// A word or two for a step.
@@ -34,19 +65,19 @@ pub(super) fn label(step: &Step) -> String {
         StepKind::Cut => "cut",
         StepKind::Heal => "healed",
         StepKind::Reset => "reset",
+        StepKind::Tick => "",
     };
     word.to_owned()
 }
 
-/// The step at `place`, with its input.
-pub(super) fn of_step(run: &Counterexample, place: usize, is_key: bool) -> String {
+/// The step at `place`, with the words for its `input`.
+pub(super) fn of_step(run: &Counterexample, place: usize, input: Option<&str>) -> String {
     let step = run.step(place);
-    let (Some(node), Some(input)) = (step.node, &step.input) else {
+    let (Some(node), Some(input)) = (step.node, input) else {
         return step.text.clone();
     };
-    let input = value(input, is_key);
     let sentence = match (step.kind, step.sender(), step.client) {
-        _ if run.is_cluster() => input,
+        _ if run.is_cluster => input.to_owned(),
         (StepKind::Notice, ..) => return step.text.clone(),
         (StepKind::Forge, Some(from), _) => format!("n{from}→n{node} forged {input}"),
         (_, Some(from), _) => format!("n{from}→n{node} {input}"),
@@ -57,20 +88,16 @@ pub(super) fn of_step(run: &Counterexample, place: usize, is_key: bool) -> Strin
     sentence + &lateness(run, place).unwrap_or_default()
 }
 
-pub(super) fn events(step: &Step, is_key: bool) -> Vec<String> {
-    let events = step.result.iter().flat_map(|it| &it.events);
-    events.map(|event| value(event, is_key)).collect()
-}
-
 /// The words that mark a message as a duplicate, or as one from before its sender's crash, its
 /// change of role, or a later message on the same link.
 pub(super) fn lateness(run: &Counterexample, place: usize) -> Option<String> {
     if run.is_duplicate(place) {
         return Some(" (duplicate)".to_owned());
     }
+    // In a timed cluster, the ticks show how long a message takes.
+    let sender = run.sender_of(place).filter(|_| !run.is_timed)?;
     let steps: Vec<&Step> = run.all_steps().collect();
     let step = steps[place];
-    let sender = run.sender_of(place)?;
     // If a node sends A, B and A again, then an A that arrives before B has not overtaken B: it may
     // be the first A, although `sender_of` names the last send.
     let was_sent_before = |other: &Step| steps[..=sender].iter().any(|it| it.sends_input_of(other));
@@ -85,7 +112,7 @@ pub(super) fn lateness(run: &Counterexample, place: usize) -> Option<String> {
 }
 
 /// For each step, what is wrong with it.
-pub(super) fn mistakes(run: &Counterexample, painter: &Painter) -> Vec<Vec<Charge>> {
+pub(super) fn mistakes(run: &Counterexample) -> Vec<Vec<Charge>> {
     let mut is_first = true;
     let charges = run.all_steps().map(|step| {
         let of_bug = step.result.as_ref().zip(step.correct.as_ref());
@@ -95,7 +122,7 @@ pub(super) fn mistakes(run: &Counterexample, painter: &Painter) -> Vec<Vec<Charg
                 "" => "The bug acts here.".to_owned(),
                 title => format!("The bug acts here: {title}."),
             };
-            charge_of_bug(&opening, actual, correct, painter)
+            charge_of_bug(&opening, actual, correct)
         });
         let of_specification = step.refusal.as_ref().map(charge_of_specification);
         of_bug.into_iter().chain(of_specification).collect()
@@ -103,15 +130,20 @@ pub(super) fn mistakes(run: &Counterexample, painter: &Painter) -> Vec<Vec<Charg
     charges.collect()
 }
 
-fn charge_of_bug(opening: &str, actual: &Outcome, correct: &Outcome, painter: &Painter) -> Charge {
-    let pictures = [actual, correct].map(|it| painter.picture(&it.state));
-    let picture = change::instead(&pictures[0], &pictures[1]);
-    let print = |text: &str| value(text, true);
+fn charge_of_bug(opening: &str, actual: &Outcome, correct: &Outcome) -> Charge {
+    let pictures = actual
+        .state
+        .picture
+        .as_ref()
+        .zip(correct.state.picture.as_ref());
+    let picture = pictures.map_or_else(Vec::new, |(actual, correct)| {
+        change::instead(actual, correct)
+    });
     // If the pictures differ, then the fields say the same at greater length.
     let mut items = if picture.is_empty() {
-        without_the_bug(actual, correct, print)
+        contrast::of_effects(actual, correct, Notation::Words)
     } else {
-        outputs_without_the_bug(actual, correct, print)
+        contrast::of_outputs(actual, correct, Notation::Words)
     };
     // To count a single further one would take as much room as to list it.
     if items.len() > DIFFERENCES_MAX + 1 {
@@ -169,22 +201,21 @@ pub(super) fn evidence(run: &Counterexample) -> Vec<String> {
     let others = run.all_steps().filter(|step| step.refusal.is_none());
     let failures = others.filter_map(|step| step.result.as_ref()?.failure.clone());
     let mut sentences: Vec<String> = failures.collect();
+    let in_words = in_words(&run.witnesses);
     let are_fields_of_one = |one: &Witness, next: &Witness| {
         one.node == next.node && [one.kind, next.kind] == [WitnessKind::Field; 2]
     };
-    for group in run.witnesses.chunk_by(are_fields_of_one) {
+    for group in in_words.chunk_by(are_fields_of_one) {
         let first = &group[0];
         let step = first.step.as_ref().map(|id| format!("Step {id}: "));
-        let node = run.name_of(usize::try_from(first.node).unwrap_or(usize::MAX));
-        let mut sentence = format!("{}{node} {}", step.unwrap_or_default(), first.clause(whole));
+        let node = run.name_of(first.node);
+        let mut sentence = format!("{}{node} {}", step.unwrap_or_default(), first.clause());
         for field in &group[1..] {
-            sentence += &format!(", {} = {}", field.subject, whole(&field.value));
+            sentence += &format!(", {} = {}", field.subject, field.value);
         }
         sentences.push(sentence);
     }
-    if let [one, other] = run.witnesses.as_slice() {
-        sentences.extend(comparison(one, other));
-    }
+    sentences.extend(comparisons(&run.witnesses, &in_words));
     let has_failure = !sentences.is_empty();
     sentences.extend(run.findings.iter().cloned());
     let suffix = run.quiet_suffix.iter();
@@ -193,20 +224,85 @@ pub(super) fn evidence(run: &Counterexample) -> Vec<String> {
     sentences
 }
 
-/// The innermost parts in which two long values of the same kind differ.
-fn comparison(one: &Witness, other: &Witness) -> Option<String> {
-    let is_alike = one.kind == other.kind
-        && one.subject == other.subject
-        && name(&one.value) == name(&other.value);
-    let is_long = whole(&one.value).len().min(whole(&other.value).len()) >= COMPARED_MIN;
-    if !(is_alike && is_long) {
-        return None;
+/// The witnesses, with their paths and values in words.
+fn in_words(witnesses: &[Witness]) -> Vec<Witness> {
+    let mut witnesses = witnesses.to_vec();
+    let mut values = Vec::new();
+    for witness in &mut witnesses {
+        match witness.kind {
+            WitnessKind::Field => witness.subject = words::path(&witness.subject),
+            WitnessKind::Event => values.push(&mut witness.subject),
+            WitnessKind::Message | WitnessKind::Unanswered => {}
+        }
+        values.push(&mut witness.value);
     }
+    abbreviate(values.into_iter().map(|value| (value, usize::MAX)));
+    witnesses
+}
+
+/// A sentence for each two long values that are of one kind, and differ.
+fn comparisons(witnesses: &[Witness], in_words: &[Witness]) -> Vec<String> {
+    let mut sentences = Vec::new();
+    for (at, one) in witnesses.iter().enumerate() {
+        let mut others = witnesses.iter().zip(in_words).skip(at + 1);
+        let Some((other, words)) = others.find(|(other, _)| is_comparable(one, other)) else {
+            continue;
+        };
+        if one.value == other.value {
+            // The conflict is that two nodes are alike, as two leaders of one term are.
+            return Vec::new();
+        } else if in_words[at].value.len().max(words.value.len()) >= COMPARED_MIN {
+            sentences.extend(comparison(one, other));
+        }
+    }
+    sentences
+}
+
+/// True for two values of one field, or for two events or messages of one kind.
+fn is_comparable(one: &Witness, other: &Witness) -> bool {
+    let is_of_one_kind = match one.kind {
+        WitnessKind::Field => one.subject == other.subject,
+        WitnessKind::Event | WitnessKind::Message => name(&one.value) == name(&other.value),
+        WitnessKind::Unanswered => false,
+    };
+    one.kind == other.kind && is_of_one_kind
+}
+
+/// The innermost parts in which two long values differ, unless they have nothing in common.
+fn comparison(one: &Witness, other: &Witness) -> Option<String> {
+    let [first, second] = if one.node == other.node {
+        ["the first", "the second"].map(str::to_owned)
+    } else {
+        [one.node, other.node].map(|node| format!("n{node}"))
+    };
+    let whole = if one.kind == WitnessKind::Field {
+        one.subject.as_str()
+    } else {
+        ""
+    };
     let mut parts = Vec::new();
     for change in differences(&one.value, &other.value) {
-        let (old, new) = change.old.zip(change.new)?;
-        let field = Some(change.field).filter(|field| !field.is_empty())?;
-        parts.push(format!("{field} is {} and {}", whole(&old), whole(&new)));
+        let joint = if whole.is_empty() || change.field.is_empty() || change.field.starts_with('[')
+        {
+            ""
+        } else {
+            "."
+        };
+        let path = words::path(&format!("{whole}{joint}{}", change.field));
+        let inside = if path.is_empty() {
+            String::new()
+        } else {
+            format!(" in {path}")
+        };
+        parts.push(match change.edit {
+            Edit::Replaced { .. } if change.field.is_empty() => return None,
+            Edit::Replaced { mut old, mut new } => {
+                abbreviate([(&mut old, usize::MAX), (&mut new, usize::MAX)]);
+                format!("{path} is {old} for {first} and {new} for {second}")
+            }
+            Edit::Lost(it) => format!("only {first} has {}{inside}", it.words(&words::exact)),
+            Edit::Gained(it) => format!("only {second} has {}{inside}", it.words(&words::exact)),
+        });
     }
-    (!parts.is_empty()).then(|| format!("The difference: {}", parts.join("; ")))
+    Some(format!("The difference: {}.", parts.join("; ")))
 }

@@ -76,8 +76,8 @@ impl<'a> Fields<'a> {
                 class(part)
             };
             html += &format!("<div{own_class}><dt>{part}<dd>");
-            for (at, field) in new.children.iter().enumerate() {
-                let earlier = old.counterpart(&new, at).filter(|_| is_alike);
+            for (field, earlier) in new.children.iter().zip(new.counterparts(&old)) {
+                let earlier = earlier.filter(|_| is_alike).map(|at| &old.children[at]);
                 if !has_only_changes || earlier.is_none_or(|it| it.text != field.text) {
                     let path = new.path(part, field);
                     let (value, _) = self.value(&path, field, earlier);
@@ -97,9 +97,10 @@ impl<'a> Fields<'a> {
             let old = old.map(removed).unwrap_or_default();
             return (format!("{old}<ins>{html}</ins>"), length);
         };
-        let gone = (0..old.children.len()).filter(|at| new.counterpart(old, *at).is_none());
-        let gone = gone.map(|at| &old.children[at]);
-        let gone: String = gone
+        let counterparts = new.counterparts(old);
+        let gone: String = old
+            .children_except(&counterparts)
+            .into_iter()
             .map(|child| removed(child).replacen('>', &format!(">{}", escape(&child.label())), 1))
             .collect();
         let path = |child: &Tree<'_>| new.path(path, child);
@@ -107,7 +108,8 @@ impl<'a> Fields<'a> {
         let mut children = Vec::new();
         let mut length = new.head.len() + new.tail.len();
         for (at, child) in new.children.iter().enumerate() {
-            let (html, shown) = self.value(&path(child), child, old.counterpart(new, at));
+            let earlier = counterparts[at].map(|it| &old.children[it]);
+            let (html, shown) = self.value(&path(child), child, earlier);
             let comma = match &new.children[at + 1..] {
                 [] => "",
                 rest if !is_quiet(child) && rest.iter().all(is_quiet) => "<small>, </small>",

@@ -3,15 +3,53 @@
 //! Each step of the diagram holds its details and the new state of its node, hidden. The page's
 //! script copies those into the panel when the step is selected.
 
+use std::collections::HashMap;
+use std::ptr;
+
 use super::fields::Fields;
+use crate::contrast::without_the_bug;
 use crate::counterexample::{Counterexample, Node, Nodes, Status, Step};
+use crate::diagram::{self, fields};
 use crate::escape;
-use crate::picture::Painter;
-use crate::text::{effects, without_the_bug};
+use crate::text::effects;
+use crate::words::{KEY_VALUE_MAX, abbreviate};
+
+/// Draws each state as the content of an element of the class `picture`: by its protocol's own
+/// picture, or else by its fields. Values that differ between the states are drawn differently.
+pub fn pictures<'a>(states: impl IntoIterator<Item = &'a Node>) -> Vec<String> {
+    let mut drawn: Vec<(&Node, Vec<diagram::Fields>)> = Vec::new();
+    for state in states {
+        let lines = state.picture.is_none().then(|| fields::whole(state));
+        let mut lines = lines.unwrap_or_default();
+        lines.retain(|line| !fields::is_absent(line));
+        drawn.push((state, lines));
+    }
+    let lines = drawn.iter_mut().flat_map(|(_, lines)| lines);
+    abbreviate(
+        lines
+            .flat_map(diagram::Fields::values)
+            .map(|it| (it, KEY_VALUE_MAX)),
+    );
+    drawn
+        .iter()
+        .map(|(state, lines)| match &state.picture {
+            Some(picture) => picture.html(),
+            None => lines.iter().map(line).collect(),
+        })
+        .collect()
+}
+
+/// A line about some fields of a node that has no picture.
+pub(super) fn line(fields: &diagram::Fields) -> String {
+    let within = |tag: &'static str| move |text: &str| format!("<{tag}>{}</{tag}>", escape(text));
+    let html = fields.marked(&within("var"), &within("del"), &within("samp"));
+    format!("<span class=fields>{html}</span>")
+}
 
 pub(super) struct Panel<'a> {
     run: &'a Counterexample,
-    painter: Painter,
+    /// The drawing of each state of the run, by the state's address.
+    pictures: HashMap<*const Node, String>,
     fields: Fields<'a>,
     nodes: Nodes<'a>,
 }
@@ -27,7 +65,11 @@ impl<'a> Panel<'a> {
         }
         Self {
             run,
-            painter: Painter::new(run.all_states()),
+            pictures: run
+                .all_states()
+                .map(ptr::from_ref)
+                .zip(pictures(run.all_states()))
+                .collect(),
             fields,
             nodes: Nodes::new(&run.nodes),
         }
@@ -36,7 +78,8 @@ impl<'a> Panel<'a> {
     /// The hidden content of the step at `place`. The steps must be asked for in their order.
     pub(super) fn step(&mut self, place: usize) -> String {
         let step = self.run.step(place);
-        let mut html = details(step);
+        let name = step.node.map(|node| self.run.name_of(node));
+        let mut html = details(step, &name.unwrap_or_default());
         for updated in step.fold.iter().flat_map(|it| &it.updated) {
             html += &self.state(updated.node, &updated.state);
         }
@@ -54,14 +97,15 @@ impl<'a> Panel<'a> {
         };
         let before = self.nodes.update(node, state).unwrap_or(previous);
         let mut html = card(place, state, &self.fields.html(state, Some(before)));
-        let picture = self.painter.picture(state);
-        if picture != self.painter.picture(previous) {
-            html += &format!(
-                "<div class=picture data-node={node}>{}</div>",
-                picture.html()
-            );
+        let picture = self.picture(state);
+        if picture != self.picture(previous) {
+            html += &format!("<div class=picture data-node={node}>{picture}</div>");
         }
         html
+    }
+
+    fn picture(&self, state: &Node) -> &str {
+        &self.pictures[&ptr::from_ref(state)]
     }
 
     /// The panel, in the state before the first step.
@@ -69,9 +113,9 @@ impl<'a> Panel<'a> {
         let mut pictures = String::new();
         let mut cards = String::new();
         for (id, node) in self.run.nodes.iter().enumerate() {
-            let name = escape(&self.run.name_of(id));
+            let name = escape(&self.run.name_of(id as u64));
             let heading = format!("<h3>{name} <em></em></h3>");
-            let picture = self.painter.picture(node).html();
+            let picture = self.picture(node);
             pictures += &format!("<div>{heading}<div class=picture>{picture}</div></div>");
             let card = card(id, node, &self.fields.html(node, None));
             cards += &format!("<div class=node>{heading}{card}</div>\n");
@@ -93,11 +137,13 @@ impl<'a> Panel<'a> {
 }
 
 /// The input and all effects of a step, as `Debug` prints them.
-fn details(step: &Step) -> String {
+fn details(step: &Step, node: &str) -> String {
     let mut html = String::new();
     let mut add = |class: &str, text: &str| html += &format!("<p class={class}>{}", escape(text));
     add("input", &step.text);
-    effects(step, None).iter().for_each(|it| add("output", it));
+    effects(step, node, None)
+        .iter()
+        .for_each(|it| add("output", it));
     if !step.actions.is_empty() {
         add(
             "actions",
@@ -105,7 +151,7 @@ fn details(step: &Step) -> String {
         );
     }
     if let Some((actual, correct)) = step.result.as_ref().zip(step.correct.as_ref()) {
-        let instead = without_the_bug(actual, correct, str::to_owned).join("; ");
+        let instead = without_the_bug(actual, correct).join("; ");
         add(
             "deviation",
             &format!("Without the bug there would be {instead}."),

@@ -29,11 +29,12 @@ pub(super) fn draw(run: &Counterexample, diagram: &Diagram) -> String {
     });
     let arrows: String = diagram.arrows.iter().map(|it| grid.arrow(it)).collect();
     format!(
-        "<div class=run id=\"diagram\" style=--lanes:{}>\
+        "<div class=run id=\"diagram\" style=--lanes:{};--digits:{}>\
          <section class=diagram aria-label=\"Sequence diagram\" tabindex=0>\n\
          <div class=lanes>{}</div><ol>\n{}<li class=arrows aria-hidden=true>{}{arrows}\n</ol>\n{}\
          </section>\n{}</div>\n",
         diagram.lanes.len(),
+        diagram.id_width(),
         lanes.collect::<String>(),
         grid.items,
         markers(),
@@ -217,10 +218,12 @@ fn pieces(pieces: &[Piece]) -> String {
         Piece::Tile(tile) => tile.html(),
         Piece::KeptTile(tile) => format!("<span class=kept>{}</span>", tile.html()),
         Piece::LostTile(tile) => format!("<del>{}</del>", tile.html()),
+        Piece::Fields(fields) => super::panel::line(fields),
     };
     let parts = Piece::parts(pieces).map(|part| {
         let html: Vec<String> = part.iter().map(piece).collect();
         match part {
+            [Piece::Fields(_)] => html.concat(),
             [Piece::Label(_)] => format!("<span>{} <small>empty</small></span>", html[0]),
             [Piece::Label(_), ..] => format!("<span>{}</span>", html.join(" ")),
             _ => format!("<span>{}</span>", html.join(", ")),
@@ -245,8 +248,11 @@ fn markers() -> String {
 fn legend(run: &Counterexample) -> String {
     let mut html = "<p>Time runs down. A cross ends a message that does not arrive in this run. \
         Under each step stands what it changes in its node, and ⇒ marks what the node answers or \
-        reports. A tile with a solid border is final, and a pale one was there before."
+        reports."
         .to_owned();
+    if run.nodes.iter().any(|node| node.picture.is_some()) {
+        html += " A tile with a solid border is final, and a pale one was there before.";
+    }
     if let Some(network) = &run.network {
         html += &format!(" The run is on {}.", escape(network));
     }

@@ -9,28 +9,34 @@
 //! An arrow stands in the line of the step that receives its message.
 
 use super::wrap;
-use crate::counterexample::{Counterexample, Status};
+use crate::counterexample::{Counterexample, Property, Status};
 use crate::diagram::{Cell, Diagram, Line, Piece, Row};
 
 /// Lines are wrapped at this column.
 const WIDTH: usize = 100;
 /// The columns that are left to the words, however many lanes there are.
 const WORDS_MIN: usize = 50;
-/// The columns before the first lane, and those of each lane.
-const GUTTER: usize = 6;
+/// The fewest columns for the id of a step, and the columns of each lane.
+const ID_MIN: usize = 4;
 const LANE: usize = 4;
 
-/// Tells the story of a run: the violated property, each step with what it changes in the picture
-/// of its node, the mistake, and the values that conflict.
+/// Tells the story of a run: the violated property, each step with what it changes in its node,
+/// the mistake, and the values that conflict.
 pub fn story(run: &Counterexample) -> String {
+    let run = run.drawn();
     let diagram = Diagram::of(run);
+    let id_width = ID_MIN.max(diagram.id_width());
     let paragraph = |text: &str| wrap("", "", text, WIDTH);
     let title = format!("{}/{}: {}", run.protocol, run.world, run.summary);
     let mut text = paragraph(title.trim_end_matches([':', ' ']));
     text += &paragraph(&format!("{}.", run.headline));
-    let meanings = run.property.iter().map(|property| &property.meaning);
-    for meaning in meanings.filter(|meaning| !meaning.is_empty()) {
-        text += &paragraph(&format!("The promise: {meaning}"));
+    for promise in run
+        .property
+        .iter()
+        .map(Property::promise)
+        .filter(|it| !it.is_empty())
+    {
+        text += &paragraph(&promise);
     }
     let kinds = diagram.kinds();
     if !kinds.is_empty() {
@@ -38,9 +44,10 @@ pub fn story(run: &Counterexample) -> String {
     }
     let names = diagram.lanes.iter().map(|it| format!("{:LANE$}", it.name));
     let names: String = names.collect();
-    text += &format!("\n{:GUTTER$}{}\n", "", names.trim_end());
+    text += &format!("\n{:id_width$}  {}\n", "", names.trim_end());
     let mut page = Page {
         diagram: &diagram,
+        id_width,
         statuses: run.nodes.iter().map(|node| node.status).collect(),
         text,
     };
@@ -61,6 +68,7 @@ pub fn story(run: &Counterexample) -> String {
 
 struct Page<'a> {
     diagram: &'a Diagram,
+    id_width: usize,
     /// The status of each node after the steps so far.
     statuses: Vec<Status>,
     text: String,
@@ -84,20 +92,24 @@ impl Page<'_> {
 
     fn step(&mut self, row: &Row) {
         self.statuses.clone_from(&row.statuses);
-        let margin = format!("{:>4}  {}", row.id, self.lanes(row.from, row.node));
+        let margin = format!(
+            "{:>2$}  {}",
+            row.id,
+            self.lanes(row.from, row.node),
+            self.id_width
+        );
         self.add(&margin, "", &row.sentence);
-        if !row.change.is_empty() {
-            self.words("  ", &pieces(&row.change));
+        for line in lines(&row.change) {
+            self.words("  ", &line);
         }
         for event in &row.events {
             self.words("  => ", event);
         }
         for charge in &row.mistake {
             self.words("  ^ MISTAKE. ", &charge.text);
-            if !charge.picture.is_empty() {
-                self.words("    - ", &pieces(&charge.picture));
+            for item in lines(&charge.picture).iter().chain(&charge.items) {
+                self.words("    - ", item);
             }
-            charge.items.iter().for_each(|it| self.words("    - ", it));
         }
         row.remarks.iter().for_each(|it| self.words("  # ", it));
     }
@@ -105,7 +117,10 @@ impl Page<'_> {
     fn cells(&mut self, cells: &[Cell]) {
         for cell in cells {
             let names = self.diagram.names(cell);
-            self.words("  ", &format!("{names}: {}", pieces(&cell.pieces)));
+            let first = format!("  {names}: ");
+            for (at, line) in lines(&cell.pieces).iter().enumerate() {
+                self.words(if at == 0 { &first } else { "    " }, line);
+            }
         }
     }
 
@@ -135,7 +150,7 @@ impl Page<'_> {
     }
 
     fn idle_margin(&self) -> String {
-        format!("{:GUTTER$}{}", "", self.lanes(None, None))
+        format!("{:2$}  {}", "", self.lanes(None, None), self.id_width)
     }
 
     fn words(&mut self, first: &str, text: &str) {
@@ -154,11 +169,24 @@ impl Page<'_> {
     }
 }
 
-/// Pieces as words, such as `leader, term 2 | log: [A t1] (B t2); no longer (C t1)`. Each lost
-/// fact has a "no longer" of its own, since "no longer A, B" could also mean that B is new.
-fn pieces(pieces: &[Piece]) -> String {
+/// A line for the pieces of a picture, if there are any, and the lines of fields.
+fn lines(all: &[Piece]) -> Vec<String> {
+    let of_picture = Some(picture(all)).filter(|line| !line.is_empty());
+    let mut lines = Vec::from_iter(of_picture);
+    for piece in all {
+        if let Piece::Fields(fields) = piece {
+            lines.push(fields.text());
+        }
+    }
+    lines
+}
+
+/// The pieces of a picture as words, such as `leader, term 2 | log: [A t1] (B t2); no longer (C
+/// t1)`. Each lost fact has a "no longer" of its own, since "no longer A, B" could also mean that B
+/// is new.
+fn picture(pieces: &[Piece]) -> String {
     let mut parts = Vec::new();
-    for part in Piece::parts(pieces) {
+    for part in Piece::parts(pieces).filter(|part| !matches!(part, [Piece::Fields(_)])) {
         let mut present = Vec::new();
         let mut lost = Vec::new();
         let mut label = None;
@@ -170,6 +198,7 @@ fn pieces(pieces: &[Piece]) -> String {
                 Piece::Tile(tile) | Piece::KeptTile(tile) => present.push(tile.to_string()),
                 Piece::LostTile(tile) if lost.is_empty() => lost.push(format!("no longer {tile}")),
                 Piece::LostTile(tile) => lost.push(tile.to_string()),
+                Piece::Fields(_) => {}
             }
         }
         let joint = match (present.is_empty(), lost.is_empty()) {
