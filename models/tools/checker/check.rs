@@ -36,6 +36,7 @@ pub use crate::check::search::Settings;
 pub use crate::check::second_opinion::Confirmation;
 pub use crate::check::soundness::SoundnessCheck;
 pub use crate::check::suite::{KinderNetwork, Suite};
+pub(crate) use crate::check::witness::Violation;
 use crate::engine::{Outcome, Subsumed};
 use crate::property::Promise;
 pub use crate::traces::trace::Trace;

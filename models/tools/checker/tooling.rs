@@ -24,10 +24,6 @@ pub use crate::traces::replay;
 ///
 /// As [`Check::run`].
 pub fn script_of(check: &Check) -> Result<Option<replay::Script>, CheckError> {
-    let world = check.world();
-    world.validate()?;
-    guarded(|| {
-        let (_, path) = check.violation(&world, &mut ignore_progress)?;
-        Some(replay::script(&world, &path))
-    })
+    let violation = check.violation("", &mut ignore_progress)?;
+    guarded(|| violation.map(|it| replay::script(&it.world, &it.path)))
 }

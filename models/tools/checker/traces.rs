@@ -4,6 +4,7 @@
 
 pub mod counterexample;
 pub(crate) mod good_run;
+pub(crate) mod members;
 pub(crate) mod order;
 pub(crate) mod origin;
 pub mod replay;

@@ -5,6 +5,7 @@ use quorate_checker_core::tooling::AnyWorld;
 use serde::Serialize;
 
 use crate::Network;
+use crate::action::Action;
 use crate::check::Expected;
 use crate::check::random_runs::Runs;
 use crate::engine::TransitionCount;
@@ -92,6 +93,9 @@ pub struct Report {
     pub trace: Option<String>,
     /// The same trace as data.
     pub counterexample: Option<Counterexample>,
+    /// The actions of that trace.
+    #[serde(skip)]
+    pub(crate) path: Vec<Action>,
     /// The difference from the expected result. The check passes if there is none.
     pub mismatch: Option<String>,
 }

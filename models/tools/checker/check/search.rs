@@ -5,13 +5,11 @@ use std::ops::ControlFlow;
 
 use quorate_checker_core::tooling::{AnyWorld, SAMPLES};
 
-use crate::action::Action;
 use crate::check::random_runs::{Companion, is_safety};
-use crate::check::verdict::counterexample;
 use crate::check::{Check, Compared, Expected, Report, SAMPLES_MIN, Size};
 use crate::engine::{
     Obstacle, Options, Outcome, Progress, SMALL, Stop, Subsumption, Verdict, Watch, Workers,
-    search, search_with,
+    search_with,
 };
 use crate::error::{CheckError, Rule};
 
@@ -261,17 +259,6 @@ impl Check {
             },
             ..options
         }
-    }
-
-    /// Searches `world`. Returns the violated property and a path to the violation, if there is
-    /// one.
-    pub(crate) fn violation(
-        &self,
-        world: &AnyWorld,
-        watch: &mut Watch<'_>,
-    ) -> Option<(&'static str, Vec<Action>)> {
-        let options = self.options(Settings::default().options);
-        counterexample(world, &search(world, options, watch))
     }
 }
 

@@ -26,19 +26,6 @@ fn unreduced(world: AnyWorld) -> AnyWorld {
 }
 
 impl Check {
-    /// Uses stateright to verify every `always` and `sometimes` property, on one thread. The report
-    /// has a mismatch if stateright's verdict or counts differ from the engine's, or from those
-    /// that the check expects.
-    ///
-    /// # Errors
-    ///
-    /// As [`Check::run`].
-    pub fn verify_safety_by_stateright(&self, protocol: &str) -> Result<Report, CheckError> {
-        let world = self.world().without_progress();
-        let settings = Settings::one_of(usize::MAX);
-        self.compare(protocol, world, &settings, &mut ignore_progress)
-    }
-
     /// Runs the check with stateright's breadth-first search, on the threads of `settings`.
     ///
     /// The engine searches the same world first, without symmetry, fusion and subsumption. The
@@ -56,16 +43,7 @@ impl Check {
         settings: &Settings,
         watch: &mut Watch<'_>,
     ) -> Result<Report, CheckError> {
-        self.compare(protocol, self.world(), settings, watch)
-    }
-
-    fn compare(
-        &self,
-        protocol: &str,
-        world: AnyWorld,
-        settings: &Settings,
-        watch: &mut Watch<'_>,
-    ) -> Result<Report, CheckError> {
+        let world = self.world();
         world.validate()?;
         // Without these reductions, the world has more states than are pinned.
         let compared = if world.is_symmetric() || world.is_fused() {

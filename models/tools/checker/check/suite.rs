@@ -10,7 +10,7 @@ use crate::check::{Check, Expected, SoundnessCheck};
 pub struct Suite {
     /// The name by which commands refer to the protocol.
     pub name: &'static str,
-    /// A description in a sentence.
+    /// A description in a sentence. May be empty.
     pub summary: &'static str,
     /// Worlds in which every property holds.
     pub worlds: Vec<Check>,
@@ -22,11 +22,17 @@ pub struct Suite {
 }
 
 impl Suite {
-    /// Creates a suite that takes its name and its summary from the world `first`. `others` are
-    /// further worlds and seeded bugs.
+    /// Creates a suite that takes its name from the world `first`. `others` are further worlds and
+    /// seeded bugs. Without any, the suite also takes the summary of `first`.
     pub fn new(first: AnyWorld, others: impl IntoIterator<Item = Check>) -> Self {
         let name = first.name().to_owned().leak();
-        let summary = first.summary().to_owned().leak();
+        let mut others = others.into_iter().peekable();
+        // The summary of a world names its settings, which need not be those of the others.
+        let summary = if others.peek().is_none() {
+            &*first.summary().to_owned().leak()
+        } else {
+            ""
+        };
         let all = [Check::holds(move || first.clone())]
             .into_iter()
             .chain(others);
@@ -81,6 +87,14 @@ impl Suite {
                 })
             }
             Some(_) | None => Ok(()),
+        }
+    }
+
+    /// The name, with the summary if there is one.
+    pub(crate) fn title(&self) -> String {
+        match self.summary {
+            "" => self.name.to_owned(),
+            summary => format!("{}: {summary}", self.name),
         }
     }
 

@@ -129,6 +129,7 @@ impl Check {
             refines: Vec::new(),
             trace,
             counterexample,
+            path: violation.map(|(_, path)| path.clone()).unwrap_or_default(),
             mismatch: mismatch.or_else(|| self.vacuity(world, &outcome)),
             coverage: outcome.coverage,
             unknown_receivers: outcome.unknown_receivers.into_iter().collect(),
@@ -198,10 +199,7 @@ fn source_of(outcome: &Outcome) -> Source {
 }
 
 /// The property that a search found violated, and the path to the violation.
-pub(super) fn counterexample(
-    world: &AnyWorld,
-    outcome: &Outcome,
-) -> Option<(&'static str, Vec<Action>)> {
+fn counterexample(world: &AnyWorld, outcome: &Outcome) -> Option<(&'static str, Vec<Action>)> {
     let Verdict::Refuted { property } = outcome.verdict else {
         return None;
     };

@@ -7,12 +7,23 @@ use std::sync::Arc;
 
 use quorate_checker_core::tooling::{AnyWorld, Condition, Parts, Scope, guarded};
 
+use crate::action::Action;
 use crate::brute_force;
 use crate::check::{Check, Settings};
 use crate::engine::{Options, Watch, example, ignore_progress, search};
 use crate::error::CheckError;
 use crate::property::Kind;
 use crate::traces::trace::{Source, Trace};
+
+/// The counterexample of a check.
+pub(crate) struct Violation {
+    /// The world of the path. That is a copy of the check's own if a random run has found the path,
+    /// or the search with descending ids.
+    pub(crate) world: AnyWorld,
+    pub(crate) property: &'static str,
+    pub(crate) path: Vec<Action>,
+    pub(crate) trace: Trace,
+}
 
 const ALL_RETURN: &str = "all calls return";
 const MOST_HOLD: &str = "the most `sometimes` properties hold at once";
@@ -46,13 +57,13 @@ impl Check {
     ) -> Result<Option<Trace>, CheckError> {
         if self.may_have_counterexample() {
             let mut was_stopped = false;
-            let report = self.run(protocol, &Settings::default(), &mut |progress| {
+            let violation = self.violation(protocol, &mut |progress| {
                 let flow = watch(progress);
                 was_stopped |= flow.is_break();
                 flow
             })?;
-            if let Some((text, data)) = report.trace.zip(report.counterexample) {
-                return Ok(Some(Trace { text, data }));
+            if let Some(violation) = violation {
+                return Ok(Some(violation.trace));
             }
             // A good run would suggest that the world has no counterexample.
             if was_stopped {
@@ -62,6 +73,30 @@ impl Check {
         let world = self.world();
         world.validate()?;
         guarded(|| good_run(protocol, &world))
+    }
+
+    /// The counterexample that the command `check` finds, if there is one. `trace`, `explore` and
+    /// the playground get their runs here, so that they all show that one.
+    pub(crate) fn violation(
+        &self,
+        protocol: &str,
+        watch: &mut Watch<'_>,
+    ) -> Result<Option<Violation>, CheckError> {
+        let mut settings = Settings::default();
+        settings.workers.threads = std::thread::available_parallelism().map_or(1, usize::from);
+        let report = self.run(protocol, &settings, watch)?;
+        let (Some(property), Some(text), Some(data)) =
+            (report.refuted, report.trace, report.counterexample)
+        else {
+            return Ok(None);
+        };
+        let copy = guarded(|| self.world().copy_named(&report.world))??;
+        Ok(Some(Violation {
+            world: copy.with_forgeries_of(&report.path),
+            property,
+            path: report.path,
+            trace: Trace { text, data },
+        }))
     }
 
     /// Finds a shortest trace to an example of a `sometimes` property, or to a violation of any

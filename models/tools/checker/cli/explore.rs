@@ -4,7 +4,8 @@ use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::process::ExitCode;
 
-use crate::check::{Check, Suite};
+use crate::check::{Check, Suite, Violation};
+use crate::cli::printing::no_verdict;
 use crate::cli::{progress, saved_traces};
 use crate::presentation::explorer::{Explorer, Playground, Session};
 
@@ -19,23 +20,33 @@ pub(super) fn explore(
     address: SocketAddr,
 ) -> Result<ExitCode, String> {
     let listener = listen(address)?;
-    let world = check.world();
     let mut violation = None;
     if (is_named || is_only_protocol) && check.may_have_counterexample() {
-        let search = progress::watched(check, |watch| check.violation(&world, watch))?;
-        if search.was_stopped && search.found.is_none() {
+        let search = progress::watched(check, |watch| check.violation(protocol.name, watch))?;
+        violation = search
+            .found
+            .map_err(|error| no_verdict(protocol, check, &error))?;
+        if search.was_stopped && violation.is_none() {
             eprintln!("The search was stopped before it had a counterexample.");
         }
-        violation = search.found;
     }
     let named = (is_named || violation.is_some()).then_some(check);
     let playground = Playground::new(protocol, named, traces, address.ip());
-    if let Some((property, path)) = violation {
+    if let Some(violation) = violation {
+        playground
+            .iter()
+            .for_each(|it| it.remember(check, &violation));
+        let Violation {
+            world,
+            property,
+            path,
+            ..
+        } = violation;
         let session = Session::new(protocol.name, world, &path, Some(property));
         return serve(listener, session, playground.as_ref());
     }
-    let session = Session::new(protocol.name, world.playground(), &[], None);
-    let title = format!("{}: {}", protocol.name, protocol.summary);
+    let session = Session::new(protocol.name, check.world().playground(), &[], None);
+    let title = protocol.title();
     serve_after(listener, session, playground.as_ref(), |address| {
         format!("{title}\nhttp://{address}/play (Ctrl-C to stop)")
     })

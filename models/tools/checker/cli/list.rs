@@ -25,7 +25,7 @@ pub(super) fn list(
         return Ok(ExitCode::SUCCESS);
     };
     let protocol = find(registry, &name)?;
-    println!("{}: {}", protocol.name, protocol.summary);
+    println!("{}", protocol.title());
     let (scenarios, worlds) = protocol.worlds.iter().partition(|it| it.is_scenario());
     let blocks: [(&str, Vec<&Check>); 3] = [
         ("Worlds", worlds),

@@ -176,7 +176,7 @@ impl Simulate {
     ) -> Result<bool, String> {
         let count = u32::try_from(checks.len()).unwrap_or(u32::MAX);
         let time = Duration::from_secs(self.seconds) / count;
-        println!("{}: {}\n", protocol.name, protocol.summary);
+        println!("{}\n", protocol.title());
         for check in checks {
             if !self.run_world(registry, protocol, check, time)? {
                 return Ok(false);

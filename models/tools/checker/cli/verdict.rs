@@ -98,7 +98,7 @@ pub(super) fn print_heading(protocol: &Suite, expected: Expected, last: &mut (&s
         }
     };
     if last.0 != protocol.name {
-        println!("\n{}: {}", protocol.name, protocol.summary);
+        println!("\n{}", protocol.title());
     }
     if *last != (protocol.name, title) {
         println!("\n  {title}");

@@ -27,6 +27,7 @@ pub use crate::runs::playground::Switches;
 pub use crate::runs::run::{Outputs, Run, Shrunk, shrink};
 
 // The material of reports and counterexamples.
+pub use crate::nodes::clocks::recording::Happening;
 pub use crate::nodes::suspension::as_correct;
 pub use crate::properties::explanation::collection::explanations;
 pub use crate::states::transition_kind::expression_for;

@@ -9,6 +9,7 @@ pub(crate) mod bounds_in_words;
 pub(crate) mod builder;
 pub mod calls;
 mod linearizability;
+mod members;
 pub mod picture;
 pub(crate) mod playground_calls;
 pub mod prefix;

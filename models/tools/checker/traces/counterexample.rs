@@ -4,6 +4,7 @@
 mod findings;
 mod folding;
 mod hidden_mistake;
+mod member_steps;
 mod narrations;
 mod step;
 mod witnesses;
@@ -19,6 +20,7 @@ use crate::traces::counterexample::findings::End;
 use crate::traces::counterexample::step::Describer;
 pub(crate) use crate::traces::counterexample::step::effects;
 use crate::traces::counterexample::witnesses::Past;
+use crate::traces::members::MemberRun;
 use crate::traces::origin::{Source, command};
 
 /// Describes a `path` from the world's initial state. If the world has a property with the name
@@ -83,6 +85,10 @@ pub fn describe(
         history: history
             .map(|ghost| format!("{ghost:?}"))
             .unwrap_or_default(),
+        is_cluster: world.has_members(),
+        members: None,
+        names: Vec::new(),
+        is_timed: false,
         panic_location: failed.and_then(|it| it.location.clone()),
         forgeries: world.encode_forgeries(path),
         quiet_suffix: log
@@ -90,15 +96,30 @@ pub fn describe(
             .map(|log| describe_quiet_suffix(&mut describer, log)),
     };
     if run.is_violation() {
-        run.narration = narrations::narration(world.narrations, &run);
-        if run
-            .all_steps()
-            .all(|it| it.correct.is_none() && it.refusal.is_none())
-        {
-            run.findings.extend(hidden_mistake::cause(world, &state));
-        }
+        explain_cause(&mut run, world, &state);
     }
+    let members = MemberRun::of(world, path, log.as_ref());
+    run.members = members.map(|members| {
+        let mut shown = member_steps::describe(&run, &members);
+        // Remarks name the steps as the diagram does.
+        if shown.narration.is_some() {
+            shown.narration = narrations::narration(world.narrations, &shown);
+        }
+        Box::new(shown)
+    });
     run
+}
+
+/// Adds the narration of a counterexample whose search ends in the state `last`. If no step is
+/// marked as a mistake, also says where else the mistake lies.
+fn explain_cause(run: &mut Counterexample, world: &AnyWorld, last: &WorldState) {
+    run.narration = narrations::narration(world.narrations, run);
+    if run
+        .all_steps()
+        .all(|it| it.correct.is_none() && it.refusal.is_none())
+    {
+        run.findings.extend(hidden_mistake::cause(world, last));
+    }
 }
 
 /// Adds the steps of a quiet suffix to the past of a run.

@@ -80,6 +80,25 @@ fn figure_8_has_its_prefix_its_logs_and_its_changes_in_a_browser() {
     );
 }
 
+#[test]
+#[ignore = "needs Chromium"]
+fn the_controls_of_stateright_work_or_say_why_not_in_a_browser() {
+    explore(
+        "register no-write-back",
+        include_str!("explorer/controls.js"),
+    );
+    let script =
+        "expect(all('.main-flex button')[0].disabled && all('#no-search')[0], 'no search');";
+    let script = [include_str!("explorer/page.js"), script].concat();
+    let mut browser = Browser::start();
+    visit(&mut browser, "register", |browser| {
+        // That is the address of the playground, whose paths the Explorer beside it shows.
+        let origin = browser.run("return location.origin;");
+        browser.open(&format!("{}/#/steps/0", origin.as_str().unwrap()));
+        browser.run(&script);
+    });
+}
+
 /// Visits every twentieth trace, and with `DEEP=1` all of them. `SAMPLE_ONE_IN` thins them out.
 #[test]
 #[ignore = "needs Chromium"]

@@ -7,6 +7,7 @@ mod explorer;
 mod playground;
 mod recording;
 mod stories;
+mod without_pictures;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

@@ -14,12 +14,10 @@ use super::explorer::run_in;
 use super::model;
 
 /// The protocols whose playgrounds have no choice of calls, each with the reason.
-const WITHOUT_CHOICE: [(&str, &str); 5] = [
+const WITHOUT_CHOICE: [(&str, &str); 3] = [
     ("backoff", "it has one call, without arguments"),
     ("clock", "its nodes act by timers"),
-    ("merkle", "its nodes act by timers"),
-    ("detector", "its nodes act by timers"),
-    ("split_brain", "its nodes act by timers"),
+    ("detector", "it has one call, without arguments"),
 ];
 
 /// A running `explore`, which is killed when it is dropped.
@@ -146,6 +144,12 @@ fn each_protocol_offers_a_choice_of_calls_that_raise_no_false_alarm() {
         let is_excused = WITHOUT_CHOICE.iter().any(|(name, _)| *name == protocol);
         assert_eq!(texts.len() < 2, is_excused, "{protocol}: {texts:?}");
 
+        // The timers of a timed cluster may fire only in their time, which the page sees to.
+        let timers = if answer["is_timed"] == true {
+            ""
+        } else {
+            "fire"
+        };
         let mut rng = Rng::of_run(1);
         let mut in_flight = items(&answer["sent"]).to_vec();
         for _ in 0..100 {
@@ -153,7 +157,7 @@ fn each_protocol_offers_a_choice_of_calls_that_raise_no_false_alarm() {
             let chosen = if rng.one_in(8) {
                 rng.pick(&of_kind(view, "new_call"))
             } else if in_flight.is_empty() || rng.one_in(30) {
-                rng.pick(&of_kind(view, "fire"))
+                rng.pick(&of_kind(view, timers))
             } else {
                 Some(in_flight.remove(0))
             };
@@ -214,4 +218,30 @@ fn the_proposers_of_paxos_duel_in_a_browser() {
 #[ignore = "needs Chromium"]
 fn a_crashed_leader_is_replaced_while_the_play_runs_in_a_browser() {
     play("raft_paper", include_str!("playground/failover.js"));
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn two_cut_links_make_the_minority_step_aside_in_a_browser() {
+    let saved = play("split_brain", include_str!("playground/minority.js"));
+    let (status, verdict) = replay(&saved);
+    assert_eq!(status, Some(0), "{verdict}");
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn a_crashed_node_is_suspected_once_its_heartbeats_end_in_a_browser() {
+    play("detector", include_str!("playground/suspicion.js"));
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn a_comparison_marks_the_path_to_the_leaf_that_differs_in_a_browser() {
+    play("merkle", include_str!("playground/trees.js"));
+}
+
+#[test]
+#[ignore = "needs Chromium"]
+fn a_read_at_one_is_stale_and_one_at_quorum_is_fresh_in_a_browser() {
+    play("database", include_str!("playground/levels.js"));
 }

@@ -8,12 +8,14 @@ use serde_json::{Value, json};
 use super::browser::Browser;
 use super::{SITE, between, files};
 
-/// The counterexamples of all seeded bugs.
-fn runs() -> Vec<Counterexample> {
+/// The counterexamples of all seeded bugs, as their diagrams show them.
+pub(super) fn runs() -> Vec<Counterexample> {
     let all = files(&SITE, "json").into_iter();
     let of_protocols = all.filter(|(path, _)| path.parent() != Some(SITE.as_path()));
-    let runs = of_protocols.map(|(_, text)| serde_json::from_str(&text).unwrap());
-    runs.collect()
+    of_protocols
+        .map(|(_, text)| serde_json::from_str::<Counterexample>(&text).unwrap())
+        .map(|run| run.drawn().clone())
+        .collect()
 }
 
 #[test]
@@ -128,6 +130,7 @@ fn assert_is_change(before: &Node, after: &Node, pieces: &[Piece], at: &str) {
                 let has = |node| content(node).contains(&json!([label, tile]));
                 assert!(has(before) && has(after), "{at}: {tile}");
             }
+            Piece::Fields(fields) => panic!("{at}: a node with a picture has {}", fields.text()),
         }
     }
     assert_eq!(shown, gained, "{at}");
@@ -145,6 +148,8 @@ fn assert_are_changes(before: &[Node], after: &[Node], cells: &[Cell], at: &str)
 /// Follows a run beside its diagram, and knows the nodes only from the steps themselves.
 struct Reader<'a> {
     name: String,
+    /// True for the members of a timed cluster, whose steps have the ids of the cluster's.
+    is_timed: bool,
     steps: Vec<&'a Step>,
     nodes: Vec<Node>,
     /// The number of steps that the diagram has shown so far.
@@ -163,8 +168,10 @@ impl Reader<'_> {
         let part = |step: &Step| step.id.replace(char::is_numeric, "");
         let previous = place.checked_sub(1).map(|it| self.steps[it]);
         let previous = previous.filter(|previous| part(previous) == part(step));
-        let expected = previous.map_or(0, |it| number(it).unwrap()) + self.omitted + 1;
-        assert_eq!(number(step), Ok(expected), "{at}");
+        if !self.is_timed {
+            let expected = previous.map_or(0, |it| number(it).unwrap()) + self.omitted + 1;
+            assert_eq!(number(step), Ok(expected), "{at}");
+        }
         self.shown += 1;
         self.omitted = 0;
 
@@ -217,6 +224,7 @@ fn each_change_stands_at_its_own_step_and_no_step_is_missing_unmarked() {
         let diagram = Diagram::of(&run);
         let mut reader = Reader {
             name: format!("{}/{}", run.protocol, run.world),
+            is_timed: run.is_timed,
             steps: run.all_steps().collect(),
             nodes: run.nodes.clone(),
             shown: 0,
@@ -229,6 +237,19 @@ fn each_change_stands_at_its_own_step_and_no_step_is_missing_unmarked() {
         assert_eq!(reader.shown, reader.steps.len(), "{}", reader.name);
     }
     assert!(folds > 0);
+}
+
+#[test]
+fn a_timed_cluster_is_drawn_as_its_members_with_their_heartbeats() {
+    let mut runs = runs();
+    runs.retain(|run| ["split_brain", "detector"].contains(&run.protocol.as_str()));
+    assert!(runs.len() > 20);
+    for run in runs {
+        let diagram = Diagram::of(&run);
+        assert!(diagram.lanes.len() >= 2, "{}", run.world);
+        let has_heartbeat = diagram.arrows.iter().any(|it| it.name == "Heartbeat");
+        assert!(has_heartbeat || run.steps.is_empty(), "{}", run.world);
+    }
 }
 
 #[test]

@@ -11,10 +11,13 @@
 //!   are. This suits leases, which assume only that the drift between clocks is bounded.
 //! - [`TimedCluster`] runs several machines under a common clock, with the network and the faults
 //!   of a [`SystemModel`]. This suits protocols that also assume a bound on the delay of messages,
-//!   such as failure detectors.
+//!   such as failure detectors. With
+//!   [`World::with_members`](crate::world::World::with_members), its diagrams and its playground
+//!   show each member as a node.
 
 mod cluster;
 mod countdown;
+pub(crate) mod recording;
 
 use std::fmt;
 use std::hash::Hash;

@@ -5,6 +5,8 @@
 //! The name of a copy says how it was made, as in `chain+9-nodes-8-rounds`. So a saved run of it
 //! can be replayed and explored by a program that knows only the original world.
 
+use std::sync::Arc;
+
 use quorate_machine::{CallId, NodeSet};
 
 use crate::error::CheckError;
@@ -82,6 +84,7 @@ impl AnyWorld {
         if self.sampled.is_none() {
             guarded(|| world.use_whole_machines())?;
         }
+        world.original = guarded(|| self.enlarged_original(nodes))?.map(Arc::new);
         world.rounds = rounds;
         world.faults.crashes = guarded(|| self.crashes_in(rounds))?;
         world.symmetric.clear();
@@ -97,6 +100,17 @@ impl AnyWorld {
             world.repeat(rounds);
         }
         Ok(world)
+    }
+
+    /// The world [with which this one is compared](AnyWorld::compare_with), with the machines of an
+    /// enlarged copy. Returns `None` if there is no such world, or if it cannot have that size.
+    fn enlarged_original(&self, nodes: usize) -> Option<Self> {
+        let original = self.original_like_this()?;
+        let mut enlarged = original.resized(nodes, None).ok()?;
+        if original.sampled.is_none() {
+            enlarged.use_whole_machines();
+        }
+        Some(enlarged)
     }
 
     /// As [`AnyWorld::enlarged`] for a world with random calls, and with the same properties, but
@@ -331,6 +345,11 @@ impl AnyWorld {
     ///
     /// As [`AnyWorld::enlarged`].
     pub fn copy_named(&self, name: &str) -> Result<Self, CheckError> {
+        if let Some(played) = Switches::world_of_playground(name) {
+            // The playground of a random run is that of an enlarged copy.
+            let world = self.copy_named(played)?;
+            return Ok(world.playground_with(Switches::named(name)));
+        }
         let size = || {
             let (size, calls) = name.rsplit_once('+')?.1.split_once("-rounds")?;
             Some((Enlargement::parse(size)?, calls))
@@ -346,9 +365,6 @@ impl AnyWorld {
             }),
             None if name.ends_with(DESCENDING_IDS) => {
                 Ok(self.with_descending_ids().unwrap_or_else(|| self.clone()))
-            }
-            None if name.ends_with(Self::PLAYGROUND) => {
-                Ok(self.clone().playground_with(Switches::named(name)))
             }
             None => Ok(self.clone()),
         }

@@ -37,6 +37,16 @@ impl Switches {
     const OWN_MACHINES: &str = "+own-machines";
     const MENDED: &str = "+without-bug";
 
+    /// The name of the world from which the playground with this name is made. Returns `None` for
+    /// the name of any other world.
+    pub(super) fn world_of_playground(name: &str) -> Option<&str> {
+        let name = name.strip_suffix(AnyWorld::PLAYGROUND)?;
+        Some(
+            name.trim_end_matches(Self::OWN_MACHINES)
+                .trim_end_matches(Self::MENDED),
+        )
+    }
+
     /// The switches of the playground with this name.
     pub(super) fn named(name: &str) -> Self {
         Self {
@@ -56,6 +66,9 @@ impl AnyWorld {
     ///
     /// The playground begins when the nodes boot, and not after the world's prefix, unless a safety
     /// property is false until then. The world's promises may still rely on that prefix.
+    ///
+    /// The playground of a timed cluster has its [members](crate::world::World::with_members) as
+    /// its nodes.
     #[must_use]
     pub fn playground(self) -> Self {
         self.playground_with(Switches::default())
@@ -64,6 +77,9 @@ impl AnyWorld {
     /// A [playground](Self::playground) with these switches.
     #[must_use]
     pub fn playground_with(mut self, switches: Switches) -> Self {
+        if let Some(members) = self.of_members() {
+            return members.playground_with(switches);
+        }
         // A property that probes a node remembers its verdicts, so it must not see the bug first.
         if switches.is_mended {
             self.changing().mend();
@@ -76,6 +92,15 @@ impl AnyWorld {
             None => self.can_lift_bounds(),
             Some(_) => !switches.has_own_machines && self.whole_machines().is_some(),
         };
+        // If only one of the two worlds had its bounds lifted, they would differ in correct steps.
+        let keeps_settings = has_whole_machines || self.quiet_suffix_machines.is_none();
+        let original = self.original_like_this();
+        self.original = original
+            .filter(|_| keeps_settings && !switches.is_mended)
+            .map(|mut original| {
+                original.use_whole_machines();
+                Arc::new(original)
+            });
         if switches.has_own_machines {
             self.name += Switches::OWN_MACHINES;
         } else {
@@ -99,6 +124,16 @@ impl AnyWorld {
             world.changing().lifted = Some(Arc::new(lifted));
         }
         self
+    }
+
+    /// The world [with which this one is compared](AnyWorld::compare_with), with this one's prefix
+    /// and disks. Both worlds must choose their machines in the same way, or correct steps would be
+    /// marked as mistakes.
+    pub(super) fn original_like_this(&self) -> Option<Self> {
+        let mut original = Self::clone(self.original.as_ref()?);
+        original.prefix.clone_from(&self.prefix);
+        original.faults.disk = self.faults.disk;
+        Some(original)
     }
 
     /// The world whose machines take the steps from `state`: see
@@ -203,7 +238,7 @@ impl AnyWorld {
         if self.can_lift_bounds() {
             // A message that is obsolete within the bounds may matter beyond them.
             self.obsolete = None;
-            self.late = None;
+            self.formerly_late = self.late.take();
             for machine in &mut self.machines {
                 *machine = without(Part::Bounds, machine);
             }

@@ -66,10 +66,13 @@ impl AnyWorld {
         correct.filter(|correct| actual.differs_from(correct))
     }
 
-    /// The timers that a step sets or restarts, each with its delay. Empty outside a quiet suffix,
-    /// since a search lets any timer fire at any time.
+    /// The timers that a step sets or restarts, each with its delay. Empty outside a quiet suffix
+    /// and a timed cluster, since a search lets any timer fire at any time.
     pub fn started_timers(&self, node: NodeId, effect: &Effect) -> Vec<String> {
-        let Some(machine) = self.machine(node).filter(|_| self.is_quiet_suffix) else {
+        let Some(machine) = self
+            .machine(node)
+            .filter(|_| self.is_quiet_suffix || self.is_timed)
+        else {
             return Vec::new();
         };
         let timers = effect.timers.iter().map(|timer| {
@@ -93,7 +96,10 @@ impl AnyWorld {
         for (original, own) in originals.flat_map(|it| &it.machines).zip(&self.machines) {
             for mut change in changes(&print(&**original), &print(&**own)) {
                 // The rest of the path only names the wrappers of the machine.
-                if let Some(dot) = change.field.rfind('.') {
+                let mut dots = change.field.rmatch_indices('.').map(|(at, _)| at);
+                let is_before_name =
+                    |at: &usize| !change.field[at + 1..].starts_with(char::is_numeric);
+                if let Some(dot) = dots.find(is_before_name) {
                     change.field.drain(..=dot);
                 }
                 if !distinct.contains(&change) {
@@ -105,8 +111,7 @@ impl AnyWorld {
     }
 
     fn comparable_original(&self) -> Option<&Self> {
-        // An enlarged world has other nodes or settings than the original.
-        let original = self.original.as_deref().filter(|_| !self.is_enlarged)?;
+        let original = self.original.as_deref()?;
         Some(if self.is_quiet_suffix {
             original.for_quiet_suffixes()
         } else {

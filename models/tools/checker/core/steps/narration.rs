@@ -26,6 +26,11 @@ pub fn sentence_in(world: &AnyWorld, last: &WorldState, action: &Action) -> Stri
         let sentence = action.plain().sentence(&[]);
         return format!("{sentence}: {call:?}") + &action.choosing_clause();
     }
+    if let Action::Fire { timer, .. } = action.plain()
+        && world.has_members()
+    {
+        return format!("the cluster takes a step: {timer:?}") + &action.choosing_clause();
+    }
     if let Action::Restart { node, .. } = action.plain()
         && last.environment.adversary.unstarted > 0
     {

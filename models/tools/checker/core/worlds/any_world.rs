@@ -102,6 +102,8 @@ pub struct AnyWorld {
     pub(crate) obsolete: Option<Obsolete>,
     pub(crate) steps: Steps,
     pub(crate) late: Option<LateTimers>,
+    /// In a copy without bounds, the timers that were late in the world itself.
+    pub(crate) formerly_late: Option<LateTimers>,
     /// The sets of interchangeable nodes: see [`World::symmetric`].
     pub symmetric: Vec<NodeSet>,
     pub(crate) permute: Option<Arc<dyn Permute>>,
@@ -158,6 +160,10 @@ pub struct AnyWorld {
     pub expects_violation: bool,
     /// The world of which this one is a faulty copy: see [`AnyWorld::compare_with`].
     pub(crate) original: Option<Arc<Self>>,
+    /// The world of [`World::with_members`].
+    pub(super) members: Option<Arc<Self>>,
+    /// True if this world's nodes are the members of a timed cluster.
+    pub(crate) is_timed: bool,
     /// The words of [`World::simulates`].
     pub(super) simulated: Option<String>,
     /// The bounds that [`World::bounded_by`] has added.
@@ -201,6 +207,7 @@ impl Clone for AnyWorld {
             obsolete: self.obsolete.clone(),
             steps: self.steps,
             late: self.late.clone(),
+            formerly_late: self.formerly_late.clone(),
             symmetric: self.symmetric.clone(),
             permute: self.permute.clone(),
             never: self.never.clone(),
@@ -226,6 +233,8 @@ impl Clone for AnyWorld {
             tie: self.tie.clone(),
             expects_violation: self.expects_violation,
             original: self.original.clone(),
+            members: self.members.clone(),
+            is_timed: self.is_timed,
             simulated: self.simulated.clone(),
             declared_bounds: self.declared_bounds.clone(),
             bounds_of_settings: self.bounds_of_settings.clone(),
@@ -270,6 +279,7 @@ impl AnyWorld {
             obsolete: None,
             steps: Steps::Single,
             late: None,
+            formerly_late: None,
             symmetric: Vec::new(),
             permute: None,
             never: Vec::new(),
@@ -292,6 +302,8 @@ impl AnyWorld {
             tie: None,
             expects_violation: false,
             original: None,
+            members: None,
+            is_timed: false,
             simulated: None,
             declared_bounds: Vec::new(),
             bounds_of_settings: Vec::new(),
@@ -436,6 +448,11 @@ impl AnyWorld {
     /// True if the nodes run a `Protocol`, and not a bare `Machine`.
     pub(crate) fn is_of_protocol(&self) -> bool {
         self.named_encoding.is_some()
+    }
+
+    /// True for an enlarged copy or a playground, which have far too many states for a search.
+    pub fn is_enlarged(&self) -> bool {
+        self.is_enlarged
     }
 
     /// The number of nodes.

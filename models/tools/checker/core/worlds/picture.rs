@@ -35,8 +35,8 @@ pub(super) type Draw =
 
 /// # Pictures
 impl<M: Machine, G: Ghost<M>> World<M, G> {
-    /// Gives each node a picture in traces, beside its fields. `draw` is never called during a
-    /// search. A Byzantine node shows only the kind that its picture has with an empty disk.
+    /// Gives each node a picture, which diagrams show instead of its fields. No search calls
+    /// `draw`. A Byzantine node shows only the kind that its picture has with an empty disk.
     ///
     /// ```
     /// # use quorate_checker::prelude::*;

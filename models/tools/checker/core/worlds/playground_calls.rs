@@ -85,6 +85,15 @@ impl AnyWorld {
         all.saturating_sub(state.environment.adversary.new_calls.into())
     }
 
+    /// A call under the id that the next new client of a playground gets in `state`.
+    pub fn with_next_id(&self, state: &WorldState, call: &AnyValue) -> Option<AnyValue> {
+        let made = usize::from(state.environment.adversary.new_calls);
+        Some(
+            self.ghost
+                .with_id(call, *self.menu.as_ref()?.ids.get(made)?),
+        )
+    }
+
     /// Different calls with this `id`, like those that one of the world's clients makes.
     fn choices_of(&self, client: usize, shape: u64, id: CallId) -> BTreeSet<AnyValue> {
         let mut calls = BTreeSet::new();

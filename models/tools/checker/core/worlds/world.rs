@@ -50,7 +50,8 @@ pub use crate::worlds::random_calls::Draw;
 /// The methods that build a world are grouped by subject: [clients](#clients), [faults](#faults),
 /// [safety](#safety), [refinement](#refinement), [progress](#progress), [bounds](#bounds),
 /// [calls and answers](#calls-and-answers), [linearizability](#linearizability), [random
-/// calls](#random-calls), [reductions](#reductions) and [seeded bugs](#seeded-bugs).
+/// calls](#random-calls), [reductions](#reductions), [timed clusters](#timed-clusters) and [seeded
+/// bugs](#seeded-bugs).
 ///
 /// No method of the builder panics. A mistake, such as two properties with one name, is reported
 /// when the world is checked: see [`AnyWorld::validate`].

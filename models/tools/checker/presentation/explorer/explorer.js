@@ -16,23 +16,26 @@
   const left = one(".main-flex-left"), right = one(".main-flex-right");
   const [statusHeading, status, propertyControls, global, discoveries, pathHeading, pathList, choicesHeading, oldChoices] = left.children;
   const propertiesHeading = element("h2"), properties = element("div", { id: "properties" }), choices = element("div", { id: "choices" });
-  // The check boxes would show stateright's guesses for each state, and our verdicts replace those.
-  for (const replaced of [propertyControls, global, oldChoices]) replaced.remove();
-  left.prepend(propertiesHeading, properties, choicesHeading, choices);
-  left.append(folded("The path, as text", pathHeading, pathList), folded("stateright's own search", statusHeading, status, discoveries));
+  // stateright only guesses the verdicts in each state. Its check boxes stay, and show the true ones.
+  for (const comment of [...left.childNodes].filter(it => it instanceof Comment)) ko.removeNode(comment);
+  for (const replaced of [global, oldChoices]) replaced.remove();
+  propertyControls.querySelector("h2").replaceWith(propertiesHeading);
+  app.showCurrentStateProperties.subscribe(isOn => { properties.hidden = !isOn; });
+  app.showCurrentStateProperties(true);
+  // stateright's links are called "Book" and "Source", which in the header would seem to be quorate's.
+  const about = element("p", { id: "about" }, "About stateright: ", one(".header-links-container"));
+  const pathBox = folded("The path, as text", pathHeading, pathList);
+  left.prepend(propertyControls, properties, choicesHeading, choices);
+  left.append(pathBox, folded("stateright's own search", statusHeading, status, discoveries), about);
   // The list begins with two entries before the first step. The style sheet hides the first.
   pathList.start = 0;
 
   // The drawing has the first screen to itself. stateright's text of the state follows on the right side.
   const title = element("span", { id: "title" }), story = element("div", { id: "story" });
   const save = element("a", { id: "save", download: "counterexample.txt" }, "Save");
-  const stateHeading = element("summary"), [oldHeading, ...stateText] = right.children;
-  oldHeading.remove();
-  // stateright's links are called "Book" and "Source", which here would seem to be quorate's.
-  one(".header-links-container").remove();
   one(".header").append(title, save);
   one(".header").after(story);
-  right.append(element("details", { open: true }, stateHeading, ...stateText));
+  const stateHeading = right.querySelector("h2");
   const showTitle = ({ model }) => { document.title = model; title.textContent = model.split(":")[0]; };
   app.status.subscribe(showTitle);
   showTitle(app.status());
@@ -66,18 +69,40 @@
     }
   }
 
+  // With "Per-state?", each link to a state begins with the verdict in that state.
+  const verdictsAt = new Map();
+  async function markStates() {
+    const steps = app.farthestStep().pathSteps();
+    const ofPath = [...pathList.querySelectorAll("a")].map((anchor, at) => [anchor, steps[at]?.path]);
+    const ofChoices = [...choices.querySelectorAll("a")].map(anchor => [anchor, anchor.hash.slice("#/steps".length)]);
+    for (const [anchor, path] of [...ofPath, ...ofChoices]) {
+      if (!app.showPerStateProperties() || !path) {
+        delete anchor.dataset.verdict;
+        anchor.title = "";
+        continue;
+      }
+      if (!verdictsAt.has(path)) verdictsAt.set(path, fetch(`/.properties${path}`).then(it => it.json()));
+      const violated = (await verdictsAt.get(path)).filter(it => it.verdict === "violated").map(it => it.name);
+      if (!app.showPerStateProperties()) return;
+      anchor.dataset.verdict = violated.length > 0 ? "⚠" : "✓";
+      anchor.title = violated.length > 0 ? `Fail here or from here on: ${violated.join(", ")}` : "No property fails here";
+    }
+  }
+  app.showPerStateProperties.subscribe(isOn => { pathBox.open ||= isOn; markStates(); });
+
   function showChoices(path, groups) {
     choices.replaceChildren(...groups.map(({ name, steps }) => {
       const items = steps.map(({ index, text }) => element("li", {}, link(`#/steps${path}/${index}`, text)));
       return folded(`${name} (${steps.length})`, element("ul", {}, ...items));
     }));
-    if (groups.length === 0) choices.append("No step changes anything.");
+    choices.append(element("p", {}, groups.length > 0 ? "Steps that change nothing are left out." : "No step changes anything."));
+    markStates();
   }
 
   // The drawing also has the steps of the prefix and of a schedule. For stateright, those belong to
-  // the first and to the last state of the path.
+  // the first and to the last state of the path. Step 5.2 of a timed cluster belongs to state 5.
   let drawing, drawn, shown;
-  const stateOf = id => id === null || id[0] === "p" ? 0 : id[0] === "r" ? stepsOf(drawn) : Number(id);
+  const stateOf = id => id === null || id[0] === "p" ? 0 : id[0] === "r" ? stepsOf(drawn) : parseInt(id);
 
   function showDrawing(path, answer) {
     story.innerHTML = answer.html;
@@ -88,8 +113,11 @@
       location.hash = app.farthestStep().computeUriWithOffset(stepsOf(drawn) - stateOf(id));
     });
     save.href = `/.trace${path}`;
-    // A playground has no end, so a search of it would only fill the memory.
-    if (answer.is_playground) statusHeading.querySelector("button")?.remove();
+    const runToCompletion = statusHeading.querySelector("button");
+    if (answer.is_enlarged && !runToCompletion.disabled) {
+      runToCompletion.disabled = true;
+      statusHeading.after(element("p", { id: "no-search" }, "This button is off. A playground or a random run has no bounds, so a search would only fill the memory."));
+    }
     select();
   }
 
@@ -99,7 +127,7 @@
     if (shown !== undefined && stateOf(shown) === state) return;
     // A new drawing has scrolled to its mistake, if it has one.
     const staysAtMistake = shown === undefined && one(".step.mistake") && state === stepsOf(drawn);
-    shown = drawing.ids.findLast(id => stateOf(id) === state) ?? null;
+    shown = drawing.ids.findLast(id => stateOf(id) <= state) ?? null;
     drawing.show(shown);
     if (!staysAtMistake) drawing.reveal();
   }
@@ -110,7 +138,8 @@
     if (!selected) return location.replace(`#/steps${whole || "/0"}${whole && `?offset=${stepsOf(whole)}`}`);
     const moment = stepsOf(selected) === 0 ? "before step 1" : `after step ${stepsOf(selected)}`;
     propertiesHeading.textContent = `Properties ${moment}`;
-    stateHeading.textContent = `The state ${moment}, as text`;
+    const showsState = app.isCompleteState() || !app.selectedStep().outcome;
+    stateHeading.textContent = showsState ? `The state ${moment}` : `The effects of step ${stepsOf(selected)}`;
     ask("drawing", whole, story, answer => showDrawing(whole, answer));
     ask("choices", selected, choices, groups => showChoices(selected, groups));
     ask("properties", selected, properties, showProperties);
@@ -118,7 +147,7 @@
   }
 
   // stateright walks back to the selected state one step at a time, so the update waits for the end.
-  for (const step of [app.selectedStep, app.farthestStep]) step.subscribe(() => queueMicrotask(update));
+  for (const observed of [app.selectedStep, app.farthestStep, app.isCompleteState]) observed.subscribe(() => queueMicrotask(update));
   if (app.farthestStep().path || !location.hash) update();
   const mendAddress = () => fetch(`/.choices${location.hash.slice("#/steps".length).split("?")[0]}`).then(({ ok }) => ok || location.replace("#/steps/0"));
   // An address from before a change of the code may lead nowhere, which leaves stateright's page empty.

@@ -35,7 +35,7 @@ use std::thread::Builder;
 use quorate_drawing::{html, text};
 use serde_json::{Value, json};
 
-use crate::check::{Check, Expected, Suite};
+use crate::check::{Check, Expected, Suite, Violation};
 use crate::presentation::explorer::playground::game::{Game, PlayError};
 use crate::presentation::explorer::playground::recording::Recording;
 use crate::presentation::explorer::playground::show::Code;
@@ -76,6 +76,8 @@ struct Table<'a> {
 }
 
 struct Seat {
+    /// The name of the world from which the playground is made: the check's own, or a copy of it.
+    source: String,
     game: Game,
     /// A sentence that says how this playground differs from the one that a viewer expects.
     note: Option<String>,
@@ -105,6 +107,18 @@ impl<'a> Playground<'a> {
             host,
             tables: tables.collect(),
         })
+    }
+
+    /// Lets "Show me" play a counterexample of `check` that has been found already. Only a seeded
+    /// bug has that button, and the recording of any other world is its prefix.
+    pub(crate) fn remember(&self, check: &Check, violation: &Violation) {
+        if !matches!(check.expected, Expected::Violates { .. }) {
+            return;
+        }
+        if let Some(table) = self.tables.iter().find(|it| std::ptr::eq(it.check, check)) {
+            let record = || Some(Recording::of_violation(self.protocol.name, violation));
+            table.recording.get_or_init(record);
+        }
     }
 
     /// Answers a request for the address `/play/PATH`.
@@ -147,7 +161,14 @@ impl<'a> Playground<'a> {
         // A property that panics leaves the game usable, since each request names its position.
         let seat = table.seats[world % 2].lock();
         let mut seat = seat.unwrap_or_else(PoisonError::into_inner);
-        let Seat { game, note, port } = match &mut *seat {
+        if question == "show" {
+            // A random run has more calls than its world, so it is played in a copy of its own.
+            let recorded = self.recording(table).map(|it| it.run.world.as_str());
+            seat.take_if(|seat| recorded.is_some_and(|name| name != seat.source));
+        }
+        let Seat {
+            game, note, port, ..
+        } = match &mut *seat {
             Some(seat) => seat,
             empty @ None => empty.insert(self.seat(table, code)?),
         };
@@ -182,8 +203,15 @@ impl<'a> Playground<'a> {
     }
 
     fn seat(&self, table: &Table<'_>, code: Code) -> Result<Seat, PlayError> {
-        let world = table.check.world();
-        world.validate()?;
+        table.check.world().validate()?;
+        let recorded = table.recording.get().and_then(Option::as_ref);
+        // Each call builds the world anew, since its properties may remember verdicts on the bug.
+        let build = || match recorded {
+            Some(recording) => recording.build_world(table.check),
+            None => Ok(table.check.world()),
+        };
+        let world = build()?;
+        let source = world.name().to_owned();
         let has_choice = world.expects_violation && world.has_other_machines();
         let recording = has_choice.then(|| self.recording(table)).flatten();
         let switches = recording.map(|recording| worlds::switches_for(&world, recording));
@@ -196,13 +224,13 @@ impl<'a> Playground<'a> {
                 (world.playground_with(switches), note)
             }
             Code::Correct if world.expects_violation => {
-                // The world is built anew, since its properties may remember verdicts on the bug.
-                let correct = worlds::without_bug(self.protocol, &table.check.world(), switches);
+                let correct = worlds::without_bug(self.protocol, &build()?, switches);
                 correct.ok_or(PlayError::NoCorrectWorld)?
             }
             Code::Correct | Code::OtherWorld => return Err(PlayError::UnknownAddress),
         };
         Ok(Seat {
+            source,
             game: Game::new(playground),
             note,
             port: None,

@@ -144,7 +144,7 @@ impl Session {
     pub(super) fn drawing(&self, link: &str) -> Option<Value> {
         let run = self.run(link)?;
         Some(json!({
-            "is_playground": run.world.ends_with(AnyWorld::PLAYGROUND),
+            "is_enlarged": self.world.is_enlarged(),
             "html": html::page(&run),
         }))
     }

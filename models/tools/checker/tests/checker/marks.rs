@@ -1,7 +1,11 @@
 //! The steps that a counterexample marks, if its world is compared with a correct one.
 
+use quorate_checker::check::Sampling;
 use quorate_checker::counterexample::Counterexample;
+use quorate_checker::drawing::text::story;
 use quorate_checker::prelude::*;
+use quorate_checker::saved_trace;
+use quorate_checker::tooling::Enlargement;
 
 const SMALL: &str = "the count is small";
 
@@ -60,4 +64,39 @@ fn a_setting_that_changes_no_step_is_named() {
     assert_eq!(marks(&run), [false; 3]);
     let findings = run.findings.concat();
     assert!(findings.ends_with(": limit: 4 -> 5."), "{findings}");
+}
+
+#[test]
+fn a_random_run_is_marked_at_any_size_and_again_when_it_is_replayed() {
+    let check = Check::violates(SMALL, || world(5).compared_with(world(2)));
+    for nodes in [None, Some(3)] {
+        let size = Enlargement {
+            nodes,
+            ..Enlargement::default()
+        };
+        let sampling = Sampling {
+            size,
+            ..Sampling::of(0..20)
+        };
+        let report = check.simulate("ticker", &sampling).unwrap();
+        assert_eq!(marks(&report.counterexample.unwrap()), [false, false, true]);
+        let replayed = saved_trace::replay("ticker", &check.world(), &report.trace.unwrap());
+        assert_eq!(marks(&replayed.unwrap().run), [false, false, true]);
+    }
+}
+
+#[test]
+fn a_violation_in_the_first_state_shows_that_state() {
+    const COUNTED: &str = "something is counted";
+    let check = Check::violates(COUNTED, || {
+        world(5).always(COUNTED, |state| {
+            state.durable_states().all(|(_, count)| *count > 0)
+        })
+    });
+    let story = story(&check.trace("ticker").unwrap().unwrap().data);
+    assert!(story.contains("n0: durable = 0"), "{story}");
+    assert!(
+        story.contains("The evidence:\n  n0 has durable = 0"),
+        "{story}"
+    );
 }

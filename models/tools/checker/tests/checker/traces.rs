@@ -124,9 +124,9 @@ fn a_story_names_the_field_that_the_property_reads_and_no_other() {
         .filter_map(|line| Some(line.split_once(" has ")?.1));
     let clauses: BTreeSet<&str> = clauses.collect();
     assert_eq!(clauses, ["decided = 1", "decided = 2"].into(), "{story}");
-    // The default picture has the fields that change.
+    // Without a picture, a step shows the fields that it changes.
     assert!(
-        steps.contains("decided: (2)") && !steps.contains("idle"),
+        steps.contains("decided None → Some(2)") && !steps.contains("idle"),
         "{story}"
     );
 }

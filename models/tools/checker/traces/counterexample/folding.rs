@@ -122,12 +122,6 @@ fn fold(world: &AnyWorld, steps: &[Taken], after: &WorldState, are_repeats: bool
     if kinds.len() > KINDS_MAX {
         named.push("and others".to_owned());
     }
-    let nodes = (0..).map(NodeId).zip(&after.nodes);
-    let changed = nodes.filter(|(id, node)| before.node(*id) != Some(node));
-    let updated = changed.map(|(id, node)| Updated {
-        node: id.0,
-        state: world.print_node(id, node),
-    });
     let which = if are_repeats {
         "like earlier ones"
     } else {
@@ -136,6 +130,19 @@ fn fold(world: &AnyWorld, steps: &[Taken], after: &WorldState, are_repeats: bool
     Some(Fold {
         steps: steps.len(),
         text: format!("{} steps {which}: {}", steps.len(), named.join(", ")),
-        updated: updated.collect(),
+        updated: updated(world, before, after),
     })
+}
+
+/// The nodes that have another state in `after` than in `before`.
+pub(super) fn updated(world: &AnyWorld, before: &WorldState, after: &WorldState) -> Vec<Updated> {
+    (0..)
+        .map(NodeId)
+        .zip(&after.nodes)
+        .filter(|(id, node)| before.node(*id) != Some(node))
+        .map(|(id, node)| Updated {
+            node: id.0,
+            state: world.print_node(id, node),
+        })
+        .collect()
 }

@@ -1,7 +1,7 @@
 //! Says where the mistake lies if a correct node would take every step of a counterexample too.
 
 use quorate_checker_core::tooling::{AnyWorld, NodeInput, sentence_in};
-use quorate_drawing::text::without_the_bug;
+use quorate_drawing::without_the_bug;
 
 use crate::state::WorldState;
 use crate::traces::counterexample::step::{correct_outcome, outcome};
@@ -12,7 +12,7 @@ pub(super) fn cause(world: &AnyWorld, last: &WorldState) -> Option<String> {
     let instead = |state: &WorldState, node, input: &NodeInput<'_>, outcomes: &[usize]| {
         let correct = correct_outcome(world, state, node, input, outcomes)?;
         let actual = outcome(world, node, &world.recompute(state, node, input, outcomes)?);
-        let clauses = without_the_bug(&actual, &correct, str::to_owned).join("; ");
+        let clauses = without_the_bug(&actual, &correct).join("; ");
         (actual != correct).then(|| format!("Without it there would be {clauses}."))
     };
     let of_boot = || {

@@ -89,7 +89,11 @@ impl<'a> Describer<'a> {
 pub(crate) fn effects(world: &AnyWorld, last: &WorldState, action: &Action) -> String {
     let print = |id| Some(world.print_node(id, last.node(id)?));
     let before = action.node().and_then(print);
-    text::effects(&of_action(world, last, action), before.as_ref()).join("\n")
+    let name = match action.node() {
+        Some(_) if world.has_members() => "the cluster".to_owned(),
+        node => node.map(|node| node.to_string()).unwrap_or_default(),
+    };
+    text::effects(&of_action(world, last, action), &name, before.as_ref()).join("\n")
 }
 
 fn of_action(world: &AnyWorld, last: &WorldState, action: &Action) -> Step {

@@ -12,7 +12,9 @@
 use std::collections::BTreeSet;
 
 use quorate_checker_core::tooling::{AnyGhost, AnyNode, AnyWorld, NodeInput, Property, quietly};
-use quorate_drawing::{Change, Node, Witness, WitnessKind, changes, fields};
+use quorate_drawing::{
+    Change, Edit, Node, Witness, WitnessKind, changes, differing_fields, fields,
+};
 use quorate_machine::NodeId;
 
 use crate::action::Action;
@@ -236,7 +238,7 @@ impl Inquiry<'_> {
         });
         let readings: Vec<Reading> = readings.collect();
         let differing = match readings.as_slice() {
-            [one, other] => differing_fields(one, other),
+            [one, other] => conflicting_fields(one, other),
             _ => Vec::new(),
         };
         if !differing.is_empty() {
@@ -255,7 +257,9 @@ impl Inquiry<'_> {
             let mut states: Vec<&AnyNode> = states.collect();
             states.dedup();
             let Some(&first) = states.first() else {
-                break;
+                // The first state violates the property, so no node has an earlier one.
+                involved.push((place, self.state.nodes[place].clone()));
+                continue;
             };
             let mut tried = states.into_iter().rev().take(EARLIER_MAX).chain([first]);
             if let Some(earlier) = tried.find(|it| self.holds_with(place, it) == Some(true)) {
@@ -288,9 +292,10 @@ impl Inquiry<'_> {
                         continue;
                     };
                     let changes = changes(&printed, &other);
-                    let changed: BTreeSet<_> = changes.iter().map(ReadField::of).collect();
+                    let changed: Vec<ReadField> = changes.iter().map(ReadField::of).collect();
+                    let outer = |it: &ReadField| (it.part, without_indices(&it.path));
                     // A change of a length can shift other fields, and then proves nothing.
-                    if changed.len() == 1 {
+                    if changed.iter().all(|it| outer(it) == outer(&changed[0])) {
                         read.extend(changed);
                     }
                 }
@@ -329,7 +334,7 @@ impl ReadField {
     fn of(change: &Change) -> Self {
         Self {
             part: change.part,
-            path: without_indices(&change.field),
+            path: change.field.clone(),
         }
     }
 }
@@ -346,7 +351,14 @@ impl Reading {
     fn has_read(&self, part: &str, path: &str) -> bool {
         let path = without_indices(path);
         let mut of_part = self.read.iter().filter(|read| read.part == part);
-        of_part.any(|read| is_within(&read.path, &path))
+        of_part.any(|read| is_within(&without_indices(&read.path), &path))
+    }
+
+    /// True if the property reads just this field, and not only another element of its collection.
+    fn has_read_exactly(&self, part: &str, path: &str) -> bool {
+        self.read
+            .iter()
+            .any(|read| read.part == part && read.path == path)
     }
 
     /// The first fields that the property reads, with their whole values.
@@ -358,39 +370,38 @@ impl Reading {
             .map(|it| field(self.node, &it.path, it.value))
             .collect()
     }
-
-    /// The whole value of a field.
-    fn value(&self, part: &str, path: &str) -> Option<String> {
-        let all = fields(&self.state);
-        let found = all.iter().find(|it| it.part == part && it.path == path)?;
-        Some(found.value.to_owned())
-    }
 }
 
 /// The values of the fields that the property reads, and in which two nodes differ.
-fn differing_fields(one: &Reading, other: &Reading) -> Vec<Witness> {
-    let mut differences = Vec::new();
-    for change in changes(&one.state, &other.state) {
-        let Change { part, field, .. } = change;
+fn conflicting_fields(one: &Reading, other: &Reading) -> Vec<Witness> {
+    let mut conflicts = Vec::new();
+    for Change { part, field, edit } in differing_fields(&one.state, &other.state) {
+        let Edit::Replaced { old, new } = edit else {
+            continue;
+        };
         let is_read = [one, other].map(|reading| reading.has_read(part, &field));
-        match change.old.zip(change.new) {
-            Some((ours, theirs)) if is_read == [true; 2] => {
-                differences.push((field, [ours, theirs]));
-            }
-            // Only one node has the element, so the whole collections are shown. An empty one has
-            // no byte to change, and so is never seen to be read.
-            None if is_read.contains(&true) && differences.iter().all(|(it, _)| *it != field) => {
-                if let Some(values) = one.value(part, &field).zip(other.value(part, &field)) {
-                    differences.insert(0, (field, values.into()));
-                }
-            }
-            Some(_) | None => {}
+        let is_collection = old.starts_with(['[', '{']);
+        // An empty collection has no byte to change, and so is never seen to be read.
+        if is_read == [true; 2] || is_collection && is_read.contains(&true) {
+            let is_exact = [one, other]
+                .iter()
+                .any(|it| it.has_read_exactly(part, &field));
+            conflicts.push((is_exact, field, [old, new]));
         }
     }
-    differences.truncate(FIELDS_MAX);
+    // If the property reads one element of a collection, only that element is shown.
+    let exact: Vec<String> = conflicts
+        .iter()
+        .filter(|(is_exact, field, _)| *is_exact && field.contains('['))
+        .map(|(_, field, _)| without_indices(field))
+        .collect();
+    conflicts.retain(|(is_exact, field, _)| {
+        *is_exact && field.contains('[') || !exact.contains(&without_indices(field))
+    });
+    conflicts.truncate(FIELDS_MAX);
     let mut witnesses = Vec::new();
     for (side, reading) in [one, other].into_iter().enumerate() {
-        for (path, values) in &differences {
+        for (_, path, values) in &conflicts {
             witnesses.push(field(reading.node, path, &values[side]));
         }
     }

@@ -10,6 +10,8 @@ use quorate_machine::{Element, Input, Machine, NodeId, Outbox, Output, State, Va
 use serde::{Deserialize, Serialize};
 
 use crate::nodes::clocks::countdown::{Count, Countdown};
+use crate::nodes::clocks::recording::{self, Happening};
+use crate::values::value::AnyValue;
 
 /// Several machines with a common clock, wrapped as one machine: the only node of its world.
 ///
@@ -20,7 +22,7 @@ use crate::nodes::clocks::countdown::{Count, Countdown};
 /// The members' own timers count one tick for each millisecond of [`Machine::delay`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct TimedCluster<S: SystemModel> {
-    /// The machine of each member. These ids are unrelated to the ids of the world's nodes.
+    /// The machine of each member. These ids are unrelated to the id of the world's only node.
     pub machines: BTreeMap<NodeId, S::Machine>,
     /// The assumptions about the network and about faults.
     pub model: S,
@@ -63,6 +65,13 @@ pub trait SystemModel: Clone + fmt::Debug + Eq + Hash + Send + Sync + 'static {
         to: NodeId,
         message: <Self::Machine as Machine>::Message,
     ) -> Option<<Self::Machine as Machine>::Message>;
+
+    /// True if the link from one member to another is cut, so that [`SystemModel::send`] loses its
+    /// messages. Only traces and the playground ask this. By default no link is ever cut.
+    fn is_cut(&self, state: &Self::State, from: NodeId, to: NodeId) -> bool {
+        let _ = (state, from, to);
+        false
+    }
 
     /// Wraps an event of a member as an event of the cluster.
     fn event(node: NodeId, event: <Self::Machine as Machine>::Event) -> Self::Event;
@@ -142,6 +151,18 @@ fn apply_timers<M: Machine>(
     outputs
 }
 
+fn happening<M: Machine>(node: NodeId, input: &Input<M>) -> Happening {
+    match input {
+        Input::Call(call) => Happening::Call(node, AnyValue::new(call.clone())),
+        Input::Timer(timer) => Happening::Timer(node, AnyValue::new(timer.clone())),
+        Input::Message { from, message } => Happening::Message {
+            from: *from,
+            to: node,
+            message: AnyValue::new(message.clone()),
+        },
+    }
+}
+
 fn machine_state<M: Machine>(member: &TimedNodeOf<M>) -> State<M> {
     State {
         durable: member.durable.clone(),
@@ -162,6 +183,7 @@ impl<S: SystemModel> ClusterStep<'_, S> {
     /// Counts the timers of all members down by one tick. No timer fires until it is passed to
     /// [`ClusterStep::handle`].
     pub fn tick(&mut self) {
+        recording::note(|| [self.faults(), Happening::Tick]);
         for node in self.cluster.machines.keys() {
             if let Some(member) = S::member_mut(self.state, *node) {
                 member.timers.tick();
@@ -178,6 +200,9 @@ impl<S: SystemModel> ClusterStep<'_, S> {
 
     /// Crashes a running member, and boots it again from its durable state.
     pub fn restart(&mut self, node: NodeId) {
+        if S::member(self.state, node).is_some() {
+            recording::note(|| [self.faults(), Happening::Restart(node)]);
+        }
         if let Some(member) = S::member_mut(self.state, node) {
             let machine = &self.cluster.machines[&node];
             let (booted, outputs) = boot_member(machine, member.durable.clone(), self.out.nested());
@@ -191,7 +216,23 @@ impl<S: SystemModel> ClusterStep<'_, S> {
         self.out.emit(event);
     }
 
+    /// The faults that are in force now.
+    fn faults(&self) -> Happening {
+        let ids = || self.cluster.machines.keys().copied();
+        let links = ids().flat_map(|from| ids().map(move |to| (from, to)));
+        let is_cut = |&(from, to): &_| self.cluster.model.is_cut(self.state, from, to);
+        Happening::Faults {
+            running: ids()
+                .filter(|id| S::member(self.state, *id).is_some())
+                .collect(),
+            cut: links.filter(is_cut).collect(),
+        }
+    }
+
     fn step(&mut self, node: NodeId, input: Input<S::Machine>) -> Vec<Output<S::Machine>> {
+        if S::member(self.state, node).is_some() {
+            recording::note(|| [self.faults(), happening(node, &input)]);
+        }
         match S::member_mut(self.state, node) {
             Some(member) => step_member(
                 &self.cluster.machines[&node],
@@ -274,6 +315,7 @@ impl<S: SystemModel> Machine for TimedCluster<S> {
             out,
         };
         self.model.act(&mut step, action);
+        recording::note(|| [step.faults()]);
         let possible = self.model.actions(state);
         for action in still_set.difference(&possible) {
             out.cancel_timer(action.clone());

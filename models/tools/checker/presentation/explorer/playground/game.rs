@@ -32,7 +32,7 @@ pub(super) enum PlayError {
     Impossible,
     #[error("this playground is full: save the path, and start over")]
     Full,
-    #[error("the search has found no counterexample to this seeded bug")]
+    #[error("there is no counterexample to this seeded bug; the command `check` says why")]
     NoCounterexample,
     #[error("the protocol has no correct world in which this bug could be switched off")]
     NoCorrectWorld,
@@ -120,6 +120,7 @@ impl Game {
             "view": self.view(position)?,
             "sent": sent,
             "network": self.world().chosen_network(),
+            "is_timed": self.world().is_timed(),
         }))
     }
 
@@ -253,7 +254,7 @@ impl Game {
     fn view(&mut self, position: usize) -> Result<Value, PlayError> {
         // A run offers no action after a violation, but a person may want to see what follows.
         self.resume(position)?;
-        let mut view = view::state(&self.run, &self.positions[0].state, &self.safety);
+        let mut view = view::state(&self.run, &self.safety);
         view["position"] = position.into();
         Ok(view)
     }

@@ -85,7 +85,8 @@ export async function openNodeMenu(timeline, index, button, act) {
   const node = view.nodes[index];
   if (node.status === "byzantine")
     return open(button, `n${index} forges a message`, ...(await forgeries(timeline, index, act)));
-  const actions = ORDER.flatMap(kind =>
+  const kinds = ORDER.filter(kind => kind !== "fire" || !timeline.isTimed);
+  const actions = kinds.flatMap(kind =>
     view.actions.filter(it => it.node === index && it.kind === kind),
   );
   const content = actions.map(action =>
@@ -95,6 +96,10 @@ export async function openNodeMenu(timeline, index, button, act) {
     content.push(element("p", { className: "hint" }, "Nothing happens after a node has failed."));
   else if (node.status === "up" && !actions.some(it => it.kind === "new_call") && whyNoCall(view))
     content.push(element("p", { className: "hint" }, whyNoCall(view)));
+  if (timeline.isTimed)
+    content.push(
+      element("p", { className: "hint" }, "The protocol relies on clocks: no timer fires early."),
+    );
   const parts = [
     ["on disk", node.durable],
     ["in memory", node.volatile],

@@ -179,7 +179,7 @@ function drawWorld() {
   const className = violates && !isMended ? "" : "correct";
   const mark = element("mark", { className }, isMended ? `without ${name}` : name);
   const words = isMended ? (timeline.note ?? "The correct code, on the same cluster") : summary;
-  const summaryParts = isUsual ? [catalogue.summary] : [mark, " ", ...prose(words)];
+  const summaryParts = isUsual ? [catalogue.summary || summary] : [mark, " ", ...prose(words)];
   one("#summary").replaceChildren(...summaryParts);
   one("#summary").title = words;
   one("#usual").hidden = isUsual || !catalogue.usual;

@@ -9,17 +9,19 @@ use std::path::Path;
 
 use quorate_checker_core::tooling::{AnyWorld, Cause, Effect, Log, sentence_in};
 use quorate_drawing::diagram::{Charge, Diagram};
-use quorate_drawing::{Counterexample, Node, Painter, Step};
+use quorate_drawing::{Counterexample, Node, Step};
 use quorate_machine::{NodeId, NodeSet};
 use serde::Serialize;
 
 use crate::action::{Action, Cut};
-use crate::check::{Check, Expected};
+use crate::check::{Check, Expected, Violation};
 use crate::engine::ignore_progress;
+use crate::error::CheckError;
 use crate::presentation::explorer::playground::view;
 use crate::presentation::export::file_name;
 use crate::state::WorldState;
 use crate::traces::counterexample::describe;
+use crate::traces::members::{MemberRun, Move};
 use crate::traces::origin::Source;
 use crate::traces::saved_trace;
 use crate::value::fingerprint;
@@ -33,6 +35,8 @@ pub(super) struct Recording {
     /// The number of steps at the end of the fair schedule that have no cue.
     pub(super) left_out: usize,
     pub(super) run: Counterexample,
+    /// The actions of the run, after the prefix.
+    path: Vec<Action>,
     /// The sentences that say what is wrong in the end.
     pub(super) evidence: Vec<String>,
 }
@@ -54,6 +58,11 @@ pub(super) struct Words {
     pub(super) remarks: Vec<String>,
     /// The faults of the step. Empty unless it is a mistake.
     pub(super) mistake: Vec<String>,
+    /// True if the step is played quickly, as most heartbeats of a timed cluster are.
+    pub(super) is_routine: bool,
+    /// True if the step belongs to a timed cluster, and would start other timers without the bug.
+    #[serde(skip)]
+    pub(super) changes_timing: bool,
 }
 
 /// The thing that happens in a step.
@@ -65,6 +74,8 @@ pub(super) enum Deed {
     /// From now on, the page withholds the messages on these links, each given by its sender and
     /// its receiver. It may also lose all messages in flight.
     Network { blocked: Vec<[u64; 2]>, loses: bool },
+    /// The clock of a timed cluster ticks.
+    Tick,
 }
 
 /// The effect of a step, in a form that can be compared between worlds.
@@ -99,11 +110,26 @@ impl Recording {
             saved_trace::follow(&world, property, &text)
                 .or_else(|| saved_trace::parse(protocol, &world, property, &text))
         });
-        let (property, path) = match stored {
-            Some(path) => (property, path),
-            None => check.violation(&world, &mut ignore_progress)?,
-        };
-        Some(Self::new(protocol, &world, Some(property), &path))
+        if let Some(path) = stored {
+            return Some(Self::new(protocol, &world, Some(property), &path));
+        }
+        let violation = check.violation(protocol, &mut ignore_progress).ok()??;
+        Some(Self::of_violation(protocol, &violation))
+    }
+
+    pub(super) fn of_violation(protocol: &str, violation: &Violation) -> Self {
+        Self::new(
+            protocol,
+            &violation.world,
+            Some(violation.property),
+            &violation.path,
+        )
+    }
+
+    /// Builds the world of the run, which is that of `check` or a copy of it.
+    pub(super) fn build_world(&self, check: &Check) -> Result<AnyWorld, CheckError> {
+        let copy = check.world().copy_named(&self.run.world)?;
+        Ok(copy.with_forgeries_of(&self.path))
     }
 
     fn new(protocol: &str, world: &AnyWorld, property: Option<&str>, path: &[Action]) -> Self {
@@ -115,48 +141,99 @@ impl Recording {
             cues.push(Cue::of_action(world, &state, &action).numbered(step.id.clone()));
             state = world.apply(&state, &action).unwrap_or(state);
         }
-        if let Some(first) = run
-            .cycle
-            .and_then(|it| cues.get_mut(run.prefix.len() + it - 1))
-        {
-            let remark = "The steps from here on can repeat forever.";
-            first.words.remarks.push(remark.to_owned());
-        }
-
         let violated = world
             .properties()
             .iter()
             .find(|it| Some(it.name) == property);
         let log = violated.and_then(|it| world.log_quiet_suffix(&state, it));
         let mut left_out = 0;
-        if let Some((log, suffix)) = log.zip(run.quiet_suffix.as_ref()) {
+        if let Some(members) = MemberRun::of(world, path, log.as_ref()) {
+            cues = of_members(&members);
+            left_out = members.steps.len() - cues.len();
+        } else if let Some((log, suffix)) = log.zip(run.quiet_suffix.as_ref()) {
             cues.extend(schedule(world, &log, &suffix.conditions));
             left_out = log.steps.len().saturating_sub(SCHEDULE_STEPS_MAX);
         }
-
-        let Diagram { rows, evidence, .. } = Diagram::of(&run);
-        for (row, step) in rows.into_iter().zip(run.all_steps()) {
-            if let Some(Cue { words, .. }) = cues.iter_mut().find(|it| it.words.id == row.id) {
-                words.remarks.extend(row.remarks);
-                let charges = row.mistake.into_iter();
-                words.mistake = charges.map(|charge| sentence(charge, step)).collect();
-            }
-        }
+        let diagram = Diagram::of(&run);
+        add_words(&mut cues, run.drawn(), &diagram);
         Self {
             cues,
             left_out,
             run,
-            evidence,
+            path: path.to_vec(),
+            evidence: diagram.evidence,
         }
     }
 }
 
+/// Gives each cue the remarks and the mistakes of its step in the diagram of the `run`.
+fn add_words(cues: &mut [Cue], run: &Counterexample, diagram: &Diagram) {
+    let first_of_cycle = run.cycle.map(|number| run.prefix.len() + number - 1);
+    for (place, (row, step)) in diagram.rows.iter().zip(run.all_steps()).enumerate() {
+        let Some(Cue { words, .. }) = cues.iter_mut().find(|it| it.words.id == row.id) else {
+            continue;
+        };
+        if first_of_cycle == Some(place) {
+            words
+                .remarks
+                .push("The steps from here on can repeat forever.".to_owned());
+        }
+        words.remarks.extend(row.remarks.iter().cloned());
+        words.mistake = row.mistake.iter().map(|it| sentence(it, step)).collect();
+        let mut outcomes = step.result.iter().zip(&step.correct);
+        words.changes_timing =
+            run.is_timed && outcomes.any(|(actual, correct)| actual.timers != correct.timers);
+        words.is_routine &=
+            row.mistake.is_empty() && row.events.is_empty() && row.change.is_empty();
+    }
+}
+
+/// The cues of a timed cluster, in which each member is a node.
+fn of_members(members: &MemberRun) -> Vec<Cue> {
+    let of_search = members
+        .steps
+        .iter()
+        .filter(|it| !it.cluster_id.starts_with('r'));
+    let played = members
+        .steps
+        .iter()
+        .take(of_search.count() + SCHEDULE_STEPS_MAX);
+    let cues = played.map(|step| {
+        let without_action = |deed| Cue {
+            words: Words {
+                sentence: step.kind.sentence().unwrap_or_default(),
+                ..Words::default()
+            },
+            deed,
+            effect: None,
+        };
+        let mut cue = match &step.kind {
+            Move::Action(action) => Cue::of_action(&members.world, &step.before, action),
+            Move::Tick(_) => without_action(Deed::Tick),
+            Move::Cut(links) => without_action(Deed::Network {
+                blocked: links.iter().map(|(from, to)| [from.0, to.0]).collect(),
+                loses: false,
+            }),
+        };
+        cue.words.is_routine = matches!(
+            step.kind,
+            Move::Tick(_) | Move::Action(Action::Deliver(_) | Action::Fire { .. })
+        );
+        cue.numbered(step.id.clone())
+    });
+    cues.collect()
+}
+
 /// A charge against a step, with the whole picture of a correct node if the ring shows another.
-fn sentence(charge: Charge, step: &Step) -> String {
-    let states = || step.result.iter().chain(&step.correct).map(|it| &it.state);
+fn sentence(charge: &Charge, step: &Step) -> String {
     let correct = step.correct.as_ref().filter(|_| !charge.picture.is_empty());
-    let picture = correct.map(|it| Painter::new(states()).picture(&it.state).to_string());
-    let items: Vec<String> = picture.into_iter().chain(charge.items).collect();
+    let picture = correct
+        .and_then(|it| it.state.picture.as_ref())
+        .map(ToString::to_string);
+    let items: Vec<String> = picture
+        .into_iter()
+        .chain(charge.items.iter().cloned())
+        .collect();
     format!("{} {}", charge.text, items.join("; "))
 }
 

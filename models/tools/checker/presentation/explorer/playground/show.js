@@ -7,6 +7,8 @@ import { Timeline, ask } from "./timeline.js";
 
 // The time, in flights, for which a step can be seen before the next one.
 const STEP_FLIGHTS = 1.3;
+// The same for a routine step, such as one of the many heartbeats of a timed cluster.
+const ROUTINE_FLIGHTS = 0.3;
 // A remark adds the time to read it.
 const LETTERS_PER_FLIGHT = 30;
 // The part of a link at which a message waits until the counterexample delivers it.
@@ -45,6 +47,9 @@ export class Show extends Timeline {
     const { scene } = this;
     scene.cue = this.isPerforming ? scene.cue + 1 : null;
     scene.shown = 0;
+    // A timed cluster loses a message at once if its link is cut, and never delivers it later.
+    if (this.isPerforming && this.isTimed)
+      scene.flights = scene.flights.filter(it => !this.isCut(it) || it.progress < WAITS_AT);
     // A message that the rest of the show never delivers stays in flight, but is drawn faintly.
     const awaited = this.isPerforming && new Set(this.steps.slice(scene.cue).map(it => it.key));
     for (const flight of scene.flights) flight.isIdle = awaited && !awaited.has(flight.key);
@@ -78,10 +83,11 @@ export class Show extends Timeline {
     if (!this.upcoming) return super.advance(time);
     const { scene } = this;
     const words = this.last ? [...this.last.remarks, ...this.last.mistake].join("") : "";
-    const left = STEP_FLIGHTS + words.length / LETTERS_PER_FLIGHT - (scene.shown ?? 0);
+    const span = this.last?.is_routine && this.upcoming.is_routine ? ROUTINE_FLIGHTS : STEP_FLIGHTS;
+    const left = span + words.length / LETTERS_PER_FLIGHT - (scene.shown ?? 0);
     scene.shown = (scene.shown ?? 0) + time;
     this.moveMessages(time);
-    if (left > STEP_FLIGHTS) return false;
+    if (left > span) return false;
     const share = time < left ? time / left : 1;
     const flight = this.awaitedFlight();
     if (flight) flight.progress += (1 - flight.progress) * share;
@@ -98,6 +104,7 @@ export class Show extends Timeline {
     this.isPerforming = true;
     try {
       if (blocked) this.setNetwork(blocked, loses, sentence);
+      else if (!key) this.commit({ type: "tick" }, sentence);
       else if (!(await this.take(key, coin, flight))) throw new Error(`cannot take “${sentence}”`);
     } finally {
       this.isPerforming = false;

@@ -29,7 +29,8 @@ pub(super) struct Step {
     words: Words,
     /// True in the first step in which the correct code does not do what the recorded bug did.
     is_correction: bool,
-    /// The action, unless only the network changes, and the coin that gives it its outcomes.
+    /// The action, unless only the network or the clock changes, and the coin that gives it its
+    /// outcomes.
     key: Option<String>,
     coin: usize,
     /// The message that the action delivers. The page launches it again if it is a duplicate.
@@ -97,7 +98,8 @@ impl Show {
                     return show;
                 }
             };
-            step.is_correction = !is_as_recorded && !has_deviated;
+            let changes_timing = code == Code::Correct && cue.words.changes_timing;
+            step.is_correction = (changes_timing || !is_as_recorded) && !has_deviated;
             if !step.is_correction && code != Code::Recorded {
                 step.words.mistake.clear();
             }
@@ -108,6 +110,14 @@ impl Show {
             }
             show.steps.push(step);
             show.note_violations(run, safety);
+            // The recording would go on to fire the timers at the times that the bug gave them.
+            if changes_timing {
+                show.ending.push(format!(
+                    "The later steps cannot happen without the bug, since step {id} then sets the \
+                     timers differently. {GO_ON}"
+                ));
+                return show;
+            }
         }
         show.is_whole = true;
         show.ending = match code {
@@ -140,10 +150,8 @@ fn ending_with_bug(recording: &Recording) -> Vec<String> {
             "The schedule has {count} more steps, which are not played."
         ));
     }
-    sentences.push(format!(
-        "“{}” is violated. {}",
-        property.name, property.meaning
-    ));
+    sentences.push(format!("“{}” is violated.", property.name));
+    sentences.extend(Some(property.promise()).filter(|it| !it.is_empty()));
     sentences.extend(recording.evidence.iter().cloned());
     sentences
 }
@@ -183,6 +191,7 @@ fn take(run: &mut Run, cue: &Cue) -> Result<(Step, bool), String> {
             step.loses = *loses;
             return Ok((step, true));
         }
+        Deed::Tick => return Ok((step, true)),
         Deed::Action(recorded) => (find(run, recorded), recorded.outcomes()),
         Deed::Call { text, action } => (find_call(run, action, text), action.outcomes()),
     };
@@ -246,7 +255,9 @@ fn obstacle(state: &WorldState, deed: &Deed) -> &'static str {
     }
     let action = match deed {
         Deed::Action(action) => action.plain(),
-        Deed::Call { .. } | Deed::Network { .. } => return "no client can make this call now",
+        Deed::Call { .. } | Deed::Network { .. } | Deed::Tick => {
+            return "no client can make this call now";
+        }
     };
     if let Action::Deliver(sent) = action {
         let mut in_flight = state.network.iter().map(view::message_key);

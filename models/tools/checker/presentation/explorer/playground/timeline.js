@@ -51,10 +51,12 @@ export class Timeline {
     return new Timeline(world, await ask(`start/${world}`, "POST"));
   }
 
-  constructor(world, { view, sent, note, network }) {
+  constructor(world, { view, sent, note, network, is_timed }) {
     this.world = world;
     this.note = note;
     this.network = network.kind;
+    // True if the protocol promises nothing unless each timer fires in its time.
+    this.isTimed = is_timed;
     this.scene = {
       view,
       flights: [],

@@ -3,7 +3,7 @@
 use std::fmt::Debug;
 
 use quorate_checker_core::tooling::{AnyWorld, NodeInput, Property, Run, failure, sentence_in};
-use quorate_drawing::{Node, Painter, name};
+use quorate_drawing::{Node, Picture, html, name};
 use quorate_machine::NodeId;
 use serde_json::{Value, json};
 
@@ -62,12 +62,15 @@ pub(super) fn event(world: &AnyWorld, event: &AnyValue) -> Value {
 }
 
 /// The present state of a run, with its possible actions except deliveries and forgeries.
-pub(super) fn state(run: &Run, initial: &WorldState, safety: &[Property]) -> Value {
+pub(super) fn state(run: &Run, safety: &[Property]) -> Value {
     let world = run.world();
     let state = run.state();
     let nodes = world.print_nodes(state);
-    let painter = Painter::new(world.print_nodes(initial).iter().chain(&nodes));
-    let nodes: Value = nodes.iter().map(|it| node(it, &painter)).collect();
+    let nodes: Value = nodes
+        .iter()
+        .zip(html::pictures(&nodes))
+        .map(|(it, picture)| node(it, &picture))
+        .collect();
     let waits = state.environment.clients.iter().filter_map(|it| it.waiting);
     let verdict = |it: &Property| json!({ "name": it.name, "holds": world.satisfies(it, state) });
     let actions = run.possible(|it| !matches!(it, Action::Deliver(_)));
@@ -81,12 +84,11 @@ pub(super) fn state(run: &Run, initial: &WorldState, safety: &[Property]) -> Val
     })
 }
 
-fn node(node: &Node, painter: &Painter) -> Value {
-    let picture = painter.picture(node);
+fn node(node: &Node, picture: &str) -> Value {
     json!({
         "status": node.status,
-        "kind": picture.kind(),
-        "picture": picture.html(),
+        "kind": node.picture.as_ref().map_or("", Picture::kind),
+        "picture": picture,
         "durable": node.durable,
         "volatile": node.volatile,
     })

@@ -15,11 +15,11 @@ use crate::world::DiskModel;
 pub(super) fn usual(protocol: &Suite) -> Option<&Check> {
     let merits = |world: AnyWorld| {
         [
-            world.len() > 1,
+            world.shown_len() > 1,
             !world.scripts.is_empty(),
             world.assumption.is_none(),
             !world.has_prefix(),
-            world.len() >= 3,
+            world.shown_len() >= 3,
             world.faults.disk == DiskModel::Honest,
             world.chosen_network() == Network::Repeating,
         ]
@@ -70,7 +70,7 @@ pub(super) fn without_bug(
     let calls = |world: &AnyWorld| format!("{:?}", world.scripts);
     let likeness = |world: &AnyWorld| {
         [
-            world.len() == bug.len(),
+            world.shown_len() == bug.shown_len(),
             world.has_nodes_like(bug),
             world.has_prefix() == bug.has_prefix(),
             calls(world) == calls(bug),
@@ -79,7 +79,7 @@ pub(super) fn without_bug(
     };
     let worlds = protocol.worlds.iter().map(Check::world);
     let nearest = worlds.min_by_key(|world| Reverse(likeness(world)))?;
-    let size = if nearest.len() == bug.len() {
+    let size = if nearest.shown_len() == bug.shown_len() {
         ""
     } else {
         ", which has another number of nodes"

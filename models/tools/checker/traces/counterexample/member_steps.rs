@@ -1,0 +1,158 @@
+//! Describes the run of a timed cluster once more, as the steps of its members.
+
+use quorate_checker_core::tooling::Property;
+use quorate_drawing::{Counterexample, Fold, Step, StepKind, Witness, WitnessKind};
+
+use crate::state::WorldState;
+use crate::traces::counterexample::findings::{self, End};
+use crate::traces::counterexample::folding::updated;
+use crate::traces::counterexample::step::Describer;
+use crate::traces::counterexample::witnesses::Past;
+use crate::traces::members::{MemberRun, MemberStep, Move};
+
+/// The run that diagrams show in place of the run of the `cluster`.
+pub(super) fn describe(cluster: &Counterexample, members: &MemberRun) -> Counterexample {
+    let world = &members.world;
+    let mut run = Counterexample {
+        nodes: world.print_nodes(&world.booted()),
+        prefix: Vec::new(),
+        steps: Vec::new(),
+        history: String::new(),
+        is_cluster: false,
+        is_timed: true,
+        ..cluster.clone()
+    };
+    let mut suffix = Vec::new();
+    for step in shown_steps(cluster, members) {
+        match step.id.chars().next() {
+            Some('r') => suffix.push(step),
+            Some('p') => run.prefix.push(step),
+            Some('0') if !cluster.prefix.is_empty() => run.prefix.push(step),
+            Some(_) | None => run.steps.push(step),
+        }
+    }
+    if let Some(quiet_suffix) = &mut run.quiet_suffix {
+        quiet_suffix.steps = suffix;
+        // Which links work is up to the model of the cluster, and the steps show it.
+        "No further fault happens, and the clock goes on.".clone_into(&mut quiet_suffix.conditions);
+    }
+    run.cycle = cluster.cycle.and_then(|start| {
+        let number = |step: &Step| step.id.split('.').next()?.parse::<usize>().ok();
+        Some(
+            run.steps
+                .iter()
+                .position(|step| number(step) >= Some(start))?
+                + 1,
+        )
+    });
+    run.witnesses = witnesses(cluster, members);
+    if run.witnesses.is_empty() {
+        let of_cluster = cluster
+            .witnesses
+            .iter()
+            .filter(|it| it.kind == WitnessKind::Event);
+        let sentences = of_cluster.map(|it| {
+            format!(
+                "Step {}: {}",
+                it.step.as_deref().unwrap_or_default(),
+                it.value
+            )
+        });
+        run.findings.splice(..0, sentences);
+    }
+    run
+}
+
+/// The steps of the members within those steps that the run of the `cluster` lists.
+fn shown_steps(cluster: &Counterexample, members: &MemberRun) -> Vec<Step> {
+    let mut describer = Describer::new(&members.world);
+    let mut steps = Vec::new();
+    let mut omitted: &[MemberStep] = &[];
+    let mut start = 0;
+    let groups = members
+        .steps
+        .chunk_by(|one, next| one.cluster_id == next.cluster_id);
+    for group in groups {
+        let id = &group[0].cluster_id;
+        let whole = cluster.all_steps().find(|step| step.id == *id);
+        let end = start + group.len();
+        if whole.is_none() && id.starts_with('r') && end < members.steps.len() {
+            omitted = &members.steps[start - omitted.len()..end];
+        } else {
+            let mut parts: Vec<Step> = group
+                .iter()
+                .map(|it| step(&mut describer, members, it))
+                .collect();
+            parts[0].fold = fold(members, std::mem::take(&mut omitted), &group[0].before);
+            // The specification judges the step of the cluster as a whole.
+            let blamed = parts.iter().position(|part| part.correct.is_some());
+            let blamed = blamed.unwrap_or(parts.len() - 1);
+            if let Some(whole) = whole {
+                parts[blamed].refusal.clone_from(&whole.refusal);
+                parts[blamed].actions.clone_from(&whole.actions);
+            }
+            steps.append(&mut parts);
+        }
+        start = end;
+    }
+    steps
+}
+
+fn step(describer: &mut Describer<'_>, members: &MemberRun, step: &MemberStep) -> Step {
+    let of_network = |kind| Step {
+        kind,
+        text: step.kind.sentence().unwrap_or_default(),
+        ..Step::default()
+    };
+    let described = match &step.kind {
+        Move::Action(action) => describer.step(&step.before, action).0,
+        Move::Tick(_) => of_network(StepKind::Tick),
+        Move::Cut(links) if links.is_empty() => of_network(StepKind::Heal),
+        Move::Cut(_) => of_network(StepKind::Cut),
+    };
+    Step {
+        id: step.id.clone(),
+        sent_in: step.sent_in.map(|place| members.steps[place].id.clone()),
+        lost_to: step.lost_to.iter().map(|node| node.0).collect(),
+        ..described
+    }
+}
+
+/// Sums up the `omitted` steps, which lead to the state `after`. Returns `None` if there are none.
+fn fold(members: &MemberRun, omitted: &[MemberStep], after: &WorldState) -> Option<Fold> {
+    let before = &omitted.first()?.before;
+    let last_tick = omitted
+        .iter()
+        .rfind(|step| matches!(step.kind, Move::Tick(_)));
+    let until = last_tick
+        .and_then(|step| step.kind.sentence())
+        .map(|tick| format!(", until {tick}"));
+    Some(Fold {
+        steps: omitted.len(),
+        text: format!("{} more steps{}", omitted.len(), until.unwrap_or_default()),
+        updated: updated(&members.world, before, after),
+    })
+}
+
+/// The values that conflict, if the members' own world has the violated property too.
+fn witnesses(cluster: &Counterexample, members: &MemberRun) -> Vec<Witness> {
+    let world = &members.world;
+    let is_violated = |it: &&Property| cluster.property.iter().any(|named| named.name == it.name);
+    let Some(property) = world.properties().iter().find(is_violated) else {
+        return Vec::new();
+    };
+    let mut past = Past::default();
+    for step in &members.steps {
+        if let Move::Action(action) = &step.kind {
+            let input = world.input(&step.before, action);
+            past.record(world, &step.id, &step.before, Some(action), input);
+        }
+    }
+    let end = End {
+        state: &members.last,
+        past: &past,
+        suffix: None,
+        cycle: None,
+    };
+    findings::of(world, property, &end).1
+}
