@@ -2,6 +2,7 @@
 //! suspicions, and the number of mistakes, that is, suspicions of a live node.
 
 use quorate_checker::clocks::TimedCluster;
+use quorate_checker::explanation::explain;
 use quorate_membership::detector::Event;
 
 use super::Setting;
@@ -97,13 +98,32 @@ impl History {
     /// True if every live node suspects every node that crashed more than the detection time ago.
     pub(super) fn is_complete(&self) -> bool {
         let detectable = self.detectable();
-        self.live()
-            .all(|(_, suspects)| detectable.is_subset(suspects))
+        let missed = self.live().find_map(|(node, suspects)| {
+            Some((node, detectable.difference(suspects).iter().next()?))
+        });
+        if let Some((node, crashed)) = missed {
+            let ticks = self.setting.detection_ticks();
+            explain(|| {
+                format!(
+                    "{node} does not suspect {crashed}, which crashed more than {ticks} ticks ago."
+                )
+            });
+        }
+        missed.is_none()
     }
 
     pub(super) fn is_bounded(&self) -> bool {
         let most = self.setting.mistakes_max();
-        self.mistakes.values().all(|mistakes| *mistakes <= most)
+        let excess = self.mistakes.iter().find(|(_, mistakes)| **mistakes > most);
+        if let Some(((node, peer), mistakes)) = excess {
+            explain(|| {
+                format!(
+                    "This is mistake number {mistakes} of {node} about {peer}, which is alive. \
+                     With these delays, it may make at most {most}."
+                )
+            });
+        }
+        excess.is_none()
     }
 
     /// True if some node has made the maximum number of mistakes.

@@ -1,7 +1,8 @@
 //! The model of [`quorate_membership::detector`].
 
 use quorate_checker::clocks::TimedCluster;
-use quorate_membership::detector::Detector;
+use quorate_checker::ghost::NoGhost;
+use quorate_membership::detector::{Call, Detector};
 
 mod bugs;
 mod history;
@@ -85,9 +86,8 @@ const PUBLISHED: Setting = Setting {
 };
 
 impl Setting {
-    /// The members, numbered from n1. The id n0 is taken by the machine that simulates the cluster.
     fn members(self) -> NodeSet {
-        (1..=self.nodes as u64).map(NodeId).collect()
+        NodeSet::first(self.nodes)
     }
 
     /// The number of wrong suspicions after which the timeout exceeds the longest gap between two
@@ -131,7 +131,12 @@ fn world(name: &str, setting: Setting, make: Make<'_, Detector>) -> Model {
         },
     };
     let mut world = World::new(name, vec![cluster], History::new(setting))
-        .picture(picture::draw)
+        // The promises count ticks, so only the search checks them, and no playground.
+        .with_members(NoGhost, |members| {
+            members
+                .picture(picture::draw)
+                .random_calls(|draw| Call::Suspects { call_id: draw.id })
+        })
         .simulates(&format!(
             "{} members with a common clock, where no message is lost \
              (longest delay in ticks: {}, permanent crashes: {})",

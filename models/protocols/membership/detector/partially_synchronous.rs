@@ -1,6 +1,5 @@
 //! The system model of failure detectors: a common clock, and a network with a bounded delay. The
-//! checker sees the whole cluster as a single node, n0, which simulates the members n1, n2 and so
-//! on.
+//! search takes the whole cluster as a single node. Diagrams and the playground show its members.
 //!
 //! In the checker's usual model, any timer may fire at any time, and any message may be lost. A
 //! bound on wrong suspicions needs a stronger model: Chandra and Toueg's partial synchrony, in
@@ -128,7 +127,7 @@ impl SystemModel for PartiallySynchronous {
             members: members.into_iter().collect(),
             messages: Vec::new(),
             crashes: self.crashes,
-            turn: NodeId(1),
+            turn: NodeId(0),
         }
     }
 

@@ -2,7 +2,7 @@
 //! how nodes answered after they had stepped aside (stopped serving).
 
 use quorate_checker::clocks::TimedCluster;
-use quorate_membership::split_brain::{Answer, Event, Status};
+use quorate_membership::split_brain::{Answer, Call, Event, SplitBrain, Status};
 
 use super::synchronous::{NodeEvent, Synchronous};
 use crate::prelude::*;
@@ -60,16 +60,34 @@ impl History {
 
 impl Ghost<TimedCluster<Synchronous>> for History {
     fn on_event(&mut self, _: NodeId, NodeEvent { node, event }: &NodeEvent) {
+        Ghost::<Variant<SplitBrain>>::on_event(self, *node, event);
+    }
+}
+
+/// The same history in the world that shows each member as a node.
+impl Ghost<Variant<SplitBrain>> for History {
+    fn assign_id(call: &mut Call, id: CallId) {
+        let (Call::MayServe { call_id }
+        | Call::Admit { call_id, .. }
+        | Call::Retire { call_id, .. }) = call;
+        *call_id = id;
+    }
+
+    fn on_event(&mut self, node: NodeId, event: &Event) {
         match event {
             Event::StatusChanged(status) => {
-                self.status.insert(*node, *status);
+                self.status.insert(node, *status);
             }
             Event::Answered { answer, .. } => {
-                let is_aside = self.status.get(node) == Some(&Status::Aside);
+                let is_aside = self.status.get(&node) == Some(&Status::Aside);
                 self.aside_serves |= is_aside && *answer == Answer::Serve;
                 self.aside_refuses |= is_aside && *answer == Answer::Refuse;
                 self.has_changed |= *answer == Answer::Begun;
             }
         }
+    }
+
+    fn on_crash(&mut self, node: NodeId) {
+        self.status.insert(node, Status::Aside);
     }
 }

@@ -9,7 +9,7 @@
 
 use quorate_checker::clocks::TimedCluster;
 use quorate_membership::split_brain::{
-    Alone, Durable, SplitBrain, Stage, Status, Strategy, Timing, Verdict, resolve,
+    Alone, Call, Durable, SplitBrain, Stage, Status, Strategy, Timing, Verdict, resolve,
 };
 
 mod abstraction;
@@ -46,6 +46,7 @@ const REJOIN: Promise = Promise {
 };
 
 type Model = World<TimedCluster<Synchronous>, History>;
+type Members = World<Variant<SplitBrain>, History>;
 
 /// The durations in milliseconds, where one millisecond is one tick. They are the smallest ones
 /// that are sound in a real cluster.
@@ -187,7 +188,7 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
         model: model.clone(),
     };
     let world = World::new(name, vec![machine], History::default())
-        .picture(picture::draw)
+        .with_members(History::default(), |members| shown(members, nodes))
         .simulates(&simulated)
         .always(observed(ONE_SIDE), |seen| seen.ghost.has_one_side())
         .always(observed(ASIDE), |seen| !seen.ghost.aside_serves)
@@ -222,6 +223,24 @@ fn world(name: &str, bounds: Bounds, make: Make<'_, SplitBrain>) -> Model {
                 .flat_map(|cluster| &cluster.nodes);
             let known: BTreeSet<&Durable> = nodes.map(|node| &node.durable).collect();
             known.len() > 1
+        })
+}
+
+/// The members as diagrams and the playground show them. Any of them can be asked whether it may
+/// serve, and to admit or to retire the last one.
+fn shown(members: Members, nodes: NodeSet) -> Members {
+    let node = nodes.iter().last().unwrap_or(NodeId(0));
+    members
+        .picture(picture::draw)
+        .always(observed(ONE_SIDE), |seen| seen.ghost.has_one_side())
+        .always(observed(ASIDE), |seen| !seen.ghost.aside_serves)
+        .random_calls(move |draw| {
+            let call_id = draw.id;
+            draw.rng.any_of(&[
+                Call::MayServe { call_id },
+                Call::Admit { call_id, node },
+                Call::Retire { call_id, node },
+            ])
         })
 }
 

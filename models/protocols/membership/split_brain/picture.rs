@@ -1,79 +1,57 @@
-//! Draws the cluster: the links that are cut, and a row for each node with its status and the nodes
-//! that it hears. The nodes are named by letters, as in the steps of a trace.
+//! Draws a member: whether it serves, and the nodes that it hears.
 
-use quorate_checker::clocks::TimedCluster;
-use quorate_checker::picture::{Drawn, Picture, Tile};
-use quorate_common_models::picture::{BLUE, GREEN, RED, YELLOW, list, with_facts};
-use quorate_membership::split_brain::Status;
+use quorate_checker::picture::{Drawn, Picture, Tile, nodes};
+use quorate_common_models::picture::{BLUE, GREEN, RED, YELLOW};
+use quorate_membership::split_brain::{Durable, SplitBrain, Status};
 
-use super::synchronous::{Synchronous, TimedState, with_letters};
 use crate::prelude::*;
 
-pub(super) fn draw(node: &Drawn<'_, TimedCluster<Synchronous>>) -> Picture {
-    let Some(cluster) = node.volatile else {
-        return Picture::default().of_kind("cluster");
-    };
-    let model = &node.machine.model;
-    let cut = cluster.cut.and_then(|index| usize::try_from(index).ok());
-    let mut picture = match cut.and_then(|index| model.cuts.get(index)) {
-        Some(cut) => with_facts(cut_links(cut, model.nodes).map(Some)),
-        None => Picture::new("all links work"),
-    };
-    for (id, member) in model.nodes.iter().zip(&cluster.nodes) {
-        let heard = member.volatile.reports.keys().copied().chain([id]);
-        let mut report = Tile::new(format!("hears{}", letters(heard.collect())));
-        if member.volatile.settled.contains(id) {
-            report = report.note("settled");
-        }
-        let mut tiles = vec![status(member.volatile.status), report];
-        if !model.changes.is_empty() {
-            tiles.extend(roster(member));
-        }
-        picture = picture.row(&with_letters(id.to_string()), tiles);
+pub(super) fn draw(node: &Drawn<'_, Variant<SplitBrain>>) -> Picture {
+    let mut picture = Picture::default();
+    if let Some(volatile) = node.volatile {
+        let heard = volatile.reports.keys().copied().chain([node.id]);
+        let is_settled = volatile.settled.contains(node.id);
+        let report = Tile::new(nodes(heard.collect()))
+            .note(if is_settled { "settled" } else { "" })
+            .settled(is_settled);
+        let (role, status) = status(volatile.status);
+        picture = Picture::new(role)
+            .row("status", [status])
+            .row("hears", [report]);
     }
-    picture.of_kind("cluster")
+    let settings = node.machine.machine();
+    let may_change = settings.members != settings.admissible;
+    if may_change || node.durable.roster().up != settings.members {
+        picture = picture.row("roster", roster(node.durable));
+    }
+    picture
 }
 
-/// The links that a cut blocks, with one fact for all nodes that miss the same senders.
-fn cut_links(cut: &Cut, all: NodeSet) -> impl Iterator<Item = String> + use<> {
-    let mut receivers: BTreeMap<NodeSet, NodeSet> = BTreeMap::new();
-    for to in all {
-        let senders: NodeSet = all.iter().filter(|from| cut.blocks(*from, to)).collect();
-        if !senders.is_empty() {
-            let group = receivers.entry(senders).or_insert(NodeSet::EMPTY);
-            *group = group.union(to.into());
-        }
-    }
-    let links = receivers.into_iter();
-    links.map(|(from, to)| format!("cut {}→{}", letters(from), letters(to)))
-}
-
-fn status(status: Status) -> Tile {
-    match status {
-        Status::Whole => Tile::new("serves").colour(GREEN),
-        Status::Undecided => Tile::new("serves").note("undecided").colour(YELLOW),
-        Status::Stays => Tile::new("serves").note("stays").colour(YELLOW),
+/// Whether a node with this status serves, and the status itself.
+fn status(status: Status) -> (&'static str, Tile) {
+    let tile = match status {
+        Status::Whole => Tile::new("whole").colour(GREEN),
+        Status::Undecided => Tile::new("undecided").colour(YELLOW),
+        Status::Stays => Tile::new("stays").colour(YELLOW),
         Status::TookOver(side) => Tile::new("took-over")
-            .note(letters(side))
+            .note(nodes(side))
             .colour(BLUE)
             .settled(true),
-        Status::Aside => Tile::new("aside").colour(RED),
-    }
+        Status::Aside => return ("refuses", Tile::new("aside").colour(RED)),
+    };
+    ("serves", tile)
 }
 
 /// The members that a node knows, by their stage.
-fn roster(member: &TimedState) -> impl Iterator<Item = Tile> + use<> {
-    let roster = member.durable.roster();
+fn roster(durable: &Durable) -> impl Iterator<Item = Tile> + use<> {
+    let roster = durable.roster();
     let stages = [
         ("members", roster.up),
         ("joining", roster.joining),
         ("leaving", roster.leaving),
     ];
-    let occupied = stages.into_iter().filter(|(_, nodes)| !nodes.is_empty());
-    occupied.map(|(stage, nodes)| Tile::new(format!("{stage}{}", letters(nodes))).settled(true))
-}
-
-/// A set of nodes, such as `{A,C}`.
-fn letters(nodes: NodeSet) -> String {
-    with_letters(format!("{{{}}}", list(nodes.iter())))
+    stages
+        .into_iter()
+        .filter(|(_, members)| !members.is_empty())
+        .map(|(stage, members)| Tile::new(format!("{stage}{}", nodes(members))).settled(true))
 }

@@ -5,8 +5,8 @@
 //! arrives at once, or never if its link is cut. A timer fires after as many ticks as
 //! [`Machine::delay`] gives. If that is a range, the timer may fire at any tick in the range.
 //!
-//! The checker sees the whole cluster as a single node, n0. To avoid confusion with that node,
-//! traces call the cluster's nodes A, B, C.
+//! The search takes the whole cluster as a single node. Diagrams and the playground show its
+//! members.
 
 use quorate_checker::clocks::{ClusterStep, SystemModel, TimedCluster, TimedNodeOf};
 use quorate_membership::split_brain::{
@@ -92,14 +92,6 @@ pub(super) struct Cluster {
     crashes: u32,
 }
 
-/// Replaces the ids of nodes in a text by letters.
-pub(super) fn with_letters(text: String) -> String {
-    let letters = (0..).zip(["A", "B", "C", "D", "E"]);
-    letters.fold(text, |text, (id, letter)| {
-        text.replace(&NodeId(id).to_string(), letter)
-    })
-}
-
 impl fmt::Debug for CutLinks {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nodes = (0..).map(NodeId).zip(self.unreachable);
@@ -124,7 +116,7 @@ impl fmt::Debug for Action {
                 Stage::Leaving | Stage::Removed => format!("Retire({member}) at {at}"),
             },
         };
-        write!(f, "{}", with_letters(text))
+        f.write_str(&text)
     }
 }
 
@@ -139,7 +131,7 @@ impl fmt::Debug for NodeEvent {
             Event::StatusChanged(status) => format!("{node} serves: {status:?}"),
             Event::Answered { answer, .. } => format!("{node} answers {answer:?}"),
         };
-        write!(f, "{}", with_letters(text))
+        f.write_str(&text)
     }
 }
 
@@ -154,16 +146,11 @@ impl Synchronous {
         unreachable
     }
 
-    fn blocks(&self, cluster: &Cluster, from: NodeId, to: NodeId) -> bool {
-        let cut = cluster.cut.and_then(|cut| self.cuts.get(to_usize(cut)));
-        cut.is_some_and(|cut| cut.blocks(from, to))
-    }
-
     /// The view that a node will have once every node has noticed the current state of the links.
     pub(super) fn settled_view(&self, cluster: &Cluster, me: NodeId) -> View {
         let reachable = |to: NodeId| -> NodeSet {
             let from = self.nodes.iter();
-            from.filter(|from| !self.blocks(cluster, *from, to))
+            from.filter(|from| !self.is_cut(cluster, *from, to))
                 .collect()
         };
         let roster = Roster {
@@ -315,7 +302,12 @@ impl SystemModel for Synchronous {
         to: NodeId,
         message: Message,
     ) -> Option<Message> {
-        (!self.blocks(cluster, from, to)).then_some(message)
+        (!self.is_cut(cluster, from, to)).then_some(message)
+    }
+
+    fn is_cut(&self, cluster: &Cluster, from: NodeId, to: NodeId) -> bool {
+        let cut = cluster.cut.and_then(|cut| self.cuts.get(to_usize(cut)));
+        cut.is_some_and(|cut| cut.blocks(from, to))
     }
 
     fn event(node: NodeId, event: Event) -> NodeEvent {

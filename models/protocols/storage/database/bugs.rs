@@ -39,6 +39,8 @@ pub(super) enum Bug {
     NoRetries,
     /// A write at QUORUM waits for all replicas.
     WritesWaitForAll,
+    /// A read returns the first answer, whatever its level.
+    FirstAnswerSuffices,
     /// After a restart, operation numbers are reused.
     IncarnationForgotten,
     /// A hint is stored only after the first timeout, not when the write begins.
@@ -105,6 +107,12 @@ impl Modification<Database> for Bug {
             (Self::WritesWaitForAll, Input::Call(mut call)) => {
                 if let Call::Write { level, .. } = &mut call {
                     *level = Level::All;
+                }
+                Some(Input::Call(call))
+            }
+            (Self::FirstAnswerSuffices, Input::Call(mut call)) => {
+                if let Call::Read { level, .. } = &mut call {
+                    *level = Level::One;
                 }
                 Some(Input::Call(call))
             }

@@ -1,7 +1,7 @@
 //! Model of [`quorate_storage::database`].
 //!
 //! This file has the worlds of reads and writes at consistency levels. Further worlds are in the
-//! modules `repair`, `transactions` and `request_ids`.
+//! modules `levels`, `repair`, `transactions` and `request_ids`.
 
 use quorate_checker::bounds::Bound;
 use quorate_checker::refinement::REFINES;
@@ -17,6 +17,7 @@ use quorate_values::merkle::keyed::Shape;
 pub(crate) mod abstraction;
 mod bugs;
 mod history;
+mod levels;
 pub(crate) mod obsolete;
 pub(crate) mod picture;
 pub(crate) mod properties;
@@ -467,6 +468,7 @@ fn buggy(cluster: Cluster, ops: &[Script], bug: Bug) -> Model {
 pub fn protocol() -> Suite {
     let worlds = [
         worlds(),
+        levels::worlds(),
         repair::worlds(),
         transactions::worlds(),
         request_ids::worlds(),
@@ -474,6 +476,7 @@ pub fn protocol() -> Suite {
     let bugs = [
         bugs(),
         weakened(),
+        levels::bugs(),
         repair::bugs(),
         transactions::bugs(),
         request_ids::bugs(),

@@ -6,6 +6,7 @@
     reason = "each seeded bug changes one thing and leaves the rest alone"
 )]
 
+use quorate_values::merkle::keyed::Place;
 use quorate_values::merkle::{Consistency, Hasher, Head};
 
 use super::specification::{included_root, path, root, roots};
@@ -219,4 +220,30 @@ fn sided_root(hasher: TreeHash, entry: &[u8], sides: u64, path: &[Term]) -> Term
             hasher.node(&root, digest)
         }
     })
+}
+
+/// The rule by which a replica descends its tree in a comparison.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub(super) enum Descent {
+    /// Follows every place whose digests differ.
+    Correct,
+    /// Follows only the first such place of each level, as a binary search would.
+    FollowsOneChild,
+    /// Sends each question once, and waits for ever if the question or its answer is lost.
+    AsksOnce,
+}
+
+impl Descent {
+    /// Those of the places that differ below which the comparison goes on.
+    pub(super) fn followed(self, mut differing: Vec<Place>) -> Vec<Place> {
+        if self == Self::FollowsOneChild {
+            differing.truncate(1);
+        }
+        differing
+    }
+
+    /// True if a question is repeated until it has an answer.
+    pub(super) fn repeats_questions(self) -> bool {
+        self != Self::AsksOnce
+    }
 }

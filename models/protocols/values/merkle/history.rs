@@ -1,13 +1,15 @@
-//! The history variables (ghosts) that record what the clients of a log accepted, and check it.
+//! The history variables (ghosts) that record what the clients of a log accepted and what
+//! replicas found by comparing their trees, and check it.
 
 use quorate_values::merkle::Head;
 
 use super::bugs::Tree;
+use super::comparison::{self, LEAVES, Replica};
 use super::follower::{self, Follower};
 use super::reader::{self, Reader};
 use super::specification::{is_prefix, lists};
 use super::symbolic_hash::Term;
-use super::{AGREEMENT, APPEND_ONLY, IN_PLACE, ONE_FORM, ONE_LIST};
+use super::{AGREEMENT, APPEND_ONLY, EXACT, IN_PLACE, ONE_FORM, ONE_LIST};
 use crate::prelude::*;
 
 /// The heads that clients accepted and compared.
@@ -95,6 +97,77 @@ impl Ghost<Reader> for Read {
                 let has_two = known.is_some_and(|known| known != *entries);
                 self.violations.note(has_two, ONE_LIST);
             }
+        }
+    }
+}
+
+/// The letters of two replicas, as their clients have set them, and the comparisons in progress.
+#[derive(Clone, PartialEq, Eq, Hash)]
+pub(super) struct Compared {
+    letters: BTreeMap<NodeId, Vec<char>>,
+    /// For each comparison in progress, the leaves that have been written since it began.
+    open: BTreeMap<CallId, BTreeSet<u8>>,
+    /// The most leaves that one comparison has named.
+    pub(super) most_found: usize,
+    pub(super) violations: Violations,
+}
+
+impl Compared {
+    pub(super) fn new(letters: [&str; 2]) -> Self {
+        let letters = letters.map(|it| it.chars().collect());
+        Self {
+            letters: (0..).map(NodeId).zip(letters).collect(),
+            open: BTreeMap::new(),
+            most_found: 0,
+            violations: Violations::default(),
+        }
+    }
+
+    fn differs(&self, leaf: u8) -> bool {
+        let letters: BTreeSet<char> = self
+            .letters
+            .values()
+            .map(|it| it[usize::from(leaf)])
+            .collect();
+        letters.len() > 1
+    }
+}
+
+impl fmt::Debug for Compared {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let leaves: Vec<u8> = (0..LEAVES).filter(|leaf| self.differs(*leaf)).collect();
+        write!(f, "the leaves {leaves:?} differ{}", self.violations)
+    }
+}
+
+impl Ghost<Replica> for Compared {
+    fn on_call(&mut self, _: usize, node: NodeId, call: &comparison::Call) {
+        match *call {
+            comparison::Call::Set { leaf, value, .. } => {
+                self.letters.entry(node).or_default()[usize::from(leaf)] = value;
+                for written in self.open.values_mut() {
+                    written.insert(leaf);
+                }
+            }
+            comparison::Call::Compare { call_id } => {
+                self.open.insert(call_id, BTreeSet::new());
+            }
+        }
+    }
+
+    fn on_event(&mut self, _: NodeId, event: &comparison::Event) {
+        match event {
+            comparison::Event::Differ { call_id, leaves } => {
+                let written = self.open.remove(call_id).unwrap_or_default();
+                let mut unwritten = (0..LEAVES).filter(|leaf| !written.contains(leaf));
+                let is_wrong = unwritten.any(|leaf| leaves.contains(&leaf) != self.differs(leaf));
+                self.violations.note(is_wrong, EXACT);
+                self.most_found = self.most_found.max(leaves.len());
+            }
+            comparison::Event::Busy { call_id } => {
+                self.open.remove(call_id);
+            }
+            comparison::Event::Done { .. } => {}
         }
     }
 }

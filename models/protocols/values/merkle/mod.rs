@@ -1,9 +1,9 @@
 //! The model of Merkle trees, [`quorate_values::merkle`].
 //!
-//! A tree is a data type and not a protocol, so it is checked inside two small machines:
-//! [followers](follower) keep the head of a log that may fork, and [readers](reader) verify the
-//! entries that a log shows. Hashes are [symbolic](symbolic_hash), and [`specification`] has the
-//! definitions of RFC 9162.
+//! A tree is a data type and not a protocol, so it is checked inside three small machines:
+//! [followers](follower) keep the head of a log that may fork, [readers](reader) verify the
+//! entries that a log shows, and two replicas [compare](comparison) their trees. Hashes are
+//! [symbolic](symbolic_hash), and [`specification`] has the definitions of RFC 9162.
 //!
 //! A *head* is the size and the root hash of a list of entries, signed by the log. A log *forks* if
 //! it signs the heads of two lists of which neither is a prefix of the other. A client that has
@@ -14,6 +14,7 @@ use quorate_values::merkle::Head;
 mod abstraction;
 mod bugs;
 mod byzantine;
+mod comparison;
 pub mod follower;
 mod history;
 mod picture;
@@ -22,10 +23,11 @@ pub mod specification;
 pub mod symbolic_hash;
 
 pub use abstraction::SPECIFICATION;
-use bugs::Tree;
+use bugs::{Descent, Tree};
 use byzantine::{Accuser, ForkingLog, LyingLog};
+use comparison::{Call, LEAVES, Replica};
 use follower::{Follower, FollowerRules, LOG, Role, Trust};
-use history::{Followed, Read};
+use history::{Compared, Followed, Read};
 use reader::Reader;
 use specification::is_prefix;
 use symbolic_hash::Term;
@@ -72,6 +74,15 @@ pub const IN_PLACE: Promise = Promise {
 pub const ONE_FORM: Promise = Promise {
     name: "a proof has one form",
     meaning: "The only inclusion proof that is accepted is the one that the log computes.",
+};
+pub const EXACT: Promise = Promise {
+    name: "a comparison finds the leaves that differ",
+    meaning: "Of the leaves that nobody writes meanwhile, a comparison names exactly those in \
+        which the two replicas differ.",
+};
+const COMPARISONS_END: Promise = Promise {
+    name: "comparisons end",
+    meaning: "Once faults end, every comparison in progress gets its result.",
 };
 
 type Followers = World<Follower, Followed>;
@@ -255,9 +266,58 @@ fn reading_from(
         })
 }
 
+/// A world of two replicas that differ in one leaf at first. One client compares their trees twice,
+/// while another writes a further leaf.
+fn comparing(name: &str, descent: Descent) -> World<Replica, Compared> {
+    const FIRST_LETTERS: [&str; 2] = ["abcd", "abxd"];
+    let replicas = [1, 0]
+        .into_iter()
+        .zip(FIRST_LETTERS)
+        .map(|(peer, first_letters)| Replica {
+            peer: NodeId(peer),
+            first_letters,
+            descent,
+        });
+    World::new(name, replicas.collect(), Compared::new(FIRST_LETTERS))
+        .picture(picture::of_replica)
+        .outside_specification(
+            "replicas compare their trees, and nobody proves anything to a client",
+        )
+        .client([Call::Compare { call_id: 0 }, Call::Compare { call_id: 1 }])
+        .client([Call::Set {
+            call_id: 2,
+            leaf: 0,
+            value: 'x',
+        }])
+        .random_calls(move |draw| {
+            // With two letters for each leaf, a difference can also be mended.
+            let leaf = draw.rng.any_of(&[0, 1, 2, LEAVES - 1]);
+            let value = draw.rng.any_of(&['x', char::from(b'a' + leaf)]);
+            let call_id = draw.id;
+            if draw.rng.one_in(3) {
+                Call::Compare { call_id }
+            } else {
+                Call::Set {
+                    call_id,
+                    leaf,
+                    value,
+                }
+            }
+        })
+        .always(observed(EXACT), |seen| !seen.ghost.violations.of(EXACT))
+        .recovers(COMPARISONS_END, 10, |snapshot| {
+            snapshot
+                .running()
+                .all(|(_, state)| state.volatile.asked.is_none())
+        })
+        .sometimes(observed("a comparison finds two leaves"), |seen| {
+            seen.ghost.most_found == 2
+        })
+}
+
 /// Merkle trees, their worlds and their seeded bugs.
 pub fn protocol() -> Suite {
-    let bugs = [follower_bugs(), reader_bugs()];
+    let bugs = [follower_bugs(), reader_bugs(), comparison_bugs()];
     Suite {
         name: "merkle",
         summary: "Merkle trees: a log that only grows, and proofs for those who know its root",
@@ -321,6 +381,15 @@ fn worlds() -> Vec<Check> {
             reading("read-long", &LETTERS, 4, Tree::Correct).describe("the same with four entries")
         })
         .deep(),
+        Check::holds(|| {
+            comparing("compare", Descent::Correct)
+                // Asking again only repeats a message that is in the network already.
+                .never(kind!(fire comparison::AskAgain))
+                .describe(
+                    "two replicas compare their trees of four leaves, while a leaf is written",
+                )
+        })
+        .for_playground(),
     ]
 }
 
@@ -438,6 +507,21 @@ fn reader_bugs() -> Vec<Check> {
         Check::violates(ONE_LIST, move || {
             reads("no-domain-separation", 2, Tree::NoDomainSeparation)
                 .describe("inner nodes are hashed like entries")
+        }),
+    ]
+}
+
+fn comparison_bugs() -> Vec<Check> {
+    let buggy = |descent| {
+        comparing(&name_of(descent), descent).compared_with(comparing("", Descent::Correct))
+    };
+    vec![
+        Check::violates(EXACT, move || {
+            buggy(Descent::FollowsOneChild)
+                .describe("of two children whose digests differ, a replica follows only the first")
+        }),
+        Check::violates(COMPARISONS_END, move || {
+            buggy(Descent::AsksOnce).describe("a replica never repeats a question that was lost")
         }),
     ]
 }

@@ -1,10 +1,12 @@
-//! Draws the log and its clients. A head is drawn as the entries under its root, and never as a
-//! digest.
+//! Draws the log and its clients, and the trees of two replicas. A digest is drawn as the entries
+//! that it covers.
 
 use quorate_checker::picture::{Drawn, Picture, Tile};
-use quorate_common_models::picture::short;
+use quorate_common_models::picture::{GREEN, RED, short};
 use quorate_values::merkle::Head;
+use quorate_values::merkle::keyed::Place;
 
+use super::comparison::{DEPTH, Replica};
 use super::follower::{Follower, Role, Trust};
 use super::reader::{Reader, Timer};
 use super::symbolic_hash::Term;
@@ -36,6 +38,36 @@ pub(super) fn of_reader(node: &Drawn<'_, Reader>) -> Picture {
         facts.extend((memory.reads > 0).then(|| format!("accepted answer {}", memory.reads)));
     }
     Picture::new(facts.join(", ")).of_kind("client")
+}
+
+/// The whole tree of a replica, with a row for each level. The places that its latest comparison
+/// has visited are red if the replicas differ there, so the red ones lead to the leaves that
+/// differ.
+pub(super) fn of_replica(node: &Drawn<'_, Replica>) -> Picture {
+    let tile = |place: Place| {
+        let digest = node.machine.digest(node.durable, place);
+        let letters = String::from_utf8_lossy(&digest.entries().concat()).into_owned();
+        let text = if place.depth == DEPTH {
+            letters
+        } else {
+            format!("h({letters})")
+        };
+        let tile = Tile::new(text)
+            .span(1 << (DEPTH - place.depth))
+            .settled(true);
+        match node.volatile.and_then(|it| it.differs.get(&place)) {
+            Some(true) => tile.note("differs").colour(RED),
+            Some(false) => tile.note("equal").colour(GREEN),
+            None => tile,
+        }
+    };
+    let is_comparing = node.volatile.is_some_and(|it| it.asked.is_some());
+    let mut picture = Picture::new(if is_comparing { "comparing" } else { "" });
+    for (depth, label) in (0..=DEPTH).zip(["root", "halves", "leaves"]) {
+        let places = (0..1 << depth).map(|prefix| Place { depth, prefix });
+        picture = picture.row(label, places.map(tile));
+    }
+    picture
 }
 
 fn entries(head: &Head<Term>) -> impl Iterator<Item = Tile> {
