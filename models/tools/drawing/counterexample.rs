@@ -453,7 +453,10 @@ impl Counterexample {
 
     /// Such as `n0`.
     pub(crate) fn name_of(&self, node: u64) -> String {
-        if self.is_cluster {
+        let own = usize::try_from(node).ok().and_then(|it| self.names.get(it));
+        if let Some(name) = own {
+            name.clone()
+        } else if self.is_cluster {
             "the cluster".to_owned()
         } else {
             format!("n{node}")
@@ -479,11 +482,7 @@ impl Counterexample {
     }
 
     /// The kind of a node, such as "client" or "Byzantine replica". Empty if it is like the others.
-    /// A node with a name of its own has that name instead.
     pub(crate) fn kind_of(&self, node: usize) -> String {
-        if let Some(name) = self.names.get(node) {
-            return name.clone();
-        }
         let node = &self.nodes[node];
         let kind = node.picture.as_ref().map_or("", Picture::kind);
         match node.status {

@@ -99,14 +99,17 @@ pub fn describe(
         explain_cause(&mut run, world, &state);
     }
     let members = MemberRun::of(world, path, log.as_ref());
-    run.members = members.map(|members| {
-        let mut shown = member_steps::describe(&run, &members);
-        // Remarks name the steps as the diagram does.
-        if shown.narration.is_some() {
-            shown.narration = narrations::narration(world.narrations, &shown);
-        }
-        Box::new(shown)
-    });
+    run.members = members.map(|members| Box::new(of_members(&run, world, &members)));
+    run
+}
+
+/// The run of a timed cluster as the steps of its members.
+fn of_members(cluster: &Counterexample, world: &AnyWorld, members: &MemberRun) -> Counterexample {
+    let mut run = member_steps::describe(cluster, members);
+    // Remarks name the steps as the diagram does.
+    if run.narration.is_some() {
+        run.narration = narrations::narration(world.narrations, &run);
+    }
     run
 }
 

@@ -80,7 +80,7 @@ pub(super) fn of_step(run: &Counterexample, place: usize, input: Option<&str>) -
         _ if run.is_cluster => input.to_owned(),
         (StepKind::Notice, ..) => return step.text.clone(),
         (StepKind::Forge, Some(from), _) => format!("n{from}→n{node} forged {input}"),
-        (_, Some(from), _) => format!("n{from}→n{node} {input}"),
+        (_, Some(from), _) => format!("{}→{} {input}", run.name_of(from), run.name_of(node)),
         (StepKind::Call, _, Some(client)) => format!("client {client} calls n{node}: {input}"),
         (StepKind::Call, _, None) => format!("a new client calls n{node}: {input}"),
         (_, None, _) => format!("n{node} timer {input}"),

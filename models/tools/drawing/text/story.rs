@@ -42,9 +42,7 @@ pub fn story(run: &Counterexample) -> String {
     if !kinds.is_empty() {
         text += &paragraph(&format!("The nodes: {kinds}."));
     }
-    let names = diagram.lanes.iter().map(|it| format!("{:LANE$}", it.name));
-    let names: String = names.collect();
-    text += &format!("\n{:id_width$}  {}\n", "", names.trim_end());
+    text += &format!("\n{}", heading(&diagram, id_width));
     let mut page = Page {
         diagram: &diagram,
         id_width,
@@ -64,6 +62,24 @@ pub fn story(run: &Counterexample) -> String {
         text += &format!("\n{}", paragraph(&format!("{}. {why}", narration.title)));
     }
     text
+}
+
+/// The names above the lanes. If some are wider than a lane, each gets a line of its own.
+fn heading(diagram: &Diagram, id_width: usize) -> String {
+    let line = |text: &str| format!("{:id_width$}  {}\n", "", text.trim_end());
+    let names = diagram.lanes.iter().map(|lane| &lane.name);
+    if names.clone().all(|name| name.chars().count() < LANE) {
+        return line(
+            &names
+                .map(|name| format!("{name:LANE$}"))
+                .collect::<String>(),
+        );
+    }
+    let lane = format!("{:LANE$}", '│');
+    names
+        .enumerate()
+        .map(|(at, name)| line(&(lane.repeat(at) + name)))
+        .collect()
 }
 
 struct Page<'a> {
